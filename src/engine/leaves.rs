@@ -3,6 +3,7 @@
 //!
 //! [`Hub`], [`Leaf`] and [`Links`] do no networking and take the time as an argument. This file runs their streams.
 
+mod fault_kinds;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
 mod hub;
@@ -28,7 +29,7 @@ use libp2p::{PeerId, Stream, identity::Keypair};
 use smol::future;
 
 pub(crate) use self::{
-    hub::Hub,
+    hub::{Approval, Hub},
     leaf::Leaf,
     links::{LinkOutput, Links},
     registry::Registry,
@@ -92,7 +93,7 @@ impl Leaves {
         let [leaves, hub] = ["leaves", "hub"]
             .map(|name| kept.map(|kept| kept.named(name)).inspect(|path| files::remove_leftovers(path)));
         Leaves {
-            hub: Hub::new(Registry::open(leaves.as_deref(), faults), key),
+            hub: Hub::new(Registry::open(leaves.as_deref(), faults), key, faults),
             leaf: Leaf::new(Uplink::open(hub.as_deref(), faults), faults, now),
             links: Links::new(faults, now),
             protocol: Protocol::new(streams, wire::PROTOCOL, limits::GREETINGS, false),
@@ -243,6 +244,7 @@ impl Leaves {
         } else if self.hub.registry.is_unsaved() {
             self.save_due.get_or_insert(now + limits::ROUND);
         }
+        self.hub.prepare_ledgers(rooms);
         self.links.poll(&mut rooms.bridge()?, now);
         self.leaf.poll(rooms, &self.links, now);
         let hub =
@@ -260,16 +262,26 @@ impl Leaves {
         Some(())
     }
 
+    /// Brings the faults of a leaf up to date, and has its hub notified of them.
+    pub(crate) fn review(&mut self, rooms: &Rooms) {
+        self.leaf.review(rooms, &mut self.links);
+    }
+
     /// What to do if a history shows that this node was a hub or a leaf, and the file of that role is gone.
     pub(crate) fn lost_file(&self, rooms: &Rooms) -> Option<&'static str> {
-        rooms.membership().order().iter().filter_map(|room| rooms.log().crossings(room)).find_map(|crossings| {
-if crossings.has_leaves() {
-let why = "this hub has lost its file 'leaves', and refuses its leaves; restore a backup, or 'warren approve' those that you trust";
-return (self.hub.registry.leaves.is_empty() && self.hub.check_file().is_ok()).then_some(why);
-}
-let why = "this leaf has lost its file 'hub', so its lines stay queued; join with an invitation of its hub";
-(!crossings.all.is_empty() && self.leaf.hub().is_none() && self.leaf.file().obstacle().is_none()).then_some(why)
-})
+        const LOST_LEAVES: &str = "this hub has lost its file 'leaves', and refuses its leaves; restore a backup, or \
+                                   'warren approve' those that you trust";
+        const LOST_HUB: &str =
+            "this leaf has lost its file 'hub', so its lines stay queued; join with an invitation of its hub";
+        let mut all = rooms.membership().order().iter().filter_map(|room| rooms.log().crossings(room));
+        all.find_map(|crossings| {
+            if crossings.has_leaves() {
+                return (self.hub.registry.leaves.is_empty() && self.hub.check_file().is_ok())
+                    .then_some(LOST_LEAVES);
+            }
+            let is_lost = self.leaf.hub().is_none() && self.leaf.file().obstacle().is_none();
+            (!crossings.all.is_empty() && is_lost).then_some(LOST_HUB)
+        })
     }
 
     /// Waits until both files are written.

@@ -121,7 +121,7 @@ pub struct Connections {
     replacements: Vec<liveness::Replacement>,
     comebacks: comebacks::Comebacks,
     talk: Talk,
-    same_key: SameKey,
+    pub(crate) same_key: SameKey,
     streams: Streams,
     /// When to dial a leased peer.
     lease_due: Option<Instant>,

@@ -1,5 +1,9 @@
 //! A hub and its leaves: what arrives through power cuts and outages, and who may read and write what.
 
+mod life;
+mod many_starts;
+mod site;
+
 use std::{
     collections::BTreeSet,
     fs,

@@ -47,8 +47,28 @@ pub(super) fn of_leaves(closed: Option<InvitationId>, access: &LeafAccess) -> Ve
             "closed the invitation {id}, which the leaf's card has; further boards with it wait for 'warren approve'"
         ));
     }
+    notes.extend(access.dropped_commands.map(|count| match count {
+        0 => "any unretained commands that waited for the removed leaf are dropped".into(),
+        1 => "dropped 1 command that the removed leaf had not acknowledged".into(),
+        _ => format!("dropped {count} commands that the removed leaf had not acknowledged"),
+    }));
+    notes.extend(of_leaf_access("removed", access));
+    notes
+}
+
+/// Describes what a leaf has lost with its `former` name, and what it keeps.
+pub(super) fn of_renaming(former: &Nick, access: &LeafAccess) -> Vec<String> {
+    let dropped = access.dropped_commands.map(|_| {
+        format!("any commands that waited under 'to/{former}' are dropped, and the leaf gets a gap")
+    });
+    dropped.into_iter().chain(of_leaf_access("renamed", access)).collect()
+}
+
+/// Describes the permissions that a leaf has lost, and those that remain. `change`: what has happened to the leaf.
+fn of_leaf_access(change: &str, access: &LeafAccess) -> Vec<String> {
+    let mut notes = Vec::new();
     if !access.revoked.is_empty() {
-        notes.push(format!("revoked these permissions of the removed leaf: {}", access.revoked.join(", ")));
+        notes.push(format!("revoked these permissions of the {change} leaf: {}", access.revoked.join(", ")));
     }
     if !access.services.is_empty() {
         notes.push(format!(

@@ -55,6 +55,11 @@ pub(crate) fn check_name(name: &str) -> Result<(), String> {
     Ok(())
 }
 
+/// Returns whether a name can stand in a suggested command without quotes.
+pub(crate) fn is_easy_to_type(name: &str) -> bool {
+    !name.starts_with('-') && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
+}
+
 /// Hashes a name or a subject prefix, so that names which look alike get one key. The keys are stored.
 pub(crate) fn name_key(name: &str) -> u64 {
     sha256(roster_name::canonical(name)).first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes))

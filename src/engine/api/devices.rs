@@ -47,7 +47,7 @@ impl DeviceRole {
 
 #[derive(Clone, Debug)]
 pub(crate) struct DeviceFault {
-    /// A word, because a leaf of a later version may report a kind that this node does not know.
+    /// The word of a [`Kind`](crate::base::faults::Kind).
     pub(crate) kind: String,
     pub(crate) text: String,
 }

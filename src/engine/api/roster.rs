@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use libp2p::PeerId;
 
-use super::Holder;
+use super::{Holder, devices::DeviceFault};
 use crate::base::{
     features::{Optional, PRIVATE},
     model::{
@@ -76,6 +76,8 @@ pub(crate) struct LeafDevice {
     pub(crate) has_value: Option<bool>,
     /// Why the device waits for approval.
     pub(crate) reason: Option<String>,
+    /// The faults that the hub has found with the leaf, and those that the leaf has reported.
+    pub(crate) faults: Vec<DeviceFault>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -185,8 +187,11 @@ pub(crate) enum RosterCommand {
     /// End one invitation. Without a room, it is looked for in all.
     Revoke(InvitationId),
     Recover(Recovery),
-    /// Enrol a board that waits.
-    Approve(PeerName),
+    /// Enrol a board that waits. Only a forced approval replaces a leaf that is online.
+    Approve {
+        board: PeerName,
+        is_forced: bool,
+    },
     /// Remove a leaf, and leave its invitation open.
     RemoveLeaf(PeerName),
     /// List which leaves have the retained value of a subject.
@@ -228,6 +233,8 @@ pub(crate) struct RemovalEffects {
 /// The access that removed leaves have lost at this node, and the access that they keep.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LeafAccess {
+    /// The commands that waited for the leaves, and that nobody will get. `Some(0)`: their number is unknown.
+    pub(crate) dropped_commands: Option<u32>,
     /// The stored permissions that were revoked.
     pub(crate) revoked: Vec<String>,
     /// The services of running clients that had named one of the leaves.
@@ -263,6 +270,12 @@ pub(crate) enum RosterChange {
         approved: Option<PeerId>,
         removed: Vec<PeerId>,
         closed: Option<InvitationId>,
+        access: Box<LeafAccess>,
+    },
+    /// A leaf has a new name, and has lost the access that it had under its `former` one.
+    LeafRenamed {
+        peer: PeerId,
+        former: Nick,
         access: Box<LeafAccess>,
     },
     /// What the names of a recovery mean.

@@ -1,15 +1,18 @@
 //! This node as a hub: which callers become its leaves, and the operator's commands about them.
 
-use libp2p::{PeerId, identity::Keypair};
+use std::time::Instant;
+
+use libp2p::{Multiaddr, PeerId, identity::Keypair};
 
 use super::{
     limits,
-    links::{LinkOutput, Links},
+    links::{LinkOutput, Links, fault_subject},
     registry::{self, Enrolment, LeafInvitation, NameUse, Registry},
     wire::Greeting,
 };
 use crate::{
     base::{
+        faults::{FaultList, Kind, StandingFault, faults},
         logs,
         model::{
             Nick, PeerName, Role, Room, Secret, Subject,
@@ -27,6 +30,7 @@ use crate::{
     engine::{
         api::{
             Refusal,
+            devices::DeviceFault,
             roster::{Fleet, LeafDevice, LeafState, OpenInvitation},
         },
         directory::leaves::{self, FoundLeaf, LeafList},
@@ -38,11 +42,24 @@ pub(crate) struct Hub {
     pub(super) registry: Registry,
     /// The seeds of invitations are derived from it.
     key: Keypair,
+    /// The ledgers that have positions for all leaves of their rooms.
+    prepared: Vec<u64>,
+    faults: FaultList,
+}
+
+/// The result of an approval.
+pub(crate) struct Approval {
+    pub(crate) room: Room,
+    pub(crate) peer: PeerId,
+    /// The leaves that were removed because they had the board's name.
+    pub(crate) replaced: Vec<PeerId>,
+    /// See [`Hub::waiting_commands`].
+    pub(crate) dropped_commands: Option<u32>,
 }
 
 impl Hub {
-    pub(crate) fn new(registry: Registry, key: &Keypair) -> Self {
-        Hub { registry, key: key.clone() }
+    pub(crate) fn new(registry: Registry, key: &Keypair, faults: &FaultList) -> Self {
+        Hub { registry, key: key.clone(), prepared: Vec::new(), faults: faults.clone() }
     }
 
     /// Whether this node has ever invited a leaf.
@@ -54,13 +71,50 @@ impl Hub {
         self.registry.present(peer).is_some()
     }
 
+    /// Returns the group and the name of a leaf.
+    pub(crate) fn names_of(&self, peer: &PeerId) -> Option<(Nick, Nick)> {
+        self.registry.present(peer).map(|leaf| (leaf.group.clone(), leaf.name.clone()))
+    }
+
     /// Begins to write the changes so far, and returns their file.
     pub(crate) fn save(&mut self) -> &StateFile {
         self.registry.save()
     }
 
     pub(crate) fn take_returned(&mut self) {
-        self.registry.file.take_returned().into_iter().for_each(|bytes| self.registry.load(bytes));
+        if let Some(bytes) = self.registry.file.take_returned() {
+            self.registry.load(bytes);
+            self.prepared.clear();
+        }
+    }
+
+    /// Makes each leaf owed its commands whenever a ledger was loaded. The file of leaves and the history are written
+    /// separately, so a crash can leave the history without a leaf that was just approved, or with its former name.
+    pub(super) fn prepare_ledgers(&mut self, rooms: &mut Rooms) {
+        let ledgers = rooms.membership().order().iter().filter_map(|room| rooms.log().ledger_id(room));
+        if !self.is_used() || !rooms.log().has_disk() || ledgers.clone().eq(self.prepared.iter().copied()) {
+            return;
+        }
+        self.prepared = ledgers.collect();
+        let enrolled = self.registry.all(rooms).into_iter().filter(|leaf| leaf.state == LeafState::Enrolled);
+        let ends: Vec<FarEnd> = enrolled
+            .map(|leaf| FarEnd::leaf(leaf.room.clone(), author_of(leaf.peer), leaf.name.as_str()))
+            .collect();
+        if let Some(mut bridge) = rooms.bridge() {
+            for far in &ends {
+                bridge.open(far);
+            }
+        }
+    }
+
+    /// Reports a fault if a peer that runs at two places is a leaf.
+    pub(crate) fn on_same_key(&self, peer: &PeerId, [first, second]: &[Multiaddr; 2]) {
+        let Some(Enrolment { name, .. }) = self.registry.present(peer) else { return };
+        let message = format!(
+            "two boards run as the leaf '{name}' with the same key, at {first} and {second}, and their messages get lost or \
+             repeated; stop the copy, remove its whole state directory, and enrol it under a name of its own"
+        );
+        faults!(self.faults, Kind::Identity).occur(&fault_subject(name.as_str()), message);
     }
 
     /// Fails while the file of leaves cannot be read. A change would not outlast its return.
@@ -213,7 +267,7 @@ impl Hub {
         links: &mut Links,
     ) -> Option<InvitationId> {
         let Enrolment { fleet, invitation, .. } = self.registry.remove(&peer)?.clone();
-        links.close(&peer);
+        links.forget(&peer);
         room_of(&fleet, rooms)
             .zip(rooms.bridge())
             .into_iter()
@@ -221,14 +275,85 @@ impl Hub {
         self.registry.close_invitations(&|one| one.id == invitation && !keeps_invitation).pop()
     }
 
-    /// Enrols a board that waits. Returns its room, the board, and the leaves that were removed because they had its name.
+    /// Returns the number of commands that wait for a leaf, or `None` if none do. Version 0.5 has not counted them, so
+    /// `Some(0)` stands for an unknown number, or for retained messages.
+    fn waiting_commands(peer: &PeerId, room: &Room, rooms: &Rooms) -> Option<u32> {
+        let crossing = rooms.log().crossings(room)?.get(author_of(peer))?;
+        crossing.due.map(|_| crossing.commands)
+    }
+
+    /// Gives a leaf a new name, and with `GROUP/NAME` also a new group. Returns whether commands for its former name are dropped.
+    pub(crate) fn rename(
+        &mut self,
+        leaf: &FoundLeaf,
+        name: &RosterName,
+        rooms: &mut Rooms,
+        links: &mut Links,
+    ) -> Result<bool, Refusal> {
+        self.check_file()?;
+        let Some(mut new) = self.registry.present(&leaf.peer).cloned() else {
+            return Err(Refusal::Private(format!("'{}' is no leaf of this node", leaf.name)));
+        };
+        let own_name = name.whole().as_str().rsplit('/').next().unwrap_or_default();
+        let Some(own_name) = own_name.parse::<Nick>().ok().filter(|name| leaf::is_name(name.as_str())) else {
+            return Err(Refusal::Private(format!(
+                "'{own_name}' is no name for a leaf; give one word other than all and to, without any of + # $ @ : \" \\"
+            )));
+        };
+        let key = leaf::name_key(own_name.as_str());
+        if key != new.key {
+            self.check_free(&own_name, &new.fleet, &leaf.room, rooms)?;
+        }
+        if name.device().is_some() {
+            new.group = name.person().clone();
+        }
+        new.name = own_name;
+        new.key = key;
+        let far = FarEnd::leaf(leaf.room.clone(), author_of(&leaf.peer), new.name.as_str());
+        self.registry.rename(leaf.peer, new);
+        // The leaf learns its name from the next greeting.
+        links.close(&leaf.peer);
+        let mut bridge = rooms.bridge();
+        Ok(bridge
+            .as_mut()
+            .and_then(|bridge| bridge.open(&far))
+            .is_some_and(|crossing| crossing.has_dropped_commands))
+    }
+
+    /// Refuses a new name for a leaf if another device has it, or if the leaf could overwrite the subjects of members.
+    fn check_free(&self, name: &Nick, fleet: &Room, room: &Room, rooms: &mut Rooms) -> Result<(), Refusal> {
+        let key = leaf::name_key(name.as_str());
+        let mut present = self.registry.leaves.iter().filter(|(_, one)| !one.is_removed);
+        let obstacle = match present.find(|(_, one)| one.key == key && one.fleet == *fleet) {
+            Some((peer, other)) => {
+                format!("looks like the leaf {}", label::device(peer, other.name.as_str(), ""))
+            }
+            None if leaf::looks_reserved(name.as_str()) => {
+                "looks like the reserved subject prefix 'all' or 'to'".into()
+            }
+            None => match name_use(name.as_str(), room, rooms) {
+                NameUse::Unused => return Ok(()),
+                NameUse::Member => "looks like the name of a member".into(),
+                NameUse::Prefix => "is a subject prefix under which members publish".into(),
+                NameUse::Unknown => {
+                    return Err(Refusal::Private(format!(
+                        "the hub is still searching its history for subjects under '{name}'; try again in a moment"
+                    )));
+                }
+            },
+        };
+        Err(Refusal::Private(format!("'{name}' {obstacle}; choose another name")))
+    }
+
+    /// Enrols a board that waits. It replaces a leaf that is online only if `is_forced`.
     pub(crate) fn approve(
         &mut self,
         name: &PeerName,
         room: Option<&Room>,
+        is_forced: bool,
         rooms: &mut Rooms,
         links: &mut Links,
-    ) -> Result<(Room, PeerId, Vec<PeerId>), Refusal> {
+    ) -> Result<Approval, Refusal> {
         let found = leaves::find(self.registry.all(rooms), name, room, &[LeafState::Waiting])?;
         let applicant = found.as_ref().and_then(|found| self.registry.applicant(&found.peer));
         let Some((FoundLeaf { peer, room, .. }, applicant)) = found.zip(applicant) else {
@@ -250,11 +375,23 @@ impl Hub {
                 new.name
             )));
         }
+        if let Some(old) = replaced.iter().find(|old| !is_forced && links.has(old)) {
+            return Err(Refusal::Private(format!(
+                "the leaf {} is online, and the board would replace it for good; to keep both, rename that leaf or start the \
+                 board with another --nick; to replace it, give --force",
+                label::device(old, new.name.as_str(), "")
+            )));
+        }
+        let far = FarEnd::leaf(room.clone(), author_of(&peer), new.name.as_str());
+        let dropped_commands = replaced.first().and_then(|old| Self::waiting_commands(old, &room, rooms));
         self.registry.enrol(peer, new).map_err(Refusal::Private)?;
+        if let Some(mut bridge) = rooms.bridge() {
+            bridge.expect(&far);
+        }
         for old in &replaced {
             self.remove(*old, true, rooms, links);
         }
-        Ok((room, peer, replaced))
+        Ok(Approval { room, peer, replaced, dropped_commands })
     }
 
     /// The leaves and their open invitations. With a `subject`, tells for the leaves that it is meant for whether they have
@@ -270,6 +407,7 @@ impl Hub {
         let value = subject.and_then(|subject| {
             Some((subject, rooms.log().history().last(room, subject.hash())?.offsets().end))
         });
+        let own_faults = self.faults.standing(Instant::now());
         let device = |peer: &PeerId, one: &Enrolment, state| {
             let crossing = crossings.and_then(|all| all.get(author_of(peer))).cloned().unwrap_or_default();
             let meant = value.filter(|(subject, _)| {
@@ -289,6 +427,10 @@ impl Hub {
                 reason: match state {
                     LeafState::Waiting => self.registry.applicant(peer).map(|waiting| waiting.reason.clone()),
                     _ => None,
+                },
+                faults: match state {
+                    LeafState::Enrolled => faults_of(peer, &one.name, &own_faults, links),
+                    _ => Vec::new(),
                 },
             }
         };
@@ -311,6 +453,15 @@ impl Hub {
         };
         Fleet { leaves, invitations: open.map(invitation).collect() }
     }
+}
+
+/// Returns the faults that the hub has found with a leaf, and those that the leaf has reported.
+fn faults_of(peer: &PeerId, name: &Nick, own: &[StandingFault], links: &Links) -> Vec<DeviceFault> {
+    let found = own.iter().filter(|fault| fault.subject == fault_subject(name.as_str()));
+    let reported =
+        links.faults_of(peer).iter().map(|kind| (kind, "'warren status' at the leaf has the details"));
+    let all = found.map(|fault| (fault.kind, fault.message.as_str())).chain(reported);
+    all.map(|(kind, text)| DeviceFault { kind: kind.word().into(), text: text.into() }).collect()
 }
 
 fn name_use(name: &str, room: &Room, rooms: &mut Rooms) -> NameUse {

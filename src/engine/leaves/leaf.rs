@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use async_channel::Sender;
-use libp2p::PeerId;
+use libp2p::{Multiaddr, PeerId};
 
 use super::{
     limits,
@@ -36,6 +36,10 @@ pub(crate) struct Leaf {
     confirmations: Vec<Confirmation>,
     /// Why a connection with the hub brings no link.
     obstacle: Option<String>,
+    /// The name that the hub has just given to this leaf, and that its nickname has to follow.
+    new_name: Option<Nick>,
+    /// The enrolled name and the nickname, while a fault reports that they differ.
+    mismatch: Option<[Nick; 2]>,
     faults: FaultList,
 }
 
@@ -55,6 +59,8 @@ impl Leaf {
             call: (Some(now), Duration::ZERO),
             confirmations: Vec::new(),
             obstacle: None,
+            new_name: None,
+            mismatch: None,
             faults: faults.clone(),
         }
     }
@@ -66,6 +72,64 @@ impl Leaf {
 
     pub(crate) fn is_in(&self, room: &Room) -> bool {
         self.hub().is_some_and(|(_, invitation)| invitation.room == *room)
+    }
+
+    /// Returns all known addresses of the hub.
+    pub(crate) fn addresses(&self) -> Vec<Multiaddr> {
+        self.uplink.addresses().cloned().collect()
+    }
+
+    /// Stores the addresses that a peer announces, if that peer is the hub.
+    pub(crate) fn on_announced(&mut self, peer: PeerId, addrs: impl Iterator<Item = Multiaddr>) {
+        if self.hub().is_some_and(|(hub, _)| *hub == peer) {
+            self.uplink.learn_addresses(addrs);
+        }
+    }
+
+    /// Returns the nickname that this node should take, once after its hub has renamed it.
+    pub(crate) fn take_new_name(&mut self) -> Option<Nick> {
+        self.new_name.take()
+    }
+
+    /// Refuses a nickname other than the name under which this node is enrolled.
+    pub(crate) fn check_nick(&self, nick: &Nick, rooms: &Rooms) -> Result<(), Refusal> {
+        match self.enrolment(rooms) {
+            Some((room, name)) if name != nick => Err(Refusal::Private(format!(
+                "this node is the leaf '{name}' of '{room}', and only its hub can rename it; run there: {}",
+                rename_command(name, nick)
+            ))),
+            _ => Ok(()),
+        }
+    }
+
+    /// Reports a fault while the nickname is not the name under which this node is enrolled, and tells the hub of all faults.
+    pub(super) fn review(&mut self, rooms: &Rooms, links: &mut Links) {
+        let Some(&(hub, _)) = self.hub() else { return };
+        let nick = rooms.membership().nick();
+        let mismatch = self.enrolment(rooms).filter(|(_, name)| *name != nick);
+        let names = mismatch.map(|(_, name)| [name.clone(), nick.clone()]);
+        if names != self.mismatch {
+            self.report_mismatch(mismatch, nick);
+            self.mismatch = names;
+        }
+        links.report_faults(hub);
+    }
+
+    fn report_mismatch(&self, enrolment: Option<(&Room, &Nick)>, nick: &Nick) {
+        let message = enrolment.map(|(room, name)| {
+            format!(
+                "this node has the nickname '{nick}', but is enrolled as '{name}', and writes only below '{room}/{name}'; \
+                 start it with that nickname, or run at the hub: {}. If its state directory is a copy, empty that instead",
+                rename_command(name, nick)
+            )
+        });
+        faults!(self.faults, Kind::Configuration).set(&"leaf name", message);
+    }
+
+    /// Returns the room and the name of this leaf, if its hub has accepted the name and the node is in the room.
+    fn enrolment(&self, rooms: &Rooms) -> Option<(&Room, &Nick)> {
+        let room = &self.hub()?.1.room;
+        rooms.membership().order().contains(room).then_some((room, self.uplink.name.as_ref()?))
     }
 
     pub(crate) fn file(&self) -> &StateFile {
@@ -89,8 +153,10 @@ impl Leaf {
         if self.hub().is_none_or(|(_, known)| *known != invitation) {
             self.hub().into_iter().for_each(|(hub, _)| links.close(hub));
             self.uplink.set(hub, invitation);
-            self.call = (self.call.0.and(Some(now)), Duration::ZERO);
         }
+        // The user may have fixed the cause of a refusal, and waits for the result.
+        self.call = (self.call.0.and(Some(now)), Duration::ZERO);
+        self.report(None);
     }
 
     /// The user has left the room, and its history with it.
@@ -199,7 +265,11 @@ impl Leaf {
         }
         let name = answer.name.parse::<Nick>().ok().filter(|name| leaf::check_name(name.as_str()).is_ok())?;
         let far = FarEnd::hub(room, name.as_str());
-        if self.uplink.name.replace(name) != self.uplink.name {
+        if self.uplink.name.as_ref() != Some(&name) {
+            if self.uplink.name.as_ref() == Some(rooms.membership().nick()) {
+                self.new_name = Some(name.clone());
+            }
+            self.uplink.name = Some(name);
             self.uplink.save();
         }
         self.report(None);
@@ -222,4 +292,11 @@ impl Leaf {
         self.obstacle.clone_from(&why);
         faults!(self.faults, Kind::Unavailable).set(&leaf::HUB, why);
     }
+}
+
+/// Returns the command with which a hub renames a leaf. Nicknames can have any characters, so odd ones are not spelled out.
+fn rename_command(from: &Nick, to: &Nick) -> String {
+    let [from, to] = [(from, "NAME"), (to, "NEW-NAME")]
+        .map(|(name, stand_in)| if leaf::is_easy_to_type(name.as_str()) { name.as_str() } else { stand_in });
+    format!("warren rename {from} {to}")
 }

@@ -16,10 +16,17 @@ pub(super) const RECORDS: usize = 4 * LEAVES;
 /// Invitations that a hub knows, and that a leaf has moved away from. At a hub, the oldest closed one makes way.
 pub(super) const INVITATIONS: usize = 64;
 
-/// Bytes of the file `leaves`. No line has more than 256.
-pub(super) const REGISTRY_BYTES: u64 = 256 * (RECORDS + INVITATIONS + 1) as u64;
+/// Former names of renamed leaves that a hub keeps from new boards. Beyond one for each leaf, the oldest becomes free.
+pub(super) const FORMER_NAMES: usize = LEAVES;
 
-/// Bytes of the file `hub`: an invitation with its addresses, and the IDs of former ones.
+/// Bytes of the file `leaves`. No line has more than 256.
+pub(super) const REGISTRY_BYTES: u64 = 256 * (RECORDS + FORMER_NAMES + INVITATIONS + 1) as u64;
+
+/// Addresses that a leaf stores beside those of its invitation. A hub with two transports and two IP versions has four, so
+/// this suffices for both places of a hub that moves.
+pub(super) const HUB_ADDRESSES: usize = 8;
+
+/// Bytes of the file `hub`: an invitation, the hub's addresses, and the IDs of former invitations.
 pub(super) const UPLINK_BYTES: u64 = 8 * 1024;
 
 /// Boards that wait for approval. The one that has asked longest ago makes way, and is back with its next attempt.

@@ -1,10 +1,10 @@
 //! One end of the link between a hub and a leaf, for as long as their stream lasts. Both ends work alike.
 
-use std::{collections::VecDeque, mem, time::Instant};
+use std::{collections::VecDeque, mem, ops::Range, time::Instant};
 
 use async_channel::Sender;
 
-use super::{limits, transit::Transit, wire::Frame};
+use super::{fault_kinds::FaultKinds, limits, transit::Transit, wire::Frame};
 use crate::{
     base::logs,
     base::model::{
@@ -39,12 +39,25 @@ struct Sent {
     read_at: Steady,
     /// When a hub has last sent its clock.
     clock_at: Steady,
-    /// The `end` and the cost of each line that is not acknowledged.
-    in_flight: VecDeque<(u64, usize)>,
+    /// The lines that are not acknowledged.
+    in_flight: VecDeque<InFlight>,
     /// A client waits until the lines before this offset are acknowledged.
     awaited: Option<u64>,
-    /// See [`Bridge::owed_gap`].
-    cut_run: u64,
+    /// See [`Bridge::owed_gap`]. `None`: the link has not begun with such a gap.
+    cut_run: Option<u64>,
+    /// No line may be sent before a commit has recorded this link. Otherwise a crash and many more starts could make this node
+    /// forget the start that the far end's mark names.
+    is_unrecorded: bool,
+    /// For a renamed leaf: the offsets that are still to be searched for the retained values under its new name.
+    renamed: Option<Range<u64>>,
+    /// At a leaf: the faults that the hub knows of.
+    faults: FaultKinds,
+}
+
+struct InFlight {
+    end: u64,
+    cost: u32,
+    is_queued_command: bool,
 }
 
 #[derive(Default)]
@@ -105,9 +118,26 @@ impl Link {
         self.received.has_late_frame && self.received.lines.is_empty() && self.received.staged == 0
     }
 
-    pub(super) fn begin_with_gap(&mut self, cut_run: u64) {
+    /// Begins with a gap of unknown size. `cut_run`: the run for which the gap stands, if it stands for one.
+    pub(super) fn begin_with_gap(&mut self, cut_run: Option<u64>) {
         self.sent.unsent.push_back(BridgedLine::gap(0, self.sent.offset));
-        (self.sent.cut_run, self.sent.awaited) = (cut_run, Some(self.sent.offset));
+        self.sent.cut_run = cut_run;
+        self.sent.awaited = Some(self.sent.offset);
+    }
+
+    /// Begins with the retained values that a renamed leaf has passed while they were for another name.
+    pub(super) fn begin_with_new_name(&mut self) {
+        self.sent.renamed = Some(0..self.sent.offset);
+    }
+
+    /// Sets whether a commit has recorded this link. Until then, it sends only acknowledgements.
+    pub(super) fn set_recorded(&mut self, is_recorded: bool) {
+        self.sent.is_unrecorded = !is_recorded;
+    }
+
+    /// Returns whether lines wait for the commit that records this link.
+    pub(super) fn needs_commit(&self) -> bool {
+        self.sent.is_unrecorded && !self.sent.unsent.is_empty()
     }
 
     /// Begins with the large values that the leaf lacks. A hub sends the `values` again.
@@ -160,9 +190,12 @@ impl Link {
                 crossing.missed.truncate(limits::MISSED);
                 self.received.missed.clone_from(&crossing.missed);
             }
-            crossing.cut_run = crossing.cut_run.max(self.sent.cut_run);
-            bridge.pass(&self.far, self.sent.in_flight.get(last)?.0);
-            self.sent.in_flight.drain(..=last);
+            let end = self.sent.in_flight.get(last)?.end;
+            crossing.cut_run = self.sent.cut_run.unwrap_or(crossing.cut_run);
+            crossing.has_dropped_commands = false;
+            let commands = self.sent.in_flight.drain(..=last).filter(|line| line.is_queued_command).count();
+            crossing.commands = crossing.commands.saturating_sub(commands as u32);
+            bridge.pass(&self.far, end);
         }
         let delay_ms = match (&mut self.received.transit, frame.clock_ms) {
             (Some(transit), Some(sent)) => transit.delay_ms(sent, now),
@@ -239,12 +272,22 @@ impl Link {
     }
 
     /// Sends what the window allows, and the acknowledgement if that is due. Returns how the reading has ended.
-    pub(super) fn poll(&mut self, bridge: &mut Bridge<'_>, now: Instant) -> Read {
+    /// `faults`: those of this node, which a leaf reports to its hub.
+    pub(super) fn poll(&mut self, bridge: &mut Bridge<'_>, faults: FaultKinds, now: Instant) -> Read {
         let mut frame = Frame::default();
         let read = self.fill(&mut frame, bridge);
         let Link { far, sent, received, .. } = self;
         if sent.in_flight.is_empty() && sent.unsent.is_empty() {
             bridge.pass(far, sent.offset);
+            if sent.renamed.take_if(|offsets| offsets.is_empty()).is_some()
+                && let Some(crossing) = bridge.crossing(far)
+            {
+                crossing.is_renamed = false;
+            }
+        }
+        if far.is_hub() && sent.faults != faults {
+            sent.faults = faults;
+            frame.faults = Some(faults.to_report());
         }
         frame.is_urgent |=
             sent.awaited.take_if(|end| *end <= sent.offset && sent.unsent.is_empty()).is_some();
@@ -283,9 +326,10 @@ impl Link {
 
     fn fill(&mut self, frame: &mut Frame, bridge: &mut Bridge<'_>) -> Read {
         let Link { far, sent, .. } = self;
-        let mut cost: usize = sent.in_flight.iter().map(|(_, cost)| cost).sum();
+        let mut cost: usize = sent.in_flight.iter().map(|line| line.cost as usize).sum();
         for _ in 0..limits::READS_PER_TURN {
             while cost < limits::WINDOW_BYTES
+                && !sent.is_unrecorded
                 && let Some(mut line) = sent.unsent.pop_front()
             {
                 line.age_ms += dating::age(sent.read_at, bridge.steady());
@@ -296,7 +340,11 @@ impl Link {
                 frame.is_urgent |= !far.is_hub()
                     || cost >= limits::WINDOW_BYTES / 2
                     || line.age_ms >= limits::BACKLOG_AGE_MS;
-                sent.in_flight.push_back((line.end, line.cost()));
+                sent.in_flight.push_back(InFlight {
+                    end: line.end,
+                    cost: line.cost() as u32,
+                    is_queued_command: line.is_queued_command(),
+                });
                 frame.lines.push(line);
             }
             if !sent.unsent.is_empty() {
@@ -304,6 +352,15 @@ impl Link {
             }
             sent.unsent = VecDeque::new();
             sent.read_at = bridge.steady();
+            if let Some(offsets) = sent.renamed.as_mut().filter(|offsets| !offsets.is_empty()) {
+                let next = bridge.read_own_values(far, offsets.clone(), &mut sent.unsent);
+                offsets.start = next.unwrap_or(offsets.end);
+                // The leaf's mark must not go back, or it would get the values for all leaves again.
+                for line in &mut sent.unsent {
+                    line.first_end = Some(mem::replace(&mut line.end, sent.offset));
+                }
+                continue;
+            }
             match bridge.read(far, sent.offset, &mut sent.unsent) {
                 Read::Until(offset) => sent.offset = offset,
                 other => return other,

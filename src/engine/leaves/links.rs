@@ -6,6 +6,7 @@ use async_channel::Receiver;
 use libp2p::PeerId;
 
 use super::{
+    fault_kinds::FaultKinds,
     limits,
     link::Link,
     wire::{Frame, Greeting},
@@ -22,8 +23,8 @@ use crate::{
         rate_limit::{self, Bucket},
     },
     engine::{
-        api::Body,
-        rooms::{Arrival, Bridge, FarEnd, Outcome, Read},
+        api::{Answer, Body, Refusal},
+        rooms::{Arrival, Bridge, Crossing, FarEnd, Outcome, Read},
     },
 };
 
@@ -38,6 +39,9 @@ pub(crate) struct Links {
     /// The links that wait for a page, and those whose lines wait for a round, in the order of their turns.
     readers: VecDeque<PeerId>,
     senders: VecDeque<PeerId>,
+    /// The links whose lines wait for a commit that records the link, and the commit that is under way.
+    unrecorded: FlatSet<PeerId>,
+    recording: Option<Recording>,
     /// The senders of the round that is under way.
     round: Vec<PeerId>,
     round_ended: Instant,
@@ -50,6 +54,16 @@ pub(crate) struct Links {
     /// For [`limits::RATE`]. A bucket outlasts its link.
     rates: FlatMap<PeerId, Bucket>,
     faults: FaultList,
+    /// At a leaf: its active faults.
+    own_faults: FaultKinds,
+    /// At a hub: the faults that each leaf had at its latest contact, if it had any.
+    leaf_faults: FlatMap<PeerId, FaultKinds>,
+}
+
+/// A commit that records some links, each given by its peer and its number.
+struct Recording {
+    result: Receiver<Result<Answer, Refusal>>,
+    links: Vec<(PeerId, u32)>,
 }
 
 /// The stream's side of a link.
@@ -69,6 +83,8 @@ impl Links {
             ready: FlatSet::default(),
             readers: VecDeque::new(),
             senders: VecDeque::new(),
+            unrecorded: FlatSet::default(),
+            recording: None,
             round: Vec::new(),
             round_ended: now,
             round_due: None,
@@ -77,6 +93,8 @@ impl Links {
             due: None,
             rates: FlatMap::default(),
             faults: faults.clone(),
+            own_faults: FaultKinds::default(),
+            leaf_faults: FlatMap::default(),
         }
     }
 
@@ -86,6 +104,21 @@ impl Links {
 
     pub(crate) fn count(&self) -> usize {
         self.links.len()
+    }
+
+    /// Returns the faults that a leaf has last reported.
+    pub(super) fn faults_of(&self, leaf: &PeerId) -> FaultKinds {
+        self.leaf_faults.get(leaf).copied().unwrap_or_default()
+    }
+
+    /// Has the hub of this leaf notified if the kinds of the active faults have changed.
+    pub(super) fn report_faults(&mut self, hub: PeerId) {
+        let faults = FaultKinds::select(|kind| self.faults.has(kind));
+        if faults != self.own_faults {
+            self.own_faults = faults;
+            self.ready.insert(hub);
+            self.due = Some(self.round_ended);
+        }
     }
 
     /// Ends a peer's link, and returns this node's greeting for the next. `None`: the mark is in doubt until a round has ended.
@@ -117,7 +150,10 @@ impl Links {
         greeting: &Greeting,
         bridge: &mut Bridge<'_>,
     ) -> Option<LinkOutput> {
+        let log = bridge.ledger(&far.room)?.id;
         let crossing = bridge.crossing(&far)?;
+        crossing.on_linked(greeting.stored_log, log);
+        let Crossing { is_renamed, has_dropped_commands, .. } = *crossing;
         if far.is_hub() && std::mem::replace(&mut crossing.hub, author_of(&peer)) != crossing.hub {
             crossing.first = crossing.passed;
         }
@@ -142,10 +178,16 @@ impl Links {
         self.ends.get_or_insert(room.clone(), (false, 0)).0 = far.is_hub();
         let mut link = Box::new(Link::new(far, self.number, output, greeting.log, offset));
         link.set_clocks(bridge.steady(), greeting.clock_ms);
-        if let Some(cut_run) = gap {
-            link.begin_with_gap(cut_run);
+        // A far end that has lines of this start has had a link that was recorded.
+        link.set_recorded(greeting.stored_log == log && greeting.stored_offset > 0);
+        if gap.is_some() || has_dropped_commands {
+            link.begin_with_gap(gap);
+        }
+        if is_renamed {
+            link.begin_with_new_name();
         }
         link.begin_with_missed(missed, values);
+        self.leaf_faults.remove(&peer);
         self.links.insert(peer, link);
         self.ready.insert(peer);
         Some(LinkOutput { number: self.number, room, frames })
@@ -153,6 +195,12 @@ impl Links {
 
     pub(super) fn close(&mut self, peer: &PeerId) {
         self.links.remove(peer);
+    }
+
+    /// Ends the link of a removed leaf, and forgets its faults.
+    pub(super) fn forget(&mut self, leaf: &PeerId) {
+        self.close(leaf);
+        self.leaf_faults.remove(leaf);
     }
 
     /// Takes a frame of a link's stream. Without one, the stream has ended.
@@ -165,6 +213,11 @@ impl Links {
     ) {
         let Some(link) = self.links.get_mut(&peer).filter(|link| link.number == number) else { return };
         link.note_contact(bridge);
+        match frame.as_ref().and_then(|(frame, _)| frame.faults.as_ref()).map(FaultKinds::from_report) {
+            Some(faults) if faults.is_empty() => _ = self.leaf_faults.remove(&peer),
+            Some(faults) => self.leaf_faults.insert(peer, faults),
+            None => {}
+        }
         if frame.and_then(|(frame, bodies)| link.on_frame(frame, bodies, bridge)).is_none() {
             logs::debug!("the link with {peer} has ended");
             return self.close(&peer);
@@ -186,7 +239,12 @@ impl Links {
     }
 
     pub(crate) fn next_timeout(&self) -> Option<Instant> {
-        self.due
+        // Any time in the past makes the node poll at once.
+        if self.recording.as_ref().is_some_and(Recording::has_ended) {
+            Some(self.round_ended)
+        } else {
+            self.due
+        }
     }
 
     pub(crate) fn poll(&mut self, bridge: &mut Bridge<'_>, now: Instant) {
@@ -202,7 +260,9 @@ impl Links {
         if self.sweep_due.take_if(|due| *due <= now).is_some() || has_grown || is_clock_due {
             self.ready = self.links.keys().copied().collect();
         }
+        self.end_recording();
         self.poll_links(bridge, now);
+        self.begin_recording(bridge);
         if bridge.can_stage() && self.round_due.take_if(|due| *due <= now).is_some() {
             self.begin_round(bridge, now);
         }
@@ -213,6 +273,37 @@ impl Links {
         let round = if bridge.can_stage() { self.round_due } else { None };
         self.due =
             [has_work.then_some(now), round, self.sweep_due, self.clock_due].into_iter().flatten().min();
+    }
+
+    /// Begins one commit for all links of a room that wait for one.
+    fn begin_recording(&mut self, bridge: &mut Bridge<'_>) {
+        if self.recording.is_some() {
+            return;
+        }
+        let mut room = None;
+        let mut links = Vec::new();
+        for peer in std::mem::take(&mut self.unrecorded).iter() {
+            let Some(link) = self.links.get(peer) else { continue };
+            if *room.get_or_insert(&link.far.room) == &link.far.room {
+                links.push((*peer, link.number));
+            } else {
+                self.unrecorded.insert(*peer);
+            }
+        }
+        self.recording = room.map(|room| Recording { result: bridge.store(room), links });
+    }
+
+    /// Lets the links of a commit send when it has ended. They also do after a failure, so that a leaf with a broken disk can
+    /// deliver the lines in its memory.
+    fn end_recording(&mut self) {
+        let Some(recording) = self.recording.take_if(|recording| recording.has_ended()) else { return };
+        for (peer, number) in recording.links {
+            if let Some(link) = self.links.get_mut(&peer).filter(|link| link.number == number) {
+                link.set_recorded(true);
+                self.unrecorded.remove(&peer);
+                self.ready.insert(peer);
+            }
+        }
     }
 
     /// All readers try the present page before the first of them asks for another.
@@ -227,10 +318,13 @@ impl Links {
             if !link.far.is_hub() {
                 self.clock_due.get_or_insert(now + limits::CLOCK_INTERVAL);
             }
-            match link.poll(bridge, now) {
+            match link.poll(bridge, self.own_faults, now) {
                 Read::Until(_) => _ = self.ready.insert(*peer),
                 Read::Page if !self.readers.contains(peer) => self.readers.push_back(*peer),
                 Read::Page | Read::End => {}
+            }
+            if link.needs_commit() {
+                self.unrecorded.insert(*peer);
             }
             if link.owes_acknowledgement() || link.offset() < bridge.end(&link.far.room, link.far.is_hub()) {
                 self.sweep_due.get_or_insert(now + limits::SWEEP);
@@ -295,6 +389,17 @@ impl Links {
     }
 }
 
+impl Recording {
+    fn has_ended(&self) -> bool {
+        !self.result.is_empty() || self.result.is_closed()
+    }
+}
+
+/// Returns the subject of a hub's faults about one of its leaves.
+pub(super) fn fault_subject(name: &str) -> String {
+    format!("leaf {name}")
+}
+
 /// Makes ordinary lines of the retained values that exceed a leaf's share.
 fn limit_retained(lines: &mut [Arrival], far: &FarEnd, bridge: &mut Bridge<'_>, faults: &FaultList) {
     let ([most, least], mut values) = (limits::RETAINED_BYTES, None);
@@ -313,7 +418,7 @@ fn limit_retained(lines: &mut [Arrival], far: &FarEnd, bridge: &mut Bridge<'_>, 
                 "the leaf '{}' has {most} bytes of retained values, so further ones are not retained; delete some",
                 far.name
             );
-            faults!(faults, Kind::OverBudget).occur(&format_args!("leaf {}", far.name), why);
+            faults!(faults, Kind::OverBudget).occur(&fault_subject(&far.name), why);
         }
     }
 }

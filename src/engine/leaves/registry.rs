@@ -6,6 +6,7 @@
 //! invitation FLEET ID GROUP open|once|closed HASH EXPIRES
 //! leaf       FLEET ID GROUP NAME PEER VERSION                 ID: that of its invitation
 //! removed    FLEET ID GROUP NAME PEER VERSION
+//! former     FLEET ID GROUP NAME PEER VERSION                 a leaf before it was renamed
 //! ```
 
 use std::{collections::VecDeque, fmt::Write, path::Path};
@@ -37,6 +38,8 @@ pub(crate) struct Registry {
     pub(super) invitations: Vec<LeafInvitation>,
     /// Also the removed ones.
     pub(super) leaves: FlatMap<PeerId, Box<Enrolment>>,
+    /// The enrolments of leaves before they were renamed, the oldest first. Only the operator can reuse those names.
+    former: VecDeque<(PeerId, Enrolment)>,
     /// Boards that need the operator's approval. They are not stored, since they ask again.
     pub(super) waiting: VecDeque<Applicant>,
     is_unsaved: bool,
@@ -130,7 +133,9 @@ impl Registry {
                 hash: second.into(),
                 expires: third.parse().ok()?,
             }),
-            ("leaf" | "removed", name) if second.len() <= PEER_ID_CHARS && leaf::check_name(name).is_ok() => {
+            ("leaf" | "removed" | "former", name)
+                if second.len() <= PEER_ID_CHARS && leaf::check_name(name).is_ok() =>
+            {
                 let enrolment = Enrolment {
                     fleet,
                     invitation: id,
@@ -138,9 +143,14 @@ impl Registry {
                     name: name.parse().ok()?,
                     key: leaf::name_key(name),
                     version: version(third),
-                    is_removed: kind == "removed",
+                    is_removed: kind != "leaf",
                 };
-                self.leaves.insert(second.parse().ok()?, Box::new(enrolment));
+                let peer = second.parse().ok()?;
+                if kind == "former" {
+                    self.former.push_back((peer, enrolment));
+                } else {
+                    self.leaves.insert(peer, Box::new(enrolment));
+                }
             }
             _ => return None,
         }
@@ -158,9 +168,12 @@ impl Registry {
             };
             let _ = writeln!(text, "invitation {fleet} {id} {group} {state} {hash} {expires}");
         }
-        for (peer, enrolment) in self.leaves.iter() {
-            let Enrolment { fleet, invitation, group, name, version, is_removed, .. } = &**enrolment;
-            let kind = if *is_removed { "removed" } else { "leaf" };
+        let leaves = self
+            .leaves
+            .iter()
+            .map(|(peer, one)| (if one.is_removed { "removed" } else { "leaf" }, peer, &**one));
+        let former = self.former.iter().map(|(peer, one)| ("former", peer, one));
+        for (kind, peer, Enrolment { fleet, invitation, group, name, version, .. }) in leaves.chain(former) {
             let _ = writeln!(text, "{kind} {fleet} {invitation} {group} {name} {peer} {version}");
         }
         text
@@ -313,9 +326,7 @@ impl Registry {
     /// Lists a device as waiting, and returns the refusal that it gets.
     fn add_applicant(&mut self, applicant: Applicant) -> String {
         let name = applicant.enrolment.name.as_str();
-        let is_easy_to_type =
-            !name.starts_with('-') && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
-        let target = if is_easy_to_type { name.into() } else { label::short(&applicant.peer) };
+        let target = if leaf::is_easy_to_type(name) { name.into() } else { label::short(&applicant.peer) };
         let refusal = format!(
             "{}; it waits for 'warren approve {target}' at the hub, and --nick sets its name",
             applicant.reason
@@ -326,10 +337,11 @@ impl Registry {
         refusal
     }
 
-    /// The present and removed leaves whose names look like that of a new leaf.
+    /// The present and removed leaves whose names look like that of a new leaf, or did so before they were renamed.
     fn namesakes(&self, new: &Enrolment) -> impl Iterator<Item = (&PeerId, &Enrolment)> {
         let all = self.leaves.iter().map(|(peer, old)| (peer, &**old));
-        all.filter(move |(_, old)| old.key == new.key && old.fleet == new.fleet)
+        let former = self.former.iter().map(|(peer, old)| (peer, old));
+        all.chain(former).filter(move |(_, old)| old.key == new.key && old.fleet == new.fleet)
     }
 
     /// The leaves that have to make way if a device is approved. Version 0.5 has enrolled names that look alike, so there can
@@ -352,13 +364,30 @@ impl Registry {
         }
         self.waiting.retain(|other| other.peer != peer);
         self.close_invitations(&|one| one.id == new.invitation && one.is_once);
-        self.leaves.insert(peer, Box::new(new));
+        self.store(peer, new);
+        Ok(())
+    }
+
+    /// Gives a leaf the name and the group of `new`.
+    pub(super) fn rename(&mut self, peer: PeerId, new: Enrolment) {
+        self.former.retain(|(_, old)| old.key != new.key || old.fleet != new.fleet);
+        if let Some(old) = self.present(&peer).filter(|old| old.key != new.key).cloned() {
+            if self.former.len() >= limits::FORMER_NAMES {
+                self.former.pop_front();
+            }
+            self.former.push_back((peer, Enrolment { is_removed: true, ..old }));
+        }
+        self.store(peer, new);
+    }
+
+    /// Sets the enrolment of a leaf, whose calls then wait until the enrolment is on disk.
+    fn store(&mut self, peer: PeerId, enrolment: Enrolment) {
+        self.leaves.insert(peer, Box::new(enrolment));
         self.is_unsaved = true;
         if self.file.is_on_disk() {
             self.enrolments += 1;
             self.unstored.insert(peer, self.enrolments);
         }
-        Ok(())
     }
 
     /// Removes a leaf, or a board that waits.

@@ -6,11 +6,12 @@
 //! name cellar          once the hub has accepted the name
 //! history on           the leaf has run with a history on disk
 //! former 3fa2c01b      an invitation from before a move
+//! address /ip4/...     an address that the hub has announced, the latest first
 //! ```
 
 use std::path::Path;
 
-use libp2p::PeerId;
+use libp2p::{Multiaddr, PeerId};
 
 use super::limits;
 use crate::{
@@ -21,7 +22,7 @@ use crate::{
         text_input,
     },
     engine::rooms::private::invitation_id,
-    net::scope::peer_of,
+    net::{limits::ADDRESS_BYTES, scope::peer_of},
 };
 
 const HEADER: &str = "warren hub 1";
@@ -36,6 +37,8 @@ pub(crate) struct Uplink {
     pub(super) has_history: bool,
     /// The configuration must not lead back to these.
     former: Vec<InvitationId>,
+    /// Addresses that the hub has announced, and that the invitation lacks.
+    announced: Vec<Multiaddr>,
 }
 
 impl Uplink {
@@ -66,6 +69,7 @@ impl Uplink {
             ("name", name) => self.name = Some(name.parse().ok()?),
             ("history", "on") => self.has_history = true,
             ("former", id) => self.former.push(InvitationId::parse(id)?),
+            ("address", addr) => self.announced.push(addr.parse().ok()?),
             _ => return None,
         }
         Some(())
@@ -77,7 +81,36 @@ impl Uplink {
         text.extend(self.name.iter().map(|name| format!("name {name}\n")));
         text.extend(self.has_history.then_some("history on\n"));
         text.extend(self.former.iter().map(|id| format!("former {id}\n")));
+        text.extend(self.announced.iter().map(|addr| format!("address {addr}\n")));
         text
+    }
+
+    /// Returns all known addresses of the hub.
+    pub(super) fn addresses(&self) -> impl Iterator<Item = &Multiaddr> {
+        self.hub.iter().flat_map(|(hub, invitation)| {
+            let announced = self.announced.iter().filter(|addr| peer_of(addr) == Some(*hub));
+            invitation.addrs.iter().chain(announced.take(limits::HUB_ADDRESSES))
+        })
+    }
+
+    /// Takes the addresses that the hub announces, the best first. To spare the flash, only a new address causes a write.
+    pub(super) fn learn_addresses(&mut self, addrs: impl Iterator<Item = Multiaddr>) {
+        let Some((hub, invitation)) = &self.hub else { return };
+        let mut present = Vec::new();
+        for addr in addrs.filter_map(|addr| addr.with_p2p(*hub).ok()) {
+            let fits_file =
+                addr.len() <= ADDRESS_BYTES && addr.to_string().chars().all(|c| c.is_ascii_graphic());
+            if fits_file && !invitation.addrs.contains(&addr) && !present.contains(&addr) {
+                present.push(addr);
+            }
+        }
+        present.truncate(limits::HUB_ADDRESSES);
+        if present.iter().any(|addr| !self.announced.contains(addr)) {
+            self.announced.retain(|addr| !present.contains(addr));
+            self.announced.splice(..0, present);
+            self.announced.truncate(limits::HUB_ADDRESSES);
+            self.save();
+        }
     }
 
     pub(super) fn save(&self) {
@@ -94,6 +127,7 @@ impl Uplink {
             self.former.splice(..0, id_of(&old));
             if old_hub != hub {
                 self.name = None;
+                self.announced.clear();
             }
         }
         self.former.retain(|former| Some(*former) != id);

@@ -65,6 +65,16 @@ pub(crate) struct Frame {
     /// sends it with each command of QoS 0, and now and then in between. Version 0.5 neither sends nor reads it.
     #[prost(sint64, optional, tag = "6")]
     pub(super) clock_ms: Option<i64>,
+    /// A leaf sends this whenever the kinds of its active faults have changed. It has none at the start of a link.
+    #[prost(message, optional, tag = "7")]
+    pub(super) faults: Option<FaultReport>,
+}
+
+/// The kinds of a leaf's active faults. Their messages can name files and addresses, and only an operator may read those.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct FaultReport {
+    #[prost(string, repeated, tag = "1")]
+    pub(super) kinds: Vec<String>,
 }
 
 /// A part of a large value in the clear. One without bytes says that the hub cannot send the value.

@@ -152,6 +152,7 @@ impl Node {
         device.version = label::version(&leaf.version);
         device.backlog = (leaf.state == LeafState::Enrolled).then_some(leaf.backlog);
         device.waiting_reason = leaf.reason;
+        device.faults = leaf.faults;
         device
     }
 

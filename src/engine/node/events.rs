@@ -305,6 +305,7 @@ impl Node {
         self.connections.on_introduced(peer, id, info, now);
         self.paths.with(|paths| paths.on_introduced(peer, &info.listen_addrs, &self.connections));
         self.paired.note_addresses(peer, &self.connections.book, now);
+        self.learn_hub_addresses(peer, &info.listen_addrs);
         self.welcome_if_leaf(peer);
         let is_only_for_link = self.is_only_for_link(&peer);
         let behaviour = self.swarm.behaviour_mut();

@@ -17,7 +17,7 @@ use crate::{
     },
     engine::{
         api::{
-            Answer, Command, Refusal, Request, TunnelCommand,
+            Answer, Command, Holder, Refusal, Request, TunnelCommand,
             advice::NOTHING_TO_DO,
             reply,
             roster::{
@@ -26,7 +26,7 @@ use crate::{
             },
         },
         directory::{Directory, leaves::FoundLeaf},
-        leaves::{self, Leaves, hub_of},
+        leaves::{self, Approval, Leaves, hub_of},
         rooms::{Rooms, private::invitation_id},
         settings::{Config, Grantee},
     },
@@ -57,14 +57,22 @@ impl Node {
     pub(super) fn poll_leaves(&mut self, now: Instant) -> Option<()> {
         let (leaves, table) = (self.leaves.get_mut()?, &self.connections.table);
         leaves.poll(&mut self.rooms, &|peer| table.has(peer), now);
-        let ((hub, Invitation { room, addrs, .. }), joined) =
-            (leaves.leaf.hub()?, self.rooms.membership().order());
+        if let Some((peer, addrs)) = self.connections.same_key.take_found() {
+            leaves.hub.on_same_key(&peer, &addrs);
+        }
+        if let Some(name) = leaves.leaf.take_new_name() {
+            self.remembered.set_nick(Some(&name));
+            self.rooms.set_nick(name);
+        }
+        leaves.review(&self.rooms);
+        let (hub, Invitation { room, .. }) = leaves.leaf.hub()?;
+        let joined = self.rooms.membership().order();
         let (hub, config) = (*hub, &self.reloads.now);
         let is_only_leaf =
             joined == [room.clone()] && self.paired.list().contacts.len() <= 1 && !config.is_relay;
         let is_direct = is_only_leaf && leaves.links.has(&hub) && !table.is_relayed(&hub);
         let new = Seclusion {
-            hub: if joined.contains(room) { addrs.clone() } else { Vec::new() },
+            hub: if joined.contains(room) { leaves.leaf.addresses() } else { Vec::new() },
             is_only_leaf,
             is_direct,
         };
@@ -109,6 +117,14 @@ impl Node {
             self.welcome_if_leaf(leaf);
         }
         Some(())
+    }
+
+    /// Stores the addresses that a peer announces, if the peer is this leaf's hub.
+    pub(super) fn learn_hub_addresses(&mut self, peer: PeerId, addrs: &[Multiaddr]) {
+        if let Some(leaves) = self.leaves.get_mut() {
+            let networks = self.connections.book.networks();
+            leaves.leaf.on_announced(peer, addrs.iter().filter(|addr| networks.may_dial_peer(addr)).cloned());
+        }
     }
 
     /// Gives a connected leaf a place of its own among the connections. No leaf is ever dialled.
@@ -263,6 +279,7 @@ impl Node {
                     "this node is a leaf, and knows no members; run the command at its hub".into(),
                 ))
             }
+            Command::Nick(nick) => leaves.leaf.check_nick(nick, &self.rooms).map(|()| None),
             Command::Leave(room) if leaves.leaf.is_in(room) => {
                 leaves.leaf.on_left();
                 Ok(None)
@@ -334,13 +351,13 @@ impl Node {
                 writes.extend(self.rooms.membership_mut().keys_written());
                 sender = self.after_paired_rooms(sender);
             }
-            Answer::Roster(roster) => {
-                if let RosterChange::Leaves { removed, .. } = &roster.get()?.change
-                    && !removed.is_empty()
-                {
+            Answer::Roster(roster) => match &roster.get()?.change {
+                RosterChange::Leaves { removed, .. } if removed.is_empty() => {}
+                RosterChange::Leaves { .. } | RosterChange::LeafRenamed { .. } => {
                     writes.push(self.paired.file().written());
                 }
-            }
+                _ => {}
+            },
             _ => {}
         }
         reply(&sender, Ok(answer));
@@ -372,22 +389,47 @@ impl Node {
                 .map(|room| self.fleet_answer(&room, RosterChange::Revoked(*id)))
                 .transpose(),
             RosterCommand::RemoveLeaf(name) => self.remove_leaf(name, room, true),
-            RosterCommand::Approve(name) => {
-                let (room, peer, removed) = leaves.hub.approve(name, room, rooms, &mut leaves.links)?;
-                let access = self.end_access(&removed);
+            RosterCommand::Approve { board, is_forced } => {
+                let Approval { room, peer, replaced: removed, dropped_commands } =
+                    leaves.hub.approve(board, room, *is_forced, rooms, &mut leaves.links)?;
+                let mut access = self.end_access(&removed);
+                access.dropped_commands = dropped_commands;
                 let change = RosterChange::Leaves { approved: Some(peer), removed, closed: None, access };
                 self.fleet_answer(&room, change).map(Some)
             }
-            RosterCommand::Rename(_, name) => {
-                let membership = rooms.membership();
-                let first_private = membership.order().iter().find(|room| membership.is_private(room));
-                if let Some(room) = room.or(first_private) {
-                    leaves.hub.check_member_name(name, room, rooms)?;
-                }
-                Ok(None)
-            }
+            RosterCommand::Rename(device, name) => self.rename_leaf(device, name, room),
             _ => Ok(None),
         }
+    }
+
+    /// Renames a leaf, and revokes its permissions. For a member, it only refuses the names of leaves, and returns `None`.
+    fn rename_leaf(
+        &mut self,
+        device: &PeerName,
+        name: &RosterName,
+        room: Option<&Room>,
+    ) -> Result<Option<Answer>, Refusal> {
+        let found = self.directory().leaf(device, room, &[LeafState::Enrolled])?;
+        let (leaves, rooms) = self.leaves_and_rooms()?;
+        let Some(leaf) = found else {
+            let membership = rooms.membership();
+            let first_private = membership.order().iter().find(|room| membership.is_private(room));
+            if let Some(room) = room.or(first_private) {
+                leaves.hub.check_member_name(name, room, rooms)?;
+            }
+            return Ok(None);
+        };
+        let mut access = Box::<LeafAccess>::default();
+        let names = |leaves: &Leaves| leaves.hub.names_of(&leaf.peer);
+        let before = names(leaves);
+        let drops_commands = leaves.hub.rename(&leaf, name, rooms, &mut leaves.links)?;
+        if names(leaves) != before {
+            access.dropped_commands = drops_commands.then_some(0);
+            self.revoke_permissions(leaf.peer, &mut access);
+            access.holders.extend(self.remaining_access(leaf.peer));
+        }
+        let change = RosterChange::LeafRenamed { peer: leaf.peer, former: leaf.name, access };
+        self.fleet_answer(&leaf.room, change).map(Some)
     }
 
     fn invite_leaves(
@@ -465,16 +507,7 @@ impl Node {
             self.revoke_permissions(peer, &mut access);
             let directory = Directory::new(&self.rooms, &self.leaves, &mut self.seen);
             self.mail.with(|mail| mail.give_up(&|recipient| *recipient == peer, &directory));
-            let mut holder = self.holder(Grantee::Peer(peer));
-            let config = &self.reloads.now;
-            for (list, permission) in [(&config.allow, "connections"), (&config.mail.owners, "mailbox")] {
-                if list.contains(&peer) {
-                    holder.configured.push(permission.into());
-                }
-            }
-            if holder.name.is_some() || !holder.configured.is_empty() {
-                access.holders.push(holder);
-            }
+            access.holders.extend(self.remaining_access(peer));
             // It may not be connected.
             let _ = self.swarm.disconnect_peer_id(peer);
         }
@@ -486,6 +519,18 @@ impl Node {
             }
         }
         access
+    }
+
+    /// Describes a leaf that is still a contact, or that has permissions in the configuration.
+    fn remaining_access(&self, peer: PeerId) -> Option<Holder> {
+        let mut holder = self.holder(Grantee::Peer(peer));
+        let config = &self.reloads.now;
+        for (list, permission) in [(&config.allow, "connections"), (&config.mail.owners, "mailbox")] {
+            if list.contains(&peer) {
+                holder.configured.push(permission.into());
+            }
+        }
+        (holder.name.is_some() || !holder.configured.is_empty()).then_some(holder)
     }
 
     /// Revokes all permissions of a peer that do not come from the configuration, and ends its tunnels and transfers.

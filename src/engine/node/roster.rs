@@ -150,7 +150,7 @@ impl Node {
         let change = match command {
             RosterCommand::List => RosterChange::None,
             RosterCommand::Rollout(subject) => return self.rollout(&room, subject),
-            RosterCommand::Approve(name) | RosterCommand::RemoveLeaf(name) => {
+            RosterCommand::Approve { board: name, .. } | RosterCommand::RemoveLeaf(name) => {
                 return Err(Refusal::Private(format!(
                     "'{name}' is no leaf of this node; 'warren members' lists those"
                 )));

@@ -86,12 +86,9 @@ impl Endings {
 
     /// The latest run in a room whose last lines may be lost, or 0.
     pub(super) fn latest_cut(&self, room: &Room) -> u64 {
-        self.runs
-            .iter()
-            .filter(|ending| ending.room == key_of(room) && ending.flags & CUT != 0)
-            .map(|ending| ending.run)
-            .max()
-            .unwrap_or(0)
+        let room = key_of(room);
+        let latest = self.runs.iter().rfind(|ending| ending.room == room && ending.flags & CUT != 0);
+        latest.map_or(0, |ending| ending.run)
     }
 
     /// The run that stands for this node's restore in a room, or 0.

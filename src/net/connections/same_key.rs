@@ -27,6 +27,10 @@ use crate::{
     },
 };
 
+/// The advice to the user. A leaf's state directory also has its name and its queue, which a second board must not share.
+const REMEDY: &str = "Give one a key of its own: stop it, remove its identity.key, and start it again. If it is a leaf, remove \
+                      its whole state directory instead, and enrol it under a name of its own";
+
 const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/same-key/1.0.0");
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -47,6 +51,8 @@ pub struct SameKey {
     /// When a peer last reported that another node has the key of this one.
     warned: Option<Instant>,
     faults: FaultList,
+    /// The latest peer that was found to be two nodes, with their addresses, until the node takes it.
+    found: Option<(PeerId, [Multiaddr; 2])>,
 }
 
 impl SameKey {
@@ -56,7 +62,12 @@ impl SameKey {
 
     pub(crate) fn with_faults(streams: &Streams, faults: &FaultList) -> Self {
         let protocol = Protocol::new(streams, PROTOCOL, limits::SAME_KEY_REPORTS, true);
-        SameKey { protocol, known: heapless::Deque::new(), warned: None, faults: faults.clone() }
+        SameKey { protocol, known: heapless::Deque::new(), warned: None, faults: faults.clone(), found: None }
+    }
+
+    /// Returns the peer that was found to be two nodes since the last call, with their addresses.
+    pub(crate) fn take_found(&mut self) -> Option<(PeerId, [Multiaddr; 2])> {
+        self.found.take()
     }
 
     /// Two working connections of a peer lead to two runs of its program.
@@ -65,7 +76,7 @@ impl SameKey {
         if !self.known.iter().any(|known| *known == peer) {
             logs::warn!(
                 "two running nodes have the same key, and so the peer ID {peer}: one is at {first}, one at {second}. Each \
-                 misses messages. Give one of them a key of its own: stop it, remove its identity.key, start it again"
+                 misses messages. {REMEDY}"
             );
             if self.known.is_full() {
                 self.known.pop_front();
@@ -73,6 +84,7 @@ impl SameKey {
             // There is room now.
             let _ = self.known.push_back(peer);
         }
+        self.found = Some((peer, [first.clone(), second.clone()]));
         self.report(peer, one, second);
         self.report(peer, other, first);
     }
@@ -116,8 +128,7 @@ impl SameKey {
                 self.warned = Some(Instant::now());
                 let message = format!(
                     "another running node has the same key as this one, and so the same peer ID: {from} sees it at {addr}. \
-                     Each of the two misses messages. Give one a key of its own: stop it, remove its identity.key, start it \
-                     again"
+                     Each of the two misses messages. {REMEDY}"
                 );
                 faults!(self.faults, Kind::Identity).occur(&"shared key", message);
             }

@@ -23,13 +23,14 @@ use crate::{
 pub(super) const KEEP_INVITATION: Spec =
     switch("keep_invitation", "leave the invitation of a leaf open").fills("keepInvitation");
 
-pub(super) const APPROVE: Row = command("approve", |f| in_room(f, RosterCommand::Approve(f.peer()?)))
+pub(super) const APPROVE: Row = command("approve", approve)
     .takes(&[
         option("room", "name", "name of the room (default: the one in which it waits)").fills("room"),
+        switch("force", "replace a leaf of the same name although it is online").fills("force"),
         operand("peer", "name or peer ID of the board").fills("nick"),
     ])
     .lists(change_of_leaves)
-    .shell("approve", "Admit a board that waits at this hub. A leaf of the same name is removed.");
+    .shell("approve", "Admit a board that waits at this hub. It replaces a leaf of the same name.");
 
 pub(super) const ROLLOUT: Row = command("rollout", rollout)
     .takes(&[
@@ -41,6 +42,16 @@ pub(super) const ROLLOUT: Row = command("rollout", rollout)
 
 pub(super) fn remove(fields: &Fields) -> Result<Command, BadLine> {
     in_room(fields, RosterCommand::RemoveLeaf(fields.peer()?))
+}
+
+fn approve(fields: &Fields) -> Result<Command, BadLine> {
+    in_room(
+        fields,
+        RosterCommand::Approve {
+            board: fields.peer()?,
+            is_forced: fields.flag_if_any("force") == Some(true),
+        },
+    )
 }
 
 fn rollout(fields: &Fields) -> Result<Command, BadLine> {

@@ -45,11 +45,15 @@ pub(super) const RENAME: Row =
         .takes(&[
             option("room", "name", WHICH_ROOM).fills("room"),
             MEMBER,
-            operand("name", "a person, as ada, or a device, as ada/phone").fills("name"),
+            operand("name", "a person, as ada, a device, as ada/phone, or a leaf's NAME or GROUP/NAME")
+                .fills("name"),
         ])
-        .lists(members)
-        .shell("rename", "Name a member of a private room. This node has to be an owner.")
-        .chat("rename", "name a member of a private room");
+        .lists(|view| if view.answer.has("renamed") { change_of_leaves(view) } else { members(view) })
+        .shell(
+            "rename",
+            "Name a member of a private room, or a leaf. This node has to be an owner, or the leaf's hub.",
+        )
+        .chat("rename", "name a member of a private room, or a leaf");
 
 pub(super) const RECOVERY_CODE: Row = command("recovery_code", |f| in_room(f, RosterCommand::MakeCode))
     .takes(&[ANY_ROOM])
@@ -90,9 +94,10 @@ pub(in crate::app::frontend) fn code(answer: &JsonValue) -> String {
     )
 }
 
-/// The words for an approval, or for the removal of a leaf.
+/// The words for the approval, renaming or removal of a leaf.
 pub(super) fn change_of_leaves(view: &View<'_>) -> Vec<String> {
-    let lists = ["approved", "removed"].into_iter().filter(|list| !view.answer.list(list).is_empty());
+    let lists =
+        ["approved", "renamed", "removed"].into_iter().filter(|list| !view.answer.list(list).is_empty());
     lists.map(|list| format!("{list} the leaf {}", labels(view.answer.list(list), &|_| true))).collect()
 }
 

@@ -2,6 +2,7 @@
 //! running node, which remembers them, so that no secret is in a file that others may read.
 
 mod changes;
+mod hub;
 mod names;
 
 use std::{
@@ -429,9 +430,14 @@ impl Setup {
         // A node without a name goes by the end of its peer ID.
         let is_nameless = me.text("peerId").ends_with(me.text("nick"));
         let host = files::host_name().map(|host| host[..host.floor_char_boundary(NICK_BYTES)].to_owned());
-        let nick = self.args.nick.clone().or(if is_nameless { host } else { None });
-        if let Some(nick) = &nick {
+        if let Some(nick) = &self.args.nick {
             client.ask(&Object::command("nick").text("nick", nick))?;
+        } else if is_nameless && let Some(host) = &host {
+            match client.ask(&Object::command("nick").text("nick", host)) {
+                // A leaf keeps the name under which it is enrolled.
+                Err(CtlError::Refused(refusal)) if refusal.is("private") => {}
+                result => _ = result?,
+            }
         }
         Ok(())
     }
@@ -494,6 +500,9 @@ impl Setup {
             &vec![(0, invitation.to_string())],
             |_| Err(String::new()),
         )?;
+        if invitation.secret.as_ref().is_some_and(|secret| secret.is_leaf) {
+            return hub::await_link(client, &invitation.room);
+        }
         let _waiting = waiting(&"a member of the room");
         let is_open = &mut || {
             let roster = client.ask(&Object::command("members").show("room", &invitation.room));
@@ -501,7 +510,7 @@ impl Setup {
                 roster.value.list("devices").iter().any(|device| device.has("online") && !device.has("local"))
             })
         };
-        if invitation.secret.as_ref().is_none_or(|secret| secret.is_leaf || secret.role == Role::Keeper) {
+        if invitation.secret.as_ref().is_none_or(|secret| secret.role == Role::Keeper) {
             return Ok(());
         }
         if !until(limits::UP_MEETING, is_open) {

@@ -8,8 +8,8 @@ use crate::{
     base::features,
     base::model::{Role, roster_name::RosterName},
     engine::api::roster::{
-        Device, IfPrivate, Issue, LeafDevice, LeafState, OpenInvitation, OwnersChanged, RosterAnswer,
-        RosterChange,
+        Device, IfPrivate, Issue, LeafAccess, LeafDevice, LeafState, OpenInvitation, OwnersChanged,
+        RosterAnswer, RosterChange,
     },
 };
 
@@ -19,18 +19,27 @@ pub(super) fn answer(ok: Object, answer: &IfPrivate<RosterAnswer>) -> Object {
         fleet.leaves.iter().filter(|one| features::LEAVES.is_built && is_meant(one)).map(leaf).collect()
     };
     let ok = match change {
-        RosterChange::Leaves { .. } if !features::LEAVES.is_built => return ok,
+        RosterChange::Leaves { .. } | RosterChange::LeafRenamed { .. } if !features::LEAVES.is_built => {
+            return ok;
+        }
         RosterChange::Leaves { approved, removed, closed, access } => {
             let ok = ok
                 .show("room", &roster.room)
                 .maybe("peerId", approved.as_ref().or(removed.first()))
                 .maybe("invitationId", closed.as_ref());
-            return with_notes(ok, &notes::of_leaves(*closed, access))
-                .array("endedRights", access.revoked.iter().map(|right| string(right)))
-                .flag_if("hasRights", access.holders.iter().any(|holder| !holder.configured.is_empty()))
+            return leaf_access(with_notes(ok, &notes::of_leaves(*closed, access)), access)
+                .maybe_number(
+                    "droppedCommands",
+                    access.dropped_commands.filter(|count| *count > 0).map(f64::from),
+                )
                 .array("otherRooms", access.rooms.iter().map(|other| string(other.room.as_str())))
                 .array("approved", leaves(&|one| Some(one.peer) == *approved).into_iter())
                 .array("removed", leaves(&|one| removed.contains(&one.peer)).into_iter());
+        }
+        RosterChange::LeafRenamed { peer, former, access } => {
+            let ok = ok.show("room", &roster.room).show("peerId", peer);
+            return leaf_access(with_notes(ok, &notes::of_renaming(former, access)), access)
+                .array("renamed", leaves(&|one| one.peer == *peer).into_iter());
         }
         RosterChange::None => ok,
         RosterChange::Revoked(id) => ok.show("invitationId", id),
@@ -92,6 +101,11 @@ pub(super) fn issue(ok: Object, issue: Option<&IfPrivate<Issue>>) -> Object {
 
 pub(super) fn peers(object: Object, name: &str, peers: &[PeerId]) -> Object {
     object.array(name, peers.iter().map(|peer| string(&peer.to_base58())))
+}
+
+fn leaf_access(ok: Object, access: &LeafAccess) -> Object {
+    ok.array("endedRights", access.revoked.iter().map(|right| string(right)))
+        .flag_if("hasRights", access.holders.iter().any(|holder| !holder.configured.is_empty()))
 }
 
 fn with_notes(ok: Object, notes: &[String]) -> Object {

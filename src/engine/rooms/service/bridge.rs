@@ -5,7 +5,9 @@ mod index;
 mod outbound;
 mod prefixes;
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, ops::Range};
+
+use async_channel::Receiver;
 
 pub(crate) use self::outbound::Read;
 pub(super) use self::outbound::{BridgePage, Outbound};
@@ -22,12 +24,15 @@ use crate::{
         large::Large,
         leaf,
     },
-    engine::rooms::{
-        history::ledger::{
-            Ledger,
-            crossings::{Crossing, scope_hash},
+    engine::{
+        api::{Answer, Refusal},
+        rooms::{
+            history::ledger::{
+                Ledger,
+                crossings::{Crossing, scope_hash},
+            },
+            limits,
         },
-        limits,
     },
 };
 
@@ -161,12 +166,37 @@ impl Bridge<'_> {
             counts.length = counts.length.max(end.unwrap_or(0));
             self.outbound.on_left(room);
         }
-        let scope = &mut self.shared.log.ledger_mut(room)?.crossings.entry(far.peer).scope;
-        if std::mem::replace(scope, far.scopes[0]) != far.scopes[0] {
+        let Crossing { scope, due, .. } = *self.shared.log.ledger_mut(room)?.crossings.entry(far.peer);
+        let index = self.outbound.index(room, self.ledger(room)?.counts.length, self.shared)?;
+        if scope != far.scopes[0] {
+            let has_waiting = due.is_some_and(|due| index.next_command(scope, due).is_some());
+            let crossing = self.crossing(far)?;
+            crossing.scope = far.scopes[0];
+            if scope != 0 && !far.is_hub() {
+                crossing.is_renamed = true;
+                crossing.has_dropped_commands |= has_waiting;
+            }
             self.store_soon(room);
         }
-        self.outbound.index(room, self.ledger(room)?.counts.length, self.shared);
         self.crossing(far)
+    }
+
+    /// Like [`Self::open`], for a leaf that is enrolled but may not call for a long time.
+    pub(crate) fn expect(&mut self, far: &FarEnd) -> Option<&mut Crossing> {
+        let crossings = &self.ledger(&far.room)?.crossings;
+        let is_new = crossings.get(far.peer).is_none();
+        let restore_run = crossings.restore_run;
+        let crossing = self.open(far)?;
+        if is_new {
+            crossing.is_expected = true;
+            crossing.cut_run = restore_run;
+        }
+        Some(crossing)
+    }
+
+    /// Commits the ledger of a room at once. The receiver gets the result.
+    pub(crate) fn store(&mut self, room: &Room) -> Receiver<Result<Answer, Refusal>> {
+        self.shared.log.store_ledger(room, self.shared.clocks.now())
     }
 
     /// Forgets the positions towards a removed leaf.
@@ -196,14 +226,16 @@ impl Bridge<'_> {
     /// Whether lines for a far end may have been lost with another history or hub, with a run of a leaf, or by a restore.
     /// Returns the value that [`Crossing::cut_run`] gets when the far end has stored the gap.
     pub(crate) fn owed_gap(&mut self, far: &FarEnd, mark: Mark) -> Option<u64> {
-        let (is_foreign, cut) =
-            (is_foreign(mark, self.ledger(&far.room)?), self.sending.latest_cut(&far.room, far.is_hub()));
+        let ledger = self.ledger(&far.room)?;
+        let is_foreign = is_foreign(mark, ledger);
+        // A hub stores commands before it sends them, so only its restore counts.
+        let cut = if far.is_hub() { ledger.crossings.cut_run } else { ledger.crossings.restore_run };
         let crossing = self.crossing(far)?;
         // A new leaf has missed nothing.
-        if mark.log == 0 && !far.is_hub() {
+        if mark.log == 0 && !far.is_hub() && !crossing.is_expected {
             crossing.cut_run = cut;
         }
-        (is_foreign || cut > crossing.cut_run).then_some(cut)
+        (is_foreign || cut != 0 && cut != crossing.cut_run).then_some(cut)
     }
 
     /// The offset up to which lines may be sent. A line that a crash takes from the log can come back at another offset, and
@@ -220,6 +252,17 @@ impl Bridge<'_> {
     pub(crate) fn read(&mut self, far: &FarEnd, offset: u64, lines: &mut VecDeque<BridgedLine>) -> Read {
         let end = self.end(&far.room, far.is_hub());
         if offset < end { self.outbound.read(far, offset..end, lines, self.shared) } else { Read::End }
+    }
+
+    /// Adds the first of the retained values at some offsets that are for one leaf alone. Returns the offset at which to go on.
+    pub(crate) fn read_own_values(
+        &self,
+        far: &FarEnd,
+        offsets: Range<u64>,
+        lines: &mut VecDeque<BridgedLine>,
+    ) -> Option<u64> {
+        let own = FarEnd { scopes: far.scopes[..1].to_vec(), ..far.clone() };
+        self.outbound.read_retained(&own, offsets, lines, self.shared)
     }
 
     /// The retained large values that a leaf lacks, and that it has room for now.
@@ -246,6 +289,9 @@ impl Bridge<'_> {
         let ledger = self.shared.log.ledger_mut(&far.room)?;
         let (length, crossing) = (ledger.counts.length, ledger.crossings.get_mut(far.peer)?);
         crossing.passed = offset;
+        if due.is_none() {
+            crossing.commands = 0;
+        }
         if far.is_hub() {
             ledger.queued = ledger.queued.min(length.saturating_sub(offset));
             self.shared.log.review_queue(&far.room);

@@ -78,6 +78,11 @@ impl BridgedLine {
         self.qos == Some(0) && !self.is_retained && self.lost.is_none()
     }
 
+    /// Returns whether the line is a message that waits for a leaf, and that a board which replaces the leaf would not get.
+    pub(crate) fn is_queued_command(&self) -> bool {
+        self.qos != Some(0) && !self.is_retained && self.lost.is_none()
+    }
+
     /// Whether the line is too old to go down to a leaf.
     pub(crate) fn is_stale(&self) -> bool {
         self.is_perishable() && u128::from(self.age_ms) >= leaf::COMMAND_LIFETIME.as_millis()

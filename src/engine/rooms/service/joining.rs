@@ -79,7 +79,7 @@ impl Rooms {
         log.on_joined(room, is_private, membership.is_founded(room), clocks);
         rejoin_readers(room, &mut self.shared);
         self.sending.restore_staged(room, &mut self.shared, cx);
-        self.sending.on_joined(room, &self.shared);
+        self.sending.on_joined(room, &mut self.shared);
         self.shared.exchanges.on_alone(room);
         self.route(cx);
         Ok(())

@@ -45,7 +45,7 @@ impl Node {
 impl World {
     /// Starts a machine's node as a service with further options, and lets time pass until it takes commands.
     ///
-    /// The node has the state directory `state`, listens at a fixed port, and uses neither mDNS nor port mapping.
+    /// The node has the state directory `state`, listens at a fixed port unless it gets `--listen`, and uses neither mDNS nor port mapping.
     #[track_caller]
     pub fn start(&mut self, machine: MachineId, options: &[&str]) {
         self.launch(machine, options);
@@ -63,10 +63,11 @@ impl World {
         if !options.contains(&"--nick") {
             args.extend(["--nick", &name]);
         }
-        if !options.contains(&"--quic-only") {
+        let has_own_addresses = options.contains(&"--listen");
+        if !has_own_addresses && !options.contains(&"--quic-only") {
             args.extend(["--listen", &tcp]);
         }
-        if !options.contains(&"--tcp-only") {
+        if !has_own_addresses && !options.contains(&"--tcp-only") {
             args.extend(["--listen", &quic]);
         }
         args.extend(options);

@@ -20,6 +20,13 @@ pub(crate) struct Crossings {
     /// At a hub: the subject prefixes that members use. `None`: the hub has not begun to track them.
     #[prost(message, optional, tag = "3")]
     pub(crate) prefixes: Option<UsedPrefixes>,
+    /// This node's latest run whose last lines may be lost, or 0. The file `runs` forgets a run after a few more starts, but
+    /// a far end has to get its gap however long it is away.
+    #[prost(uint64, tag = "4")]
+    pub(crate) cut_run: u64,
+    /// The run that stands for this node's latest restore, or 0. It is kept here for the same reason.
+    #[prost(uint64, tag = "5")]
+    pub(crate) restore_run: u64,
 }
 
 /// This node's positions towards one other end.
@@ -58,6 +65,24 @@ pub(crate) struct Crossing {
     /// The latest run that a crash or a restore has cut short, and for which the other end has a gap.
     #[prost(uint64, tag = "12")]
     pub(crate) cut_run: u64,
+    /// The two starts of this node that the other end's mark can name: the one in its latest greeting, and the one that
+    /// received this greeting. The ledger remembers where they ended. Each is the lower half of a ledger's ID.
+    #[prost(fixed32, tag = "13")]
+    greeted_start: u32,
+    #[prost(fixed32, tag = "14")]
+    linked_start: u32,
+    /// At a hub: the number of commands that the leaf has not acknowledged, without retained ones and those with QoS 0.
+    #[prost(uint32, tag = "15")]
+    pub(crate) commands: u32,
+    /// At a hub: the leaf has been owed its commands since before its first call, so `cut_run` holds from then on.
+    #[prost(bool, tag = "16")]
+    pub(crate) is_expected: bool,
+    /// At a hub: the leaf has a new name, and lacks the retained values for that name.
+    #[prost(bool, tag = "17")]
+    pub(crate) is_renamed: bool,
+    /// At a hub: commands for the leaf's former name may have waited when it was renamed, so it is owed a gap.
+    #[prost(bool, tag = "18")]
+    pub(crate) has_dropped_commands: bool,
 }
 
 impl Crossings {
@@ -78,13 +103,33 @@ impl Crossings {
         &mut self.all[at]
     }
 
-    /// Notes a command at an offset, for the leaves of a scope or else for all.
-    pub(crate) fn on_command(&mut self, offset: u64, scope: Option<u32>) {
+    /// Notes a command at an offset, for the leaves of a scope or else for all. `is_counted`: see [`Crossing::commands`].
+    pub(crate) fn on_command(&mut self, offset: u64, scope: Option<u32>, is_counted: bool) {
         for crossing in
             self.all.iter_mut().filter(|crossing| scope.is_none_or(|scope| scope == crossing.scope))
         {
             crossing.due.get_or_insert(offset);
+            crossing.commands = crossing.commands.saturating_add(is_counted.into());
         }
+    }
+
+    /// Notes the latest cut run and the run of the latest restore. A 0 leaves the earlier value. Returns whether one is new.
+    pub(crate) fn note_cuts(&mut self, cut_run: u64, restore_run: u64) -> bool {
+        let mut has_changed = false;
+        for (known, run) in [(&mut self.cut_run, cut_run), (&mut self.restore_run, restore_run)] {
+            if run != 0 && run != *known {
+                *known = run;
+                has_changed = true;
+            }
+        }
+        has_changed
+    }
+
+    /// Returns whether the mark of some far end can name the start of this node that has the ID `log`.
+    pub(crate) fn needs_start(&self, log: u64) -> bool {
+        self.all
+            .iter()
+            .any(|crossing| [crossing.greeted_start, crossing.linked_start].contains(&(log as u32)))
     }
 
     pub(crate) fn has_leaves(&self) -> bool {
@@ -112,6 +157,12 @@ impl Crossing {
 
     pub(crate) fn set_received(&mut self, mark: Mark) {
         (self.log, self.offset) = (mark.log, mark.offset);
+    }
+
+    /// Notes a new link. The other end's mark names the start `greeted`, until it stores a line of the start `present`.
+    pub(crate) fn on_linked(&mut self, greeted: u64, present: u64) {
+        self.greeted_start = greeted as u32;
+        self.linked_start = present as u32;
     }
 }
 

@@ -54,8 +54,10 @@ impl Ledger {
     /// name earlier starts are treated like those of another node.
     pub(crate) fn restore(counts: Counts, state: &[u8], runs: Vec<Run>) -> Self {
         let (state, mut ledger) = (State::decode(state).unwrap_or_default(), Ledger::new());
-        let (starts, _) = state.starts.as_chunks();
-        for [id, length, changes] in &starts[starts.len().saturating_sub(limits::STARTS)..] {
+        let (starts, _) = state.starts.as_chunks::<3>();
+        let old = starts.len().saturating_sub(limits::STARTS);
+        let needed = starts[..old].iter().filter(|[id, ..]| state.crossings.needs_start(*id));
+        for [id, length, changes] in needed.chain(&starts[old..]) {
             ledger.starts.push((*id, Counts { length: *length, changes: *changes }));
             ledger.id = *id >> 32 << 32 | u64::from(ledger.id as u32);
         }
@@ -122,7 +124,8 @@ impl Ledger {
         self.floors.clone_from(&later.floors);
         self.queued += later.queued;
         // No link runs without the disk, so the later lines were never searched for commands.
-        self.crossings.on_command(length, None);
+        self.crossings.on_command(length, None, false);
+        self.crossings.note_cuts(later.crossings.cut_run, later.crossings.restore_run);
         if let Some(prefixes) = &mut self.crossings.prefixes {
             prefixes.require_search(length..self.counts.length);
         }

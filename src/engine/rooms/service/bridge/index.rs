@@ -1,6 +1,10 @@
 //! Where a room's log has something for a leaf, so that a hub need not read the readings of all leaves for each. Pure.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+    time::Duration,
+};
 
 use crate::{
     base::model::{
@@ -23,7 +27,9 @@ pub(super) struct Index {
     commands: BTreeMap<(u32, u64), u32>,
     /// The bytes of each retained value, by scope and subject. The history may have dropped some.
     values: BTreeMap<(u32, u64), u32>,
-    /// The number of values after they were last pruned.
+    /// The scope, offset and subject of each retained value that this node sends. A later value may have replaced it.
+    outgoing: BTreeSet<(u32, u64, u64)>,
+    /// The number of entries in `values` and `outgoing` after they were last pruned.
     pruned: usize,
     /// For recent commands that reached the hub late, by offset: their time of arrival, and their delay.
     delays: BTreeMap<u64, (Steady, Duration)>,
@@ -68,19 +74,36 @@ impl Index {
         self.delays.get(&offset).map_or(0, |(_, delay)| delay.as_millis() as u64)
     }
 
-    /// Notes a retained value. One without bytes is a deletion. `is_retained`: whether the history has a value of a subject.
-    pub(super) fn add_value(
-        &mut self,
-        scope: u32,
-        subject: u64,
-        bytes: usize,
-        is_retained: &dyn Fn(u64) -> bool,
-    ) {
-        if self.values.len() > 2 * self.pruned {
-            self.values.retain(|(_, subject), _| is_retained(*subject));
-            self.pruned = self.values.len();
+    /// Forgets the values that the history has dropped or replaced, whenever their number has doubled.
+    ///
+    /// `offset_of` returns `None` for a subject without a retained value, and otherwise that value's offset if it has one.
+    pub(super) fn prune(&mut self, offset_of: &dyn Fn(u64) -> Option<Option<u64>>) {
+        if self.values.len() + self.outgoing.len() > 2 * self.pruned {
+            self.values.retain(|(_, subject), _| offset_of(*subject).is_some());
+            self.outgoing.retain(|(_, offset, subject)| offset_of(*subject).flatten() == Some(*offset));
+            self.pruned = self.values.len() + self.outgoing.len();
         }
+    }
+
+    /// Notes a retained value. One without bytes is a deletion.
+    pub(super) fn add_value(&mut self, scope: u32, subject: u64, bytes: usize) {
         self.values.insert((scope, subject), bytes as u32);
+    }
+
+    /// Notes the offset of a retained value that this node sends to its far ends.
+    pub(super) fn add_outgoing_value(&mut self, scope: u32, offset: u64, subject: u64) {
+        self.outgoing.insert((scope, offset, subject));
+    }
+
+    /// Returns the offsets and subjects of a scope's outgoing values at some offsets, in the order of the log.
+    pub(super) fn outgoing_values(
+        &self,
+        scope: u32,
+        offsets: Range<u64>,
+    ) -> impl Iterator<Item = (u64, u64)> {
+        let values =
+            self.outgoing.range((scope, offsets.start, 0)..(scope, offsets.end.max(offsets.start), 0));
+        values.map(|(_, offset, subject)| (*offset, *subject))
     }
 
     /// The subjects of a scope's retained values, with their bytes.

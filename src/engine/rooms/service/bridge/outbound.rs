@@ -89,14 +89,19 @@ impl Outbound {
         let values =
             data.into_iter().flat_map(|data| data.values()).filter(|value| leaf::is_downward(value.subject));
         // Lost lines may have been for any leaf.
-        let gap = (lost > 0).then(|| (leaf::ALL, offset - u64::from(lost), lost));
+        let gap = (lost > 0).then(|| (leaf::ALL, offset - u64::from(lost), lost, false));
+        let is_retained = data.is_some_and(|data| data.is_retained);
+        let commands =
+            values.map(|value| (value.subject, offset, post.lines, !is_retained && value.qos != 0));
         let mut is_command = false;
-        for (subject, offset, lines) in
-            gap.into_iter().chain(values.map(|value| (value.subject, offset, post.lines)))
-        {
+        for (subject, offset, lines, is_counted) in gap.into_iter().chain(commands) {
             let scope = scope_hash(subject);
             index.add_command(scope, offset, lines);
-            ledger.crossings.on_command(offset, (leaf::scope(subject) != leaf::ALL).then_some(scope));
+            ledger.crossings.on_command(
+                offset,
+                (leaf::scope(subject) != leaf::ALL).then_some(scope),
+                is_counted,
+            );
             // An old retained value has taken no offset, and a leaf could not say that it has passed the value.
             ledger.counts.length = ledger.counts.length.max(offset + 1);
             is_command = true;
@@ -126,7 +131,7 @@ impl Outbound {
         let wanted =
             self.next_wanted(far, offset, shared).map_or(offsets.end, |wanted| wanted.min(offsets.end));
         if wanted > offset {
-            return self.read_retained(far, offset..wanted, lines, shared).unwrap_or(Read::Until(wanted));
+            return Read::Until(self.read_retained(far, offset..wanted, lines, shared).unwrap_or(wanted));
         }
         let log = self.indexes.get(&far.room).map(|index| index.log);
         let Some(page) =
@@ -156,7 +161,7 @@ impl Outbound {
         let end =
             self.retained(far, hole.clone(), shared).first().map_or(hole.end, |entry| entry.offsets().start);
         if end == offset {
-            return self.read_retained(far, hole, lines, shared).unwrap_or(Read::End);
+            return self.read_retained(far, hole, lines, shared).map_or(Read::End, Read::Until);
         }
         // At a hub, most of the missing lines were for others.
         let lost = if far.is_hub() { (end - offset).try_into().unwrap_or(u32::MAX) } else { 0 };
@@ -170,13 +175,14 @@ impl Outbound {
         lines_of(far, entries.last()?, shared).pop()
     }
 
-    fn read_retained(
+    /// Adds the far end's retained values at the first of these offsets that has any. Returns the offset after them.
+    pub(super) fn read_retained(
         &self,
         far: &FarEnd,
         offsets: Range<u64>,
         lines: &mut VecDeque<BridgedLine>,
         shared: &Shared,
-    ) -> Option<Read> {
+    ) -> Option<u64> {
         let values = self.retained(far, offsets, shared);
         let (last, others) = values.split_last()?;
         let Range { start, end } = last.offsets();
@@ -186,17 +192,22 @@ impl Outbound {
             );
         }
         lines.extend(lines_of(far, last, shared));
-        Some(Read::Until(end))
+        Some(end)
     }
 
     /// The far end's retained values at the first of these offsets that has any. Only old values share an offset.
     fn retained<'a>(&self, far: &FarEnd, offsets: Range<u64>, shared: &'a Shared) -> Vec<&'a Entry> {
-        let (Some(index), mut found) = (self.indexes.get(&far.room), Vec::new()) else { return Vec::new() };
-        for (subject, _) in far.scopes.iter().flat_map(|scope| index.values(*scope)) {
-            let last = shared.log.history().last(&far.room, subject);
-            found.extend(
-                last.filter(|entry| entry.offset.is_some_and(|(offset, _)| offsets.contains(&offset))),
-            );
+        let Some(index) = self.indexes.get(&far.room) else { return Vec::new() };
+        let mut found: Vec<&Entry> = Vec::new();
+        for scope in &far.scopes {
+            let mut present =
+                index.outgoing_values(*scope, offsets.clone()).filter_map(|(offset, subject)| {
+                    let entry = shared.log.history().last(&far.room, subject)?;
+                    (offset_of(entry) == Some(offset)).then_some(entry)
+                });
+            let Some(first) = present.next() else { continue };
+            found.push(first);
+            found.extend(present.take_while(|entry| offset_of(entry) == offset_of(first)));
         }
         let first = found.iter().map(|entry| entry.offsets().start).min();
         found.retain(|entry| Some(entry.offsets().start) == first);
@@ -230,17 +241,25 @@ fn recall(room: &Room, entry: &Entry, shared: &Shared) -> Option<Post> {
 }
 
 fn add_value(index: &mut Index, room: &Room, post: &Post, shared: &Shared) {
-    if let Some(data) =
-        post.message.as_ref().and_then(|message| message.content.data()).filter(|data| data.is_retained)
+    let data = post.message.as_ref().and_then(|message| message.content.data());
+    let Some(data) = data.filter(|data| data.is_retained) else { return };
+    let last = |subject| shared.log.history().last(room, subject);
+    let scope = scope_hash(data.subject.as_str());
+    let subject = data.subject.hash();
+    index.prune(&|subject| last(subject).map(offset_of));
+    let bytes = if data.bytes.is_empty() { 0 } else { data.bytes.len() + data.series.len() };
+    index.add_value(scope, subject, bytes);
+
+    let is_leaf = shared.log.crossings(room).is_some_and(|crossings| crossings.get(Crossing::HUB).is_some());
+    if leaf::is_downward(data.subject.as_str()) != is_leaf
+        && let Some(offset) = last(subject).and_then(offset_of)
     {
-        let is_retained = |subject| shared.log.history().last(room, subject).is_some();
-        index.add_value(
-            scope_hash(data.subject.as_str()),
-            data.subject.hash(),
-            if data.bytes.is_empty() { 0 } else { data.bytes.len() + data.series.len() },
-            &is_retained,
-        );
+        index.add_outgoing_value(scope, offset, subject);
     }
+}
+
+fn offset_of(entry: &Entry) -> Option<u64> {
+    entry.offset.map(|(offset, _)| offset)
 }
 
 /// Notes for how long a command with QoS 0 was on its way from its author to this hub.

@@ -105,6 +105,11 @@ impl RoomLog {
         self.store().is_some_and(|store| store.archive.was_away)
     }
 
+    /// Returns the ID of a room's ledger, which changes whenever the ledger is loaded anew.
+    pub(crate) fn ledger_id(&self, room: &Room) -> Option<u64> {
+        Some(self.logged(room)?.order.ledger.id)
+    }
+
     pub(crate) fn crossings(&self, room: &Room) -> Option<&Crossings> {
         Some(&self.logged(room)?.order.ledger.crossings)
     }

@@ -29,10 +29,11 @@ use crate::{
 };
 
 impl Sending {
-    pub(crate) fn on_joined(&mut self, room: &Room, shared: &Shared) {
+    pub(crate) fn on_joined(&mut self, room: &Room, shared: &mut Shared) {
         let (state, own) = (shared.log.logged(room), author_of(&shared.membership.local()));
         self.endings.on_joined(room, &|run| state?.order.ledger.get((own, run)));
         self.endings.tell_of_restore(room, shared.clocks.hybrid().now(), shared.clocks.steady());
+        self.note_cuts(room, shared);
         self.runs.insert(room.clone(), OwnRun::new(shared.clocks.now()));
         self.writers.on_joined(room);
     }

@@ -96,9 +96,15 @@ impl Sending {
         });
     }
 
-    /// The latest run whose last lines may be lost, or 0. A hub stores commands before it sends them, so only its restore counts.
-    pub(crate) fn latest_cut(&self, room: &Room, is_leaf: bool) -> u64 {
-        if is_leaf { self.endings.latest_cut(room) } else { self.endings.restore_run(room) }
+    /// Copies the runs for which far ends are owed a gap into the ledger of a room that was just joined.
+    pub(super) fn note_cuts(&self, room: &Room, shared: &mut Shared) {
+        if self.staging.get().is_some()
+            && let Some(crossings) = shared.log.ledger_mut(room).map(|ledger| &mut ledger.crossings)
+            && crossings.note_cuts(self.endings.latest_cut(room), self.endings.restore_run(room))
+            && !crossings.all.is_empty()
+        {
+            shared.log.commit_ledger(room, shared.clocks.now());
+        }
     }
 
     pub(crate) fn take_outcome(&mut self) -> Option<Outcome> {

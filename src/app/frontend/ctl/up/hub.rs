@@ -1,0 +1,54 @@
+//! Waits until the hub of a new leaf has accepted or refused it.
+
+use std::time::Duration;
+
+use tinyjson::JsonValue;
+
+use super::super::{CtlError, client::ControlClient, limits, service::until};
+use crate::{
+    app::frontend::json::{Object, Reading, value::field},
+    base::{
+        faults::Kind,
+        features,
+        model::{Room, leaf},
+        standard_streams::waiting,
+    },
+};
+
+/// How long a refusal has to last. A hub that has just started refuses until its disk is ready, and the leaf calls three
+/// more times meanwhile.
+const REFUSAL_WAIT: Duration = Duration::from_secs(4);
+
+/// Fails with the reason unless this leaf gets a link to its hub.
+pub(super) fn await_link(client: &mut ControlClient, room: &Room) -> Result<(), CtlError> {
+    let devices = Object::command("devices").show("room", room);
+    // A running node of version 0.5 does not have the command.
+    if !features::LEAVES.is_built || client.ask(&devices).is_err() {
+        return Ok(());
+    }
+    let is_linked = |client: &mut ControlClient| {
+        client.ask(&devices).is_ok_and(|answer| {
+            let mut others = answer.value.list("devices").iter().filter(|device| !device.has("local"));
+            others.any(|hub| field(hub, "online") == Some(&JsonValue::Boolean(true)))
+        })
+    };
+    let _waiting = waiting(&"the hub");
+    if !until(limits::UP_MEETING, &mut || is_linked(client) || refusal(client).is_some()) {
+        let status = client.ask(&Object::command("status"))?.value;
+        let advice = status.text("advice");
+        return Err(CtlError::Failed(format!(
+            "this node is set up, but has not reached its hub yet: {advice}"
+        )));
+    }
+    until(REFUSAL_WAIT, &mut || is_linked(client));
+    refusal(client).map_or(Ok(()), |why| Err(CtlError::Failed(format!("this node is set up, but {why}"))))
+}
+
+/// Returns why the leaf has no link although it has reached its hub.
+fn refusal(client: &mut ControlClient) -> Option<String> {
+    let status = client.ask(&Object::command("status")).ok()?.value;
+    let mut faults = status.list("faults").iter();
+    let fault = faults
+        .find(|fault| fault.text("kind") == Kind::Unavailable.word() && fault.text("subject") == leaf::HUB)?;
+    Some(fault.text("message").into())
+}
