@@ -42,6 +42,9 @@ struct Options {
     /// the numbers of the faults to keep, such as 0,3 or none (default: all)
     #[argh(option, from_str_fn(parse_faults))]
     faults: Option<Vec<usize>>,
+    /// give each room a hub and leaves; some seeds then restart one of them 200 times in an outage
+    #[argh(switch)]
+    leaves: bool,
     /// print the plan and all events of each seed
     #[argh(switch)]
     trace: bool,
@@ -108,7 +111,7 @@ fn stay_on_processor(job: usize) {
 fn run_seeds(options: &Options, seeds: &Mutex<Range<u64>>, totals: &Mutex<Totals>) {
     let next_seed = || seeds.lock().expect("no thread has panicked").next();
     while let Some(seed) = next_seed() {
-        let mut plan = Plan::draw(seed);
+        let mut plan = Plan::draw(seed, options.leaves);
         if let Some(faults) = &options.faults {
             plan = plan.with_faults(faults);
         }
@@ -177,9 +180,10 @@ fn explain_failure(options: &Options, mut plan: Plan, mut report: Report) -> Str
     let numbers: Vec<_> = faults.iter().map(usize::to_string).collect();
     let numbers = if numbers.is_empty() { "none".into() } else { numbers.join(",") };
     let seed = plan.seed;
+    let leaves = if plan.is_about_leaves { " --leaves" } else { "" };
     format!(
         "{events}\n{plan}seed {seed} breaks {promise:?} at {time:.3?}: {text}\n\
-         To see all events: tests/sim/run {seed} --faults {numbers} --trace\n\n"
+         To see all events: tests/sim/run {seed}{leaves} --faults {numbers} --trace\n\n"
     )
 }
 

@@ -15,8 +15,17 @@ pub(crate) const FAULTS_END: Duration = Duration::from_secs(480);
 const BUSY_BEFORE: Duration = Duration::from_secs(3);
 const BUSY_AFTER: Duration = Duration::from_secs(12);
 
+/// The restarts of a sensor that a timer boots through a long outage. That is far more than any list of starts remembers.
+const MANY_RESTARTS: u32 = 200;
+
+/// One in so many plans with leaves has that many restarts. Each of them takes as long as five other plans.
+const MANY_RESTARTS_RARITY: u64 = 25;
+
 /// The device that creates the room.
 pub(crate) const OWNER: usize = 0;
+
+/// The device that is a leaf in each plan about leaves.
+const FIRST_LEAF: usize = 2;
 
 const NAMES: [&str; 8] = ["ada", "bob", "cy", "dee", "eve", "flo", "gus", "hal"];
 
@@ -36,6 +45,8 @@ pub(crate) struct Plan {
     pub(crate) devices: Vec<Device>,
     /// The member at which leaves enrol.
     pub(crate) hub: usize,
+    /// Whether the plan was drawn for testing leaves. It then has at least one, from the beginning.
+    pub(crate) is_about_leaves: bool,
     pub(crate) faults: Vec<Fault>,
     /// The times around the faults, in which devices publish often. They stay the same when faults are left out.
     pub(crate) busy_times: Vec<Range<Duration>>,
@@ -129,9 +140,9 @@ pub(crate) enum Ending {
 }
 
 impl Plan {
-    pub(crate) fn draw(seed: u64) -> Self {
+    pub(crate) fn draw(seed: u64, is_about_leaves: bool) -> Self {
         let mut rng = Rng::with_seed(seed).fork();
-        let is_private = rng.u8(..5) > 0;
+        let is_private = rng.u8(..5) > 0 || is_about_leaves;
         let has_small_histories = rng.u8(..8) == 0;
         let mut plan = Plan {
             seed,
@@ -142,6 +153,7 @@ impl Plan {
             padding: if has_small_histories || rng.u8(..4) == 0 { 2000 } else { 0 },
             devices: Vec::new(),
             hub: rng.usize(..2),
+            is_about_leaves,
             faults: Vec::new(),
             busy_times: Vec::new(),
         };
@@ -149,6 +161,9 @@ impl Plan {
         let count = rng.usize(3..=8).min(rng.usize(3..=8));
         for index in 0..count {
             plan.devices.push(plan.draw_device(index, has_small_histories, &mut rng));
+        }
+        if is_about_leaves && seed.is_multiple_of(MANY_RESTARTS_RARITY) {
+            plan.draw_many_restarts(&mut rng);
         }
         for _ in 0..rng.usize(1..=3) {
             match rng.u8(..8) {
@@ -183,7 +198,9 @@ impl Plan {
     }
 
     fn draw_device(&self, index: usize, has_small_histories: bool, rng: &mut Rng) -> Device {
+        let is_first_leaf = self.is_about_leaves && index == FIRST_LEAF;
         let role = match rng.u8(..10) {
+            _ if is_first_leaf => Role::Leaf,
             0..4 if self.is_private && index >= 2 => Role::Leaf,
             4 if self.is_private && index >= 2 => Role::Ephemeral,
             _ => Role::Member,
@@ -195,7 +212,7 @@ impl Plan {
             2 => Storage::Lazy,
             _ => Storage::Synced,
         };
-        let joins_late = index >= 2 && rng.u8(..4) == 0;
+        let joins_late = index >= 2 && rng.u8(..4) == 0 && !is_first_leaf;
         Device {
             name: NAMES[index],
             role,
@@ -261,6 +278,14 @@ impl Plan {
         self.add(device, FaultKind::Cut { others, is_one_way: false }, start..end);
         self.add(other, FaultKind::Restart(draw_ending(rng)), start..other_back);
         self.add(device, FaultKind::Restart(draw_ending(rng)), restart..end);
+    }
+
+    /// Draws one long outage in which a leaf or its hub restarts again and again.
+    fn draw_many_restarts(&mut self, rng: &mut Rng) {
+        let device = if rng.bool() { FIRST_LEAF } else { self.hub };
+        let kind = FaultKind::RestartsInOutage { count: MANY_RESTARTS, ending: draw_ending(rng) };
+        let start = time_in(FAULT_TIMES.start..60, rng);
+        self.add(device, kind, start..start + MANY_RESTARTS * Duration::from_secs(2));
     }
 
     /// Adds a fault if it makes sense beside those that were drawn before, and returns whether it does.
