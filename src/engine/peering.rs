@@ -7,6 +7,7 @@ mod dialer;
 mod leases;
 pub(crate) mod limits;
 mod liveness;
+mod near_misses;
 mod peer_records;
 mod pruner;
 mod settings;
@@ -103,6 +104,7 @@ pub struct Connections {
     strained_dials: Option<Bucket>,
     /// Dials of candidates that are under way.
     dialing: Dialing,
+    near_misses: near_misses::NearMisses,
     /// When there may be a candidate to dial.
     due: Option<Instant>,
     /// When to look for unused connections.
@@ -257,6 +259,7 @@ impl Connections {
             is_strained: false,
             strained_dials: None,
             dialing: Dialing::new(),
+            near_misses: near_misses::NearMisses::default(),
             due: (!settings.is_static).then_some(now),
             prune_due: now + limits::UNUSED_PEER,
             checks: Checks::new(streams),

@@ -56,6 +56,7 @@ mod with_quic;
 #[doc(hidden)]
 pub mod yamux;
 
+pub(crate) use self::upgrade::HandshakeError;
 #[doc(hidden)]
 pub use self::{
     netlink::local_networks,

@@ -1,9 +1,11 @@
-//! The reason that a node reports when a member has left.
+//! Members that leave or are removed: the reason that a node reports, and what a removed member can still read.
 
-use warren_sim::{MachineId, World};
+use std::time::Duration;
+
+use warren_sim::{MachineId, World, serde_json::json};
 
 use crate::{
-    room::{MEMORY, public_room, seconds},
+    room::{MEMORY, ROOM, private_room, public_room, seconds},
     simulate,
 };
 
@@ -27,5 +29,26 @@ fn a_member_that_crashes_and_returns_has_not_said_goodbye() {
         assert_eq!([goodbyes(world, ada.machine), goodbyes(world, bob.machine)], [0, 0]);
         world.stop(cy.machine);
         world.wait_until("a proper stop is reported", |world| goodbyes(world, ada.machine) == 1);
+    });
+}
+
+#[test]
+fn a_member_that_has_missed_a_removal_waits_for_an_owner_whose_dial_has_crossed_its_own() {
+    simulate(|world| {
+        let [ada, bob, cy] = private_room(world, [MEMORY; 3]);
+        let at_bob = bob.follow(world);
+        let at_ada = ada.follow(world);
+        world.stop(cy.machine);
+        world.cut(ada.machine, bob.machine);
+        world.ok(ada.machine, json!({"cmd": "remove", "room": ROOM, "peerId": world.peer_id(bob.machine)}));
+        world.run_for(seconds(30));
+
+        world.change_link(ada.machine, cy.machine, |link| link.delay = Duration::from_millis(200));
+        world.ok(ada.machine, json!({"cmd": "connect", "addr": world.address(cy.machine)}));
+        cy.start(world);
+        cy.publish(world, "secret");
+        world.wait_until("the owner has the message", |world| at_ada.texts(world) == ["secret"]);
+        assert!(world.has_logged(cy.machine, "Handshake failed"), "the dials have not crossed");
+        assert!(at_bob.texts(world).is_empty());
     });
 }

@@ -386,7 +386,7 @@ impl Node {
         self.connections.set_findable(is_findable, now);
         self.connections.poll(&self.rooms, messages, &mut self.swarm, now);
         if self.rooms.membership().private().is_settling() {
-            self.rooms.membership_mut().set_pending_peers(self.connections.pending_peers());
+            self.rooms.membership_mut().set_pending_peers(self.connections.pending_peers(now));
         }
     }
 

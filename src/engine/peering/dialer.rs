@@ -17,7 +17,7 @@ use crate::{
     net::{
         connections::{
             address_book::Source,
-            dial_error::{describe, host_error, other_peer},
+            dial_error::{describe, has_failed_in_handshake, host_error, other_peer},
             limits,
             table::{ConnectionTable, PendingPeer},
         },
@@ -51,18 +51,21 @@ impl Connections {
         }
     }
 
-    /// The peers that are being dialled, or have yet to identify themselves.
-    pub(crate) fn pending_peers(&self) -> Vec<PendingPeer> {
+    /// The peers that are being dialled, have just answered a dial, or have yet to identify themselves.
+    pub(crate) fn pending_peers(&self, now: Instant) -> Vec<PendingPeer> {
         let mut pending = Vec::new();
         let named = self.bootstraps.dials().filter_map(|(_, addrs)| target(addrs));
         // A dial may go on although the peer has connected by another way.
         for peer in named.chain(self.dialing.values().map(|dial| dial.peer)) {
             if !self.table.has(&peer) {
-                pending.push(PendingPeer { peer, is_connected: false });
+                pending.push(PendingPeer { peer, is_online: false });
             }
         }
+        for peer in self.near_misses.expected(now).filter(|peer| !self.table.has(peer)) {
+            pending.push(PendingPeer { peer, is_online: true });
+        }
         for (&peer, _) in self.table.peers.iter().filter(|(_, entry)| entry.agent.is_none()) {
-            pending.push(PendingPeer { peer, is_connected: true });
+            pending.push(PendingPeer { peer, is_online: true });
         }
         pending
     }
@@ -212,6 +215,9 @@ impl Connections {
         let peer = peer.filter(|_| !(super::HAS_COMEBACKS && self.comebacks.has_dial(id)));
         if let Some(peer) = peer {
             self.note_failure(peer, error, rooms, now);
+            if features::PRIVATE.is_built && has_failed_in_handshake(error) {
+                self.near_misses.add(peer, now);
+            }
         }
         let why = describe(error);
         let level = if matches!(error, DialError::LocalPeerId { .. }) {

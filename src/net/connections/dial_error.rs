@@ -10,7 +10,7 @@ use crate::{
     base::metrics::DialOutcome,
     net::{
         named_hosts::HostError,
-        transport::{dns::LookupError, refused_peer},
+        transport::{HandshakeError, dns::LookupError, refused_peer},
     },
 };
 
@@ -121,6 +121,15 @@ pub fn outcome(error: &DialError) -> DialOutcome {
 pub(crate) fn other_peer(error: &TransportError<io::Error>) -> Option<&str> {
     let TransportError::Other(e) = error else { return None };
     sources(e).find_map(refused_peer)
+}
+
+/// Returns whether a dial has failed only after the other end had answered. That happens when two nodes dial each other from
+/// their listening ports at the same time: TCP makes one connection of the two, on which both act as the dialler.
+pub(crate) fn has_failed_in_handshake(error: &DialError) -> bool {
+    let DialError::Transport(attempts) = error else { return false };
+    attempts.iter().any(|(_, error)| {
+        matches!(error, TransportError::Other(e) if sources(e).any(|source| source.is::<HandshakeError>()))
+    })
 }
 
 fn is_unknown_name(error: &TransportError<io::Error>) -> bool {

@@ -92,10 +92,11 @@ pub(crate) fn boot_id(agent: &str) -> Option<u32> {
     u32::from_str_radix(number, 16).ok()
 }
 
-/// A peer that is being dialled, or that has connected and not yet identified itself.
+/// A peer that is being dialled, or that has answered and not yet identified itself.
 pub(crate) struct PendingPeer {
     pub(crate) peer: PeerId,
-    pub(crate) is_connected: bool,
+    /// The peer has answered, so a longer wait is likely to pay.
+    pub(crate) is_online: bool,
 }
 
 impl ConnectionTable {

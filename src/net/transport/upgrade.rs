@@ -23,8 +23,18 @@ pub(super) async fn upgrade(
     Ok((peer, StreamMuxerBox::new(yamux.muxer(io, is_dialer))))
 }
 
+/// The other end has accepted a connection, but the two have not agreed on its protocols or keys.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct HandshakeError(io::Error);
+
+/// The error of an upgrade. The transports around this one pass on only its source, so the source is what callers can find.
+#[derive(Debug, thiserror::Error)]
+#[error("Handshake failed: {0}")]
+struct UpgradeError(#[source] HandshakeError);
+
 fn failed(error: io::Error) -> io::Error {
-    io::Error::new(error.kind(), format!("Handshake failed: {error}"))
+    io::Error::new(error.kind(), UpgradeError(HandshakeError(error)))
 }
 
 /// The dialer does not wait for the listener to agree, which saves a round trip.

@@ -126,7 +126,7 @@ impl Questions {
             }
         }
         for pending in self.pending.iter().filter(|pending| known.may_have_notice(&pending.peer)) {
-            patience = patience.max(if pending.is_connected { NOTICE_TIMEOUT } else { NOTICE_SETTLE });
+            patience = patience.max(if pending.is_online { NOTICE_TIMEOUT } else { NOTICE_SETTLE });
         }
         Some(proven.at + patience)
     }

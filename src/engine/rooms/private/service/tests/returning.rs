@@ -26,7 +26,7 @@ impl Return {
     }
 
     fn expect(&mut self, peer: PeerId, is_connected: bool) {
-        self.family.nodes[BOB].set_pending_peers(vec![PendingPeer { peer, is_connected }]);
+        self.family.nodes[BOB].set_pending_peers(vec![PendingPeer { peer, is_online: is_connected }]);
     }
 
     fn identify(&mut self, other: usize) {
