@@ -5,7 +5,7 @@ use std::time::Duration;
 use warren_sim::{MachineId, World, serde_json::json};
 
 use crate::{
-    room::{MEMORY, ROOM, private_room, public_room, seconds},
+    room::{MEMORY, Member, ROOM, private_room, public_room, seconds},
     simulate,
 };
 
@@ -32,23 +32,42 @@ fn a_member_that_crashes_and_returns_has_not_said_goodbye() {
     });
 }
 
+/// Removes a member that is cut off from the owner, while a third one is stopped.
+fn remove_unnoticed(world: &mut World, owner: &Member, removed: &Member, absent: &Member) {
+    world.stop(absent.machine);
+    world.cut(owner.machine, removed.machine);
+    world.ok(owner.machine, json!({"cmd": "remove", "room": ROOM, "peerId": world.peer_id(removed.machine)}));
+    world.run_for(seconds(30));
+}
+
 #[test]
 fn a_member_that_has_missed_a_removal_waits_for_an_owner_whose_dial_has_crossed_its_own() {
     simulate(|world| {
         let [ada, bob, cy] = private_room(world, [MEMORY; 3]);
         let at_bob = bob.follow(world);
         let at_ada = ada.follow(world);
-        world.stop(cy.machine);
-        world.cut(ada.machine, bob.machine);
-        world.ok(ada.machine, json!({"cmd": "remove", "room": ROOM, "peerId": world.peer_id(bob.machine)}));
-        world.run_for(seconds(30));
-
+        remove_unnoticed(world, &ada, &bob, &cy);
         world.change_link(ada.machine, cy.machine, |link| link.delay = Duration::from_millis(200));
         world.ok(ada.machine, json!({"cmd": "connect", "addr": world.address(cy.machine)}));
         cy.start(world);
         cy.publish(world, "secret");
         world.wait_until("the owner has the message", |world| at_ada.texts(world) == ["secret"]);
         assert!(world.has_logged(cy.machine, "Handshake failed"), "the dials have not crossed");
+        assert!(at_bob.texts(world).is_empty());
+    });
+}
+
+#[test]
+fn a_removed_member_cannot_fetch_a_queued_message_before_a_distant_owner_has_answered() {
+    simulate(|world| {
+        let [ada, bob, cy] = private_room(world, [MEMORY; 3]);
+        let at_bob = bob.follow(world);
+        let at_ada = ada.follow(world);
+        remove_unnoticed(world, &ada, &bob, &cy);
+        world.change_link(ada.machine, cy.machine, |link| link.delay = Duration::from_millis(150));
+        cy.start(world);
+        cy.publish(world, "secret");
+        world.wait_until("the owner has the message", |world| at_ada.texts(world) == ["secret"]);
         assert!(at_bob.texts(world).is_empty());
     });
 }

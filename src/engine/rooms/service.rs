@@ -402,6 +402,7 @@ impl Rooms {
     pub(crate) fn on_lost(&mut self, peer: &PeerId, was_in_mesh: bool) {
         self.shared.clocks.hybrid_mut().on_disconnected(peer);
         self.shared.log.hurry_commit();
+        self.recovery.on_lost(peer);
         for room in self.shared.membership.on_lost(peer, was_in_mesh, &self.shared.clocks) {
             self.shared.exchanges.on_alone(&room);
             self.shared.log.in_order(&room, Order::unsettle, &self.shared.clocks);

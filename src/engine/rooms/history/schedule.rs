@@ -81,6 +81,13 @@ impl Schedule {
         };
     }
 
+    /// Moves the exchange that is due with a neighbour to a later time.
+    pub(crate) fn put_off(&mut self, room: &Room, peer: PeerId, at: Instant) {
+        if let Some(due) = self.due.get_mut(&(room.clone(), peer)) {
+            due.at = at;
+        }
+    }
+
     /// What is due with a neighbour.
     pub(crate) fn sweep(&self, room: &Room, peer: PeerId) -> Sweep {
         self.due.get(&(room.clone(), peer)).map_or(Sweep::ALL, |due| due.sweep)

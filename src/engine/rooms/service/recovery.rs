@@ -45,7 +45,21 @@ use crate::{
     net::{connections::limits::ROOM_LINKS, gossip::Router, protocols::StreamEvent},
 };
 
+/// How long this node puts off an exchange of its own while [`is_withheld`] holds. A key is confirmed within a few round trips.
+const WITHHELD_RETRY: Duration = Duration::from_millis(100);
+
+/// The most exchanges that wait while [`is_withheld`] holds. A further peer is refused, and tries again.
+const WITHHELD_CALLS: usize = 16;
+
+/// An exchange that a peer has begun, and that this node has not answered yet.
+struct WithheldCall {
+    room: Room,
+    peer: PeerId,
+    greeting: StreamEvent<ExchangeResult>,
+}
+
 pub(super) struct Recovery {
+    withheld: Vec<WithheldCall>,
     /// The exchanges whose envelopes are yet to be validated, the oldest first.
     received: VecDeque<Received>,
     /// The channel on which the tasks of exchanges ask for data from the log. Each task has at most one errand open.
@@ -67,6 +81,7 @@ pub(super) struct Recovery {
 impl Recovery {
     pub(super) fn new(now: Instant) -> Self {
         Recovery {
+            withheld: Vec::new(),
             received: VecDeque::new(),
             errands: async_channel::unbounded(),
             errand: None,
@@ -132,7 +147,8 @@ impl Recovery {
         }
         let received = (!self.received.is_empty() && !shared.log.is_behind()).then_some(now);
         let exchanges = shared.exchanges.next_timeout().filter(|_| self.received.len() < HISTORY_RECEIVED);
-        received.into_iter().chain(exchanges).chain([self.due]).min()
+        let released = self.withheld.iter().any(|call| !is_withheld(&call.room, shared)).then_some(now);
+        received.into_iter().chain(exchanges).chain(released).chain([self.due]).min()
     }
 
     /// Expires messages and compares each room with some neighbour, if that is due.
@@ -161,8 +177,17 @@ impl Recovery {
         self.idle_rounds == 0
     }
 
-    /// Begins the exchanges that are due.
+    /// The last connection to a peer is closed.
+    pub(super) fn on_lost(&mut self, peer: &PeerId) {
+        self.withheld.retain(|call| call.peer != *peer);
+    }
+
+    /// Begins the exchanges that are due, and answers those that no longer have to wait.
     pub(super) fn begin_exchanges(&mut self, shared: &mut Shared, cx: &mut Context<'_>) {
+        while let Some(index) = self.withheld.iter().position(|call| !is_withheld(&call.room, shared)) {
+            let call = self.withheld.remove(index);
+            self.on_exchange(call.greeting, |_| true, shared, cx);
+        }
         while self.received.len() < HISTORY_RECEIVED
             && let Some((room, peer)) = shared.exchanges.next_due(shared.clocks.now())
         {
@@ -171,6 +196,10 @@ impl Recovery {
                 let mut subscribers = state.topic.into_iter().flat_map(|topic| cx.mesh.subscribers(topic));
                 state.members.is_neighbour(&peer) || subscribers.any(|other| *other == peer)
             });
+            if is_there && is_withheld(&room, shared) {
+                shared.exchanges.schedule.put_off(&room, peer, shared.clocks.now() + WITHHELD_RETRY);
+                continue;
+            }
             let Sweep { from, needed, terms, halvings, has_pushed: only_fetches, is_optional, .. } =
                 shared.exchanges.schedule.sweep(&room, peer);
             let halvings = halvings.max(if shared.log.is_short() { SHORT_HALVINGS } else { 0 });
@@ -219,46 +248,58 @@ impl Recovery {
         shared: &mut Shared,
         cx: &mut Context<'_>,
     ) -> Option<Ended> {
-        let offer = match &event {
-            StreamEvent::Done(ExchangeResult::Greeted(caller, hello, _)) if is_connected(&caller.peer) => {
-                self.offer_for(&caller.peer, hello, shared, cx)
+        let mut offer = None;
+        if let StreamEvent::Done(ExchangeResult::Greeted(caller, hello, _)) = &event
+            && is_connected(&caller.peer)
+            && let Some((room, pass)) = requested_room(&caller.peer, hello, shared)
+        {
+            if is_withheld(&room, shared) {
+                let peer = caller.peer;
+                self.withhold(WithheldCall { room, peer, greeting: event }, shared);
+                return None;
             }
-            _ => None,
-        };
+            offer = self.offer_for(&caller.peer, hello, room, pass, shared, cx);
+        }
         let (offer, link) = offer.map(|(room, offer, link)| ((room, offer), link)).unzip();
         shared.exchanges.handle(event, shared.clocks.now(), link, |_, _, _| offer)
     }
 
-    /// The room that a peer asks for, and what to bring to the exchange, if this node may share it.
+    fn withhold(&mut self, call: WithheldCall, shared: &mut Shared) {
+        // The wait for a confirmation is bounded from the first proof on.
+        shared.membership.privacy_mut().keys.on_other_proof(&call.room, shared.clocks.now());
+        self.withheld.retain(|other| other.peer != call.peer || other.room != call.room);
+        if self.withheld.len() < WITHHELD_CALLS {
+            self.withheld.push(call);
+        }
+    }
+
+    /// Builds this node's side of an exchange that a peer has begun, unless this node is too busy.
     fn offer_for(
         &self,
         peer: &PeerId,
         hello: &Hello,
+        room: Room,
+        pass: Pass,
         shared: &Shared,
         cx: &mut Context<'_>,
     ) -> Option<(Room, Offer, Link)> {
-        let topic = hello.room().filter(|_| self.received.len() < HISTORY_RECEIVED)?;
-        // A private room without a key has no topic, and must not be taken for the public one of its name.
-        let mut open = shared
-            .membership
-            .joined()
-            .iter()
-            .filter(|(_, state)| state.topic.is_some())
-            .map(|(room, _)| room);
-        let room =
-            open.find(|room| shared.membership.privacy().keys.topic(room).is_some_and(|name| name == topic))?;
-        let pass = Some(shared.membership.pass(room, peer)).filter(|pass| pass.accepts(&hello.proof))?;
+        if self.received.len() >= HISTORY_RECEIVED {
+            return None;
+        }
         cx.metrics.recalled(Recall::Answered);
         let window = hello.window();
-        let mut offer = self.offer(room, peer, window, pass, shared)?;
-        offer.own.window.terms = window.terms.map(|_| own_terms(room, shared));
+        let mut offer = self.offer(&room, peer, window, pass, shared)?;
+        offer.own.window.terms = window.terms.map(|_| own_terms(&room, shared));
         // A member page compares by time alone. After a long absence it needs old chat, so a room that keeps its chat for ever
         // offers all of it.
-        if features::HISTORY.is_built && window.terms.is_none() && shared.log.age(room, true) == Duration::MAX
+        if features::HISTORY.is_built
+            && window.terms.is_none()
+            && shared.log.age(&room, true) == Duration::MAX
         {
-            offer.since = shared.log.logged(room)?.since(shared.clocks.time(), shared.clocks.now());
+            offer.since = shared.log.logged(&room)?.since(shared.clocks.time(), shared.clocks.now());
         }
-        Some((room.clone(), offer, self.link(room, peer, usize::MAX, shared)))
+        let link = self.link(&room, peer, usize::MAX, shared);
+        Some((room, offer, link))
     }
 
     /// Builds this node's side of an exchange. The offer only names a window, whose messages the exchange reads later.
@@ -349,6 +390,26 @@ impl Recovery {
         Some(has_served)
     }
 }
+
+/// Returns the room that a peer asks for, if the peer has proved that it may read the room.
+fn requested_room(peer: &PeerId, hello: &Hello, shared: &Shared) -> Option<(Room, Pass)> {
+    let topic = hello.room()?;
+    let membership = &shared.membership;
+    // A private room without a key has no topic, and must not be taken for the public one of its name.
+    let mut open =
+        membership.joined().iter().filter(|(_, state)| state.topic.is_some()).map(|(room, _)| room);
+    let room = open.find(|room| membership.privacy().keys.topic(room).is_some_and(|name| name == topic))?;
+    let pass = membership.pass(room, peer);
+    pass.accepts(&hello.proof).then(|| (room.clone(), pass))
+}
+
+/// Returns whether this node must not share a room's history yet. It has queued messages, and the peer that would get them
+/// may have been removed while this node was away.
+fn is_withheld(room: &Room, shared: &Shared) -> bool {
+    shared.membership.private().is_unconfirmed(room)
+        && shared.log.logged(room).is_some_and(|state| state.order.ledger.queued > 0)
+}
+
 /// Ends the waits in a room that are over, and asks neighbours for what is missing.
 pub(super) fn poll_order(room: &Room, mesh: &Router, shared: &mut Shared) {
     let now = shared.clocks.now();

@@ -111,6 +111,18 @@ impl PrivateRooms {
         }
     }
 
+    /// Notes that a peer has proved in another protocol that it has the same key.
+    pub(crate) fn on_other_proof(&mut self, name: &Room, now: Instant) {
+        if let Some(known) = self.rooms.get_mut(name).filter(|known| known.is_joined && !known.is_confirmed) {
+            known.on_proven(now);
+        }
+    }
+
+    /// Returns whether an owner may have changed the key of a room without this node's knowledge.
+    pub(crate) fn is_unconfirmed(&self, name: &Room) -> bool {
+        features::PRIVATE.is_built && self.rooms.get(name).is_some_and(|known| !known.is_confirmed)
+    }
+
     /// Whether a key is proven and not yet confirmed. Then [`Self::poll`] needs [`Self::set_pending_peers`] first.
     pub(crate) fn is_settling(&self) -> bool {
         features::PRIVATE.is_built && self.rooms.iter().any(|(_, known)| known.proven.is_some())
