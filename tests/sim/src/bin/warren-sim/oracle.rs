@@ -110,7 +110,12 @@ impl Oracle<'_> {
                 return self.fail(Promise::Progress, record.end, author, "takes no messages at the end", &[]);
             };
             let id = MessageId { author, number };
-            if self.is_meant_for(id, reader) && self.delivery(reader, id).is_none() {
+            // Without `queue`, a node refuses a message if all other members were removed.
+            let mut others = record.plan.all_but(author).into_iter();
+            let is_rightly_refused = record.message(id).outcome == Outcome::Refused
+                && !record.plan.devices[author].queues
+                && !others.any(|other| self.is_in_room(other));
+            if !is_rightly_refused && self.is_meant_for(id, reader) && self.delivery(reader, id).is_none() {
                 return self.fail(
                     Promise::Progress,
                     record.end,
