@@ -56,7 +56,7 @@ pub use self::{
     tunnels::{Call, OpenChannel, TunnelCommand},
 };
 pub(crate) use self::{
-    answer::{Answer, RoomLinks, Storage},
+    answer::{Answer, Neglected, RoomLinks, Storage},
     command::{Command, SendMode, Start},
     event::{Departure, Event},
     refusal::Refusal,

@@ -418,8 +418,7 @@ mod tests {
                 reaches: Box::default(),
                 mainline: Some(Box::new(dht)),
                 faults: Box::default(),
-                unjoined: Box::default(),
-                leaves: Box::default(),
+                neglected: Box::default(),
             },
         );
         let parts = [

@@ -291,7 +291,7 @@ twins! {
         Status(
             me, stats, diagnosis;
             traffic: [0; 2], today: [0; 2], keep_bytes: None, reaches: Box::default(), mainline: None,
-            faults: Box::default(), unjoined: Box::default(), leaves: Box::default()
+            faults: Box::default(), neglected: Box::default()
         ),
     ]
     lists History(room)

@@ -35,6 +35,14 @@ pub(crate) struct RoomLinks {
     pub(crate) leaves: Vec<(PeerId, Option<Nick>)>,
 }
 
+/// The rooms and leaves that the user may have forgotten.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Neglected {
+    /// The private rooms whose keys the node has, and that it is not in.
+    pub(crate) unjoined: Vec<Room>,
+    pub(crate) leaves: LeafAlerts,
+}
+
 /// The answer to a command that succeeded.
 #[derive(Clone, Debug)]
 pub(crate) enum Answer {
@@ -116,9 +124,7 @@ pub(crate) enum Answer {
         /// `None`: the mainline DHT is off.
         mainline: Option<Box<MainlineStatus>>,
         faults: Box<[StandingFault]>,
-        /// The private rooms whose keys the node has, and that it is not in.
-        unjoined: Box<[Room]>,
-        leaves: Box<LeafAlerts>,
+        neglected: Box<Neglected>,
     },
     /// To `Command::Nat`.
     Nat(NatInfo),

@@ -8,7 +8,7 @@ use super::{Node, bodies::Publication, monitoring};
 use crate::{
     base::{accounts::Account, features, model::PeerName},
     engine::{
-        api::{Answer, Command, MailCommand, Refusal, Request, reply},
+        api::{Answer, Command, MailCommand, Neglected, Refusal, Request, reply},
         directory::Directory,
         rooms::limits,
         settings,
@@ -356,7 +356,7 @@ impl Node {
         self.api.today.update(SystemTime::now());
         let faults = self.api.faults.standing(now);
         let (stats, budget) = (Box::new(self.stats()), Some(self.rooms.log().keep().bytes));
-        let leaves = Box::new(self.leaf_alerts());
+        let leaves = self.leaf_alerts();
         Answer::Status {
             me: self.who_am_i(),
             stats,
@@ -367,8 +367,7 @@ impl Node {
             reaches: self.rooms.reaches().into(),
             mainline: self.mainline_status(),
             faults: faults.into(),
-            unjoined: self.rooms.membership().unjoined().into(),
-            leaves,
+            neglected: Box::new(Neglected { unjoined: self.rooms.membership().unjoined(), leaves }),
         }
     }
 }

@@ -23,20 +23,19 @@ pub(super) fn answer(ok: Object, answer: &Answer) -> Object {
         reaches,
         mainline,
         faults,
-        unjoined,
-        leaves,
+        neglected,
     } = answer
     else {
         return ok;
     };
     let ok = if features::MAINLINE.is_built { self::mainline(ok, mainline.as_deref()) } else { ok };
     let ok = super::stats(who_am_i(memory_usage(bytes_today(ok, today)), me), stats);
-    let ok = super::devices::alerts(ok, leaves);
+    let ok = super::devices::alerts(ok, &neglected.leaves);
     self::diagnosis(super::traffic(ok, Some(traffic)), diagnosis)
         .maybe_number("keepBytes", keep_bytes.map(|bytes| bytes as f64))
         .array("histories", reaches.iter().map(reach))
         .array("faults", faults.iter().map(fault))
-        .array("unjoinedRooms", unjoined.iter().map(|room| string(room.as_str())))
+        .array("unjoinedRooms", neglected.unjoined.iter().map(|room| string(room.as_str())))
 }
 
 fn bytes_today(object: Object, [from, to]: &[u64; 2]) -> Object {
