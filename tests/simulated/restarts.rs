@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use warren_sim::{Follower, World, serde_json::json};
+use warren_sim::{Errno, Follower, World, serde_json::json};
 
 use crate::{
-    numbered::{Author, follow_with, link_down, meet, numbers_read, restart, stored},
+    numbered::{Author, follow_with, has_fault, link_down, meet, number_of, numbers_read, restart, stored},
     room::{Member, ROOM, seconds},
     simulate,
     topology::linked_room,
@@ -231,6 +231,31 @@ fn messages_that_a_node_loses_in_a_crash_and_fetches_again_are_read_once() {
         site.follower.resume(world);
         assert_eq!(site.reunite(world).0, [0, 1, 2]);
         assert_eq!(stored(world, &site.collector), 5, "the lost messages are back");
+    });
+}
+
+#[test]
+fn a_message_from_during_a_stop_is_shown_once_if_the_disk_comes_late() {
+    simulate(|world| {
+        let mut site = Site::connected(world, DISK);
+        let collector = site.collector.machine;
+        let count_shown = |world: &World| {
+            world.node_events(collector).iter().filter(|event| number_of(event) == Some(2)).count()
+        };
+        world.change_link(site.sensor.machine, collector, |link| link.delay = Duration::from_millis(60));
+        // The node stores this message, but gives it no place in its log while it stops.
+        site.writer.submit(world, 1);
+        world.stop(collector);
+
+        world.disk_faults(collector).error = Some(Errno::IO);
+        site.collector.start(world);
+        world.wait_until("the message is fetched again", |world| count_shown(world) == 1);
+        world.disk_faults(collector).error = None;
+        world.poll_until("the disk is back", |world| !has_fault(world, &site.collector, "not_stored"));
+        assert_eq!(count_shown(world), 1);
+        restart(world, &site.collector);
+        assert_eq!(site.reunite(world), (vec![0, 1, 2], vec![]));
+        assert_eq!(count_shown(world), 1);
     });
 }
 

@@ -57,7 +57,8 @@ impl RoomLog {
                 store.archive.write(&room, Write::Forget, clocks.now());
                 continue;
             }
-            store.load(stored, membership.privacy(), &mut self.history);
+            let joined = self.rooms.get(&room).map(|state| &state.order.ledger);
+            store.load(stored, joined, membership.privacy(), &mut self.history);
             if let Some(state) = self.rooms.get_mut(&room)
                 && let Some(ledger) = store.parked.remove(&room)
             {

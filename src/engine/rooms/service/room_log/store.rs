@@ -10,7 +10,7 @@ use super::{LoggedRoom, RoomLog};
 use crate::{
     base::{
         faults::{FaultList, Kind, faults},
-        flat::FlatMap,
+        flat::{FlatMap, FlatSet},
         logs,
         model::{
             Room, Timestamp,
@@ -133,22 +133,37 @@ impl Store {
             imported,
         };
         for stored in opened.rooms {
-            store.load(stored, privacy, history);
+            store.load(stored, None, privacy, history);
         }
         store.deny(settings.deny, now);
         (store, opened.steady)
     }
 
     /// Parks a stored room, and fills the history with its retained values. What the node has of the room follows behind.
-    pub(super) fn load(&mut self, stored: StoredRoom, privacy: &Privacy, history: &mut History) {
+    /// `joined`: the ledger with which the node has been in the room while the disk was away.
+    pub(super) fn load(
+        &mut self,
+        stored: StoredRoom,
+        joined: Option<&Ledger>,
+        privacy: &Privacy,
+        history: &mut History,
+    ) {
         let StoredRoom { room, length, changes, .. } = stored;
         let mut ledger = Ledger::restore(Counts { length, changes }, &stored.state, stored.runs);
         ledger.disk_floors = stored.floors;
-        history.shift_offsets(&room, length, &|entry| ledger.has(entry.author(), entry.place));
+        // A stored message without an offset may have arrived again meanwhile. Readers have then got the copy in memory.
+        let (arrived, waiting): (Vec<Entry>, Vec<Entry>) = stored
+            .waiting
+            .into_iter()
+            .partition(|entry| joined.is_some_and(|joined| joined.has(entry.author(), entry.place)));
+        let arrived: FlatSet<_> = arrived.iter().map(|entry| entry.id).collect();
+        let is_stored =
+            |entry: &Entry| ledger.has(entry.author(), entry.place) && !arrived.contains(&entry.id);
+        history.shift_offsets(&room, length, &is_stored);
         self.parked.remove(&room).iter().for_each(|later| ledger.append(later));
         self.retain(&room, stored.retained, privacy, history);
         self.parked.insert(room.clone(), ledger);
-        self.unopened.insert(room.clone(), [stored.waiting, stored.large]);
+        self.unopened.insert(room.clone(), [waiting, stored.large]);
         self.conversations.retain(|other| *other != room);
         self.conversations.extend(stored.keeps_conversation.then_some(room));
     }
