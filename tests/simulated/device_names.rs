@@ -391,6 +391,9 @@ fn the_readings_of_a_muted_leaf_are_hidden_at_the_hub_alone() {
         for round in 0..3 {
             for (name, leaf) in leaves {
                 publish(world, leaf, &format!("{name}/{round}"), name);
+            }
+            // Readings that come together can share an envelope.
+            for (name, _) in leaves {
                 stored(world, site.member, &format!("{name}/{round}"));
             }
         }

@@ -212,6 +212,8 @@ pub(super) fn entry(one: &JsonValue) -> String {
         _ if one.has("waiting") => (label(one), Some(one.text("peerId").into())),
         _ if one.has("local") => (label(one), Some("this node".into())),
         _ if one.has("online") => (label(one), Some("online".into())),
+        // Of the leaves, only a removed one has no backlog. The hub has forgotten its last contact, too.
+        _ if one.text("role") == "leaf" && !one.has("backlog") => (label(one), Some("removed".into())),
         _ => (label(one), time("lastSeenMs", "last seen ").or(Some("not seen here".into()))),
     };
     let (when, old) =

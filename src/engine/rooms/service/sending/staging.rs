@@ -119,7 +119,7 @@ impl Sending {
         shared: &mut Shared,
     ) -> Option<Vec<(Body, SealedMessage)>> {
         let mut envelopes: Vec<(Body, SealedMessage)> = Vec::new();
-        while let Some((data, count)) = pack(lines) {
+        while let Some((data, count)) = pack(alike_muted(room, lines, shared)) {
             let body = Body::Said(Content::Data(data));
             let earlier = envelopes.iter().rfind(|(other, _)| other.retained() == body.retained());
             let seen: Version = earlier
@@ -229,6 +229,12 @@ fn pack(lines: &[Arrival]) -> Option<(Data, usize)> {
         data.series = first.value().unnumbered_series();
     }
     Some((data, 1))
+}
+
+/// Returns the first lines, as long as all or none of them are of muted leaves. Frontends hide only whole envelopes.
+fn alike_muted<'a>(room: &Room, lines: &'a [Arrival], shared: &Shared) -> &'a [Arrival] {
+    let is_muted = |(line, _): &Arrival| shared.membership.is_of_muted_leaf(room, &line.subject);
+    lines.chunk_by(|one, next| is_muted(one) == is_muted(next)).next().unwrap_or_default()
 }
 
 #[cfg(test)]
