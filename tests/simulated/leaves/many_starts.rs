@@ -78,6 +78,8 @@ fn the_crash_of_a_lazy_leaf_is_reported_after_many_further_runs() {
         leaf.start(world);
 
         let texts = restart_often(world, &leaf, "buoy/rain", MANY_RUNS);
+        // The dials of the earlier runs have to time out first, or one of them could break the new connection.
+        world.run_for(seconds(30));
         world.set_isolated(leaf.machine, false);
         let mut read = read_until(world, &follower, &texts[MANY_RUNS - 1]);
         read.retain(|text| text != "perhaps lost");
