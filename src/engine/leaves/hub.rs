@@ -386,7 +386,7 @@ impl Hub {
         let dropped_commands = replaced.first().and_then(|old| Self::waiting_commands(old, &room, rooms));
         self.registry.enrol(peer, new).map_err(Refusal::Private)?;
         if let Some(mut bridge) = rooms.bridge() {
-            bridge.expect(&far);
+            bridge.open_in_advance(&far);
         }
         for old in &replaced {
             self.remove(*old, true, rooms, links);

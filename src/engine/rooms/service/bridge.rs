@@ -182,7 +182,7 @@ impl Bridge<'_> {
     }
 
     /// Like [`Self::open`], for a leaf that is enrolled but may not call for a long time.
-    pub(crate) fn expect(&mut self, far: &FarEnd) -> Option<&mut Crossing> {
+    pub(crate) fn open_in_advance(&mut self, far: &FarEnd) -> Option<&mut Crossing> {
         let crossings = &self.ledger(&far.room)?.crossings;
         let is_new = crossings.get(far.peer).is_none();
         let restore_run = crossings.restore_run;
