@@ -152,6 +152,23 @@ fn a_leaf_lists_itself_and_its_hub() {
 }
 
 #[test]
+fn a_hub_lists_the_faults_of_a_leaf() {
+    simulate(|world| {
+        let hub = Hub::alone(world);
+        let mut leaf = hub.add_leaf(world, "attic");
+        world.stop(leaf.machine);
+        // A leaf that starts under another nickname has a fault.
+        leaf.options.extend(["--nick".into(), "loft".into()]);
+        leaf.start(world);
+        world.poll_until("the hub has the fault", |world| {
+            device(world, hub.machine, "attic")["faults"][0]["kind"] == "configuration"
+        });
+        let lines = printed(world, hub.machine, &[ROOM]);
+        assert!(lines[1].contains(" fault configuration ("), "{lines:#?}");
+    });
+}
+
+#[test]
 fn public_rooms_list_the_members_that_are_online() {
     simulate(|world| {
         let [ada, _bob] = public_room(world, [MEMORY; 2]);
@@ -188,6 +205,7 @@ fn the_status_of_a_hub_names_a_few_of_the_leaves_that_wait() {
         world.ok(hub.machine, json!({"cmd": "approve", "nick": "a"}));
         let status = world.ok(hub.machine, json!({"cmd": "status"}));
         assert_eq!(status["waitingLeaves"]["count"], 5);
+        assert_eq!(status.get("overdueLeaves"), None, "the approved leaf has had no time to connect");
     });
 }
 

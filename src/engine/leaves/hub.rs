@@ -385,8 +385,12 @@ impl Hub {
         let far = FarEnd::leaf(room.clone(), author_of(&peer), new.name.as_str());
         let dropped_commands = replaced.first().and_then(|old| Self::waiting_commands(old, &room, rooms));
         self.registry.enrol(peer, new).map_err(Refusal::Private)?;
-        if let Some(mut bridge) = rooms.bridge() {
-            bridge.open_in_advance(&far);
+        // The approval counts as a contact. Otherwise the leaf would be overdue until its next call.
+        let now = seconds(rooms);
+        if let Some(mut bridge) = rooms.bridge()
+            && let Some(crossing) = bridge.open_in_advance(&far)
+        {
+            crossing.seen = now;
         }
         for old in &replaced {
             self.remove(*old, true, rooms, links);

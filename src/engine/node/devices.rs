@@ -11,7 +11,6 @@ use crate::{
         model::{
             Nick, Role, Room, Subject, label,
             leaf::{self, LeafRoom},
-            roster_name::are_alike,
         },
     },
     engine::{
@@ -20,6 +19,7 @@ use crate::{
             devices::{DeviceFault, DeviceRole, DeviceStatus, LeafAlerts, LeafNames, NoLeaf},
             roster::{Device, LeafDevice, LeafState, RosterAnswer, RosterChange},
         },
+        directory::leaves::{LeafEntry, LeafList},
         rooms::members::Members,
     },
 };
@@ -184,11 +184,12 @@ impl Node {
         let Some((leaf::TO, name)) = leaf::scope(subject.as_str()).split_once('/') else {
             return crossings?.has_leaves().then_some(NoLeaf::OtherSubject);
         };
-        let fleet = self.fleet(room, None);
-        if fleet.leaves.is_empty() && fleet.invitations.is_empty() {
+        let mut leaves = LeafList::all(&self.leaves, &self.rooms);
+        leaves.retain(|leaf| leaf.room == room);
+        if leaves.is_empty() && self.fleet(room, None).invitations.is_empty() {
             return None;
         }
-        warn_of_name(name, room, &fleet.leaves).map(NoLeaf::UnknownName)
+        warn_of_name(name, room, &leaves).map(NoLeaf::UnknownName)
     }
 
     fn unix_seconds(&self) -> u32 {
@@ -227,13 +228,13 @@ fn sentence_about(leaves: &LeafNames, singular: &str, plural: &str) -> String {
 }
 
 /// The warning for a message under `to/NAME/`, unless an enrolled leaf has exactly that name.
-fn warn_of_name(name: &str, room: &Room, leaves: &[LeafDevice]) -> Option<String> {
+fn warn_of_name(name: &str, room: &Room, leaves: &[LeafEntry<'_>]) -> Option<String> {
     let has = |state| leaves.iter().any(|leaf| leaf.state == state && leaf.name.as_str() == name);
     if has(LeafState::Enrolled) {
         return None;
     }
-    let is_similar =
-        |leaf: &&LeafDevice| leaf.state == LeafState::Enrolled && are_alike(leaf.name.as_str(), name);
+    let key = leaf::name_key(name);
+    let is_similar = |leaf: &&LeafEntry<'_>| leaf.state == LeafState::Enrolled && leaf.key == key;
     let problem = if has(LeafState::Waiting) {
         format!("the leaf '{name}' still waits for 'warren approve'")
     } else if let Some(similar) = leaves.iter().find(is_similar) {
