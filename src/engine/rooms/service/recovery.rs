@@ -20,6 +20,7 @@ use crate::{
         logs,
         metrics::Recall,
         model::{Room, Timestamp},
+        mutex::Mutex,
     },
     engine::{
         api::Stats,
@@ -55,7 +56,8 @@ const WITHHELD_CALLS: usize = 16;
 struct WithheldCall {
     room: Room,
     peer: PeerId,
-    greeting: StreamEvent<ExchangeResult>,
+    /// The mutex is never locked. It keeps the public type `Rooms` `Sync`, which a stream is not.
+    greeting: Mutex<StreamEvent<ExchangeResult>>,
 }
 
 pub(super) struct Recovery {
@@ -186,7 +188,7 @@ impl Recovery {
     pub(super) fn begin_exchanges(&mut self, shared: &mut Shared, cx: &mut Context<'_>) {
         while let Some(index) = self.withheld.iter().position(|call| !is_withheld(&call.room, shared)) {
             let call = self.withheld.remove(index);
-            self.on_exchange(call.greeting, |_| true, shared, cx);
+            self.on_exchange(call.greeting.into_inner(), |_| true, shared, cx);
         }
         while self.received.len() < HISTORY_RECEIVED
             && let Some((room, peer)) = shared.exchanges.next_due(shared.clocks.now())
@@ -255,7 +257,7 @@ impl Recovery {
         {
             if is_withheld(&room, shared) {
                 let peer = caller.peer;
-                self.withhold(WithheldCall { room, peer, greeting: event }, shared);
+                self.withhold(WithheldCall { room, peer, greeting: Mutex::new(event) }, shared);
                 return None;
             }
             offer = self.offer_for(&caller.peer, hello, room, pass, shared, cx);
