@@ -94,7 +94,7 @@ impl Leaf {
     /// Refuses a nickname other than the name under which this node is enrolled.
     pub(crate) fn check_nick(&self, nick: &Nick, rooms: &Rooms) -> Result<(), Refusal> {
         match self.enrolment(rooms) {
-            Some((room, name)) if name != nick => Err(Refusal::Private(format!(
+            Some((room, name)) if name != nick => Err(Refusal::Contact(format!(
                 "this node is the leaf '{name}' of '{room}', and only its hub can rename it; run there: {}",
                 rename_command(name, nick)
             ))),

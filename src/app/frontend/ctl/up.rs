@@ -435,7 +435,7 @@ impl Setup {
         } else if is_nameless && let Some(host) = &host {
             match client.ask(&Object::command("nick").text("nick", host)) {
                 // A leaf keeps the name under which it is enrolled.
-                Err(CtlError::Refused(refusal)) if refusal.is("private") => {}
+                Err(CtlError::Refused(refusal)) if refusal.is("contact") => {}
                 result => _ = result?,
             }
         }
