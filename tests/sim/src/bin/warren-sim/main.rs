@@ -75,8 +75,41 @@ struct Totals {
     real_time: Duration,
 }
 
+impl Options {
+    fn program(&self) -> PathBuf {
+        let beside = || env::current_exe().expect("this program exists").with_file_name("warren");
+        self.warren.clone().unwrap_or_else(beside)
+    }
+
+    fn check(&self) -> Result<(), String> {
+        if self.seeds.is_empty() {
+            return Err(format!(
+                "'{:?}' has no seed; the end of a range is not included, so 0..3 has three",
+                self.seeds
+            ));
+        }
+        if !self.program().is_file() {
+            return Err(format!(
+                "'{}' is no program; build warren first, or give --warren",
+                self.program().display()
+            ));
+        }
+        for &fault in self.faults.iter().flatten() {
+            let has_fault = |seed| fault < Plan::draw(seed, self.leaves).faults.len();
+            if !self.seeds.clone().any(has_fault) {
+                return Err(format!("there is no fault {fault}; --trace lists the faults of a seed"));
+            }
+        }
+        Ok(())
+    }
+}
+
 fn main() -> ExitCode {
     let options: &Options = &argh::from_env();
+    if let Err(why) = options.check() {
+        eprintln!("{why}");
+        return ExitCode::from(2);
+    }
     let jobs = options.jobs.unwrap_or_else(|| thread::available_parallelism().map_or(1, usize::from));
     let seeds = &Mutex::new(options.seeds.clone());
     let totals = &Mutex::new(Totals::default());
@@ -144,8 +177,7 @@ fn run_seeds(options: &Options, seeds: &Mutex<Range<u64>>, totals: &Mutex<Totals
 }
 
 fn run(options: &Options, plan: &Plan) -> Report {
-    let beside = || env::current_exe().expect("this program exists").with_file_name("warren");
-    warren_sim::simulate(options.warren.clone().unwrap_or_else(beside), plan.seed, |world| {
+    warren_sim::simulate(options.program(), plan.seed, |world| {
         // The world panics if a node ends by itself or does not answer.
         let played = panic::catch_unwind(AssertUnwindSafe(|| Director::play(world, plan)));
         let verdict = played.unwrap_or_else(|cause| {
@@ -181,9 +213,11 @@ fn explain_failure(options: &Options, mut plan: Plan, mut report: Report) -> Str
     let numbers = if numbers.is_empty() { "none".into() } else { numbers.join(",") };
     let seed = plan.seed;
     let leaves = if plan.is_about_leaves { " --leaves" } else { "" };
+    let warren =
+        options.warren.as_ref().map(|path| format!(" --warren {}", path.display())).unwrap_or_default();
     format!(
         "{events}\n{plan}seed {seed} breaks {promise:?} at {time:.3?}: {text}\n\
-         To see all events: tests/sim/run {seed}{leaves} --faults {numbers} --trace\n\n"
+         To see all events: tests/sim/run {seed}{leaves}{warren} --faults {numbers} --trace\n\n"
     )
 }
 
