@@ -9,7 +9,7 @@ use warren_sim::in_virtual_time;
 use crate::{
     faults::{Machine, fault},
     metrics::{endpoint, get},
-    net::{Dir, Ended, LOOPBACK, Node, PATIENCE, Program, finish, free_port, until},
+    net::{Dir, Ended, Json, LOOPBACK, Node, PATIENCE, Program, finish, free_port, until},
 };
 
 struct Hub {
@@ -332,7 +332,7 @@ fn a_removed_or_replaced_leaf_loses_its_stored_permissions_and_the_others_are_na
     ok(&cellar, "ctl --peer hub status");
     let mut spare = hub.board("cellar", &[]);
     fault(&mut spare.node, "unavailable", "hub");
-    let approved = hub.machine.node.done("approve", &[("nick", &short_id(&spare))]);
+    let approved = Json::parse(&ok(&hub.machine, &format!("approve --force --json {}", short_id(&spare))));
     assert_eq!(approved.texts("endedRights"), ["7022", "operator", "files"]);
     assert!(!approved.has("hasRights"));
     let notes = run(&hub.machine, &format!("remove {}", short_id(&attic))).stderr;
