@@ -391,4 +391,4 @@ const _: () = assert!(WEB_EVENT_BYTES > 16 * ENVELOPE_BYTES && WEB_TOKEN_BYTES >
 const _: () = assert!(WEB_READ_BYTES <= WEB_TURN_BYTES && WEB_TURN_BYTES < LINE_BYTES);
 
 /// Characters of an unknown command's name that an error repeats. No name is longer, and the list of all names follows.
-pub(super) const COMMAND_NAME_CHARS: usize = 32;
+pub(super) const COMMAND_NAME_CHARS: usize = 20;
