@@ -15,6 +15,7 @@ pub(crate) mod event_bus;
 pub(crate) mod feed;
 mod large;
 pub(crate) mod limits;
+pub(crate) mod log_page;
 mod mail;
 mod mainline;
 pub(crate) mod monitoring;

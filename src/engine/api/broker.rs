@@ -7,7 +7,7 @@ use async_channel::Receiver;
 use super::{
     Handle,
     event_bus::{EventBus, EventReader},
-    feed::{LogPage, LogRequest},
+    log_page::{LogPage, LogRequest},
     queue::Hold,
 };
 use crate::base::{

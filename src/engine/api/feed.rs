@@ -4,9 +4,7 @@
 //! **behind**: it gets nothing new, reads on in the history at its own pace, and loses only what the history has dropped. A
 //! **follower** is a reader that has a cursor from the start, gets each line with its position, and is told of gaps.
 
-use std::{ops::Range, sync::Arc, time::Duration};
-
-use async_channel::Sender;
+use std::{sync::Arc, time::Duration};
 
 use super::{
     Event, WholeEnvelope,
@@ -69,22 +67,6 @@ pub(crate) struct Delivery<'a> {
     /// Whether an author may have begun one run before another. `None`: the node has forgotten one of them.
     pub(crate) may_precede: &'a dyn Fn(Author, u64, u64) -> Option<bool>,
     pub(crate) event: Option<Arc<Event>>,
-}
-
-/// The MQTT server's request for a part of the log that its feed has passed.
-pub(crate) struct LogRequest {
-    pub(crate) room: Room,
-    pub(crate) offsets: Range<u64>,
-    pub(crate) answer: Sender<LogPage>,
-}
-
-/// The answer to a [`LogRequest`].
-pub(crate) struct LogPage {
-    pub(crate) envelopes: Vec<WholeEnvelope>,
-    /// The offsets that the page covers. They begin where those of the request do, and may end earlier.
-    pub(crate) offsets: Range<u64>,
-    /// Whether the history lacks some of these offsets.
-    pub(crate) has_hole: bool,
 }
 
 impl Delivery<'_> {

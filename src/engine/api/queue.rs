@@ -2,7 +2,7 @@
 
 use std::{collections::VecDeque, sync::Arc, task::Waker};
 
-use super::{Event, MailEvent, event::WholeEnvelope, feed::LogRequest, limits};
+use super::{Event, MailEvent, event::WholeEnvelope, limits, log_page::LogRequest};
 use crate::{
     base::{
         features,

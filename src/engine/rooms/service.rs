@@ -88,7 +88,7 @@ use crate::{
         metrics::Metrics,
         model::{Nick, Room, dating::Steady},
     },
-    engine::api::{Answer, Departure, EventBus, Refusal, Stats, feed::LogRequest, reply, search::Search},
+    engine::api::{Answer, Departure, EventBus, Refusal, Stats, log_page::LogRequest, reply, search::Search},
     net::{
         gossip::{self, Router},
         protocols::{StreamEvent, Streams},

@@ -25,7 +25,7 @@ use crate::{
         },
     },
     embed::{Reply, RoomClient},
-    engine::api::{Answer, Event, EventReader, Handle, Item, Refusal, Start, feed::LogPage},
+    engine::api::{Answer, Event, EventReader, Handle, Item, Refusal, Start, log_page::LogPage},
 };
 
 pub(super) struct RoomLink {

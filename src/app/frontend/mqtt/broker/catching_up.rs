@@ -13,7 +13,7 @@ use crate::{
         },
     },
     base::model::{cursor::Mark, leaf},
-    engine::api::{WholeEnvelope, feed::LogPage},
+    engine::api::{WholeEnvelope, log_page::LogPage},
 };
 
 /// Bytes of a queue beyond which messages are deferred. The rest of the queue is for those that the log does not have.

@@ -5,7 +5,7 @@ use crate::{
     engine::{
         api::{
             WholeEnvelope,
-            feed::{LogPage, LogRequest},
+            log_page::{LogPage, LogRequest},
         },
         rooms::{
             history::{
