@@ -19,7 +19,7 @@ BATCHES, BATCH_LINES = 3, 400
 LOOKS = {"desktop": (1280, 800, False, False), "phone": (390, 844, True, True)}
 
 ROWS = """return [...document.querySelectorAll("#device-rows tr")].map((row) => ({
-  name: row.querySelector("button").textContent,
+  name: row.querySelector("bdi").textContent,
   about: row.querySelector("th .soft").textContent,
   ...Object.fromEntries([...row.querySelectorAll("td")].map((cell) => [cell.className, cell.textContent])),
   values: Object.fromEntries([...row.querySelectorAll(".reading")]
@@ -30,7 +30,7 @@ ROWS = """return [...document.querySelectorAll("#device-rows tr")].map((row) => 
 REFRESH = "document.dispatchEvent(new Event('visibilitychange'))"
 SET = """const field = document.querySelector(arguments[0]);
 field.value = arguments[1];
-for (const type of ["input", "change"]) field.dispatchEvent(new Event(type))"""
+field.dispatchEvent(new Event("input"))"""
 # From now on, the answer to `devices` is the given list.
 ANSWER_WITH = """const [devices] = arguments, { send } = WebSocket.prototype;
 WebSocket.prototype.send = function (line) {
@@ -112,15 +112,13 @@ def sorting(tab):
     tab.click("[data-column=name] button")
     tab.type("#device-filter", "PUMP sensor")
     check("each word of the filter has to match", names(tab) == ["pump2", "pump10"], names(tab))
-    tab.run(SET, "#device-filter", "")
-    tab.run(SET, "#device-state", "offline")
+    tab.run(SET, "#device-filter", "offline")
     check("the state filters", names(tab) == ["shed"], names(tab))
-    tab.run(SET, "#device-state", "all")
+    tab.run(SET, "#device-filter", "")
 
 
 def late_reading(hub, tab):
     """A reading arrives three hours after it was taken. The event is made up here."""
-    tab.click("#latest-box summary")
     [reading] = hub.ok("history", room=ROOM, subject="cellar/temp", limit=1, exact=True)["messages"]
     taken_ms = reading["timeMs"] - 3 * 3600 * 1000
     late = {**reading, "event": "data", "subject": "cellar/door", "text": "shut", "messageId": "0", "takenMs": taken_ms}
@@ -129,10 +127,10 @@ def late_reading(hub, tab):
     tab.until("the page's socket", "return window.socket != null")
     tab.run("socket.dispatchEvent(new MessageEvent('message', { data: arguments[0] }))", json.dumps(late))
     tab.shows("#device-rows", "door shut 3 h ago")
-    style = {"dateStyle": "medium", "timeStyle": "medium"}
-    taken = tab.run("return new Date(arguments[0]).toLocaleString([], arguments[1])", taken_ms, style)
-    tab.shows("#latest", f"cellar {taken} plant/cellar/door shut")
-    check("a message has the leaf as its author, and the time of the reading")
+    taken = tab.run("return new Date(arguments[0]).toLocaleString()", taken_ms)
+    times = tab.run("return [...document.querySelectorAll('#device-rows time')].map((time) => time.title)")
+    is_right = row_of(tab, "cellar")["values"].get("door") == "shut" and taken in times
+    check("a reading is in its leaf's row, with the time at which it was taken", is_right, (taken, times))
 
 
 def pictures(tab, out, examine, title):
@@ -145,22 +143,18 @@ def pictures(tab, out, examine, title):
     tab.look(*LOOKS["desktop"])
 
 
-def dialog(tab, out, examine):
+def actions(tab):
     tab.click("#device-rows tr:nth-child(2) th button")
-    tab.shows("#device-values", "9 readings from 11 to 13.5")
-    tab.picture(Path(out, "device.png"))
-    examine("one device")
-    tab.click("#device-more")
     tab.shows("#choices", "Remove from room")
     tab.click("#person [data-icon=close]")
 
 
 def waiting(tab, start):
     start("cellar", "spare")
-    tab.run(SET, "#device-state", "faulty")
+    tab.run(SET, "#device-filter", "approv")
     row = until("the board that waits", lambda: tab.run(REFRESH) or row_of(tab, "cellar"), pause=0.5)
     check("a waiting board has a fault, and not its namesake's values", row["faults"] and not row["values"], row)
-    tab.run(SET, "#device-state", "all")
+    tab.run(SET, "#device-filter", "")
 
 
 def thousand(tab):
@@ -179,13 +173,15 @@ def thousand(tab):
 
 
 def elsewhere(tab, member, cellar):
-    for node, about, subject in [(member, "leaf of hub", "temp"), (cellar, "leaf · this node", "cellar/temp")]:
+    member.ok("send", room=ROOM, subject="battery", text="80")
+    for node in [member, cellar]:
         tab.go(node.url)
         tab.connected()
         tab.click("#to-devices")
-        shows_values(tab, "cellar", {subject: "13.5 °C"})
-        is_right = row_of(tab, "cellar")["about"] == about and row_of(tab, "hub")["values"] == {}
-        check(f"at {node.name}, the readings are the leaf's and not the hub's", is_right, tab.run(ROWS))
+        # The member's own value shows that its page has read the history.
+        subject, text = ("cellar/temp", "13.5 °C") if node is cellar else ("battery", "80")
+        shows_values(tab, node.name, {subject: text})
+        check(f"at {node.name}, a leaf's readings are not the hub's", row_of(tab, "hub")["values"] == {}, tab.run(ROWS))
 
 
 def fleet(warren: str, home: str, tab: Tab, out: str | Path, examine: Callable[[str], None]) -> None:
@@ -203,10 +199,10 @@ def fleet(warren: str, home: str, tab: Tab, out: str | Path, examine: Callable[[
         tab.go(hub.url)
         tab.shows("#with", "4 of 5 leaves online")
         check("the room counts its leaves")
-        tab.click("#to-leaves")
+        tab.click("#to-devices")
         values(tab, leaves[1])
         sorting(tab)
-        dialog(tab, out, examine)
+        actions(tab)
         late_reading(hub, tab)
         waiting(tab, start)
         pictures(tab, out, examine, "devices")

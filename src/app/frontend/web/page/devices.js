@@ -1,8 +1,8 @@
-// The table of devices, with their last values, and the dialog about one device. Only the node's page has this part.
-import { $, batched, button, drawing, el, fill, fillElement, list, press, reveal, sentence, write } from "./dom.js";
-import { leavesOnline, short, visible } from "./names.js";
+// The table of devices, with their last values. Only the node's page has this part.
+import { $, batched, button, drawing, el, fillElement, press, reveal, sentence, write } from "./dom.js";
+import { short, visible } from "./names.js";
 import { openPerson } from "./people.js";
-import { foreignLeaves, isSearchable, keyOf, latestMessages, loadRoom, search, searchIfQuick, valuesOf } from "./readings.js";
+import { loadOlder, loadRoom, needsOlder, valuesOf } from "./readings.js";
 import { app, ask, on, rooms } from "./state.js";
 
 /** @import { Fields } from "./backend.js" */
@@ -11,8 +11,7 @@ import { app, ask, on, rooms } from "./state.js";
 /**
  * A row of the table.
  * @typedef {object} Row
- * @property {string} key
- * @property {Fields} device Its entry in the answer to `devices`. A leaf of another node has `hub` and `hubName` instead of a state.
+ * @property {Fields} device Its entry in the answer to `devices`.
  * @property {Author} author The author that its messages have.
  * @property {string} name
  * @property {string} about Its role, group and room.
@@ -22,14 +21,11 @@ import { app, ask, on, rooms } from "./state.js";
 
 /** Rows in the document. More would slow down a phone at each new reading. */
 const PAGE_ROWS = 50;
-/** Values in a row. The dialog has all of them. */
-const ROW_VALUES = 3;
 /** Ms between two drawings while readings arrive, and between two requests for the devices at least. */
 const REDRAW = 1000;
 const REFRESH = 2000;
 
 const COLLATOR = new Intl.Collator([], { numeric: true });
-const MOMENT = new Intl.DateTimeFormat([], { dateStyle: "medium", timeStyle: "medium" });
 
 /** @type {Record<string, (row: Row) => string | number | undefined>} The value by which each column sorts. */
 const SORT_KEYS = {
@@ -44,25 +40,13 @@ const SORT_KEYS = {
 /** The columns that first sort in descending order, so that the devices with trouble come first. */
 const DESCENDING_FIRST = ["backlog", "faults"];
 
-/** @type {Record<string, (row: Row) => unknown>} */
-const STATE_FILTERS = {
-  all: () => true,
-  online: ({ device }) => device.online,
-  offline: ({ device }) => device.online === false,
-  faulty: ({ faults }) => faults.length,
-};
-
 const order = { column: "name", isDescending: false };
-/** @type {Fields[]} The latest answer to `devices`. */
-let devices = [];
 /** @type {Row[]} All rows, in the chosen order. New readings do not move a row until the next refresh. */
 let rows = [];
 /** @type {Row[]} The rows in the document. */
 let shown = [];
 /** The index of the first row in the document, among those that pass the filter. */
 let first = 0;
-/** The key of the row that the dialog is about. */
-let chosen = "";
 let refreshedMs = -Infinity;
 let isRefreshing = false;
 let isLoading = false;
@@ -71,9 +55,6 @@ const isOpen = () => document.body.dataset.view === "devices" && !document.hidde
 
 /** @param {number} number */
 const counted = (number) => number.toLocaleString("en");
-
-/** @param {number} ms A time that another device has given, which may be out of range. */
-const moment = (ms) => (isNaN(+new Date(ms)) ? "?" : MOMENT.format(ms));
 
 /**
  * Returns how long ago a time was, in its largest unit.
@@ -100,19 +81,18 @@ function faultsOf({ faults = [], overdue, waiting, reason }) {
  * @returns {Row}
  */
 function rowOf(device) {
-  const { room, peerId, role, group, local, waiting, hub, path, version } = device;
+  const { room, peerId, role, group, local, waiting, path, version } = device;
   const isLeaf = role === "leaf" && !local;
   // A board that waits may claim the name of a leaf, but the values under that name are not its own.
-  const author = isLeaf && !waiting ? { room, peerId: hub || app.me.peerId, device: device.name } : { room, peerId };
+  const author = isLeaf && !waiting ? { room, peerId: app.me.peerId, device: device.name } : { room, peerId };
   const isNamed = visible(device.name) && device.name !== short(peerId);
   const name = isNamed ? visible(device.name) : short(peerId);
   // A member's name may be a nickname, which anybody can take.
   const id = local ? "this node" : isNamed && !author.device && short(peerId);
-  const kind = hub ? "leaf of " + (visible(device.hubName) || short(hub)) : role;
-  const about = [kind, visible(group), id, app.me.rooms.length > 1 && room].filter(Boolean).join(" · ");
+  const about = [role, visible(group), id, app.me.rooms.length > 1 && room].filter(Boolean).join(" · ");
   const faults = faultsOf(device);
-  const words = [name, about, room, path, version, ...faults].join(" ").toLowerCase();
-  return { key: keyOf(author) + peerId, device, author, name, about, faults, words };
+  const words = [name, about, room, device.online ? "online" : "offline", path, version, ...faults].join(" ").toLowerCase();
+  return { device, author, name, about, faults, words };
 }
 
 /** Sorts the rows by the chosen column, and then by name. Rows without a value in that column come last. */
@@ -128,9 +108,6 @@ function sort() {
 }
 
 /** @param {Value} value */
-const rangeOf = ({ times, numbers }) => `${numbers.length} readings from ${Math.min(...numbers)} to ${Math.max(...numbers)}, since ${moment(times[0])}`;
-
-/** @param {Value} value */
 function plotOf({ times, numbers }) {
   if (numbers.length < 2) return;
   const low = Math.min(...numbers);
@@ -142,38 +119,27 @@ function plotOf({ times, numbers }) {
 
 /** @param {Value} value */
 const readingOf = (value) => el("div.reading", el("span.soft", el("bdi", value.name)), " ", el("b", el("bdi", value.text)), " ",
-  plotOf(value), el("span.soft", age(value.takenMs)));
+  plotOf(value), el("time.soft", { title: new Date(value.takenMs).toLocaleString() }, age(value.takenMs)));
 
 /** @param {Fields} device */
-const offlineSince = ({ online, lastSeenMs }) => (online ? undefined : lastSeenMs);
-
-/** @param {Row} row */
-function valuesCell({ key, author, device }) {
-  const values = valuesOf(author);
-  const more = values.length - ROW_VALUES;
-  const mayHaveOlder = !values.length && isSearchable(author);
-  return el("td.values", ...values.slice(0, ROW_VALUES).map(readingOf), more > 0 && el("span.soft", `and ${more} more`),
-    mayHaveOlder && button("search " + key, () => search(author, offlineSince(device)), "Find older values"));
-}
-
-/** @param {Fields} device */
-function statusOf({ online, lastSeenMs, waiting, hub }) {
+function statusOf({ online, lastSeenMs, waiting }) {
   if (waiting) return el("span.down", "waiting");
-  if (hub) return el("span.soft", "unknown here");
   return online ? el("span.up", "online") : el("span.down", lastSeenMs ? "last seen " : "never seen", lastSeenMs && el("span", age(lastSeenMs)));
 }
 
 /** @param {Row} row */
-function cellsOf(row) {
-  const { key, device, name, about, faults } = row;
+function cellsOf({ device, author, name, about, faults }) {
+  const { room, peerId, role, local, waiting } = device;
+  const openActions = () => openPerson({ peerId, nick: device.name, role, room }, rooms.get(room));
+  const title = el("bdi", name);
   return [
-    el("th", { scope: "row" }, button(key, () => openDialog(key), { ariaHasPopup: "dialog" }, el("bdi", name)), " ", el("bdi.soft", about)),
+    el("th", { scope: "row" }, local || waiting ? title : button(room + peerId, openActions, title), " ", el("bdi.soft", about)),
     el("td.status", statusOf(device)),
     el("td.path", device.path),
     el("td.version", device.version && el("bdi", device.version)),
     el("td.backlog", device.backlog >= 0 && counted(device.backlog)),
     el("td.faults", ...faults.map((text) => el("p.problem", text))),
-    valuesCell(row),
+    el("td.values", ...valuesOf(author).map(readingOf)),
   ];
 }
 
@@ -186,10 +152,10 @@ function drawRows() {
   if (focused) [...body.querySelectorAll("button")].find((node) => node.dataset.key === focused)?.focus({ preventScroll: true });
 }
 
-function drawTable() {
+function draw() {
+  if (!isOpen()) return;
   const words = $("device-filter").value.toLowerCase().split(/\s+/);
-  const hasState = STATE_FILTERS[$("device-state").value];
-  const passing = rows.filter((row) => hasState(row) && words.every((word) => row.words.includes(word)));
+  const passing = rows.filter((row) => words.every((word) => row.words.includes(word)));
   if (first >= passing.length) first = 0;
   shown = passing.slice(first, first + PAGE_ROWS);
   drawRows();
@@ -205,72 +171,20 @@ function drawTable() {
   }
 }
 
-function drawLatest() {
-  const nameOf = (message) => visible(message.device) || rows.find(({ author }) => keyOf(author) === keyOf(message))?.name || short(message.peerId);
-  list("latest", latestMessages().map((message) => el("div", el("b", el("bdi", nameOf(message))), " ", el("time.soft", moment(message.takenMs)), " ",
-    el("p", el("bdi.soft", `${message.room}/${message.subject}`), " ", el("bdi", message.text)))), "No device has published anything lately.");
-}
-
-function drawDialog() {
-  const row = rows.find(({ key }) => key === chosen);
-  if (!row) return $("device").close();
-  const { device, author, name, about, faults } = row;
-  const { room, peerId, local, waiting, lastSeenMs } = device;
-  fill("device-name", [el("bdi", name)]);
-  fill("device-about", [
-    el("p", statusOf(device), offlineSince(device) && ` (${moment(lastSeenMs)})`, " · ", el("bdi", about)),
-    peerId && el("p.soft", el("code", peerId)),
-    ...faults.map((text) => el("p.problem", text)),
-  ]);
-  list("device-values", valuesOf(author).map((value) => el("div", readingOf(value),
-    el("p.soft", "Taken " + moment(value.takenMs)), value.numbers.length > 1 && el("p.soft", rangeOf(value)))), "No values are known.");
-  reveal({ "device-search": isSearchable(author), "device-more": peerId && !local && !waiting });
-  press("device-search", () => search(author, offlineSince(device)));
-  press("device-more", () => {
-    $("device").close();
-    openPerson({ peerId, nick: device.name, role: device.role, room }, rooms.get(room));
-  });
-}
-
-/** @param {string} key */
-function openDialog(key) {
-  chosen = key;
-  $("device").showModal();
-  drawDialog();
-}
-
-function draw() {
-  if (!isOpen()) return;
-  drawTable();
-  if ($("latest-box").open) drawLatest();
-  if ($("device").open) drawDialog();
-}
-
 /** Loads the recent values of all devices, and then older values for the rows in the document. */
 async function loadValues() {
   if (isLoading) return;
   isLoading = true;
   try {
     for (const room of app.me.rooms) await loadRoom(room, rows.filter(({ device }) => device.room === room).length || 1);
-    const withoutValuesFirst = [...shown].sort((a, b) => valuesOf(a.author).length - valuesOf(b.author).length);
-    for (const row of withoutValuesFirst) {
-      if (isOpen() && shown.some(({ key }) => key === row.key)) await searchIfQuick(row.author, offlineSince(row.device));
+    // The rows in the document may change during a search.
+    while (isOpen()) {
+      const row = shown.find(({ author }) => needsOlder(author));
+      if (!row || !await loadOlder(row.author)) break;
     }
   } finally {
     isLoading = false;
   }
-}
-
-/** Makes the rows from the node's list, and from the messages of leaves that only their hub lists. */
-function makeRows() {
-  const names = new Map(devices.map(({ peerId, name }) => [peerId, name]));
-  const foreign = foreignLeaves().filter(({ room }) => rooms.has(room))
-    .map(({ room, peerId, device }) => ({ room, name: device, role: "leaf", hub: peerId, hubName: names.get(peerId) }));
-  rows = [...devices, ...foreign].map(rowOf);
-  sort();
-  const count = (state) => counted(rows.filter(STATE_FILTERS[state]).length);
-  write("device-sum", `${count("online")} online · ${count("offline")} offline · ${count("faulty")} with faults`);
-  draw();
 }
 
 async function refresh() {
@@ -281,11 +195,11 @@ async function refresh() {
   refreshedMs = performance.now();
   write("devices-error", answer.why ? sentence(answer.why) : "");
   if (answer.why) return;
-  devices = answer.devices;
-  makeRows();
-  if (isLoading) return;
-  await loadValues();
-  makeRows();
+  rows = answer.devices.map(rowOf);
+  const online = rows.filter(({ device }) => device.online).length;
+  write("device-sum", `${counted(online)} online · ${counted(rows.filter(({ faults }) => faults.length).length)} with faults`);
+  sort();
+  showFrom(first);
 }
 
 /** @param {number} index The first row to show. */
@@ -312,14 +226,8 @@ for (const [id, step] of Object.entries({ "devices-back": -PAGE_ROWS, "devices-o
   });
 }
 $("device-filter").oninput = () => showFrom(0);
-$("device-state").onchange = () => showFrom(0);
-$("latest-box").ontoggle = draw;
 on("looked view", refresh);
 on("view", draw);
-on("draw", () => {
-  write("leaf-count", leavesOnline(app.room) || "Leaves");
-  reveal({ "to-leaves": app.room?.leaves?.length });
-});
 const drawSoon = batched(draw, REDRAW);
 on("readings", drawSoon);
 // The ages go on while the node does not answer.

@@ -1,6 +1,6 @@
 // Keeps the last values of each device, from live events and from the history. Only the node's page has this part.
 import { sized } from "./dom.js";
-import { app, ask, emit, on } from "./state.js";
+import { ask, emit, on } from "./state.js";
 
 /** @import { Fields } from "./backend.js" */
 
@@ -28,34 +28,23 @@ const POINTS = 32;
 const TEXT = 160;
 /** Levels of a JSON payload that are split into values. Tasmota's readings have two. */
 const DEPTH = 3;
-/** Messages in the list of the latest ones. */
-const LATEST = 20;
 /** Messages in one request for the history, which is the node's limit, and requests in one pass over the history. */
 const PAGE = 1000;
 const PAGES = 10;
 /** A leaf with fewer recent messages than this is worth a search of the older history. */
 const FEW = 8;
-/** Messages that the node scans in a few seconds. Its other answers to this page wait meanwhile. */
-const QUICK_SCAN = 300_000;
-/** Ms that the node may spend on searches that the user has not asked for, until the view is opened again. */
-const SEARCH_BUDGET = 10_000;
-/** Ms by which a message may be later than the stored time at which its leaf was last seen. */
-const SEEN_SLACK = 600_000;
 /** A decimal number, optionally with a unit, as in "21.5 °C". */
 const NUMBER = /^([-+]?(?:\d+\.?\d*|\.\d+)(?:e[-+]?\d+)?)(?:\s*[%°µ]\D{0,4}|\s+\D{1,6})?$/i;
 
-/** @type {Map<string, Author & {values: Map<string, Value>, recent: number}>} The author that was heard last comes last. */
+/** @type {Map<string, {values: Map<string, Value>, recent: number}>} The author that was heard last comes last. */
 const authors = new Map();
-/** @type {(Author & {messageId: string, subject: string, text: string, timeMs: number, takenMs: number})[]} The newest first. */
-const latest = [];
 /** @type {Map<string, number>} For each loaded room, the time before which its history is unread, or 0 if all of it was read. */
 let unreadBefore = new Map();
 /** @type {Set<string>} The keys of the leaves whose older history was searched. */
 const searched = new Set();
-let searchMs = 0;
 
 /** @param {Author} author */
-export const keyOf = ({ room, peerId, device = "" }) => `${room} ${peerId} ${device}`;
+const keyOf = ({ room, peerId, device = "" }) => `${room} ${peerId} ${device}`;
 
 /**
  * Returns the last values of an author, by name. An empty payload has deleted its value.
@@ -64,11 +53,6 @@ export const keyOf = ({ room, peerId, device = "" }) => `${room} ${peerId} ${dev
 export const valuesOf = (author) => [...authors.get(keyOf(author))?.values.values() || []]
   .filter(({ text }) => text)
   .sort((a, b) => (a.name < b.name ? -1 : 1));
-
-/** Returns the leaves of other hubs. This node knows them only by their messages. */
-export const foreignLeaves = () => [...authors.values()].filter(({ peerId, device }) => device && peerId !== app.me.peerId);
-
-export const latestMessages = () => latest;
 
 /**
  * Returns the beginning of a text as a copy, because a slice would keep the whole payload in memory.
@@ -133,22 +117,15 @@ function addValue(values, reading) {
   values.delete([...values.values()].reduce((oldest, other) => (other.timeMs <= oldest.timeMs ? other : oldest)).name);
 }
 
-/** @param {(typeof latest)[number]} message */
-function addToLatest(message) {
-  if (latest.some(({ messageId }) => messageId === message.messageId)) return;
-  latest.splice(latest.findLastIndex(({ timeMs }) => timeMs > message.timeMs) + 1, 0, message);
-  latest.splice(LATEST);
-}
-
 /**
  * Stores the values of a message, unless it is a command to leaves or the report of a gap.
  * @param {Fields} message
  * @param {boolean} isRecent Whether it is live or among the room's latest messages.
  */
-function record({ room, peerId, device, subject, text, bytes = "", timeMs, takenMs = timeMs, messageId }, isRecent) {
+function record({ room, peerId, device, subject, text, bytes = "", timeMs, takenMs = timeMs }, isRecent) {
   if (/^(to|all)\/|\/\$gap$/.test(subject)) return;
   const key = keyOf({ room, peerId, device });
-  const author = authors.get(key) || { room, peerId, device, values: new Map(), recent: 0 };
+  const author = authors.get(key) || { values: new Map(), recent: 0 };
   authors.delete(key);
   authors.set(key, author);
   if (authors.size > AUTHORS) authors.delete(authors.keys().next().value || "");
@@ -158,7 +135,6 @@ function record({ room, peerId, device, subject, text, bytes = "", timeMs, taken
   // A reading cannot be taken after its arrival, whatever the leaf's clock says.
   const times = { timeMs, takenMs: Math.min(takenMs, timeMs) };
   for (const [field, shown] of split(name, payload)) addValue(author.values, { name: clipped(field), text: clipped(shown), ...times });
-  addToLatest({ room, peerId, device, messageId, subject, text: clipped(payload), ...times });
 }
 
 /**
@@ -199,48 +175,29 @@ export async function loadRoom(room, devices) {
  * Whether the part of the history that was not loaded may have more to show for a leaf.
  * @param {Author} leaf
  */
-export function isSearchable(leaf) {
+export function needsOlder(leaf) {
   const key = keyOf(leaf);
   return Boolean(leaf.device && unreadBefore.get(leaf.room)) && !searched.has(key) && (authors.get(key)?.recent || 0) < FEW;
 }
 
-/** @param {string} room */
-const isQuickToScan = (room) => app.me.histories?.find((history) => history.room === room)?.messages <= QUICK_SCAN;
-
 /**
- * Searches the older history for the last messages of a leaf. Returns the error, if there is one.
+ * Searches the older history for the last messages of a leaf, and returns whether the node has answered.
  * @param {Author} leaf
- * @param {number} [lastSeenMs] For a leaf that is offline.
  */
-export async function search(leaf, lastSeenMs) {
+export async function loadOlder(leaf) {
   const { room, device } = leaf;
-  const end = lastSeenMs && !isQuickToScan(room) ? lastSeenMs + SEEN_SLACK : Infinity;
-  const before = Math.min(unreadBefore.get(room) || Date.now(), end);
-  const { messages, why } = await ask("history", { room, subject: device + "/#", limit: POINTS, before });
-  if (why) return why;
+  const { messages } = await ask("history", { room, subject: device + "/#", limit: POINTS, before: unreadBefore.get(room) });
+  if (!messages) return false;
   searched.add(keyOf(leaf));
   for (const message of messages) record(message, false);
   emit("readings");
-}
-
-/**
- * Searches for a leaf's older messages if that is likely to be quick. The history has no index of subjects, so the node scans
- * it backwards: for a leaf that is offline from its last contact, and otherwise perhaps through all of it.
- * @param {Author} leaf
- * @param {number} [lastSeenMs] For a leaf that is offline.
- */
-export async function searchIfQuick(leaf, lastSeenMs) {
-  if (!isSearchable(leaf) || searchMs > SEARCH_BUDGET || !(lastSeenMs || isQuickToScan(leaf.room))) return;
-  const began = performance.now();
-  await search(leaf, lastSeenMs);
-  searchMs += performance.now() - began;
+  return true;
 }
 
 on("data", (message) => {
   record(message, true);
   emit("readings");
 });
-on("view", () => (searchMs = 0));
 // Events were missed, so the history has to be read again.
 on("started lagged", () => {
   unreadBefore = new Map();
