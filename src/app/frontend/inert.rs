@@ -56,6 +56,10 @@ impl Guarded {
         self
     }
 
+    pub(crate) fn with_site_if(self, _: bool) -> Self {
+        self
+    }
+
     pub(crate) fn storing(self, _: SessionFile) -> Self {
         self
     }
