@@ -263,7 +263,12 @@ impl<'a> Director<'a> {
     fn start(&mut self, index: usize, deadline: Duration) -> Result<(), Violation> {
         let device = &mut self.devices[index];
         device.finish_crash(self.world);
-        if !self.world.is_running(device.machine) {
+        // A node refuses to start if it cannot store its new key, and its supervisor then tries again.
+        let cannot_store_key =
+            device.plan.role == Role::Ephemeral && self.world.disk_faults(device.machine).error.is_some();
+        if cannot_store_key && !self.world.is_running(device.machine) {
+            self.schedule_in(START_INTERVAL, Action::Start(index, deadline));
+        } else if !self.world.is_running(device.machine) {
             device.start(self.world);
         } else if device.is_ending() && self.world.now() < deadline {
             self.schedule_in(START_INTERVAL, Action::Start(index, deadline));
