@@ -265,7 +265,7 @@ impl<'a> Oracle<'a> {
     }
 
     /// Returns the peer ID under which a member gets a message. For a leaf it is empty.
-    fn publishing_peer(&self, id: MessageId, reader: usize) -> Option<&'a str> {
+    pub(super) fn publishing_peer(&self, id: MessageId, reader: usize) -> Option<&'a str> {
         let record = self.record;
         let run = match self.is_leaf(id.author) {
             _ if self.is_leaf(reader) => return Some(""),

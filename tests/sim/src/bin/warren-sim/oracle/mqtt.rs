@@ -23,7 +23,8 @@ impl Oracle<'_> {
                 && !record.message(id).is_retained
                 && !self.may_come_again(id.author, reader)
             {
-                let latest = latest.entry(id.author).or_insert(id);
+                // An ephemeral member is a new author at each start.
+                let latest = latest.entry((self.publishing_peer(id, reader), id.author)).or_insert(id);
                 if id < *latest {
                     return self.fail(Promise::InOrder, record.end, reader, "gets by MQTT", &[*latest, id]);
                 }
