@@ -4,10 +4,10 @@
 pub(crate) mod candidates;
 mod comebacks;
 mod dialer;
+mod expected;
 mod leases;
 pub(crate) mod limits;
 mod liveness;
-mod near_misses;
 mod peer_records;
 mod pruner;
 mod settings;
@@ -21,8 +21,11 @@ use libp2p::{
 };
 use smol::future;
 
-use self::candidates::{Candidates, ConnectionView};
 pub(crate) use self::settings::Settings;
+use self::{
+    candidates::{Candidates, ConnectionView},
+    expected::{ExpectedPeers, Sign},
+};
 use crate::{
     base::{features, logs, model::Room, rate_limit::Bucket},
     engine::rooms::{RoomEvent, Rooms, history},
@@ -104,7 +107,7 @@ pub struct Connections {
     strained_dials: Option<Bucket>,
     /// Dials of candidates that are under way.
     dialing: Dialing,
-    near_misses: near_misses::NearMisses,
+    expected: ExpectedPeers,
     /// When there may be a candidate to dial.
     due: Option<Instant>,
     /// When to look for unused connections.
@@ -259,7 +262,7 @@ impl Connections {
             is_strained: false,
             strained_dials: None,
             dialing: Dialing::new(),
-            near_misses: near_misses::NearMisses::default(),
+            expected: ExpectedPeers::default(),
             due: (!settings.is_static).then_some(now),
             prune_due: now + limits::UNUSED_PEER,
             checks: Checks::new(streams),
@@ -322,6 +325,9 @@ impl Connections {
 
     /// Does what is due. `messages`: how many this node has sent and shown.
     pub fn poll(&mut self, rooms: &Rooms, messages: (u32, u32), network: &mut dyn Network, now: Instant) {
+        if features::PRIVATE.is_built {
+            self.hurry_key_holders(rooms, now);
+        }
         self.dial_bootstraps(network, now);
         self.poll_leases(network, now);
         if egress::IS_BUILT {
@@ -485,6 +491,9 @@ impl Connections {
     pub fn on_disconnected(&mut self, peer: PeerId, now: Instant) {
         if HAS_COMEBACKS && self.book.addresses(peer).any(|(addr, _)| scope::is_circuit(addr)) {
             self.comebacks.on_lost(peer, now);
+        }
+        if features::PRIVATE.is_built && self.book.is_room_member(peer) {
+            self.expected.add(peer, Sign::LostConnection, now);
         }
         self.table.peers.remove(&peer);
         self.bootstraps.disconnected(peer, now, fastrand::f64());

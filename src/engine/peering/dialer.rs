@@ -10,7 +10,7 @@ use libp2p::{
     },
 };
 
-use super::{Connections, Dial, Network, View, limits::STRAINED_DIALS, target};
+use super::{Connections, Dial, Network, View, expected::Sign, limits::STRAINED_DIALS, target};
 use crate::{
     base::{features, flat::FlatSet, logs, model::Room},
     engine::rooms::Rooms,
@@ -58,16 +58,39 @@ impl Connections {
         // A dial may go on although the peer has connected by another way.
         for peer in named.chain(self.dialing.values().map(|dial| dial.peer)) {
             if !self.table.has(&peer) {
-                pending.push(PendingPeer { peer, is_online: false });
+                pending.push(PendingPeer {
+                    peer,
+                    is_online: false,
+                    hurried: self.expected.hurried_at(&peer),
+                });
             }
         }
-        for peer in self.near_misses.expected(now).filter(|peer| !self.table.has(peer)) {
-            pending.push(PendingPeer { peer, is_online: true });
+        for peer in self.expected.with_sign(Sign::FailedHandshake, now).filter(|peer| !self.table.has(peer)) {
+            pending.push(PendingPeer { peer, is_online: true, hurried: None });
         }
         for (&peer, _) in self.table.peers.iter().filter(|(_, entry)| entry.agent.is_none()) {
-            pending.push(PendingPeer { peer, is_online: true });
+            pending.push(PendingPeer { peer, is_online: true, hurried: None });
         }
         pending
+    }
+
+    /// Ends the back-off of the peers that are likely to know of a new key, while this node waits to confirm its own. These
+    /// are the room's owners, and the members whose connections have just closed.
+    pub(super) fn hurry_key_holders(&mut self, rooms: &Rooms, now: Instant) {
+        let private = rooms.membership().private();
+        if !private.is_settling() {
+            return self.expected.end_wait();
+        }
+        let lost: Vec<PeerId> = self.expected.with_sign(Sign::LostConnection, now).collect();
+        for (room, peer) in private.key_holders(&lost) {
+            if peer != self.local && !self.table.has(&peer) && self.expected.may_hurry(peer, now) {
+                self.bootstraps.end_back_off(&peer, now);
+                self.book.end_back_off(peer, now);
+                let Self { book, dialing, table, candidates, .. } = self;
+                candidates.candidate(room, peer, &View { book, dialing, table, rooms, now }, now);
+                self.schedule_dials(now);
+            }
+        }
     }
 
     /// A lookup found members of a room.
@@ -216,7 +239,7 @@ impl Connections {
         if let Some(peer) = peer {
             self.note_failure(peer, error, rooms, now);
             if features::PRIVATE.is_built && has_failed_in_handshake(error) {
-                self.near_misses.add(peer, now);
+                self.expected.add(peer, Sign::FailedHandshake, now);
             }
         }
         let why = describe(error);

@@ -267,6 +267,13 @@ impl Book {
         has_changed
     }
 
+    /// Makes the next dial of `peer` due now. If that dial fails, the delays grow as before.
+    pub(crate) fn end_back_off(&mut self, peer: PeerId, now: Instant) {
+        if let Some(known) = self.peers.get_mut(&peer) {
+            known.end_back_off(now);
+        }
+    }
+
     /// This node could not dial `peer` now, which says nothing of the peer: it may be dialled after the same delay again.
     pub fn postpone(&mut self, peer: PeerId, now: Instant) {
         if let Some(known) = self.peers.get_mut(&peer) {
@@ -303,6 +310,10 @@ impl Book {
             known.is_member = true;
         }
         self.note_change(&peer, before);
+    }
+
+    pub(crate) fn is_room_member(&self, peer: PeerId) -> bool {
+        self.peers.get(&peer).is_some_and(|known| known.is_member)
     }
 
     /// Adds the peers that an earlier run saved. Their dials are due at `now`.

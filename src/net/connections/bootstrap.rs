@@ -113,6 +113,15 @@ impl BootstrapPeers {
         }
     }
 
+    /// Makes the next dial of one peer due now. If that dial fails, the delays grow as before.
+    pub(crate) fn end_back_off(&mut self, peer: &PeerId, now: Instant) {
+        for target in self.targets.iter_mut().filter(|target| target.peer.as_ref() == Some(peer)) {
+            if let DialState::Waiting(at) = &mut target.state {
+                *at = now.min(*at);
+            }
+        }
+    }
+
     fn max_delay(&self) -> Duration {
         if self.calm { limits::REDIAL_STEADY } else { REDIAL_MOST }
     }

@@ -97,6 +97,8 @@ pub(crate) struct PendingPeer {
     pub(crate) peer: PeerId,
     /// The peer has answered, so a longer wait is likely to pay.
     pub(crate) is_online: bool,
+    /// When the dial began, if it was made for the wait that is under way.
+    pub(crate) hurried: Option<Instant>,
 }
 
 impl ConnectionTable {

@@ -126,6 +126,12 @@ impl KnownPeer {
         }
     }
 
+    pub(super) fn end_back_off(&mut self, now: Instant) {
+        if let DialState::Waiting(at) = &mut self.state {
+            *at = now.min(*at);
+        }
+    }
+
     /// Whether the record contains nothing to remember.
     pub(super) fn is_forgettable(&self) -> bool {
         self.entries.is_empty() && !matches!(self.state, DialState::Connected(_)) && self.failures == 0

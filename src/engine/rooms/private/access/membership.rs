@@ -188,6 +188,12 @@ impl Access {
         listed.filter_map(|member| PeerId::from_bytes(&member.peer).ok()).collect()
     }
 
+    /// Returns the listed owners.
+    pub(crate) fn owners(&self) -> impl Iterator<Item = PeerId> {
+        let listed = self.member().into_iter().flat_map(|keys| keys.roster().all_present());
+        listed.filter(|member| member.is_owner).filter_map(|member| PeerId::from_bytes(&member.peer).ok())
+    }
+
     /// Whether a peer is listed.
     pub fn lists(&self, peer: &PeerId) -> bool {
         self.member().is_some_and(|keys| keys.roster().present(peer).is_some())

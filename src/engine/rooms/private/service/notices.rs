@@ -128,6 +128,18 @@ impl PrivateRooms {
         features::PRIVATE.is_built && self.rooms.iter().any(|(_, known)| known.proven.is_some())
     }
 
+    /// Returns the peers that should be asked before a proven key is confirmed, each with its room. These are the room's
+    /// owners, and its members among `others`.
+    pub(crate) fn key_holders(&self, others: &[PeerId]) -> Vec<(&Room, PeerId)> {
+        let mut holders = Vec::new();
+        for (name, known) in self.rooms.iter().filter(|(_, known)| known.proven.is_some()) {
+            let owners = known.access().into_iter().flat_map(Access::owners);
+            let members = others.iter().copied().filter(|peer| known.may_have_notice(peer));
+            holders.extend(owners.chain(members).map(|peer| (name, peer)));
+        }
+        holders
+    }
+
     /// Names the peers that cannot be asked yet, but may be soon.
     pub(crate) fn set_pending_peers(&mut self, pending: Vec<PendingPeer>) {
         self.questions.pending = pending;

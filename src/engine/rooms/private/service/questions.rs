@@ -126,9 +126,10 @@ impl Questions {
             }
         }
         for pending in self.pending.iter().filter(|pending| known.may_have_notice(&pending.peer)) {
-            patience = patience.max(if pending.is_online { NOTICE_TIMEOUT } else { NOTICE_SETTLE });
+            let delay = pending.hurried.map_or(Duration::ZERO, |at| at.saturating_duration_since(proven.at));
+            patience = patience.max(if pending.is_online { NOTICE_TIMEOUT } else { delay + NOTICE_SETTLE });
         }
-        Some(proven.at + patience)
+        Some(proven.at + patience.min(NOTICE_TIMEOUT))
     }
 
     /// When [`Self::next`] has a question.

@@ -25,8 +25,8 @@ impl Return {
         scene
     }
 
-    fn expect(&mut self, peer: PeerId, is_connected: bool) {
-        self.family.nodes[BOB].set_pending_peers(vec![PendingPeer { peer, is_online: is_connected }]);
+    fn expect(&mut self, peer: PeerId, is_online: bool) {
+        self.family.nodes[BOB].set_pending_peers(vec![PendingPeer { peer, is_online, hurried: None }]);
     }
 
     fn identify(&mut self, other: usize) {
@@ -77,6 +77,23 @@ fn a_member_that_is_offline_or_silent_holds_the_room_only_for_a_while() {
     let mut silent = Return::new();
     silent.identify(PI);
     silent.assert_waits(limits::NOTICE_TIMEOUT);
+}
+
+#[test]
+fn a_dial_that_begins_late_gets_its_time_within_the_limit_of_the_whole_wait() {
+    let half = limits::NOTICE_TIMEOUT / 2;
+    for (delay, wait) in
+        [(half, half + limits::NOTICE_SETTLE), (limits::NOTICE_TIMEOUT, limits::NOTICE_TIMEOUT)]
+    {
+        let mut scene = Return::new();
+        let pending = PendingPeer {
+            peer: scene.family.peer(PI),
+            is_online: false,
+            hurried: Some(scene.proven + delay),
+        };
+        scene.family.nodes[BOB].set_pending_peers(vec![pending]);
+        scene.assert_waits(wait);
+    }
 }
 
 #[test]

@@ -1,0 +1,64 @@
+//! Peers that are not connected, but probably will be soon. A node that confirms a room's key waits for their answers,
+//! since the first peer that answers may have been removed from the room.
+
+use std::time::{Duration, Instant};
+
+use libp2p::PeerId;
+
+use crate::base::flat::FlatMap;
+
+/// For how long a peer is expected after a sign of it. The next dial of either end comes within a few seconds.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+/// The peers that are remembered. A node has fewer neighbours than that in a room, and the oldest entry makes way.
+const PEERS: usize = 16;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Sign {
+    /// The peer has answered a dial, although no connection came of it. So it is online.
+    FailedHandshake,
+    /// The last connection to the peer has closed. After a sleep, that says nothing about the peer.
+    LostConnection,
+}
+
+#[derive(Default)]
+pub(super) struct ExpectedPeers {
+    /// The oldest sign comes first.
+    signs: Vec<(PeerId, Sign, Instant)>,
+    /// The peers whose back-off was cut short during the present wait for a key, and when that happened.
+    hurried: FlatMap<PeerId, Instant>,
+}
+
+impl ExpectedPeers {
+    pub(super) fn add(&mut self, peer: PeerId, sign: Sign, now: Instant) {
+        self.signs.retain(|(other, _, time)| *other != peer && now < *time + PATIENCE);
+        if self.signs.len() >= PEERS {
+            self.signs.remove(0);
+        }
+        self.signs.push((peer, sign, now));
+    }
+
+    /// Returns the peers whose latest sign is recent, and of this kind.
+    pub(super) fn with_sign(&self, wanted: Sign, now: Instant) -> impl Iterator<Item = PeerId> {
+        let recent =
+            self.signs.iter().filter(move |(_, sign, time)| *sign == wanted && now < *time + PATIENCE);
+        recent.map(|(peer, ..)| *peer)
+    }
+
+    /// Returns whether a peer may be dialled at once. That holds only once during each wait for a key.
+    pub(super) fn may_hurry(&mut self, peer: PeerId, now: Instant) -> bool {
+        let is_first = !self.hurried.contains_key(&peer);
+        if is_first {
+            self.hurried.insert(peer, now);
+        }
+        is_first
+    }
+
+    pub(super) fn hurried_at(&self, peer: &PeerId) -> Option<Instant> {
+        self.hurried.get(peer).copied()
+    }
+
+    pub(super) fn end_wait(&mut self) {
+        self.hurried = FlatMap::default();
+    }
+}
