@@ -6,6 +6,7 @@
 mod fault_kinds;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
+mod handover;
 mod hub;
 mod leaf;
 mod limits;

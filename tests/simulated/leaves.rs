@@ -1,5 +1,6 @@
 //! A hub and its leaves: what arrives through power cuts and outages, and who may read and write what.
 
+mod diskless;
 mod life;
 mod many_starts;
 mod site;

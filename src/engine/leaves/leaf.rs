@@ -242,7 +242,7 @@ impl Leaf {
             self.uplink.save();
         }
         let (seed, version) = (invitation.secret.as_ref()?.seed.into(), env!("CARGO_PKG_VERSION").into());
-        Some(Greeting { seed, version, ..links.greeting(hub, far, bridge)? })
+        Some(Greeting { seed, version, is_diskless: !has_disk, ..links.greeting(hub, far, bridge)? })
     }
 
     /// A call has ended, with the greeting of the called peer or without.

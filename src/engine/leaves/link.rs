@@ -4,7 +4,13 @@ use std::{collections::VecDeque, mem, ops::Range, time::Instant};
 
 use async_channel::Sender;
 
-use super::{fault_kinds::FaultKinds, limits, transit::Transit, wire::Frame};
+use super::{
+    fault_kinds::FaultKinds,
+    handover::{COMMANDS_PER_PROBE, Handover},
+    limits,
+    transit::Transit,
+    wire::Frame,
+};
 use crate::{
     base::logs,
     base::model::{
@@ -43,11 +49,11 @@ struct Sent {
     in_flight: VecDeque<InFlight>,
     /// A client waits until the lines before this offset are acknowledged.
     awaited: Option<u64>,
-    /// See [`Bridge::owed_gap`]. `None`: the link has not begun with such a gap.
-    cut_run: Option<u64>,
     /// No line may be sent before a commit has recorded this link. Otherwise a crash and many more starts could make this node
     /// forget the start that the far end's mark names.
     is_unrecorded: bool,
+    /// For a leaf without a disk.
+    handover: Option<Handover>,
     /// For a renamed leaf: the offsets that are still to be searched for the retained values under its new name.
     renamed: Option<Range<u64>>,
     /// At a leaf: the faults that the hub knows of.
@@ -80,8 +86,12 @@ struct Received {
     due: Option<Instant>,
     /// The far end waits for the acknowledgement of all its lines.
     is_urgent: bool,
+    /// The hub waits for the answer to a probe.
+    is_probed: bool,
     /// See [`Progress::missed`].
     missed: Vec<u64>,
+    /// See [`Progress::gaps`].
+    gaps: u32,
 }
 
 /// A received line that waits for a round.
@@ -89,6 +99,25 @@ struct Waiting {
     arrival: Arrival,
     /// The time of this node's steady clock for which the line's `age_ms` holds.
     dated: Steady,
+}
+
+impl Sent {
+    /// Takes the next line, unless it has to wait for a commit or a probe.
+    fn next_line(&mut self) -> Option<BridgedLine> {
+        let next = self.unsent.front()?;
+        if self.is_unrecorded || self.handover.as_ref().is_some_and(|handover| handover.holds(next)) {
+            return None;
+        }
+        self.unsent.pop_front()
+    }
+
+    /// Returns whether to send a probe now. That waits for a commit which is under way, since the answer needs its own.
+    fn begin_probe(&mut self) -> bool {
+        match (&mut self.handover, self.unsent.front()) {
+            (Some(handover), Some(next)) => !self.is_unrecorded && handover.begin_probe(next),
+            _ => false,
+        }
+    }
 }
 
 impl Link {
@@ -118,16 +147,25 @@ impl Link {
         self.received.has_late_frame && self.received.lines.is_empty() && self.received.staged == 0
     }
 
-    /// Begins with a gap of unknown size. `cut_run`: the run for which the gap stands, if it stands for one.
-    pub(super) fn begin_with_gap(&mut self, cut_run: Option<u64>) {
+    /// Sets the number of gaps that earlier links have brought.
+    pub(super) fn set_stored_gaps(&mut self, count: u32) {
+        self.received.gaps = count;
+    }
+
+    /// Begins with a gap of unknown size.
+    pub(super) fn begin_with_gap(&mut self) {
         self.sent.unsent.push_back(BridgedLine::gap(0, self.sent.offset));
-        self.sent.cut_run = cut_run;
         self.sent.awaited = Some(self.sent.offset);
     }
 
     /// Begins with the retained values that a renamed leaf has passed while they were for another name.
     pub(super) fn begin_with_new_name(&mut self) {
         self.sent.renamed = Some(0..self.sent.offset);
+    }
+
+    /// Probes the leaf before each batch of commands.
+    pub(super) fn set_diskless(&mut self) {
+        self.sent.handover = Some(Handover::default());
     }
 
     /// Sets whether a commit has recorded this link. Until then, it sends only acknowledgements.
@@ -191,11 +229,13 @@ impl Link {
                 self.received.missed.clone_from(&crossing.missed);
             }
             let end = self.sent.in_flight.get(last)?.end;
-            crossing.cut_run = self.sent.cut_run.unwrap_or(crossing.cut_run);
-            crossing.has_dropped_commands = false;
+            crossing.on_gap_stored();
             let commands = self.sent.in_flight.drain(..=last).filter(|line| line.is_queued_command).count();
             crossing.commands = crossing.commands.saturating_sub(commands as u32);
             bridge.pass(&self.far, end);
+        }
+        if frame.is_probe {
+            self.on_probe(bridge)?;
         }
         let delay_ms = match (&mut self.received.transit, frame.clock_ms) {
             (Some(transit), Some(sent)) => transit.delay_ms(sent, now),
@@ -215,6 +255,21 @@ impl Link {
         self.received.bodies.extend(bodies);
         self.received.is_urgent |= frame.is_urgent;
         (self.received.cost <= limits::FRAME_BYTES).then_some(())
+    }
+
+    /// Handles a hub's probe, or a leaf's answer.
+    fn on_probe(&mut self, bridge: &mut Bridge<'_>) -> Option<()> {
+        if self.far.is_hub() {
+            self.received.is_probed = true;
+        } else if let Some(handover) = self.sent.handover.as_mut().filter(|handover| handover.is_probing()) {
+            let end = bridge.skip_commands(&self.far, self.sent.offset, COMMANDS_PER_PROBE);
+            handover.release(end);
+            let crossing = bridge.crossing(&self.far)?;
+            crossing.handed = crossing.handed.max(end);
+            // The hub has to know of these commands after a crash, too.
+            self.sent.is_unrecorded = true;
+        }
+        Some(())
     }
 
     /// A received line as the room gets it. One that the room cannot take becomes a gap, since it would come again for ever.
@@ -252,13 +307,17 @@ impl Link {
         let mut lines = Vec::new();
         for Waiting { arrival: (mut line, taken_ms), dated } in mem::take(&mut received.lines) {
             line.age_ms = line.age_ms.saturating_add(dating::age(dated, now));
+            received.gaps = received.gaps.saturating_add(line.lost.is_some().into());
             if self.far.is_hub() && line.is_stale() {
                 logs::debug!("a command for '{}' is dropped, since it has QoS 0 and is late", line.subject);
             } else {
                 lines.push((line, taken_ms));
             }
         }
-        Some((lines, Progress { peer: self.far.peer, mark, missed: received.missed.clone() }))
+        Some((
+            lines,
+            Progress { peer: self.far.peer, mark, missed: received.missed.clone(), gaps: received.gaps },
+        ))
     }
 
     /// The lines of the round are stored.
@@ -285,6 +344,7 @@ impl Link {
                 crossing.is_renamed = false;
             }
         }
+        frame.is_probe = mem::take(&mut received.is_probed) || sent.begin_probe();
         if far.is_hub() && sent.faults != faults {
             sent.faults = faults;
             frame.faults = Some(faults.to_report());
@@ -329,8 +389,7 @@ impl Link {
         let mut cost: usize = sent.in_flight.iter().map(|line| line.cost as usize).sum();
         for _ in 0..limits::READS_PER_TURN {
             while cost < limits::WINDOW_BYTES
-                && !sent.is_unrecorded
-                && let Some(mut line) = sent.unsent.pop_front()
+                && let Some(mut line) = sent.next_line()
             {
                 line.age_ms += dating::age(sent.read_at, bridge.steady());
                 if !far.is_hub() && line.is_stale() {

@@ -134,6 +134,7 @@ impl Links {
             log,
             stored_log: mark.log,
             stored_offset: mark.offset,
+            stored_gaps: bridge.crossing(far)?.stored_gaps,
             name: far.name.clone(),
             missed: bridge.crossing(far)?.missed.clone(),
             clock_ms: (!far.is_hub()).then(|| bridge.steady()),
@@ -152,11 +153,11 @@ impl Links {
     ) -> Option<LinkOutput> {
         let log = bridge.ledger(&far.room)?.id;
         let crossing = bridge.crossing(&far)?;
-        crossing.on_linked(greeting.stored_log, log);
-        let Crossing { is_renamed, has_dropped_commands, .. } = *crossing;
-        if far.is_hub() && std::mem::replace(&mut crossing.hub, author_of(&peer)) != crossing.hub {
-            crossing.first = crossing.passed;
+        if far.is_hub() {
+            crossing.set_hub(author_of(&peer));
         }
+        crossing.on_linked(greeting.stored(), greeting.stored_gaps, log);
+        let Crossing { is_renamed, stored_gaps, .. } = *crossing;
         if crossing.received().log == 0 {
             crossing.set_received(Mark { log: greeting.log, offset: 0 });
         }
@@ -166,6 +167,7 @@ impl Links {
         let missed = crossing.missed.clone();
         let values = bridge.missed_values(&far, &missed, greeting.largest);
         let gap = bridge.owed_gap(&far, greeting.stored());
+        let begins_with_gap = bridge.crossing(&far)?.report_gap(gap, greeting.stored_gaps);
         let ((output, frames), mut offset, room) =
             (async_channel::unbounded(), bridge.resume(&far, greeting.stored())?, far.room.clone());
         bridge.pass(&far, offset);
@@ -180,8 +182,12 @@ impl Links {
         link.set_clocks(bridge.steady(), greeting.clock_ms);
         // A far end that has lines of this start has had a link that was recorded.
         link.set_recorded(greeting.stored_log == log && greeting.stored_offset > 0);
-        if gap.is_some() || has_dropped_commands {
-            link.begin_with_gap(gap);
+        link.set_stored_gaps(stored_gaps);
+        if begins_with_gap {
+            link.begin_with_gap();
+        }
+        if greeting.is_diskless {
+            link.set_diskless();
         }
         if is_renamed {
             link.begin_with_new_name();

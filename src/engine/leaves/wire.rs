@@ -43,6 +43,12 @@ pub(crate) struct Greeting {
     /// See [`Frame::clock_ms`].
     #[prost(sint64, optional, tag = "12")]
     pub(super) clock_ms: Option<i64>,
+    /// The leaf has no history on disk, and answers probes. Version 0.5 does not send this.
+    #[prost(bool, tag = "13")]
+    pub(super) is_diskless: bool,
+    /// The number of the receiver's gaps that the sender has stored. Version 0.5 does not send this.
+    #[prost(uint32, tag = "14")]
+    pub(super) stored_gaps: u32,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -68,6 +74,9 @@ pub(crate) struct Frame {
     /// A leaf sends this whenever the kinds of its active faults have changed. It has none at the start of a link.
     #[prost(message, optional, tag = "7")]
     pub(super) faults: Option<FaultReport>,
+    /// A hub asks a leaf without a disk for a sign of life, or the leaf answers.
+    #[prost(bool, tag = "8")]
+    pub(super) is_probe: bool,
 }
 
 /// The kinds of a leaf's active faults. Their messages can name files and addresses, and only an operator may read those.

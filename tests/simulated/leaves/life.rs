@@ -1,6 +1,6 @@
 //! A device's life: it is set up, renamed, replaced or cloned, and its hub moves.
 
-use std::process::Command;
+use std::{process::Command, time::Duration};
 
 use warren_sim::{
     Event, World,
@@ -73,6 +73,26 @@ fn commands_that_wait_under_a_former_name_are_reported_at_both_ends() {
         send(world, &site.hub, "to/stock/do", "dropped");
         let answer = rename(world, &site, "stock", "orchard");
         assert!(answer["notes"].to_string().contains("dropped"), "{answer}");
+        send(world, &site.hub, "to/orchard/do", "end");
+        world.set_isolated(leaf.machine, false);
+        assert_eq!(read_until(world, &follower, "end"), ["GAP", "end"]);
+    });
+}
+
+#[test]
+fn dropped_commands_are_reported_once_although_the_acknowledgement_of_the_gap_is_lost() {
+    simulate(|world| {
+        let site = Site::new(world);
+        let leaf = site.leaf(world, "stock", REMEMBER);
+        let follower = leaf.follow(world);
+        site.cut_off(world, &leaf);
+        send(world, &site.hub, "to/stock/do", "dropped");
+        assert!(rename(world, &site, "stock", "orchard").is("ok"));
+        world.change_link(leaf.machine, site.hub.machine, |link| link.delay = Duration::from_millis(200));
+        world.set_isolated(leaf.machine, false);
+        world.wait_until("the gap is read", |world| follower.events(world).any(|event| event.is("gap")));
+
+        site.cut_off(world, &leaf);
         send(world, &site.hub, "to/orchard/do", "end");
         world.set_isolated(leaf.machine, false);
         assert_eq!(read_until(world, &follower, "end"), ["GAP", "end"]);

@@ -1,5 +1,7 @@
 //! A link keeps its promises however often one end starts while the other is away.
 
+use std::time::Duration;
+
 use warren_sim::{World, serde_json::json};
 
 use super::site::{REMEMBER, Site, read_until, retain, send};
@@ -78,12 +80,30 @@ fn the_crash_of_a_lazy_leaf_is_reported_after_many_further_runs() {
         leaf.start(world);
 
         let texts = restart_often(world, &leaf, "buoy/rain", MANY_RUNS);
-        // The dials of the earlier runs have to time out first, or one of them could break the new connection.
-        world.run_for(seconds(30));
         world.set_isolated(leaf.machine, false);
         let mut read = read_until(world, &follower, &texts[MANY_RUNS - 1]);
         read.retain(|text| text != "perhaps lost");
         assert_eq!(read, [vec!["GAP".into()], texts].concat());
+    });
+}
+
+#[test]
+fn a_crash_is_reported_once_although_the_acknowledgement_of_the_gap_is_lost() {
+    simulate(|world| {
+        let site = Site::new(world);
+        let leaf = site.leaf(world, "buoy", &["--remember", "--sync", "lazy"]);
+        let follower = site.hub.follow(world);
+        send(world, &leaf, "buoy/rain", "before");
+        read_until(world, &follower, "before");
+        world.kill(leaf.machine);
+        world.change_link(leaf.machine, site.hub.machine, |link| link.delay = Duration::from_millis(200));
+        leaf.start(world);
+        world.wait_until("the gap is read", |world| follower.events(world).any(|event| event.is("gap")));
+
+        site.cut_off(world, &leaf);
+        send(world, &leaf, "buoy/rain", "after");
+        world.set_isolated(leaf.machine, false);
+        assert_eq!(read_until(world, &follower, "after"), ["before", "GAP", "after"]);
     });
 }
 

@@ -174,7 +174,9 @@ impl Bridge<'_> {
             crossing.scope = far.scopes[0];
             if scope != 0 && !far.is_hub() {
                 crossing.is_renamed = true;
-                crossing.has_dropped_commands |= has_waiting;
+                if has_waiting {
+                    crossing.drop_commands();
+                }
             }
             self.store_soon(room);
         }
@@ -252,6 +254,18 @@ impl Bridge<'_> {
     pub(crate) fn read(&mut self, far: &FarEnd, offset: u64, lines: &mut VecDeque<BridgedLine>) -> Read {
         let end = self.end(&far.room, far.is_hub());
         if offset < end { self.outbound.read(far, offset..end, lines, self.shared) } else { Read::End }
+    }
+
+    /// Returns the offset behind the next `count` commands for a leaf, or behind all that may be sent now.
+    pub(crate) fn skip_commands(&self, far: &FarEnd, mut offset: u64, count: usize) -> u64 {
+        let end = self.end(&far.room, false);
+        for _ in 0..count {
+            match self.outbound.next_wanted(far, offset, self.shared) {
+                Some(command) if command < end => offset = command + 1,
+                _ => break,
+            }
+        }
+        offset
     }
 
     /// Adds the first of the retained values at some offsets that are for one leaf alone. Returns the offset at which to go on.

@@ -80,9 +80,29 @@ pub(crate) struct Crossing {
     /// At a hub: the leaf has a new name, and lacks the retained values for that name.
     #[prost(bool, tag = "17")]
     pub(crate) is_renamed: bool,
-    /// At a hub: commands for the leaf's former name may have waited when it was renamed, so it is owed a gap.
+    /// At a hub: the leaf is owed a gap for commands to its former name, or for those that it may have had before a restart.
     #[prost(bool, tag = "18")]
     pub(crate) has_dropped_commands: bool,
+    /// At a hub: the offset up to which commands may have reached a leaf without a disk.
+    #[prost(uint64, tag = "19")]
+    pub(crate) handed: u64,
+    /// The gap with which the latest link has begun, until the other end is known to have stored it.
+    #[prost(message, optional, tag = "20")]
+    reported: Option<ReportedGap>,
+    /// The number of gaps from the other end that this node has stored.
+    #[prost(uint32, tag = "21")]
+    pub(crate) stored_gaps: u32,
+}
+
+/// A gap takes no offset, so a mark cannot show whether the other end has stored it. Its count of gaps does.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+struct ReportedGap {
+    /// The other end's [`Crossing::stored_gaps`] before this gap.
+    #[prost(uint32, tag = "1")]
+    gaps_before: u32,
+    /// The value that [`Crossing::cut_run`] gets.
+    #[prost(uint64, tag = "2")]
+    cut_run: u64,
 }
 
 impl Crossings {
@@ -159,10 +179,50 @@ impl Crossing {
         (self.log, self.offset) = (mark.log, mark.offset);
     }
 
-    /// Notes a new link. The other end's mark names the start `greeted`, until it stores a line of the start `present`.
-    pub(crate) fn on_linked(&mut self, greeted: u64, present: u64) {
-        self.greeted_start = greeted as u32;
+    /// Notes a new link, and what the other end's greeting says about lines that it has not acknowledged. The mark names the
+    /// same start until that end stores a line of the start `present`.
+    pub(crate) fn on_linked(&mut self, mark: Mark, stored_gaps: u32, present: u64) {
+        if self.reported.is_some_and(|gap| gap.gaps_before < stored_gaps) {
+            self.on_gap_stored();
+        }
+        // A leaf that has forgotten its mark may have carried these commands out.
+        if mark.log == 0 && self.due.is_some_and(|due| due < self.handed) {
+            self.due = Some(self.handed);
+            self.drop_commands();
+        }
+        self.greeted_start = mark.log as u32;
         self.linked_start = present as u32;
+    }
+
+    /// Notes that a leaf is owed a gap for commands. A gap that was sent before does not cover them.
+    pub(crate) fn drop_commands(&mut self) {
+        self.has_dropped_commands = true;
+        self.reported = None;
+    }
+
+    /// Notes the present hub of a leaf. Another hub gets only the lines that the former one has not acknowledged.
+    pub(crate) fn set_hub(&mut self, hub: Author) {
+        if self.hub != hub {
+            self.hub = hub;
+            self.first = self.passed;
+            self.reported = None;
+        }
+    }
+
+    /// Returns whether a new link has to begin with a gap, and remembers that. `cut_run`: the run for which a gap is owed.
+    pub(crate) fn report_gap(&mut self, cut_run: Option<u64>, gaps_before: u32) -> bool {
+        let is_owed = cut_run.is_some() || self.has_dropped_commands;
+        let cut_run = cut_run.unwrap_or(self.cut_run);
+        self.reported = is_owed.then_some(ReportedGap { gaps_before, cut_run });
+        is_owed
+    }
+
+    /// The other end has stored the first line of the latest link, which may have been a gap.
+    pub(crate) fn on_gap_stored(&mut self) {
+        if let Some(gap) = self.reported.take() {
+            self.cut_run = gap.cut_run;
+            self.has_dropped_commands = false;
+        }
     }
 }
 

@@ -37,6 +37,8 @@ pub(crate) struct Progress {
     pub(crate) mark: Mark,
     /// The offsets just after the large values that the leaf lacks.
     pub(crate) missed: Vec<u64>,
+    /// The number of gaps among all lines of the sender.
+    pub(crate) gaps: u32,
 }
 
 /// What has become of staged lines.
@@ -198,11 +200,12 @@ impl Sending {
 
 /// Puts marks into the ledger, and leaves the earlier ones in their place.
 fn swap_marks(room: &Room, marks: &mut [Progress], shared: &mut Shared) {
-    for Progress { peer, mark, missed } in marks {
+    for Progress { peer, mark, missed, gaps } in marks {
         if let Some(crossing) = shared.log.ledger_mut(room).and_then(|ledger| ledger.crossings.get_mut(*peer))
         {
             crossing.set_received(std::mem::replace(mark, crossing.received()));
             std::mem::swap(missed, &mut crossing.missed);
+            std::mem::swap(gaps, &mut crossing.stored_gaps);
         }
     }
 }

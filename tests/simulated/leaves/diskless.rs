@@ -1,0 +1,85 @@
+//! A leaf without a history on disk forgets which commands it has had, and still gets none twice.
+
+use std::time::Duration;
+
+use warren_sim::World;
+
+use super::site::{Site, read_until, retain, send};
+use crate::{
+    room::{MEMORY, Member, seconds},
+    simulate,
+};
+
+/// Starts a leaf again, and returns what it reads up to one further command.
+fn read_after_start(world: &mut World, site: &Site, leaf: &Member) -> Vec<String> {
+    leaf.start(world);
+    let follower = leaf.follow(world);
+    send(world, &site.hub, "to/buoy/do", "end");
+    world.set_isolated(leaf.machine, false);
+    read_until(world, &follower, "end")
+}
+
+#[test]
+fn a_command_whose_acknowledgement_was_lost_becomes_a_gap() {
+    for hub_crashes in [false, true] {
+        simulate(|world| {
+            let site = Site::new(world);
+            let leaf = site.leaf(world, "buoy", MEMORY);
+            let follower = leaf.follow(world);
+            world.change_link(leaf.machine, site.hub.machine, |link| link.delay = Duration::from_millis(200));
+            retain(world, &site.hub, "all/interval", "60");
+            send(world, &site.hub, "to/buoy/do", "open");
+            read_until(world, &follower, "open");
+
+            world.set_isolated(leaf.machine, true);
+            world.cut_power(leaf.machine);
+            if hub_crashes {
+                world.cut_power(site.hub.machine);
+                site.hub.start(world);
+            }
+            let read = read_after_start(world, &site, &leaf);
+            assert_eq!(read, ["GAP", "60", "end"], "the hub crashes: {hub_crashes}");
+        });
+    }
+}
+
+#[test]
+fn commands_wait_while_the_hub_has_not_noticed_a_power_cut() {
+    simulate(|world| {
+        let site = Site::new(world);
+        let leaf = site.leaf(world, "buoy", MEMORY);
+        let follower = leaf.follow(world);
+        send(world, &site.hub, "to/buoy/do", "acknowledged");
+        read_until(world, &follower, "acknowledged");
+        world.run_for(seconds(1));
+
+        world.set_isolated(leaf.machine, true);
+        world.cut_power(leaf.machine);
+        send(world, &site.hub, "to/buoy/do", "open");
+        world.run_for(seconds(1));
+        assert_eq!(read_after_start(world, &site, &leaf), ["open", "end"]);
+    });
+}
+
+#[test]
+fn a_backlog_does_not_take_a_round_trip_for_each_command() {
+    const COMMANDS: u32 = 300;
+    const DELAY: Duration = Duration::from_millis(100);
+    simulate(|world| {
+        let site = Site::new(world);
+        let leaf = site.leaf(world, "buoy", MEMORY);
+        let follower = leaf.follow(world);
+        site.cut_off(world, &leaf);
+        world.change_link(leaf.machine, site.hub.machine, |link| link.delay = DELAY);
+        let texts: Vec<String> = (0..COMMANDS).map(|number| number.to_string()).collect();
+        for text in &texts {
+            send(world, &site.hub, "to/buoy/do", text);
+        }
+
+        world.set_isolated(leaf.machine, false);
+        read_until(world, &follower, "0");
+        let began = world.now();
+        assert_eq!(read_until(world, &follower, &(COMMANDS - 1).to_string()), texts);
+        assert!(world.now() - began < DELAY * COMMANDS / 5, "it took {:?}", world.now() - began);
+    });
+}
