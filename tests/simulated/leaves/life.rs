@@ -100,6 +100,22 @@ fn dropped_commands_are_reported_once_although_the_acknowledgement_of_the_gap_is
 }
 
 #[test]
+fn publishing_at_a_removed_leaf_names_the_hubs_refusal() {
+    simulate(|world| {
+        let site = Site::new(world);
+        let leaf = site.leaf(world, "stock", REMEMBER);
+        assert_eq!(world.command(site.hub.machine, &["remove", "stock"]).code(), Some(0));
+        world.poll_until("the leaf is refused", |world| has_fault(world, &leaf, "unavailable"));
+        let output =
+            world.command(leaf.machine, &["pub", "--wait", "1", &format!("{ROOM}/stock/temp"), "21"]);
+        assert!(
+            output.code() == Some(1) && output.stderr.concat().contains("refuses this leaf"),
+            "{output:?}"
+        );
+    });
+}
+
+#[test]
 fn renaming_refuses_taken_names_and_ends_the_leafs_permissions() {
     simulate(|world| {
         let site = Site::new(world);
