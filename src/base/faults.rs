@@ -193,6 +193,11 @@ impl FaultList {
         self.0.lock().iter().any(|entry| entry.kind == kind)
     }
 
+    /// Returns the kind of each active fault.
+    pub(crate) fn kinds(&self) -> Vec<Kind> {
+        self.0.lock().iter().map(|entry| entry.kind).collect()
+    }
+
     /// Why data of the user is not on the disk, if some is not.
     pub(crate) fn why_unsaved(&self) -> Option<String> {
         let entries = self.0.lock();

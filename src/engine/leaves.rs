@@ -30,7 +30,7 @@ use libp2p::{PeerId, Stream, identity::Keypair};
 use smol::future;
 
 pub(crate) use self::{
-    hub::{Approval, Hub},
+    hub::{Approval, Hub, Renaming},
     leaf::Leaf,
     links::{LinkOutput, Links},
     registry::Registry,
@@ -264,8 +264,8 @@ impl Leaves {
     }
 
     /// Brings the faults of a leaf up to date, and has its hub notified of them.
-    pub(crate) fn review(&mut self, rooms: &Rooms) {
-        self.leaf.review(rooms, &mut self.links);
+    pub(crate) fn review(&mut self, rooms: &Rooms, now: Instant) {
+        self.leaf.review(rooms, &mut self.links, now);
     }
 
     /// What to do if a history shows that this node was a hub or a leaf, and the file of that role is gone.

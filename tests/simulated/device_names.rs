@@ -321,6 +321,30 @@ fn the_permissions_of_a_leaf_end_with_its_replacement_or_removal_also_after_a_re
     });
 }
 
+#[test]
+fn the_permissions_of_a_leaf_end_when_it_enrols_in_another_room_of_its_hub() {
+    simulate(|world| {
+        let site = Site::new(world);
+        let attic = site.leaf(world, "attic");
+        site.succeed(world, &["allow", "attic", "22"]);
+        site.serve(world, "a", "attic");
+        assert!(site.admits(world, attic, "a"));
+
+        let invitation = site.succeed(world, &["invite", "--leaf", "barn"]);
+        for command in [["leave", ROOM], ["join", &invitation]] {
+            assert_eq!(world.command(attic, &command).code(), Some(0));
+        }
+        world.poll_until("the leaf has moved", |world| {
+            let answer = world.ok(site.hub, json!({"cmd": "devices", "room": "barn"}));
+            answer.list("devices").iter().any(|device| device["name"] == "attic" && device["online"] == true)
+        });
+        assert!(!site.admits(world, attic, "a"));
+        assert!(!site.succeed(world, &["allow"]).contains("attic"));
+        // Another board does not take over the subjects in the former room by itself.
+        site.board(world, "attic", "waiting");
+    });
+}
+
 fn publish(world: &mut World, node: MachineId, subject: &str, text: &str) {
     world.ok(node, json!({"cmd": "send", "room": ROOM, "subject": subject, "text": text, "queue": true}));
 }

@@ -3,7 +3,9 @@
 use super::text;
 use crate::{
     base::model::{Nick, Role, invitation::terms::InvitationId},
-    engine::api::roster::{Device, Issue, LeafAccess, OpenInvitation, OtherRoom, RemovalEffects, Roster},
+    engine::api::roster::{
+        Device, DroppedCommands, Issue, LeafAccess, OpenInvitation, OtherRoom, RemovalEffects, Roster,
+    },
 };
 
 const EPHEMERAL: &str = "all holders of an ephemeral invitation are shut out when it expires or is closed";
@@ -47,21 +49,30 @@ pub(super) fn of_leaves(closed: Option<InvitationId>, access: &LeafAccess) -> Ve
             "closed the invitation {id}, which the leaf's card has; further boards with it wait for 'warren approve'"
         ));
     }
-    notes.extend(access.dropped_commands.map(|count| match count {
-        0 => "any unretained commands that waited for the removed leaf are dropped".into(),
-        1 => "dropped 1 command that the removed leaf had not acknowledged".into(),
-        _ => format!("dropped {count} commands that the removed leaf had not acknowledged"),
-    }));
+    match access.dropped_commands {
+        DroppedCommands::None => {}
+        DroppedCommands::Counted(count) => {
+            let noun = if count == 1 { "command" } else { "commands" };
+            notes.push(format!("dropped {count} {noun} that the removed leaf had not acknowledged"));
+        }
+        DroppedCommands::Unknown => {
+            notes.push("any unretained commands that waited for the removed leaf are dropped".into());
+        }
+    }
     notes.extend(of_leaf_access("removed", access));
     notes
 }
 
 /// Describes what a leaf has lost with its `former` name, and what it keeps.
 pub(super) fn of_renaming(former: &Nick, access: &LeafAccess) -> Vec<String> {
-    let dropped = access.dropped_commands.map(|_| {
-        format!("any commands that waited under 'to/{former}' are dropped, and the leaf gets a gap")
-    });
-    dropped.into_iter().chain(of_leaf_access("renamed", access)).collect()
+    let mut notes = Vec::new();
+    if access.dropped_commands != DroppedCommands::None {
+        notes.push(format!(
+            "any commands that waited under 'to/{former}' are dropped, and the leaf gets a gap"
+        ));
+    }
+    notes.extend(of_leaf_access("renamed", access));
+    notes
 }
 
 /// Describes the permissions that a leaf has lost, and those that remain. `change`: what has happened to the leaf.

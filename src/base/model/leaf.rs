@@ -45,12 +45,13 @@ pub(crate) fn is_name(word: &str) -> bool {
     !is_downward(word) && !word.contains(|c: char| c.is_whitespace() || "/+#$@:\"\\".contains(c))
 }
 
+/// Describes the words for which [`is_name`] holds.
+pub(crate) const NAME_RULE: &str = "one word other than all and to, without any of / + # $ @ : \" \\";
+
 /// Fails with the reason if no leaf can have a name.
 pub(crate) fn check_name(name: &str) -> Result<(), String> {
     if !is_name(name) {
-        return Err(format!(
-            "'{name}' is no name for a leaf; give --nick one word other than all and to, without any of / + # $ @ : \" \\"
-        ));
+        return Err(format!("'{name}' is no name for a leaf; give --nick {NAME_RULE}"));
     }
     Ok(())
 }

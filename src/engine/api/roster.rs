@@ -230,11 +230,30 @@ pub(crate) struct RemovalEffects {
     pub(crate) other_rooms: Vec<OtherRoom>,
 }
 
+/// The commands that a leaf's replacement or renaming has dropped.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum DroppedCommands {
+    #[default]
+    None,
+    Counted(u32),
+    /// Some may have waited.
+    Unknown,
+}
+
+impl DroppedCommands {
+    pub(crate) fn count(self) -> Option<u32> {
+        match self {
+            DroppedCommands::Counted(count) => Some(count),
+            DroppedCommands::None | DroppedCommands::Unknown => None,
+        }
+    }
+}
+
 /// The access that removed leaves have lost at this node, and the access that they keep.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LeafAccess {
-    /// The commands that waited for the leaves, and that nobody will get. `Some(0)`: their number is unknown.
-    pub(crate) dropped_commands: Option<u32>,
+    /// The commands that waited for the leaves, and that nobody will get.
+    pub(crate) dropped_commands: DroppedCommands,
     /// The stored permissions that were revoked.
     pub(crate) revoked: Vec<String>,
     /// The services of running clients that had named one of the leaves.

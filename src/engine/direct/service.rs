@@ -320,7 +320,8 @@ impl Mail {
             1..=TEXT_BYTES => {}
             bytes => return Err(Refusal::TooLong(bytes)),
         }
-        let (peers, mut result) = (Directory::new(rooms, leaves, seen).recipients(name)?, Ok(()));
+        let peers = Directory::new(rooms, leaves, seen).recipients(name)?;
+        let mut result = Ok(());
         let is_any_heard = peers.iter().any(|peer| !rooms.membership().is_silenced(peer));
         for to in peers {
             match self.send(to, text.into(), rooms, leaves, seen, Instant::now()) {

@@ -31,7 +31,7 @@ use crate::{
         api::{
             Refusal,
             devices::DeviceFault,
-            roster::{Fleet, LeafDevice, LeafState, OpenInvitation},
+            roster::{DroppedCommands, Fleet, LeafDevice, LeafState, OpenInvitation},
         },
         directory::leaves::{self, FoundLeaf, LeafList},
         rooms::{FarEnd, Rooms, private::invitation_id},
@@ -53,8 +53,14 @@ pub(crate) struct Approval {
     pub(crate) peer: PeerId,
     /// The leaves that were removed because they had the board's name.
     pub(crate) replaced: Vec<PeerId>,
-    /// See [`Hub::waiting_commands`].
-    pub(crate) dropped_commands: Option<u32>,
+    pub(crate) dropped_commands: DroppedCommands,
+}
+
+/// The result of renaming a leaf.
+pub(crate) struct Renaming {
+    /// The leaf had another name or another group before.
+    pub(crate) is_changed: bool,
+    pub(crate) dropped_commands: DroppedCommands,
 }
 
 impl Hub {
@@ -69,11 +75,6 @@ impl Hub {
 
     pub(crate) fn has(&self, peer: &PeerId) -> bool {
         self.registry.present(peer).is_some()
-    }
-
-    /// Returns the group and the name of a leaf.
-    pub(crate) fn names_of(&self, peer: &PeerId) -> Option<(Nick, Nick)> {
-        self.registry.present(peer).map(|leaf| (leaf.group.clone(), leaf.name.clone()))
     }
 
     /// Begins to write the changes so far, and returns their file.
@@ -246,16 +247,21 @@ impl Hub {
         let Ok(roster) = rooms.roster(room) else { return Ok(()) };
         let fleet = rooms.membership().meeting_point(room);
         for part in name.whole().as_str().split('/').filter(|part| !roster.has_given_name(part)) {
-            let key = leaf::name_key(part);
-            let mut leaves = self.registry.leaves.iter().filter(|(_, one)| !one.is_removed);
-            if let Some((peer, twin)) = leaves.find(|(_, one)| one.key == key && one.fleet == fleet) {
+            if let Some(twin) = self.look_alike(part, &fleet) {
                 return Err(Refusal::Private(format!(
-                    "'{part}' looks like the leaf {}; choose another name, or remove that leaf first",
-                    label::device(peer, twin.name.as_str(), "")
+                    "'{part}' looks like the leaf {twin}; choose another name, or remove that leaf first"
                 )));
             }
         }
         Ok(())
+    }
+
+    /// Returns the label of a leaf whose name looks like `name`.
+    fn look_alike(&self, name: &str, fleet: &Room) -> Option<String> {
+        let key = leaf::name_key(name);
+        let mut present = self.registry.leaves.iter().filter(|(_, one)| !one.is_removed);
+        let (peer, twin) = present.find(|(_, one)| one.key == key && one.fleet == *fleet)?;
+        Some(label::device(peer, twin.name.as_str(), ""))
     }
 
     /// Removes a leaf. Returns its invitation if that was closed now.
@@ -275,21 +281,36 @@ impl Hub {
         self.registry.close_invitations(&|one| one.id == invitation && !keeps_invitation).pop()
     }
 
-    /// Returns the number of commands that wait for a leaf, or `None` if none do. Version 0.5 has not counted them, so
-    /// `Some(0)` stands for an unknown number, or for retained messages.
-    fn waiting_commands(peer: &PeerId, room: &Room, rooms: &Rooms) -> Option<u32> {
-        let crossing = rooms.log().crossings(room)?.get(author_of(peer))?;
-        crossing.due.map(|_| crossing.commands)
+    /// Returns a leaf that has enrolled in another room of this hub, and drops the commands that wait for it in its former room.
+    pub(crate) fn take_moved(&mut self, rooms: &mut Rooms) -> Option<PeerId> {
+        let (peer, fleet) = self.registry.moved.pop()?;
+        if let Some(room) = room_of(&fleet, rooms)
+            && let Some(mut bridge) = rooms.bridge()
+        {
+            bridge.close(&room, author_of(&peer));
+        }
+        Some(peer)
     }
 
-    /// Gives a leaf a new name, and with `GROUP/NAME` also a new group. Returns whether commands for its former name are dropped.
+    /// Returns the commands that a leaf's removal would drop.
+    fn waiting_commands(peer: &PeerId, room: &Room, rooms: &Rooms) -> DroppedCommands {
+        let crossing = rooms.log().crossings(room).and_then(|all| all.get(author_of(peer)));
+        match crossing.filter(|crossing| crossing.due.is_some()).map(|crossing| crossing.commands) {
+            None => DroppedCommands::None,
+            // Only retained messages wait, or commands from a run of version 0.5, which did not count them.
+            Some(0) => DroppedCommands::Unknown,
+            Some(count) => DroppedCommands::Counted(count),
+        }
+    }
+
+    /// Gives a leaf a new name, and with `GROUP/NAME` also a new group.
     pub(crate) fn rename(
         &mut self,
         leaf: &FoundLeaf,
         name: &RosterName,
         rooms: &mut Rooms,
         links: &mut Links,
-    ) -> Result<bool, Refusal> {
+    ) -> Result<Renaming, Refusal> {
         self.check_file()?;
         let Some(mut new) = self.registry.present(&leaf.peer).cloned() else {
             return Err(Refusal::Private(format!("'{}' is no leaf of this node", leaf.name)));
@@ -297,16 +318,17 @@ impl Hub {
         let own_name = name.whole().as_str().rsplit('/').next().unwrap_or_default();
         let Some(own_name) = own_name.parse::<Nick>().ok().filter(|name| leaf::is_name(name.as_str())) else {
             return Err(Refusal::Private(format!(
-                "'{own_name}' is no name for a leaf; give one word other than all and to, without any of + # $ @ : \" \\"
+                "'{own_name}' is no name for a leaf; give {}",
+                leaf::NAME_RULE
             )));
         };
         let key = leaf::name_key(own_name.as_str());
         if key != new.key {
             self.check_free(&own_name, &new.fleet, &leaf.room, rooms)?;
         }
-        if name.device().is_some() {
-            new.group = name.person().clone();
-        }
+        let group = if name.device().is_some() { name.person() } else { &new.group };
+        let is_changed = own_name != new.name || *group != new.group;
+        new.group = group.clone();
         new.name = own_name;
         new.key = key;
         let far = FarEnd::leaf(leaf.room.clone(), author_of(&leaf.peer), new.name.as_str());
@@ -314,20 +336,17 @@ impl Hub {
         // The leaf learns its name from the next greeting.
         links.close(&leaf.peer);
         let mut bridge = rooms.bridge();
-        Ok(bridge
-            .as_mut()
-            .and_then(|bridge| bridge.open(&far))
-            .is_some_and(|crossing| crossing.has_dropped_commands))
+        let dropped_commands = match bridge.as_mut().and_then(|bridge| bridge.open(&far)) {
+            Some(crossing) if crossing.has_dropped_commands => DroppedCommands::Unknown,
+            _ => DroppedCommands::None,
+        };
+        Ok(Renaming { is_changed, dropped_commands })
     }
 
     /// Refuses a new name for a leaf if another device has it, or if the leaf could overwrite the subjects of members.
     fn check_free(&self, name: &Nick, fleet: &Room, room: &Room, rooms: &mut Rooms) -> Result<(), Refusal> {
-        let key = leaf::name_key(name.as_str());
-        let mut present = self.registry.leaves.iter().filter(|(_, one)| !one.is_removed);
-        let obstacle = match present.find(|(_, one)| one.key == key && one.fleet == *fleet) {
-            Some((peer, other)) => {
-                format!("looks like the leaf {}", label::device(peer, other.name.as_str(), ""))
-            }
+        let obstacle = match self.look_alike(name.as_str(), fleet) {
+            Some(twin) => format!("looks like the leaf {twin}"),
             None if leaf::looks_reserved(name.as_str()) => {
                 "looks like the reserved subject prefix 'all' or 'to'".into()
             }
@@ -383,7 +402,8 @@ impl Hub {
             )));
         }
         let far = FarEnd::leaf(room.clone(), author_of(&peer), new.name.as_str());
-        let dropped_commands = replaced.first().and_then(|old| Self::waiting_commands(old, &room, rooms));
+        let dropped_commands =
+            replaced.first().map(|old| Self::waiting_commands(old, &room, rooms)).unwrap_or_default();
         self.registry.enrol(peer, new).map_err(Refusal::Private)?;
         // The approval counts as a contact. Otherwise the leaf would be overdue until its next call.
         let now = seconds(rooms);
@@ -461,7 +481,8 @@ impl Hub {
 
 /// Returns the faults that the hub has found with a leaf, and those that the leaf has reported.
 fn faults_of(peer: &PeerId, name: &Nick, own: &[StandingFault], links: &Links) -> Vec<DeviceFault> {
-    let found = own.iter().filter(|fault| fault.subject == fault_subject(name.as_str()));
+    let subject = fault_subject(name.as_str());
+    let found = own.iter().filter(|fault| fault.subject == subject);
     let reported =
         links.faults_of(peer).iter().map(|kind| (kind, "'warren status' at the leaf has the details"));
     let all = found.map(|fault| (fault.kind, fault.message.as_str())).chain(reported);

@@ -75,8 +75,8 @@ impl Leaf {
     }
 
     /// Returns all known addresses of the hub.
-    pub(crate) fn addresses(&self) -> Vec<Multiaddr> {
-        self.uplink.addresses().cloned().collect()
+    pub(crate) fn addresses(&self) -> impl Iterator<Item = &Multiaddr> {
+        self.uplink.addresses()
     }
 
     /// Stores the addresses that a peer announces, if that peer is the hub.
@@ -103,7 +103,7 @@ impl Leaf {
     }
 
     /// Reports a fault while the nickname is not the name under which this node is enrolled, and tells the hub of all faults.
-    pub(super) fn review(&mut self, rooms: &Rooms, links: &mut Links) {
+    pub(super) fn review(&mut self, rooms: &Rooms, links: &mut Links, now: Instant) {
         let Some(&(hub, _)) = self.hub() else { return };
         let nick = rooms.membership().nick();
         let mismatch = self.enrolment(rooms).filter(|(_, name)| *name != nick);
@@ -112,7 +112,7 @@ impl Leaf {
             self.report_mismatch(mismatch, nick);
             self.mismatch = names;
         }
-        links.report_faults(hub);
+        links.report_faults(hub, now);
     }
 
     fn report_mismatch(&self, enrolment: Option<(&Room, &Nick)>, nick: &Nick) {

@@ -64,6 +64,7 @@ pub(crate) struct Links {
 struct Recording {
     result: Receiver<Result<Answer, Refusal>>,
     links: Vec<(PeerId, u32)>,
+    began: Instant,
 }
 
 /// The stream's side of a link.
@@ -112,12 +113,13 @@ impl Links {
     }
 
     /// Has the hub of this leaf notified if the kinds of the active faults have changed.
-    pub(super) fn report_faults(&mut self, hub: PeerId) {
-        let faults = FaultKinds::select(|kind| self.faults.has(kind));
+    pub(super) fn report_faults(&mut self, hub: PeerId, now: Instant) {
+        let active = self.faults.kinds();
+        let faults = FaultKinds::select(|kind| active.contains(&kind));
         if faults != self.own_faults {
             self.own_faults = faults;
             self.ready.insert(hub);
-            self.due = Some(self.round_ended);
+            self.due = Some(now);
         }
     }
 
@@ -245,11 +247,9 @@ impl Links {
     }
 
     pub(crate) fn next_timeout(&self) -> Option<Instant> {
-        // Any time in the past makes the node poll at once.
-        if self.recording.as_ref().is_some_and(Recording::has_ended) {
-            Some(self.round_ended)
-        } else {
-            self.due
+        match &self.recording {
+            Some(recording) if recording.has_ended() => Some(recording.began),
+            _ => self.due,
         }
     }
 
@@ -268,7 +268,7 @@ impl Links {
         }
         self.end_recording();
         self.poll_links(bridge, now);
-        self.begin_recording(bridge);
+        self.begin_recording(bridge, now);
         if bridge.can_stage() && self.round_due.take_if(|due| *due <= now).is_some() {
             self.begin_round(bridge, now);
         }
@@ -282,7 +282,7 @@ impl Links {
     }
 
     /// Begins one commit for all links of a room that wait for one.
-    fn begin_recording(&mut self, bridge: &mut Bridge<'_>) {
+    fn begin_recording(&mut self, bridge: &mut Bridge<'_>, now: Instant) {
         if self.recording.is_some() {
             return;
         }
@@ -296,7 +296,7 @@ impl Links {
                 self.unrecorded.insert(*peer);
             }
         }
-        self.recording = room.map(|room| Recording { result: bridge.store(room), links });
+        self.recording = room.map(|room| Recording { result: bridge.store(room), links, began: now });
     }
 
     /// Lets the links of a commit send when it has ended. They also do after a failure, so that a leaf with a broken disk can

@@ -38,10 +38,12 @@ pub(crate) struct Registry {
     pub(super) invitations: Vec<LeafInvitation>,
     /// Also the removed ones.
     pub(super) leaves: FlatMap<PeerId, Box<Enrolment>>,
-    /// The enrolments of leaves before they were renamed, the oldest first. Only the operator can reuse those names.
+    /// The enrolments of leaves before they were renamed or moved, the oldest first. Only the operator can reuse those names.
     former: VecDeque<(PeerId, Enrolment)>,
     /// Boards that need the operator's approval. They are not stored, since they ask again.
     pub(super) waiting: VecDeque<Applicant>,
+    /// Leaves that have just enrolled in another fleet, each with the fleet that it has left.
+    pub(super) moved: Vec<(PeerId, Room)>,
     is_unsaved: bool,
     /// Counts the reads and writes of the file.
     revision: u64,
@@ -284,7 +286,7 @@ impl Registry {
             version,
             is_removed: false,
         };
-        let mut reasons = self.objections(&new, name_use);
+        let mut reasons = self.objections(&peer, &new, name_use);
         if !invitation.admits(seconds) {
             reasons.insert(0, "its invitation has expired or is closed".into());
         }
@@ -303,11 +305,12 @@ impl Registry {
     }
 
     /// The reasons why the name of a new leaf needs approval.
-    fn objections(&self, new: &Enrolment, name_use: NameUse) -> Vec<String> {
+    fn objections(&self, peer: &PeerId, new: &Enrolment, name_use: NameUse) -> Vec<String> {
         let mut reasons = Vec::new();
-        if self.namesakes(new).any(|(_, old)| old.name == new.name) {
+        let others = || self.namesakes(new).filter(|(other, _)| *other != peer);
+        if others().any(|(_, old)| old.name == new.name) {
             reasons.push("another leaf has or had its name".into());
-        } else if let Some((peer, old)) = self.namesakes(new).next() {
+        } else if let Some((peer, old)) = others().next() {
             let other = label::device(peer, old.name.as_str(), "");
             reasons.push(format!("its name looks like that of the leaf {other}"));
         }
@@ -364,6 +367,10 @@ impl Registry {
         }
         self.waiting.retain(|other| other.peer != peer);
         self.close_invitations(&|one| one.id == new.invitation && one.is_once);
+        if let Some(old) = self.present(&peer).cloned() {
+            self.moved.push((peer, old.fleet.clone()));
+            self.add_former(peer, old);
+        }
         self.store(peer, new);
         Ok(())
     }
@@ -372,12 +379,16 @@ impl Registry {
     pub(super) fn rename(&mut self, peer: PeerId, new: Enrolment) {
         self.former.retain(|(_, old)| old.key != new.key || old.fleet != new.fleet);
         if let Some(old) = self.present(&peer).filter(|old| old.key != new.key).cloned() {
-            if self.former.len() >= limits::FORMER_NAMES {
-                self.former.pop_front();
-            }
-            self.former.push_back((peer, Enrolment { is_removed: true, ..old }));
+            self.add_former(peer, old);
         }
         self.store(peer, new);
+    }
+
+    fn add_former(&mut self, peer: PeerId, old: Enrolment) {
+        if self.former.len() >= limits::FORMER_NAMES {
+            self.former.pop_front();
+        }
+        self.former.push_back((peer, Enrolment { is_removed: true, ..old }));
     }
 
     /// Sets the enrolment of a leaf, whose calls then wait until the enrolment is on disk.

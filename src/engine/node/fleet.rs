@@ -26,7 +26,7 @@ use crate::{
             },
         },
         directory::{Directory, leaves::FoundLeaf},
-        leaves::{self, Approval, Leaves, hub_of},
+        leaves::{self, Approval, Leaves, Renaming, hub_of},
         rooms::{Rooms, private::invitation_id},
         settings::{Config, Grantee},
     },
@@ -36,7 +36,7 @@ use crate::{
 const NOT_BUILT: Refusal = Refusal::NotBuilt(features::LEAVES.noun);
 
 /// Whom a leaf connects to.
-#[derive(Clone, Default, PartialEq, Eq)]
+#[derive(Default)]
 pub(super) struct Seclusion {
     /// The addresses of the hub, while this node is in its room.
     hub: Vec<Multiaddr>,
@@ -55,6 +55,10 @@ impl Seclusion {
 
 impl Node {
     pub(super) fn poll_leaves(&mut self, now: Instant) -> Option<()> {
+        // In another room, a leaf chooses its name anew.
+        while let Some(leaf) = self.leaves.get_mut()?.hub.take_moved(&mut self.rooms) {
+            self.revoke_permissions(leaf, &mut LeafAccess::default());
+        }
         let (leaves, table) = (self.leaves.get_mut()?, &self.connections.table);
         leaves.poll(&mut self.rooms, &|peer| table.has(peer), now);
         if let Some((peer, addrs)) = self.connections.same_key.take_found() {
@@ -64,19 +68,17 @@ impl Node {
             self.remembered.set_nick(Some(&name));
             self.rooms.set_nick(name);
         }
-        leaves.review(&self.rooms);
+        leaves.review(&self.rooms, now);
         let (hub, Invitation { room, .. }) = leaves.leaf.hub()?;
         let joined = self.rooms.membership().order();
         let (hub, config) = (*hub, &self.reloads.now);
         let is_only_leaf =
             joined == [room.clone()] && self.paired.list().contacts.len() <= 1 && !config.is_relay;
         let is_direct = is_only_leaf && leaves.links.has(&hub) && !table.is_relayed(&hub);
-        let new = Seclusion {
-            hub: if joined.contains(room) { leaves.leaf.addresses() } else { Vec::new() },
-            is_only_leaf,
-            is_direct,
-        };
-        if std::mem::replace(&mut self.seclusion, new) != self.seclusion {
+        let addresses = || joined.contains(room).then(|| leaves.leaf.addresses()).into_iter().flatten();
+        let old = &self.seclusion;
+        if old.is_only_leaf != is_only_leaf || old.is_direct != is_direct || !addresses().eq(&old.hub) {
+            self.seclusion = Seclusion { hub: addresses().cloned().collect(), is_only_leaf, is_direct };
             self.connections.is_static = config.no_discovery || is_only_leaf;
             let bootstrap = config.bootstrap.clone();
             let named: Vec<PeerId> = self
@@ -420,11 +422,10 @@ impl Node {
             return Ok(None);
         };
         let mut access = Box::<LeafAccess>::default();
-        let names = |leaves: &Leaves| leaves.hub.names_of(&leaf.peer);
-        let before = names(leaves);
-        let drops_commands = leaves.hub.rename(&leaf, name, rooms, &mut leaves.links)?;
-        if names(leaves) != before {
-            access.dropped_commands = drops_commands.then_some(0);
+        let Renaming { is_changed, dropped_commands } =
+            leaves.hub.rename(&leaf, name, rooms, &mut leaves.links)?;
+        if is_changed {
+            access.dropped_commands = dropped_commands;
             self.revoke_permissions(leaf.peer, &mut access);
             access.holders.extend(self.remaining_access(leaf.peer));
         }

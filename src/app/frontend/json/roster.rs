@@ -28,10 +28,7 @@ pub(super) fn answer(ok: Object, answer: &IfPrivate<RosterAnswer>) -> Object {
                 .maybe("peerId", approved.as_ref().or(removed.first()))
                 .maybe("invitationId", closed.as_ref());
             return leaf_access(with_notes(ok, &notes::of_leaves(*closed, access)), access)
-                .maybe_number(
-                    "droppedCommands",
-                    access.dropped_commands.filter(|count| *count > 0).map(f64::from),
-                )
+                .maybe_number("droppedCommands", access.dropped_commands.count().map(f64::from))
                 .array("otherRooms", access.rooms.iter().map(|other| string(other.room.as_str())))
                 .array("approved", leaves(&|one| Some(one.peer) == *approved).into_iter())
                 .array("removed", leaves(&|one| removed.contains(&one.peer)).into_iter());

@@ -114,7 +114,10 @@ impl Broker {
     /// for it. Any other message that the session has subscribed to has to stay out of its spans.
     fn review_unoffered(&mut self, slot: usize, envelope: &WholeEnvelope) {
         let WholeEnvelope { message, age, is_outdated, .. } = envelope;
-        let Some(data) = message.content.data().filter(|_| !message.content.is_chat()) else { return };
+        if message.content.is_chat() {
+            return;
+        }
+        let Some(data) = message.content.data() else { return };
         let own = if self.is_of_own_client(message) { data.position() } else { None };
         for (index, value) in data.values().enumerate() {
             let deferred = &self.sessions[slot].queue.deferred;
