@@ -22,13 +22,15 @@ fn text(number: usize) -> String {
 }
 
 /// Publishes numbered messages as `warren pub --queue` does.
-fn publish(world: &mut World, machine: MachineId, subject: &str, numbers: Range<usize>) {
-    for lines in Vec::from_iter(numbers.map(text)).chunks(10) {
-        let text = lines.join("\n");
-        world.ok(
+fn publish(world: &mut World, machine: MachineId, subject: &str, mut numbers: Range<usize>) {
+    while !numbers.is_empty() {
+        let text = Vec::from_iter(numbers.clone().take(10).map(text)).join("\n");
+        let answer = world.ok(
             machine,
             json!({"cmd": "send_lines", "room": ROOM, "subject": subject, "text": text, "queue": true}),
         );
+        // The command stops early if a neighbour takes no data.
+        numbers.start += answer.text("messageIds").split_whitespace().count();
     }
 }
 
@@ -131,6 +133,23 @@ fn check_restarts(world: &mut World, options: &[&str], restart: fn(&mut World, &
 #[test]
 fn a_backlog_outlasts_power_cuts() {
     simulate(|world| check_restarts(world, &[], |world, member| world.cut_power(member.machine)));
+}
+
+#[test]
+fn a_backlog_outlasts_a_power_cut_in_the_middle_of_a_burst() {
+    simulate(|world| {
+        let [ada, bob] = private_room(world, [DISK, &[DISK, BROKER].concat()]);
+        leave_session(world, bob.machine, "+/air");
+        world.run_for(seconds(1));
+        publish(world, ada.machine, "far/air", 0..BURST);
+        world.cut_power(bob.machine);
+        publish(world, ada.machine, "far/air", BURST..BURST + 20);
+        bob.start(world);
+        let client = connect(world, bob.machine, "recorder", true);
+        publish(world, ada.machine, "far/air", BURST + 20..BURST + 30);
+        wait_for_number(world, client, BURST + 29);
+        assert_eq!(numbers(world, &[client], "far/air"), Vec::from_iter(0..BURST + 30));
+    });
 }
 
 #[test]
