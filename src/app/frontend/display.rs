@@ -86,7 +86,8 @@ pub(super) fn heading(message: &JsonValue, is_terminal: bool) -> String {
 
 /// Formats a gap.
 pub(super) fn gap(gap: &JsonValue) -> String {
-    let author = gap.has("peerId").then(|| label(gap));
+    let author =
+        gap.has("peerId").then(|| if gap.has("device") { via(gap.text("device"), gap) } else { label(gap) });
     text::gap(gap.text("room"), author, gap.number("count").unwrap_or_default() as u32)
 }
 
@@ -112,8 +113,12 @@ fn author(message: &JsonValue) -> String {
     if !may_show(features::LEAVES) || !message.has("takenMs") || !message.has("subject") {
         return label(message);
     }
-    let name = if message.has("device") { message.text("device") } else { leaf::HUB };
-    format!("{} (via {})", text::one_line(&text::name(name)), text::short(&message.text("peerId")))
+    via(if message.has("device") { message.text("device") } else { leaf::HUB }, message)
+}
+
+/// Labels the far end of a leaf's link with the node that has signed an event for it.
+fn via(name: &str, event: &JsonValue) -> String {
+    format!("{} (via {})", text::one_line(&text::name(name)), text::short(&event.text("peerId")))
 }
 
 /// The text of a message. Of data that is none, its base64.

@@ -106,8 +106,9 @@ pub(crate) fn event_line(event: &Event) -> String {
         Event::Message(_) | Event::Said(_) | Event::Data(_) | Event::History(_) => {
             lines::of(event, None, false)
         }
-        Event::Gap { room, peer, nick, count } => {
+        Event::Gap { room, peer, nick, count, is_of_leaf } => {
             let gap = Object::event("gap").show("room", room).maybe("peerId", peer.as_ref());
+            let gap = gap.maybe("device", nick.as_ref().filter(|_| *is_of_leaf));
             nicknamed(gap, nick.as_ref()).number("count", count).flag_if("unknown", *count == 0).line()
         }
         Event::At(event, Some(end)) if !matches!(**event, Event::Gap { .. }) => {
@@ -176,7 +177,9 @@ fn answer_object(name: &str, id: Option<&str>, answer: &Answer) -> Object {
             let head = refusal.as_deref().map_or(ok, refused);
             lines::sent(head.show("room", room), ids, *is_brief)
         }
-        Answer::Visiting { queue, no_leaf } => devices::no_leaf(self::queue(ok, *queue), no_leaf.as_ref()),
+        Answer::Visiting { queue, no_leaf, hub_refusal } => {
+            devices::no_leaf(self::queue(ok, *queue), no_leaf.as_ref()).maybe("warning", hub_refusal.as_ref())
+        }
         Answer::Devices(all) => devices::list(ok, all),
         Answer::Left(dropped) => ok.number("dropped", dropped),
         Answer::Line(_) | Answer::Outbox(_) => outbox::answer(ok, answer),

@@ -56,6 +56,8 @@ pub(crate) enum Answer {
         /// Where the node queues messages for the room, or why it does not.
         queue: Result<Storage, &'static str>,
         no_leaf: Option<NoLeaf>,
+        /// At a leaf: why it has no link although it has reached its hub.
+        hub_refusal: Option<String>,
     },
     /// To `Command::SendLines`: the IDs of those that were sent, and why the next one was not.
     SentLines { room: Room, ids: Vec<MessageId>, refusal: Option<Box<Refusal>>, is_brief: bool },

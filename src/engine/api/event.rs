@@ -60,7 +60,14 @@ pub(crate) enum Event {
     Withdrawn(String),
     /// Lines of an author will not be delivered: no member that this node reaches has them, or the reader was slower than
     /// the history is long. Without a peer: lines of authors that do not number them.
-    Gap { room: Room, peer: Option<PeerId>, nick: Option<Nick>, count: u32 },
+    Gap {
+        room: Room,
+        peer: Option<PeerId>,
+        nick: Option<Nick>,
+        count: u32,
+        /// `nick` names a leaf, and `peer` is its hub.
+        is_of_leaf: bool,
+    },
     /// For a client that follows the room: a gap, or an event with one line, and the position behind it. A line that comes too
     /// late to be in order has none. A reader that wants batches gets them in place of a line.
     At(Box<Event>, Option<Step>),

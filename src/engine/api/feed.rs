@@ -313,7 +313,13 @@ impl Feed {
     }
 
     fn gap_before(&self, post: &Post, count: u32) -> Event {
-        Event::Gap { room: self.room.clone(), peer: Some(post.author), nick: post.nick.clone(), count }
+        Event::Gap {
+            room: self.room.clone(),
+            peer: Some(post.author),
+            nick: post.nick.clone(),
+            count,
+            is_of_leaf: false,
+        }
     }
 
     /// Ends a skip, after all runs with lines at the skipped offsets have been dealt with.
@@ -401,7 +407,10 @@ impl Feed {
         self.cursor.unpin();
         let count = owed.max(std::mem::take(&mut follower.untold));
         if count > 0 {
-            queue.push_at(Event::Gap { room: self.room.clone(), peer: None, nick: None, count }, None);
+            queue.push_at(
+                Event::Gap { room: self.room.clone(), peer: None, nick: None, count, is_of_leaf: false },
+                None,
+            );
         }
     }
 

@@ -17,7 +17,8 @@ pub(super) fn event_of(message: &Message, origin: Origin) -> Event {
         && let Some(count) = message.lost_lines()
     {
         let nick = message.device().unwrap_or(leaf::HUB).parse().ok();
-        return Event::Gap { room: message.room.clone(), peer: message.author, nick, count };
+        let is_of_leaf = message.device().is_some();
+        return Event::Gap { room: message.room.clone(), peer: message.author, nick, count, is_of_leaf };
     }
     let message = message.clone();
     match origin {

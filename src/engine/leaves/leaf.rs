@@ -258,7 +258,7 @@ impl Leaf {
         let (answer, room) = (answer?, self.hub().filter(|(hub, _)| *hub == peer)?.1.room.clone());
         if !answer.refusal.is_empty() {
             self.report(Some(format!(
-                "the hub of '{room}' refuses this leaf, so its lines stay queued: {}",
+                "the hub of '{room}' refuses this leaf, so queued lines stay here: {}",
                 answer.refusal.replace(unprintable, " ")
             )));
             return None;

@@ -203,6 +203,7 @@ impl Node {
                     Answer::Visiting {
                         queue: self.rooms.check_queue(&room).map(|()| self.large.storage()),
                         no_leaf: subject.and_then(|subject| self.why_no_leaf(&room, &subject)),
+                        hub_refusal: self.hub_refusal(&room),
                     }
                 })
             }

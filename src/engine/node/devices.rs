@@ -137,6 +137,8 @@ impl Node {
         let (hub, _) = self.leaves.get()?.leaf.hub()?;
         let mut device = self.basic_status(&own.room, *hub, DeviceRole::Member(Role::Member), own.is_linked);
         device.name = self.rooms.membership().name_of(hub).or_else(|| leaf::HUB.parse().ok());
+        // A hub that refuses this leaf is connected, but no messages take that path.
+        device.is_relayed = device.is_relayed.filter(|_| own.is_linked);
         // A leaf has only the crossing of its hub.
         let crossing = self.rooms.log().crossings(&own.room).and_then(|crossings| crossings.all.first());
         device.last_seen = device.last_seen.or(crossing.map(|one| one.seen).filter(|seen| *seen > 0));
@@ -190,6 +192,12 @@ impl Node {
             return None;
         }
         warn_of_name(name, room, &leaves).map(NoLeaf::UnknownName)
+    }
+
+    /// Returns why the hub of a room refuses this leaf, if it does.
+    pub(super) fn hub_refusal(&self, room: &Room) -> Option<String> {
+        self.rooms.membership().leaf(room)?;
+        self.leaves.get()?.leaf.obstacle()
     }
 
     fn unix_seconds(&self) -> u32 {

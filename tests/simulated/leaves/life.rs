@@ -106,12 +106,38 @@ fn publishing_at_a_removed_leaf_names_the_hubs_refusal() {
         let leaf = site.leaf(world, "stock", REMEMBER);
         assert_eq!(world.command(site.hub.machine, &["remove", "stock"]).code(), Some(0));
         world.poll_until("the leaf is refused", |world| has_fault(world, &leaf, "unavailable"));
+        let target = format!("{ROOM}/stock/temp");
+        for (option, code) in [(&["--wait", "1"][..], 1), (&["--queue"], 0)] {
+            let output = world.command(leaf.machine, &[&["pub"], option, &[&target, "21"]].concat());
+            assert!(
+                output.code() == Some(code) && output.stderr.concat().contains("refuses this leaf"),
+                "{output:?}"
+            );
+        }
+        let devices = world.ok(leaf.machine, json!({"cmd": "devices"}));
+        let hub = devices.list("devices").iter().find(|device| device["local"] != true).expect("the hub");
+        assert!(hub["online"] == false && hub["path"].is_null(), "{hub}");
+    });
+}
+
+#[test]
+fn a_gap_names_its_leaf_as_a_reading_does() {
+    simulate(|world| {
+        let site = Site::new(world);
+        let leaf = site.leaf(world, "buoy", &["--remember", "--sync", "lazy"]);
+        let follower = site.hub.follow(world);
+        send(world, &leaf, "buoy/rain", "before");
+        read_until(world, &follower, "before");
+        world.kill(leaf.machine);
+        leaf.start(world);
+        send(world, &leaf, "buoy/rain", "after");
+        read_until(world, &follower, "after");
+
+        let gap = follower.events(world).find(|event| event.is("gap")).expect("a gap");
+        assert_eq!(gap.text("device"), "buoy");
         let output =
-            world.command(leaf.machine, &["pub", "--wait", "1", &format!("{ROOM}/stock/temp"), "21"]);
-        assert!(
-            output.code() == Some(1) && output.stderr.concat().contains("refuses this leaf"),
-            "{output:?}"
-        );
+            world.command(site.hub.machine, &["sub", &format!("{ROOM}/#"), "--since", "1h", "-n", "2"]);
+        assert!(output.stderr.concat().contains("from buoy (via "), "{output:?}");
     });
 }
 

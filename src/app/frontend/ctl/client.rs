@@ -27,9 +27,8 @@ use crate::{
         limits::CONTROL_PAUSE,
     },
     base::{
-        faults::Kind,
         limits::CONTROL_LOCK,
-        model::{PeerName, Room, leaf, spelling},
+        model::{PeerName, Room, spelling},
         signals::Signals,
         standard_streams::{print_error, waiting},
     },
@@ -163,16 +162,6 @@ impl ControlClient {
                 "to return there after a restart, the service needs room '{room}' in its configuration"
             ));
         }
-    }
-
-    /// At a leaf, returns why it has no link although it has reached its hub.
-    pub(super) fn hub_refusal(&mut self) -> Option<String> {
-        let status = self.ask(&Object::command("status")).ok()?.value;
-        let mut faults = status.list("faults").iter();
-        let fault = faults.find(|fault| {
-            fault.text("kind") == Kind::Unavailable.word() && fault.text("subject") == leaf::HUB
-        })?;
-        Some(fault.text("message").into())
     }
 
     /// Sends a command and waits for its answer. Events that arrive in the meantime are dropped.

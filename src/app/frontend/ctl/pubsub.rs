@@ -379,12 +379,6 @@ impl Publisher {
                     "leaves get only subjects under all/ and to/NAME/, so this message needs another member or a 'warren sub'",
                 );
             }
-            if is_alone
-                && alone.is_none()
-                && let Some(why) = self.client.hub_refusal()
-            {
-                print_error(&why);
-            }
             if (is_alone || is_opening && !self.was_closed) && Instant::now() < give_up {
                 let (room, seconds) = (&self.room, self.wait.as_secs());
                 alone.get_or_insert_with(|| {

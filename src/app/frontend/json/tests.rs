@@ -200,7 +200,8 @@ proptest! {
 fn a_gap_of_unknown_size_says_so() {
     for (count, words) in [(0, "may be missing"), (2, "2 messages from")] {
         let (room, peer) = ("den".parse().expect("a room"), Some(PeerId::random()));
-        let gap = read(&event_line(&Event::Gap { room, peer, nick: None, count })).expect("JSON");
+        let gap = read(&event_line(&Event::Gap { room, peer, nick: None, count, is_of_leaf: false }))
+            .expect("JSON");
         assert_eq!((gap.has("unknown"), gap.number("count")), (count == 0, Some(count.into())));
         assert!(crate::app::frontend::display::gap(&gap).contains(words));
     }

@@ -72,7 +72,7 @@ pub(super) fn render(event: &Event, style: Style<'_>) -> Option<String> {
             text::message(&style.room(&message.room), author, true, &words)
         }
         Event::Said(message) => said(message, Some("you".into()), style),
-        Event::Gap { room, peer, nick, count } => {
+        Event::Gap { room, peer, nick, count, .. } => {
             let author = peer.as_ref().map(|peer| label(peer, nick.as_ref(), style));
             format!("! {}", text::gap(&style.room(room), author, *count))
         }

@@ -79,6 +79,7 @@ impl Readers {
                 peer: Some(peer),
                 nick: post.nick.clone(),
                 count,
+                is_of_leaf: false,
             });
         }
         let now = shared.clocks.time();

@@ -7,7 +7,12 @@ use tinyjson::JsonValue;
 use super::super::{CtlError, client::ControlClient, limits, service::until};
 use crate::{
     app::frontend::json::{Object, Reading, value::field},
-    base::{features, model::Room, standard_streams::waiting},
+    base::{
+        faults::Kind,
+        features,
+        model::{Room, leaf},
+        standard_streams::waiting,
+    },
 };
 
 /// How long a refusal has to last. A hub that has just started refuses until its disk is ready, and the leaf calls three
@@ -28,7 +33,7 @@ pub(super) fn await_link(client: &mut ControlClient, room: &Room) -> Result<(), 
         })
     };
     let _waiting = waiting(&"the hub");
-    if !until(limits::UP_MEETING, &mut || is_linked(client) || client.hub_refusal().is_some()) {
+    if !until(limits::UP_MEETING, &mut || is_linked(client) || refusal(client).is_some()) {
         let status = client.ask(&Object::command("status"))?.value;
         let advice = status.text("advice");
         return Err(CtlError::Failed(format!(
@@ -36,7 +41,14 @@ pub(super) fn await_link(client: &mut ControlClient, room: &Room) -> Result<(), 
         )));
     }
     until(REFUSAL_WAIT, &mut || is_linked(client));
-    client
-        .hub_refusal()
-        .map_or(Ok(()), |why| Err(CtlError::Failed(format!("this node is set up, but {why}"))))
+    refusal(client).map_or(Ok(()), |why| Err(CtlError::Failed(format!("this node is set up, but {why}"))))
+}
+
+/// Returns why the leaf has no link although it has reached its hub.
+fn refusal(client: &mut ControlClient) -> Option<String> {
+    let status = client.ask(&Object::command("status")).ok()?.value;
+    let mut faults = status.list("faults").iter();
+    let fault = faults
+        .find(|fault| fault.text("kind") == Kind::Unavailable.word() && fault.text("subject") == leaf::HUB)?;
+    Some(fault.text("message").into())
 }
