@@ -28,7 +28,11 @@ struct Site {
 impl Site {
     /// Starts both nodes, and lets the sensor deliver two messages.
     fn connected(world: &mut World, options: &[&str]) -> Self {
-        let mut members = linked_room(world, &[options; 2], &[[0, 1]], false);
+        Site::in_room(world, options, false)
+    }
+
+    fn in_room(world: &mut World, options: &[&str], is_private: bool) -> Self {
+        let mut members = linked_room(world, &[options; 2], &[[0, 1]], is_private);
         let collector = members.remove(1);
         let sensor = members.remove(0);
         let mut site = Site {
@@ -256,6 +260,25 @@ fn a_message_from_during_a_stop_is_shown_once_if_the_disk_comes_late() {
         restart(world, &site.collector);
         assert_eq!(site.reunite(world), (vec![0, 1, 2], vec![]));
         assert_eq!(count_shown(world), 1);
+    });
+}
+
+#[test]
+fn a_reader_waits_for_the_messages_of_an_author_whose_disk_comes_late() {
+    simulate(|world| {
+        let mut site = Site::in_room(world, DISK, true);
+        let sensor = site.sensor.machine;
+        link_down(world, &site.sensor, &site.collector);
+        site.send(world, 3);
+        world.stop(sensor);
+
+        world.disk_faults(sensor).error = Some(Errno::IO);
+        site.sensor.start(world);
+        meet(world, &site.collector, &site.sensor);
+        world.run_for(seconds(10));
+        world.disk_faults(sensor).error = None;
+        world.poll_until("the disk is back", |world| !has_fault(world, &site.sensor, "not_stored"));
+        assert_eq!(site.reunite(world), (Vec::from_iter(0..5), vec![]));
     });
 }
 

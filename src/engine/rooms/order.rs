@@ -234,6 +234,13 @@ impl Order {
         }
     }
 
+    /// A neighbour has answered without its disk, so it may have the missing messages after all.
+    pub(crate) fn on_disk_away(&mut self) {
+        if let Some(round) = &mut self.round {
+            round.has_partial_answer = true;
+        }
+    }
+
     /// Whether messages wait for earlier ones of an author that this node can ask.
     pub(crate) fn awaits_neighbour(&self, is_neighbour: &dyn Fn(&PeerId) -> bool) -> bool {
         self.sequences.values().any(|sequence| sequence.is_waiting() && is_neighbour(&sequence.author))

@@ -32,6 +32,8 @@ pub(crate) struct Window {
     pub(crate) is_fetching: bool,
     /// The side waits for messages of one of its neighbours, which may be too busy to answer.
     pub(crate) awaits_neighbour: bool,
+    /// The side's disk has failed, and may have further messages.
+    pub(crate) is_disk_away: bool,
     /// How far the side has come in the other one's messages.
     pub(crate) progress: Progress,
 }
@@ -68,6 +70,7 @@ impl Window {
             | u64::from(self.is_fetching) << 1
             | u64::from(self.only_fetches) << 2
             | u64::from(self.awaits_neighbour) << 3
+            | u64::from(self.is_disk_away) << 4
             | u64::from(self.halvings) << 8;
         let (from, until, needed) = (self.from.bits(), self.until.bits(), self.needed.bits());
         let numbers = u64::from(next.number) << 32 | u64::from(gap_end);
@@ -93,6 +96,7 @@ impl Window {
             only_fetches: flags & 4 != 0,
             is_fetching: flags & 2 != 0,
             awaits_neighbour: flags & 8 != 0,
+            is_disk_away: flags & 16 != 0,
             progress: Progress {
                 next: Place { run, number: (numbers >> 32) as u32 },
                 gap_end: numbers as u32,

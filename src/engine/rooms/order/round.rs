@@ -25,6 +25,8 @@ pub(super) struct Round {
     pub(super) is_early: bool,
     /// A neighbour waits for messages of an author that it can ask itself.
     pub(super) is_passed_on: bool,
+    /// A neighbour has answered without its disk.
+    pub(super) has_partial_answer: bool,
     asked: Vec<PeerId>,
     pending: Vec<PeerId>,
     answered: Vec<PeerId>,
@@ -36,7 +38,7 @@ pub(super) struct State {
     pub(super) has_ended: bool,
     /// It has lasted long enough for posts before which nothing is known to be missing.
     pub(super) ends_beginnings: bool,
-    /// Every listed member and every neighbour has answered.
+    /// Every listed member and every neighbour has answered, and none without its disk.
     pub(super) has_all_answers: bool,
 }
 
@@ -62,6 +64,7 @@ impl Round {
             has_hope: false,
             is_early: false,
             is_passed_on: false,
+            has_partial_answer: false,
             asked: pending.clone(),
             pending,
             answered: Vec::new(),
@@ -88,7 +91,7 @@ impl Round {
         State {
             has_ended,
             ends_beginnings: has_one_answer || is_silent_for(limits::ORDER_SETTLE),
-            has_all_answers,
+            has_all_answers: has_all_answers && !self.has_partial_answer,
         }
     }
 

@@ -328,6 +328,7 @@ impl Recovery {
         let members = shared.membership.members(room)?;
         window.is_fetching = shared.exchanges.schedule.is_fetching(room);
         window.awaits_neighbour = state.order.awaits_neighbour(&|author| members.is_neighbour(author));
+        window.is_disk_away = shared.log.is_away() || shared.log.has_failed();
         window.progress = state.order.progress(peer);
         Some(Offer {
             topic: shared.membership.privacy().topic(room)?,
@@ -493,6 +494,9 @@ fn tell_order(order: &mut Order, received: &Received, is_last: bool, now: Instan
         }
         if ended.window.awaits_neighbour {
             order.on_passed_on();
+        }
+        if ended.window.is_disk_away {
+            order.on_disk_away();
         }
         order.on_answer(&ended.peer, ended.began, is_complete, now);
     }
