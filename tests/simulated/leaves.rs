@@ -1,6 +1,7 @@
 //! A hub and its leaves: what arrives through power cuts and outages, and who may read and write what.
 
 mod diskless;
+mod late_commands;
 mod life;
 mod many_starts;
 mod site;

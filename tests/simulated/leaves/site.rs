@@ -21,6 +21,10 @@ pub(super) struct Site {
 impl Site {
     pub(super) fn new(world: &mut World) -> Self {
         let [hub] = private_room(world, [REMEMBER]);
+        Site::with_hub(world, hub)
+    }
+
+    pub(super) fn with_hub(world: &mut World, hub: Member) -> Self {
         let invite = json!({"cmd": "invite", "room": ROOM, "role": "leaf", "as": "sensor"});
         let invitation = world.ok(hub.machine, invite).text("invitation").into();
         Site { hub, invitation }

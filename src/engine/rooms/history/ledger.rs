@@ -6,6 +6,7 @@
 //! ledger knows where the counts of earlier starts have ended.
 
 pub(crate) mod crossings;
+mod late_commands;
 pub(crate) mod prefixes;
 mod stored;
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! How far lines have crossed between a hub and its leaves. The ledger has this, so that a commit stores it with the lines.
 
-use super::prefixes::UsedPrefixes;
+use super::{late_commands::LateCommands, prefixes::UsedPrefixes};
 use crate::base::{
     hash::sha256,
     model::{
@@ -27,6 +27,9 @@ pub(crate) struct Crossings {
     /// The run that stands for this node's latest restore, or 0. It is kept here for the same reason.
     #[prost(uint64, tag = "5")]
     pub(crate) restore_run: u64,
+    /// At a hub that has had late commands: where they are.
+    #[prost(message, optional, tag = "6")]
+    pub(crate) late: Option<LateCommands>,
 }
 
 /// This node's positions towards one other end.

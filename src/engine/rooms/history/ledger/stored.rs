@@ -125,6 +125,9 @@ impl Ledger {
         self.queued += later.queued;
         // No link runs without the disk, so the later lines were never searched for commands.
         self.crossings.on_command(length, None, false);
+        if let Some(late) = &mut self.crossings.late {
+            late.on_timely();
+        }
         self.crossings.note_cuts(later.crossings.cut_run, later.crossings.restore_run);
         if let Some(prefixes) = &mut self.crossings.prefixes {
             prefixes.require_search(length..self.counts.length);

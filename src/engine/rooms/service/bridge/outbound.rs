@@ -14,7 +14,7 @@ use crate::{
     engine::rooms::{
         history::{
             Entry,
-            ledger::crossings::{Crossing, scope_hash},
+            ledger::crossings::{Crossing, Crossings, scope_hash},
             query::{Found, Query},
         },
         service::{Asker, privacy::recall_post, shared::Shared},
@@ -85,6 +85,7 @@ impl Outbound {
         if ledger.is_ending || ledger.crossings.get(Crossing::HUB).is_some() {
             return None;
         }
+        note_lateness(&mut ledger.crossings, appended, offset);
         let data = post.message.as_ref().and_then(|message| message.content.data());
         let values =
             data.into_iter().flat_map(|data| data.values()).filter(|value| leaf::is_downward(value.subject));
@@ -143,7 +144,16 @@ impl Outbound {
         if let Some(entry) = next.filter(|entry| entry.offsets().start <= offset) {
             let delay_ms =
                 self.indexes.get(&far.room).map_or(0, |index| index.delay_ms(entry.offsets().start));
-            for mut line in lines_of(far, entry, shared).into_iter().filter(|line| line.end > offset) {
+            let mut found = lines_of(far, entry, shared);
+            found.retain(|line| line.end > offset);
+            if let Some(end) = self.end_of_late(far, entry, offsets.end, shared) {
+                if found.iter().any(BridgedLine::is_queued_command) {
+                    lines.push_back(BridgedLine::gap(0, end));
+                    return Read::Until(end);
+                }
+                found.retain(|line| line.is_retained);
+            }
+            for mut line in found {
                 line.age_ms += delay_ms;
                 // After a restart, nothing proves for how long the node was off.
                 if far.is_hub() || entry.said.is_exact || !line.is_perishable() {
@@ -167,6 +177,15 @@ impl Outbound {
         let lost = if far.is_hub() { (end - offset).try_into().unwrap_or(u32::MAX) } else { 0 };
         lines.push_back(BridgedLine::gap(lost, end));
         Read::Until(end)
+    }
+
+    /// If an entry is among late commands, returns how far a leaf can skip: to their end, its next retained value, or `limit`.
+    fn end_of_late(&self, far: &FarEnd, entry: &Entry, limit: u64, shared: &Shared) -> Option<u64> {
+        let Range { start, end } = entry.offsets();
+        let last = shared.log.crossings(&far.room)?.late.as_ref()?.end_of_span(start)?;
+        let rest = end..last.min(limit).max(end);
+        let retained = self.retained(far, rest.clone(), shared);
+        Some(retained.first().map_or(rest.end, |entry| entry.offsets().start))
     }
 
     /// The line of a retained value that ends at an offset, unless another value has replaced it.
@@ -260,6 +279,23 @@ fn add_value(index: &mut Index, room: &Room, post: &Post, shared: &Shared) {
 
 fn offset_of(entry: &Entry) -> Option<u64> {
     entry.offset.map(|(offset, _)| offset)
+}
+
+/// Notes whether the unretained commands of a post have come after later messages of their author.
+fn note_lateness(crossings: &mut Crossings, appended: &Appended, offset: u64) {
+    let post = &appended.post;
+    let data = post.message.as_ref().and_then(|message| message.content.data());
+    if !data
+        .is_some_and(|data| !data.is_retained && data.values().any(|value| leaf::is_downward(value.subject)))
+    {
+        return;
+    }
+    // Version 0.2 does not number its lines, so their order is not promised.
+    if appended.is_late && post.place.run != 0 {
+        crossings.late.get_or_insert_default().on_late(offset, offset + u64::from(post.lines));
+    } else if let Some(late) = &mut crossings.late {
+        late.on_timely();
+    }
 }
 
 /// Notes for how long a command with QoS 0 was on its way from its author to this hub.

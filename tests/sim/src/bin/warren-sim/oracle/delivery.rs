@@ -54,16 +54,11 @@ impl<'a> Oracle<'a> {
     }
 
     pub(super) fn check_order(&self, reader: usize) -> Verdict {
-        let hub = self.record.plan.hub;
         let mut latest = BTreeMap::new();
         for delivery in &self.deliveries[reader] {
             let id = delivery.id;
-            // Commands pass to a leaf in the order in which the hub gets them. After a crash it fetches its own again.
-            let is_stored = self.record.message(id).outcome == Outcome::Accepted && self.is_kept(id);
-            let is_refetched = id.author == hub && !is_stored;
-            let is_late_at_hub = self.is_leaf(reader) && (is_refetched || !self.has_in_order(hub, id));
             let is_exempt = self.record.message(id).is_retained || self.may_come_again(id.author, reader);
-            if is_exempt || is_late_at_hub || delivery.event.flag("unordered") {
+            if is_exempt || delivery.event.flag("unordered") {
                 continue;
             }
             let latest =

@@ -1,0 +1,53 @@
+//! A command that reaches the hub after later ones of its author must not undo them at the leaf.
+
+use super::site::{REMEMBER, Site, read_until, retain, send};
+use crate::{
+    numbered::{link_down, meet, restart},
+    room::{private_room, seconds},
+    simulate,
+};
+
+#[test]
+fn commands_that_a_restored_hub_fetches_again_become_a_gap() {
+    for is_leaf_online in [true, false] {
+        simulate(|world| {
+            let [hub, member] = private_room(world, [REMEMBER; 2]);
+            let site = Site::with_hub(world, hub);
+            let hub = &site.hub;
+            let leaf = site.leaf(world, "valve", REMEMBER);
+            let at_leaf = leaf.follow(world);
+            let at_member = member.follow(world);
+            assert_eq!(
+                world.command(hub.machine, &["backup", "--state-dir", "state", "backup"]).code(),
+                Some(0)
+            );
+            site.cut_off(world, &leaf);
+            for text in ["open", "open more", "open fully"] {
+                send(world, hub, "to/valve/do", text);
+                send(world, hub, "log", "no command");
+            }
+            read_until(world, &at_member, "open fully");
+
+            link_down(world, hub, &member);
+            world.stop(hub.machine);
+            let restore =
+                world.command(hub.machine, &["restore", "--state-dir", "state", "--replace", "backup"]);
+            assert_eq!(restore.code(), Some(0));
+            hub.start(world);
+            send(world, hub, "to/valve/do", "close");
+            if is_leaf_online {
+                world.reconnect(hub.machine, leaf.machine);
+                read_until(world, &at_leaf, "close");
+            }
+            meet(world, hub, &member);
+            world.run_for(seconds(30));
+            retain(world, hub, "to/valve/interval", "60");
+            send(world, hub, "to/valve/do", "end");
+            restart(world, hub);
+            world.reconnect(hub.machine, leaf.machine);
+            // The gaps stand for the restore, for the late commands, and for the unknown end of the hub's former run.
+            let expected = ["GAP", "close", "GAP", "GAP", "60", "end"];
+            assert_eq!(read_until(world, &at_leaf, "end"), expected, "the leaf is online: {is_leaf_online}");
+        });
+    }
+}
