@@ -283,6 +283,25 @@ fn a_reader_waits_for_the_messages_of_an_author_whose_disk_comes_late() {
 }
 
 #[test]
+fn a_new_reader_gets_no_gap_for_a_former_run_of_its_own_node() {
+    simulate(|world| {
+        let mut site = Site::in_room(world, MEMORY, true);
+        world.stop(site.sensor.machine);
+        restart(world, &site.collector);
+        world.run_for(seconds(5));
+
+        // The reader begins in the same millisecond as the new run.
+        site.sensor.start(world);
+        site.writer.submit(world, 1);
+        let mut follower = follow_with(world, &site.sensor, json!({"late": true}));
+        world.run_for(seconds(2));
+        follower.resume(world);
+        world.run_for(seconds(40));
+        assert_eq!(follower.gaps(world).len(), 0);
+    });
+}
+
+#[test]
 fn messages_of_a_clock_that_was_years_ahead_come_before_the_later_ones() {
     simulate(|world| {
         let mut site = Site::apart(world, MEMORY);

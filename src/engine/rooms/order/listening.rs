@@ -22,6 +22,8 @@ pub(crate) struct Listening {
     pub(crate) forgotten: Steady,
     /// This node's own ID. Its earlier runs had ended before it joined the room.
     pub(crate) local: Option<PeerId>,
+    /// When this node joined the room since its latest start.
+    joined: Steady,
     /// The start points of the latest readers. A reader may have listened for longer than this node.
     readers: Vec<StartPoint>,
     /// When this node first had all that its neighbours had.
@@ -35,6 +37,7 @@ impl Listening {
             horizon: start,
             forgotten: Steady::MIN,
             local: None,
+            joined: start,
             readers: Vec::new(),
             caught_up: None,
         }
@@ -53,6 +56,11 @@ impl Listening {
     /// Whether an author's run that may have lasted `until` a time can have lines from while this node listened.
     pub(super) fn overlaps(&self, author: &PeerId, until: Steady) -> bool {
         until >= self.start && self.local != Some(*author)
+    }
+
+    /// Narrows the time `until` which an author's former run may have lasted, if the author is this node.
+    pub(super) fn latest_end(&self, author: &PeerId, until: Steady) -> Steady {
+        if self.local == Some(*author) { until.min(self.joined - 1) } else { until }
     }
 
     /// Notes a reader that wants lines from the past.

@@ -350,6 +350,7 @@ impl Sequence {
         let is_unseen = expected.is_none() && !is_heard && end > 0 && first.said.at > listening.forgotten;
         let unseen_until = if is_unseen { self.unseen_until(post, ledger) } else { None };
         let awaits_unseen = post.lines == 0 && unseen_until >= Some(listening.start);
+        let unseen_until = unseen_until.map(|until| listening.latest_end(&post.author, until));
         if let Some(held) = self.held.front_mut() {
             (held.unseen_until, held.awaits_unseen) = (unseen_until, awaits_unseen);
             (held.expected, held.is_heard, held.is_missed) = (expected, is_heard, is_missed);
