@@ -103,6 +103,8 @@ impl EventBus {
             if let Some(mut feed) = feed.take_if(|_| queue.client == client) {
                 // It skips its own lines from before a restart, so nothing can overtake them.
                 feed.is_paused &= !queue.is_broker();
+                // Without a disk, the broker stores its cursor only when it stops, and has read everything then.
+                feed.first_gap.take_if(|_| queue.is_broker());
                 feeds.retain(|other| other.room != feed.room);
                 feeds.push(feed);
                 queue.limit = queue.limit.max(limits::CONTROL_EVENT_BYTES);

@@ -29,6 +29,8 @@ pub(crate) struct Feed {
     pub(crate) bookmark: Option<u64>,
     /// The reader does not read on until the room has been compared with a neighbour.
     pub(crate) is_paused: bool,
+    /// A gap that the reader gets before anything else.
+    pub(crate) first_gap: Option<Box<Event>>,
     /// The reader waits for a page from the disk.
     pub(crate) is_waiting: bool,
     /// A bookmark and a length of the log: at that bookmark, the reader has read the late lines up to that length.
@@ -123,6 +125,7 @@ impl Feed {
             follower: None,
             bookmark: Some(first_offset),
             is_paused: false,
+            first_gap: None,
             is_waiting: false,
             detoured: None,
             token: Arc::default(),
@@ -396,6 +399,12 @@ impl Feed {
         }
         self.give(delivery, queue);
         true
+    }
+
+    pub(crate) fn give_first_gap(&mut self, queue: &mut Queue) {
+        if let Some(gap) = self.first_gap.take() {
+            queue.push_at(*gap, None);
+        }
     }
 
     /// The reader has read all of the history.

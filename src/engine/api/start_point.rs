@@ -22,6 +22,8 @@ pub(crate) struct StartPoint {
     pub(crate) is_native: bool,
     /// The reader goes on from a cursor that its client has kept.
     pub(crate) is_resumed: bool,
+    /// The reader's cursor comes from another log: that of another node, or of an earlier start without a disk.
+    pub(crate) is_from_other_log: bool,
     /// The reader wants no earlier messages.
     pub(crate) is_from_now: bool,
     beginning: Beginning,
@@ -87,6 +89,7 @@ impl StartPoint {
             offset,
             is_native: offset > 0,
             is_resumed,
+            is_from_other_log: is_resumed && read.is_none(),
             is_from_now,
             beginning,
             restarted,

@@ -6,6 +6,7 @@ use warren_sim::World;
 
 use super::site::{Site, read_until, retain, send};
 use crate::{
+    numbered::restart,
     room::{MEMORY, Member, seconds},
     simulate,
 };
@@ -58,6 +59,31 @@ fn commands_wait_while_the_hub_has_not_noticed_a_power_cut() {
         send(world, &site.hub, "to/buoy/do", "open");
         world.run_for(seconds(1));
         assert_eq!(read_after_start(world, &site, &leaf), ["open", "end"]);
+    });
+}
+
+#[test]
+fn a_cursor_from_before_a_restart_gets_one_gap_and_new_commands_at_once() {
+    simulate(|world| {
+        let site = Site::new(world);
+        let leaf = site.leaf(world, "buoy", MEMORY);
+        let mut follower = leaf.follow(world);
+        send(world, &site.hub, "to/buoy/do", "read");
+        read_until(world, &follower, "read");
+        follower.disconnect(world);
+        send(world, &site.hub, "to/buoy/do", "unread");
+        world.run_for(seconds(1));
+
+        restart(world, &leaf);
+        follower.resume(world);
+        site.wait_until_online(world, &leaf);
+        send(world, &site.hub, "to/buoy/do", "new");
+        world.run_for(seconds(1));
+        assert_eq!(follower.texts(world), ["read", "new"]);
+
+        follower.resume(world);
+        send(world, &site.hub, "to/buoy/do", "end");
+        assert_eq!(read_until(world, &follower, "end"), ["read", "GAP", "new", "end"]);
     });
 }
 

@@ -18,6 +18,7 @@ use crate::{
         model::{
             Room,
             cursor::author_of,
+            leaf,
             post::{Appended, Origin, Post},
         },
     },
@@ -133,8 +134,16 @@ impl Readers {
         if let Some(walk) = &mut walk {
             walk.begin(shared.log.history().serial);
         }
+        let is_from_other_log = start_point.is_from_other_log;
         let mut feed = Feed::follow(room.clone(), start_point, walk, state.order.ledger.counts.length);
-        if is_behind && is_overtaken && !state.order.is_settled() && shared.log.history().is_on() {
+        if shared.membership.leaf(&room).is_some() {
+            // A leaf has no neighbour to fetch from, and its hub does not repeat what an earlier start has acknowledged.
+            if is_from_other_log && !shared.log.has_disk() {
+                let (peer, nick) = (Some(shared.membership.local()), leaf::HUB.parse().ok());
+                let gap = Event::Gap { room: room.clone(), peer, nick, count: 0, is_of_leaf: false };
+                feed.first_gap = Some(Box::new(gap));
+            }
+        } else if is_behind && is_overtaken && !state.order.is_settled() && shared.log.history().is_on() {
             feed.is_paused = true;
             self.pauses.get_or_insert(room.clone(), shared.clocks.now() + HISTORY_FIRST);
         }

@@ -99,6 +99,7 @@ impl Readers {
         pages.retain(|page| page.reader.strong_count() > 0);
         shared.membership.faces().catch_up(&mut |feed, queue| {
             let own = pages.iter().position(|page| page.reader.as_ptr() == Arc::as_ptr(&feed.token));
+            feed.give_first_gap(queue);
             let was_paused = feed.is_paused;
             feed.is_paused &= self.pauses.contains_key(&feed.room);
             feed.is_paused |=
