@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use warren_sim::{Errno, Follower, World, serde_json::json};
+use warren_sim::{CrashPoint, Errno, Follower, World, serde_json::json};
 
 use crate::{
     numbered::{Author, follow_with, has_fault, link_down, meet, number_of, numbers_read, restart, stored},
@@ -298,6 +298,29 @@ fn a_new_reader_gets_no_gap_for_a_former_run_of_its_own_node() {
         follower.resume(world);
         world.run_for(seconds(40));
         assert_eq!(follower.gaps(world).len(), 0);
+    });
+}
+
+#[test]
+fn a_crash_before_the_first_message_of_a_run_is_stored_causes_no_gap() {
+    /// More calls than it takes to note a new run and to commit its first message.
+    const DISK_CALLS: u32 = 16;
+    simulate(|world| {
+        let mut site = Site::apart(world, DISK);
+        let sensor = site.sensor.machine;
+        restart(world, &site.sensor);
+        for calls in 1..=DISK_CALLS {
+            world.run_for(seconds(1));
+            world.set_crash_point(sensor, Some(CrashPoint::AfterDiskCalls(calls)));
+            site.writer.submit(world, 1);
+            world.run_for(seconds(1));
+            world.kill(sensor);
+            site.sensor.start(world);
+        }
+        site.send(world, 1);
+        let (numbers, gaps) = site.reunite(world);
+        assert!(numbers.len() < DISK_CALLS as usize + 3, "no crash has come before a commit");
+        assert_eq!(gaps, [0; 0]);
     });
 }
 

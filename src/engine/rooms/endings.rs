@@ -102,14 +102,19 @@ impl Endings {
 
     /// This node joins a room, so a run that is open there has crashed. `stored`: what the disk has of a run.
     pub(super) fn on_joined<'a>(&mut self, room: &Room, stored: &dyn Fn(u64) -> Option<&'a Run>) {
+        // A disk that has the previous run with lines is the right one. If it lacks a run, that run had no acknowledged line.
+        let mut has_previous = false;
         for ending in self.runs.iter_mut().filter(|ending| ending.room == key_of(room)) {
             let stored = stored(ending.run).filter(|_| features::HISTORY.is_built);
             ending.began = stored.map_or(ending.began, |run| run.began.min(ending.began));
             if ending.flags & OPEN != 0 {
-                let is_known = ending.flags & STORED != 0 && stored.is_some();
+                let is_known = ending.flags & STORED != 0 && (stored.is_some() || has_previous);
                 ending.flags = ending.flags & DATED | if is_known { 0 } else { CUT };
                 ending.lines =
                     stored.and_then(|run| run.had.iter().last()).map_or(0, |span| span.numbers().end.into());
+            }
+            if ending.lines > 0 || ending.flags & CUT != 0 {
+                has_previous = stored.is_some();
             }
         }
     }
