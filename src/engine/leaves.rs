@@ -174,7 +174,7 @@ impl Leaves {
         };
         match answer {
             Ok(Some((own, output))) => {
-                self.spawn(peer, call.stream, output, Some([call.greeting, own]));
+                self.spawn(peer, call.stream, output, Some([call.greeting, own].map(Box::new)));
                 return Some(peer);
             }
             Ok(None) if self.hub.registry.is_unstored(&peer) => self.held.hold(call),
@@ -219,7 +219,7 @@ impl Leaves {
         });
     }
 
-    fn spawn(&self, peer: PeerId, stream: Stream, output: LinkOutput, greetings: Option<[Greeting; 2]>) {
+    fn spawn(&self, peer: PeerId, stream: Stream, output: LinkOutput, greetings: Option<[Box<Greeting>; 2]>) {
         self.streams.spawn(self.pumps.clone().run(peer, stream, output, greetings));
     }
 

@@ -64,20 +64,22 @@ impl Pumps {
     }
 
     /// Runs until the stream or the link ends. A hub has the leaf's `greetings` and its own, which it has yet to send.
+    /// They are boxed, since the task would otherwise keep room for several copies as long as the link lasts.
     pub(super) async fn run(
         self: Arc<Self>,
         peer: PeerId,
         stream: Stream,
         output: LinkOutput,
-        greetings: Option<[Greeting; 2]>,
+        greetings: Option<[Box<Greeting>; 2]>,
     ) {
         let ((mut reader, mut writer), number, is_leaf) =
             (stream.split(), output.number, greetings.is_none());
         let send = async {
             let [mut leaf, own] = greetings.unwrap_or_default();
             if !is_leaf {
-                frame::write(&mut writer, &own).await?;
+                frame::write(&mut writer, &*own).await?;
             }
+            drop(own);
             while let Ok(frame) = output.frames.recv().await {
                 frame::write(&mut writer, &*frame).await?;
                 for large in
