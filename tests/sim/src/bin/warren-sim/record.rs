@@ -103,8 +103,13 @@ impl Record<'_> {
 
     /// Describes messages as their texts begin.
     pub(crate) fn describe(&self, ids: &[MessageId]) -> String {
-        let texts: Vec<_> =
-            ids.iter().map(|id| format!("'{} {}'", self.name(id.author), id.number)).collect();
+        /// So many fit into a line. A long outage can lose thousands.
+        const NAMED: usize = 8;
+        let mut texts: Vec<_> =
+            ids.iter().take(NAMED).map(|id| format!("'{} {}'", self.name(id.author), id.number)).collect();
+        if ids.len() > NAMED {
+            texts.push(format!("and {} more", ids.len() - NAMED));
+        }
         texts.join(", ")
     }
 

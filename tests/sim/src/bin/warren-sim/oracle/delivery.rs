@@ -84,6 +84,11 @@ impl<'a> Oracle<'a> {
                 lost.retain(|id| !self.may_vanish_uncounted(*id, reader));
             }
             let reported = source.reported_count();
+            // A leaf's gap is one line of its hub, and a reader can miss that line like any other.
+            if reported > 0 && reader != self.record.plan.hub {
+                let has_reached_hub = |id: MessageId| self.delivery(self.record.plan.hub, id).is_some();
+                lost.retain(|id| !self.is_leaf(id.author) || self.is_kept(*id) || has_reached_hub(*id));
+            }
             if lost.len() > reported {
                 let text = format!("has gaps for {reported} messages, but never gets");
                 return self.fail(
