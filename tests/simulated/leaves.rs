@@ -224,7 +224,8 @@ fn each_reading_and_each_command_arrives_once_through_power_cuts_at_either_end()
                 let is_once = BTreeSet::from_iter(&read).len() == read.len();
                 // Between members, the tail of a run that a crash has ended can come late. That includes the hub's own
                 // messages that it had neither stored nor acknowledged, and fetches from the owner.
-                let ordered = read.iter().filter(|number| author != HUB || accepted.contains(number));
+                let may_be_late = author == HUB && at == HUB;
+                let ordered = read.iter().filter(|number| !may_be_late || accepted.contains(number));
                 assert!(
                     is_once && (at == OWNER || ordered.is_sorted()),
                     "source {source} at node {at}: {read:?}"

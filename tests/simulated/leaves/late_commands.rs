@@ -1,5 +1,7 @@
 //! A command that reaches the hub after later ones of its author must not undo them at the leaf.
 
+use warren_sim::Errno;
+
 use super::site::{REMEMBER, Site, read_until, retain, send};
 use crate::{
     numbered::{link_down, meet, restart},
@@ -45,9 +47,35 @@ fn commands_that_a_restored_hub_fetches_again_become_a_gap() {
             send(world, hub, "to/valve/do", "end");
             restart(world, hub);
             world.reconnect(hub.machine, leaf.machine);
-            // The gaps stand for the restore, for the late commands, and for the unknown end of the hub's former run.
-            let expected = ["GAP", "close", "GAP", "GAP", "60", "end"];
+            // The gaps stand for the restore, and for the unknown end of the hub's former run.
+            let expected = ["GAP", "close", "GAP", "60", "end"];
             assert_eq!(read_until(world, &at_leaf, "end"), expected, "the leaf is online: {is_leaf_online}");
         });
     }
+}
+
+#[test]
+fn commands_that_a_member_supplies_after_their_gap_stay_at_the_hub() {
+    simulate(|world| {
+        let [hub, member] = private_room(world, [REMEMBER; 2]);
+        let site = Site::with_hub(world, hub);
+        let leaf = site.leaf(world, "valve", REMEMBER);
+        let at_leaf = leaf.follow(world);
+        send(world, &member, "to/valve/do", "first");
+        read_until(world, &at_leaf, "first");
+        link_down(world, &site.hub, &member);
+        for text in ["open", "open fully"] {
+            send(world, &member, "to/valve/do", text);
+        }
+        world.stop(member.machine);
+
+        world.disk_faults(member.machine).error = Some(Errno::IO);
+        member.start(world);
+        meet(world, &site.hub, &member);
+        world.wait_until("the hub has given up", |world| !at_leaf.gaps(world).is_empty());
+        world.disk_faults(member.machine).error = None;
+        world.run_for(seconds(60));
+        send(world, &member, "to/valve/do", "end");
+        assert_eq!(read_until(world, &at_leaf, "end"), ["first", "GAP", "GAP", "end"]);
+    });
 }

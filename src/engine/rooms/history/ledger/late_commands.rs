@@ -1,5 +1,5 @@
 //! The parts of a hub's log whose commands have come after later messages of their authors. A leaf cannot tell such a command
-//! from a new one, so it gets a gap instead.
+//! from a new one, so it must not get one.
 
 /// The spans that are remembered, at about 10 bytes each. One restore or one split of the network takes a few. A leaf that is
 /// away for longer than that gets the oldest late commands.

@@ -7,7 +7,9 @@ use crate::{
     base::{
         flat::FlatMap,
         model::{
-            Room, Timestamp, leaf,
+            Room, Timestamp,
+            cursor::author_of,
+            leaf,
             post::{Appended, Origin, Post},
         },
     },
@@ -147,7 +149,9 @@ impl Outbound {
             let mut found = lines_of(far, entry, shared);
             found.retain(|line| line.end > offset);
             if let Some(end) = self.end_of_late(far, entry, offsets.end, shared) {
-                if found.iter().any(BridgedLine::is_queued_command) {
+                // A hub's own late commands were never acknowledged, or the gap for its crash or restore stands for them.
+                let is_own = entry.author() == author_of(&shared.membership.local());
+                if !is_own && found.iter().any(BridgedLine::is_queued_command) {
                     lines.push_back(BridgedLine::gap(0, end));
                     return Read::Until(end);
                 }
