@@ -108,7 +108,8 @@ pub(crate) fn event_line(event: &Event) -> String {
         }
         Event::Gap { room, peer, nick, count, is_of_leaf } => {
             let gap = Object::event("gap").show("room", room).maybe("peerId", peer.as_ref());
-            let gap = gap.maybe("device", nick.as_ref().filter(|_| *is_of_leaf));
+            let device = if *is_of_leaf { nick.as_ref() } else { None };
+            let gap = gap.maybe("device", device);
             nicknamed(gap, nick.as_ref()).number("count", count).flag_if("unknown", *count == 0).line()
         }
         Event::At(event, Some(end)) if !matches!(**event, Event::Gap { .. }) => {

@@ -104,7 +104,9 @@ impl EventBus {
                 // It skips its own lines from before a restart, so nothing can overtake them.
                 feed.is_paused &= !queue.is_broker();
                 // Without a disk, the broker stores its cursor only when it stops, and has read everything then.
-                feed.first_gap.take_if(|_| queue.is_broker());
+                if queue.is_broker() {
+                    feed.first_gap = None;
+                }
                 feeds.retain(|other| other.room != feed.room);
                 feeds.push(feed);
                 queue.limit = queue.limit.max(limits::CONTROL_EVENT_BYTES);

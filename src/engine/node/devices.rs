@@ -138,7 +138,9 @@ impl Node {
         let mut device = self.basic_status(&own.room, *hub, DeviceRole::Member(Role::Member), own.is_linked);
         device.name = self.rooms.membership().name_of(hub).or_else(|| leaf::HUB.parse().ok());
         // A hub that refuses this leaf is connected, but no messages take that path.
-        device.is_relayed = device.is_relayed.filter(|_| own.is_linked);
+        if !own.is_linked {
+            device.is_relayed = None;
+        }
         // A leaf has only the crossing of its hub.
         let crossing = self.rooms.log().crossings(&own.room).and_then(|crossings| crossings.all.first());
         device.last_seen = device.last_seen.or(crossing.map(|one| one.seen).filter(|seen| *seen > 0));

@@ -139,7 +139,8 @@ impl Readers {
         if shared.membership.leaf(&room).is_some() {
             // A leaf has no neighbour to fetch from, and its hub does not repeat what an earlier start has acknowledged.
             if is_from_other_log && !shared.log.has_disk() {
-                let (peer, nick) = (Some(shared.membership.local()), leaf::HUB.parse().ok());
+                let peer = Some(shared.membership.local());
+                let nick = leaf::HUB.parse().ok();
                 let gap = Event::Gap { room: room.clone(), peer, nick, count: 0, is_of_leaf: false };
                 feed.first_gap = Some(Box::new(gap));
             }
