@@ -68,7 +68,9 @@ pub(crate) fn split(args: &[String]) -> Vec<String> {
 
 /// Parts `ssh` and its own options, which are long and stand before the peer, from the words for OpenSSH.
 fn part_ssh(args: &[String]) -> (Vec<String>, Vec<String>) {
-    let (mut ours, mut theirs, mut rest) = (args[..1].to_vec(), vec!["--".to_owned()], &args[1..]);
+    let mut ours = args[..1].to_vec();
+    let mut theirs = vec!["--".to_owned()];
+    let mut rest = &args[1..];
     while let Some(word) = rest.first() {
         let (list, count) = match word.as_str() {
             "-h" | "--help" | "--help-all" | "--mainline" => (&mut ours, 1),

@@ -59,7 +59,8 @@ impl NatReport {
         let found = Forwarding::needed(router)?;
         let seen = self.nats.iter().flat_map(|nat| &nat.external).map(|addr| addr.ip());
         let external = found.external.or(seen.into_iter().find(|ip| ip.is_ipv4()));
-        let (tcp, udp) = (Some(RELAY_PORT), Some(RELAY_PORT));
+        let tcp = Some(RELAY_PORT);
+        let udp = Some(RELAY_PORT);
         Some(format!("to run a relay here, {}", Forwarding { external, tcp, udp, ..found }))
     }
 

@@ -188,7 +188,8 @@ pub(crate) fn show_id(mut args: cli::Id) -> Result<(), Fault> {
     if let (true, config @ Some(_)) = (is_usual, settings::user_file()) {
         let of_file = Config::new(NodeOptions { config, ..NodeOptions::default() })?;
         let options = &ReadOptions::of(&of_file.source).all;
-        (args.identity, args.state_dir) = (options.identity.clone(), options.state_dir.clone());
+        args.identity = options.identity.clone();
+        args.state_dir = options.state_dir.clone();
     }
     let config = IdConfig::check(args)?;
     logs::set(LogConfig::default());
@@ -204,7 +205,8 @@ pub(crate) fn show_id(mut args: cli::Id) -> Result<(), Fault> {
         identity::save(&key, path)?;
     }
     let public = key.public();
-    let (peer, encoded) = (public.to_peer_id(), public.encode_protobuf());
+    let peer = public.to_peer_id();
+    let encoded = public.encode_protobuf();
     // Other commands go to a service, whose key is elsewhere.
     if features::CONTROL.is_built
         && is_usual
@@ -314,7 +316,8 @@ fn run_node(
         .filter(|_| features::CONTROL.is_built)
         .map(|control| when_open(executor, &handle, control, |control, _, handle| control.serve(handle)));
     let web = web.filter(|_| features::WEB.is_built).map(|web| {
-        let (hosts, peers) = (config.web_hosts.clone(), node.handshakes());
+        let hosts = config.web_hosts.clone();
+        let peers = node.handshakes();
         let run = move |web: WebServer, executor, handle| web.run_as(hosts, peers, executor, handle);
         when_open(executor, &page_handle(&config, &handle), web, run)
     });
@@ -368,7 +371,8 @@ fn spawn_chores(executor: &Arc<Executor<'static>>, handle: &Handle, trim: Option
 
 /// Opens the server of `--web`.
 fn open_web(config: &Config) -> Result<Option<Named<WebServer>>, Fault> {
-    let (token, faults) = (config.kept.as_ref().map(|kept| kept.web_token.clone()), config.faults.clone());
+    let token = config.kept.as_ref().map(|kept| kept.web_token.clone());
+    let faults = config.faults.clone();
     bind(features::WEB, config.web, &config.faults, move |addr| {
         WebServer::open_for(addr, token.as_deref(), &faults)
     })
@@ -397,13 +401,12 @@ fn open_mqtt(config: &mut Config, host: &Host, node: &Node, handle: &Handle) -> 
         && let Some(mqtt) = config.mqtt.take()
         && let Some(server) = bind(features::MQTT, Some(mqtt.addr), &config.faults, MqttServer::bind)?
     {
-        let (bytes, _entered) = (config.keep.retained_bytes(), Account::Mqtt.enter());
-        let (stored, files, origins) = (
-            crate::app::frontend::mqtt::SessionFile::new(config, &host.key)
-                .awaiting(node.missing_disk(), &config.faults),
-            config.mqtt_files.clone(),
-            config.web_origins.clone(),
-        );
+        let bytes = config.keep.retained_bytes();
+        let _entered = Account::Mqtt.enter();
+        let stored = crate::app::frontend::mqtt::SessionFile::new(config, &host.key)
+            .awaiting(node.missing_disk(), &config.faults);
+        let files = config.mqtt_files.clone();
+        let origins = config.web_origins.clone();
         let wants_late = config.mqtt_late;
         let is_site = config.mqtt_site;
         when_open(&host.executor, handle, server, move |server, _, handle| {
@@ -429,7 +432,8 @@ fn when_open<T: Send + 'static, F: Future<Output = ()> + Send>(
     server: Named<T>,
     serve: impl FnOnce(T, Arc<Executor<'static>>, Handle) -> F + Send + 'static,
 ) -> Task<()> {
-    let (spawner, handle) = (executor.clone(), handle.clone());
+    let spawner = executor.clone();
+    let handle = handle.clone();
     task::spawn(executor, async move {
         if let Some(server) = server.opened(&handle).await {
             serve(server, spawner, handle).await;
@@ -461,13 +465,15 @@ fn open_control(
     match wanted {
         _ if !features::CONTROL.is_built => Ok(None),
         settings::ControlSocket::At(path) => {
-            let (option, path) = (format!("--control {}", path.display()), path.clone());
+            let option = format!("--control {}", path.display());
+            let path = path.clone();
             Named::open(option, move || Control::new(&path), ControlError::is_permanent, faults)
                 .map(Some)
                 .map_err(|e| Fault::Control(e.to_string()))
         }
         settings::ControlSocket::Usual(path) => {
-            let (path, faults) = (path.clone(), faults.clone());
+            let path = path.clone();
+            let faults = faults.clone();
             let open = move || {
                 let opened = Control::new(&path);
                 control::report_lack(&path, opened.as_ref().err(), &faults);

@@ -52,7 +52,8 @@ impl Delay {
         {
             let now = Instant::now();
             if (now..now + SOON).contains(&fires) && self.cancelled.is_none_or(|at| at + SOON <= now) {
-                (self.timer, self.cancelled) = (None, Some(now));
+                self.timer = None;
+                self.cancelled = Some(now);
             }
         }
     }

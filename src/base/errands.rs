@@ -64,7 +64,8 @@ impl Errands {
             return true;
         }
         queue.waiting.push_back(errand);
-        (queue.unfinished, queue.has_thread) = (queue.unfinished + 1, true);
+        queue.unfinished = queue.unfinished + 1;
+        queue.has_thread = true;
         let is_behind = queue.is_behind;
         drop(queue);
         self.changed.notify_all();

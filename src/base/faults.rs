@@ -153,7 +153,8 @@ impl FaultList {
     /// Shows the present faults of another list for as long as they stand there. The other list has logged them.
     pub(crate) fn include(&self, other: &FaultList) {
         for StandingFault { kind, subject, message, .. } in other.standing(Instant::now()) {
-            let (other, name) = (other.clone(), subject.clone());
+            let other = other.clone();
+            let name = subject.clone();
             let stands = move || {
                 other.probe(Instant::now());
                 other.0.lock().iter().any(|entry| entry.kind == kind && entry.subject == name)
@@ -265,7 +266,8 @@ impl Reporter {
     fn insert(&self, subject: &dyn Display, message: &str, probe: Option<Probe>) {
         let Reporter { kind, target, level, .. } = *self;
         // The error of a configuration may quote an invitation, and operators see the list.
-        let (subject, message) = (subject.to_string(), Invitation::hide_secrets(message).to_string());
+        let subject = subject.to_string();
+        let message = Invitation::hide_secrets(message).to_string();
         let mut entries = self.list.0.lock();
         let start = entries.partition_point(|entry| entry.kind < kind);
         let end = entries.partition_point(|entry| entry.kind <= kind);
@@ -276,7 +278,8 @@ impl Reporter {
             }
             entry.message.clone_from(&message);
         } else if end - start < limits::FAULTS_OF_KIND {
-            let (message, since) = (message.clone(), Instant::now());
+            let message = message.clone();
+            let since = Instant::now();
             entries.insert(end, Entry { kind, subject, message, since, target, level, probe });
         }
         drop(entries);

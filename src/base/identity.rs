@@ -104,7 +104,8 @@ pub(crate) fn load_for(path: &Path, faults: &FaultList) -> Result<Keypair, Ident
         return Err(IdentityError::Exposed("write", path.into(), mode));
     }
     if mode & 0o044 != 0 {
-        let (message, key) = (IdentityError::Exposed("read", path.into(), mode).to_string(), path.to_owned());
+        let message = IdentityError::Exposed("read", path.into(), mode).to_string();
+        let key = path.to_owned();
         let is_exposed = move || key.metadata().is_ok_and(|file| file.mode() & 0o044 != 0);
         faults!(faults, Kind::Identity).begin_while(&path.display(), message, is_exposed);
     }

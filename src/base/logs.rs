@@ -51,7 +51,8 @@ pub(crate) fn is_enabled(level: Level) -> bool {
 /// Builds the record in one place, which the macros of `log` would do at each of several hundred.
 #[track_caller]
 pub(crate) fn write(level: Level, target: &&str, text: fmt::Arguments<'_>) {
-    let (mut record, caller) = (Record::builder(), Location::caller());
+    let mut record = Record::builder();
+    let caller = Location::caller();
     record
         .level(level)
         .target(target)
@@ -225,9 +226,12 @@ fn priority(level: Level) -> u8 {
 fn utc(now: SystemTime) -> String {
     // A clock before 1970 counts as 1970.
     let since = now.duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO);
-    let (days, second) = (since.as_secs() / 86_400, since.as_secs() % 86_400);
+    let days = since.as_secs() / 86_400;
+    let second = since.as_secs() % 86_400;
     let (year, month, day) = date(days);
-    let (hour, minute, second) = (second / 3600, second / 60 % 60, second % 60);
+    let hour = second / 3600;
+    let minute = second / 60 % 60;
+    let second = second % 60;
     format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{:03}Z", since.subsec_millis())
 }
 
@@ -235,11 +239,13 @@ fn utc(now: SystemTime) -> String {
 pub(crate) fn date(days: u64) -> (u64, u64, u64) {
     const ERA: u64 = 146_097; // days of 400 years
     let days = days + 719_468; // from the first of March of the year 0
-    let (era, day) = (days / ERA, days % ERA);
+    let era = days / ERA;
+    let day = days % ERA;
     let year = (day - day / 1460 + day / 36_524 - day / 146_096) / 365;
     let day = day - (365 * year + year / 4 - year / 100);
     let month = (5 * day + 2) / 153;
-    let (day, month) = (day - (153 * month + 2) / 5 + 1, (month + 2) % 12 + 1);
+    let day = day - (153 * month + 2) / 5 + 1;
+    let month = (month + 2) % 12 + 1;
     (era * 400 + year + u64::from(month <= 2), month, day)
 }
 

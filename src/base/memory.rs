@@ -69,7 +69,8 @@ pub(crate) fn usage(now: Instant) -> Option<Usage> {
             usage.sockets = socket_bytes();
             *sockets_due = now + (began.elapsed() * limits::SOCKETS_PAUSE).min(limits::INTERVAL[1]);
         }
-        (usage.process, usage.serial) = (machine::process_bytes(), usage.serial.wrapping_add(1));
+        usage.process = machine::process_bytes();
+        usage.serial = usage.serial.wrapping_add(1);
         *due = now + usage.interval();
         WINDOW.store(usage.window(), Ordering::Relaxed);
         if let Some(waker) = waker.take_if(|_| usage.pressure() == Pressure::Full) {

@@ -3,8 +3,11 @@
 /// The bytes before the first one that is below a space, is one of `stops`, or with `is_word` is a space or not ASCII.
 pub(crate) fn plain_length(bytes: &[u8], [a, b, c]: [u8; 3], is_word: bool) -> usize {
     const EACH: u64 = u64::MAX / 255;
-    let (a, b, c) = (EACH * u64::from(a), EACH * u64::from(b), EACH * u64::from(c));
-    let (mut rest, high) = (bytes, if is_word { u64::MAX } else { 0 });
+    let a = EACH * u64::from(a);
+    let b = EACH * u64::from(b);
+    let c = EACH * u64::from(c);
+    let mut rest = bytes;
+    let high = if is_word { u64::MAX } else { 0 };
     loop {
         // Zeros follow the last byte, and end the search.
         let (word, later) = match rest.split_first_chunk() {

@@ -150,7 +150,8 @@ pub(crate) fn damaged_copy(path: &Path) -> Option<PathBuf> {
 /// Reports a damaged file. The fault stands until the file has changed and the user has removed its damaged copies.
 pub(crate) fn report_damage(reporter: &Reporter, path: &Path, message: String) {
     let stamp = |path: &Path| fs::metadata(path).ok().map(|file| (file.len(), file.modified().ok()));
-    let (file, damaged) = (path.to_owned(), stamp(path));
+    let file = path.to_owned();
+    let damaged = stamp(path);
     let stands = move || damaged.is_some() && stamp(&file) == damaged || damaged_copy(&file).is_some();
     reporter.begin_while(&path.display(), message, stands);
 }
@@ -158,7 +159,9 @@ pub(crate) fn report_damage(reporter: &Reporter, path: &Path, message: String) {
 /// Reports what an earlier run has set aside of a file, until the user removes it.
 pub(crate) fn report_damaged_copy(path: &Path, faults: &FaultList) {
     if let Some(copy) = damaged_copy(path) {
-        let (name, copy, file) = (path.display(), copy.display(), path.to_owned());
+        let name = path.display();
+        let copy = copy.display();
+        let file = path.to_owned();
         let message = format!("'{name}' was damaged; restore what is missing, and remove '{copy}'");
         faults!(faults, Kind::Damaged).begin_while(&name, message, move || damaged_copy(&file).is_some());
     }

@@ -77,7 +77,8 @@ pub(crate) fn is_blank(c: char) -> bool {
 /// Also returns whether all was text.
 fn tidy(bytes: &[u8]) -> (String, bool) {
     let bytes = to_utf8(bytes);
-    let (text, mut tidy) = (String::from_utf8_lossy(&bytes), String::with_capacity(bytes.len()));
+    let text = String::from_utf8_lossy(&bytes);
+    let mut tidy = String::with_capacity(bytes.len());
     for line in text.replace("\r\n", "\n").split(['\n', '\r']) {
         tidy += line.trim_matches(is_blank);
         tidy.push('\n');

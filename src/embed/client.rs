@@ -33,7 +33,8 @@ impl RoomClient {
 
     /// The same in two steps. The first ends when the command is queued, and the next one may follow.
     pub(crate) fn enqueue(&self, content: Content) -> Boxed<Result<Reply, Refusal>> {
-        let (node, command) = (self.node.clone(), Command::Send { room: Some(self.room.clone()), content });
+        let node = self.node.clone();
+        let command = Command::Send { room: Some(self.room.clone()), content };
         Box::pin(async move {
             let answer = node.enqueue(command).await?;
             Ok(Box::pin(async move { answer.recv().await.unwrap_or(Err(Refusal::Ended)) }) as Reply)
@@ -42,7 +43,8 @@ impl RoomClient {
 
     /// The retained values, as [`Answer::History`].
     pub(crate) fn retained(&self, pattern: Pattern) -> Reply {
-        let (room, wanted) = (Some(self.room.clone()), Earlier::Last(pattern));
+        let room = Some(self.room.clone());
+        let wanted = Earlier::Last(pattern);
         self.ask(Command::History { room, before: None, limit: usize::MAX, wanted, page: Default::default() })
     }
 

@@ -110,10 +110,8 @@ impl Room {
             return Err(Error::not_built(features::LEAVES));
         }
         let lifetime = Some(format!("{}s", valid_for.as_secs()).parse().map_err(Error::invalid)?);
-        let (name, terms) = (
-            Some(group.as_ref().parse().map_err(Error::invalid)?),
-            Terms { is_leaf: true, lifetime, ..Terms::default() },
-        );
+        let name = Some(group.as_ref().parse().map_err(Error::invalid)?);
+        let terms = Terms { is_leaf: true, lifetime, ..Terms::default() };
         match self.ask(Command::Invite { room: Some(self.id()), role: None, name, terms }).await? {
             Answer::Invitation { invitation, .. } => Ok(Invitation::new(invitation)),
             _ => Err(Error::unexpected()),

@@ -187,7 +187,8 @@ impl futures::Stream for Subscription {
             // The node tells a follower what it misses by gaps.
             let Item::Event(event) = item else { continue };
             let Event::At(event, position) = &*event else { continue };
-            let (next, position) = (self.select(event), position.clone());
+            let next = self.select(event);
+            let position = position.clone();
             match next {
                 Some(Ok(message)) if message.inner.content.data().is_some_and(Data::is_large) => {
                     let whole = Mutex::new(large::whole(self.node.handle(), message));

@@ -246,7 +246,8 @@ impl Blobs {
             // Attachments are a share of their own, so that their author's camera does not push them out.
             entry.author = author_of(&author) | u64::from(claim.is_attachment);
         }
-        (entry.source, entry.time) = (Some(author), entry.time.max(claim.time));
+        entry.source = Some(author);
+        entry.time = entry.time.max(claim.time);
         entry.add_referrer((author_of(&author), claim.time));
         let outlasts =
             |other: Claim| (other.is_attachment, other.arrived) > (claim.is_attachment, claim.arrived);
@@ -263,7 +264,8 @@ impl Blobs {
         }
         if own.is_some() {
             // A value that only clients of this node read needs no neighbour.
-            (entry.unshared, entry.since) = (own.filter(|_| !view.neighbours(&room).is_empty()), view.now);
+            entry.unshared = own.filter(|_| !view.neighbours(&room).is_empty());
+            entry.since = view.now;
         }
         self.serial += 1;
         entry.serial = self.serial;
@@ -277,7 +279,9 @@ impl Blobs {
     pub(crate) fn on_replaced(&mut self, room: &Room, line: Referrer, now: Instant) {
         for entry in self.cache.entries.iter_mut().filter(|entry| entry.room == *room) {
             if entry.remove_referrer(line) {
-                (entry.life, entry.floor, entry.search.due) = (Life::Over, Rank::Spare, None);
+                entry.life = Life::Over;
+                entry.floor = Rank::Spare;
+                entry.search.due = None;
                 entry.answer(&Err(Refusal::NoBody(entry.id.size)));
                 self.due = Some(now);
             }
@@ -302,7 +306,9 @@ impl Blobs {
     /// The bodies of a room go with its history.
     pub(crate) fn on_left(&mut self, room: &Room, now: Instant) {
         for entry in self.cache.entries.iter_mut().filter(|entry| entry.room == *room) {
-            (entry.life, entry.floor, entry.search.due) = (Life::Over, Rank::Spare, None);
+            entry.life = Life::Over;
+            entry.floor = Rank::Spare;
+            entry.search.due = None;
             entry.answer(&Err(Refusal::NotInRoom(room.clone())));
             self.due = Some(now);
         }

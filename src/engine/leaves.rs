@@ -251,7 +251,8 @@ impl Leaves {
         let hub =
             self.leaf.hub().map(|(hub, _)| *hub).filter(|hub| !self.links.has(hub) && is_connected(hub));
         self.may_call = hub.is_some();
-        let (hub, greeting) = (hub?, self.pumps.complete(self.leaf.call(rooms, &mut self.links, now)?));
+        let hub = hub?;
+        let greeting = self.pumps.complete(self.leaf.call(rooms, &mut self.links, now)?);
         let stream = self.protocol.open(hub);
         let call = async move {
             let mut stream = stream.await?;

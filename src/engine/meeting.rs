@@ -77,7 +77,8 @@ pub(crate) struct Requests {
 
 impl Meeting {
     pub(crate) fn new(key: &Keypair, mainline: Option<Mainline>, now: Instant, faults: &FaultList) -> Self {
-        let (key, of_rooms) = (key.clone(), (0, Vec::new()));
+        let key = key.clone();
+        let of_rooms = (0, Vec::new());
         Meeting {
             key,
             mainline,
@@ -103,7 +104,10 @@ impl Meeting {
             }
             Some(mainline) => {
                 mainline.stop();
-                (self.schedule, self.due, self.probe, self.told) = (None, None, None, None);
+                self.schedule = None;
+                self.due = None;
+                self.probe = None;
+                self.told = None;
             }
             None if is_on => faults!(self.faults, Kind::Unavailable)
                 .begin(&"--mainline", "the mainline DHT needs QUIC, so it stays off".into()),
@@ -209,7 +213,8 @@ impl Meeting {
         is_connected: &dyn Fn(&PeerId) -> bool,
         now: Instant,
     ) -> Requests {
-        let (mut requests, mut actions) = (Requests::default(), Vec::new());
+        let mut requests = Requests::default();
+        let mut actions = Vec::new();
         let (Some(schedule), Some(mainline)) = (&mut self.schedule, &mut self.mainline) else {
             return requests;
         };

@@ -168,8 +168,10 @@ struct Api {
 
 impl Api {
     fn new(inbox: Inbox, event_bus: EventBus, started: Instant, faults: &FaultList) -> Self {
-        let (stats, metrics) = (Stats::default(), Metrics::default());
-        let (faults, saved) = (faults.clone(), Arc::default());
+        let stats = Stats::default();
+        let metrics = Metrics::default();
+        let faults = faults.clone();
+        let saved = Arc::default();
         Api {
             inbox,
             event_bus,
@@ -228,7 +230,9 @@ impl Node {
         let event_bus = EventBus::default();
         let (mut handle, inbox) = Handle::new(event_bus.clone());
         handle.faults = config.faults.clone();
-        let (kept, faults, now) = (config.kept.as_ref(), &config.faults, Instant::now());
+        let kept = config.kept.as_ref();
+        let faults = &config.faults;
+        let now = Instant::now();
         let mut seen = Seen::default();
         let mail = Optional::new(|| Mail::new(settings::mail(config), &mut seen, &key, &streams, &event_bus));
         let tunnels = Optional::new(|| Tunnels::new(&config.tunnels, local, &streams, side.as_ref(), faults));
@@ -236,7 +240,8 @@ impl Node {
             Rooms::from_settings(&settings::rooms(config), &key, nick, &streams, event_bus.clone(), now);
         let large = LargeValues::new(config, &rooms, &streams, now);
         let handle = handle.with_largest_body(large.largest());
-        let (of_peers, given_up) = (settings::connections(config), outbound.given_up.clone());
+        let of_peers = settings::connections(config);
+        let given_up = outbound.given_up.clone();
         let bootstrap = others(&config.bootstrap, local);
         let meeting = meeting::new(config, &key, side.as_ref());
         let traversal = Traversal::from_settings(&settings::nat(config), &key, side, &streams, &outbound);
@@ -281,7 +286,8 @@ impl Node {
     }
 
     fn begin(&mut self, config: &Config) -> Result<(), StartFault> {
-        let (local, abridgers) = (*self.swarm.local_peer_id(), self.rooms.membership().abridgers());
+        let local = *self.swarm.local_peer_id();
+        let abridgers = self.rooms.membership().abridgers();
         self.swarm.behaviour_mut().mesh.abridge(local, abridgers);
         self.dht.begin(self.exposure.is_relay, &self.swarm, &self.connections);
         self.guess_networks();
@@ -328,7 +334,10 @@ impl Node {
         }
         // The time since the node was made is no sleep.
         self.timer = Timer::new(Instant::now(), SystemTime::now());
-        let (mut handled, mut worked, mut quit, mut was_held) = (0, Duration::ZERO, None, false);
+        let mut handled = 0;
+        let mut worked = Duration::ZERO;
+        let mut quit = None;
+        let mut was_held = false;
         loop {
             self.poll();
             if let Some(request) = self.large.take_quit() {
@@ -397,7 +406,8 @@ impl Node {
 
     /// Comes before each event. The first one after a sleep may be a message to send, under a key that was replaced meanwhile.
     fn read_clocks(&mut self, now: Instant) {
-        let (wall, _entered) = (SystemTime::now(), Account::Node.enter());
+        let wall = SystemTime::now();
+        let _entered = Account::Node.enter();
         self.rooms.set_clocks(wall, now);
         if self.timer.has_slept(now, wall) {
             self.connections.on_wake(now);
@@ -409,7 +419,8 @@ impl Node {
 
     /// Has each subsystem do what is due.
     fn poll(&mut self) {
-        let (now, _entered) = (Instant::now(), Account::Node.enter());
+        let now = Instant::now();
+        let _entered = Account::Node.enter();
         self.poll_memory(now);
         self.pulse.with(|pulse| pulse.poll(&mut self.rooms, now));
         self.poll_listening(now);
@@ -458,7 +469,9 @@ impl Node {
     }
 
     fn on_dht(&mut self, event: dht::Event) {
-        let (now, book, metrics) = (Instant::now(), &mut self.connections.book, &mut self.api.metrics);
+        let now = Instant::now();
+        let book = &mut self.connections.book;
+        let metrics = &mut self.api.metrics;
         if let Some((room, peers)) =
             self.dht.on_event(event, &self.rooms, &mut self.swarm, book, metrics, now)
         {

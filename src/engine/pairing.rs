@@ -215,8 +215,10 @@ impl Pairing {
                 && self.protocol.has_room()
             {
                 open.peers.insert(peer, None);
-                let (lease, end) = (self.streams.lease(peer), Arc::downgrade(&open.end));
-                let (ends, peers) = (vec![end.clone()], [self.local, peer]);
+                let lease = self.streams.lease(peer);
+                let end = Arc::downgrade(&open.end);
+                let ends = vec![end.clone()];
+                let peers = [self.local, peer];
                 self.protocol.spawn(async move {
                     let ask = async { meet(lease.open(PROTOCOL).await?, false, peers, ends).await };
                     io_timeout(limits::PAIRING_EXCHANGE, ask).await.unwrap_or_else(|e| match e.kind() {

@@ -134,7 +134,8 @@ impl Listener {
         for socket in sockets {
             let udp = service.is_udp().then(|| UdpPort::new(&socket));
             let socket = PolledSocket::new(Arc::new(socket)).map_err(|e| Refusal::Tunnel(e.to_string()))?;
-            let (service, clients) = (service.clone(), Vec::new());
+            let service = service.clone();
+            let clients = Vec::new();
             all.push(Listener { peer, service, socket, udp, clients, newcomer: None, pause: None });
         }
         Ok(all)
@@ -168,7 +169,9 @@ impl Listener {
         for turn in 1..=limits::TUNNEL_CALLS {
             match self.poll_accept(cx) {
                 Poll::Ready(Ok(Some(socket))) => {
-                    let (peer, service, socket) = (self.peer, self.service.clone(), Arc::new(socket));
+                    let peer = self.peer;
+                    let service = self.service.clone();
+                    let socket = Arc::new(socket);
                     return Poll::Ready(Ok(OpenChannel { peer, service, socket, greeting: String::new() }));
                 }
                 Poll::Ready(Ok(None)) if turn < limits::TUNNEL_CALLS => {}

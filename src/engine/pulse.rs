@@ -151,7 +151,8 @@ impl Pulse {
 
     pub(crate) fn on_event(&mut self, event: StreamEvent<PulseResult>, rooms: &mut Rooms, now: Instant) {
         let Some(patience) = &mut self.patience else { return };
-        let (own, has_grown) = (patience.time(), patience.has_grown());
+        let own = patience.time();
+        let has_grown = patience.has_grown();
         if let StreamEvent::Done(
             PulseResult::Pinged(peer, _) | PulseResult::Unanswered(peer, _) | PulseResult::NotPinged(peer),
         ) = &event
@@ -268,7 +269,8 @@ impl Pulse {
 
     fn watch(&mut self, caller: Caller, mut stream: Box<Stream>, mut time: OfflineAfter, has_missed: bool) {
         let watch = async move {
-            let (mut byte, mut is_late) = ([0], false);
+            let mut byte = [0];
+            let mut is_late = false;
             loop {
                 match timeout_awake(
                     if is_late { time.slack() } else { time.silence() },
@@ -334,7 +336,8 @@ async fn beat(
 
 /// In each room, so many of the neighbours with a pulse: those whose IDs follow this node's in a circle. That spreads the work evenly.
 fn successors(rooms: &Rooms, count: usize) -> FlatSet<PeerId> {
-    let (local, mut all) = (rooms.membership().local(), FlatSet::default());
+    let local = rooms.membership().local();
+    let mut all = FlatSet::default();
     for (_, members) in rooms.membership().iter() {
         let side = |is_later| {
             members

@@ -237,7 +237,9 @@ impl Rendezvous {
             true => (&mut state.lookup, DhtQuery::Lookup(state.key)),
             false => (&mut state.provide, DhtQuery::Provide(state.key)),
         };
-        (task.busy, task.routes, task.started) = (true, routes, Some(now));
+        task.busy = true;
+        task.routes = routes;
+        task.started = Some(now);
         self.pace = Some(pace);
         Some(query)
     }
@@ -246,8 +248,8 @@ impl Rendezvous {
     pub fn done(&mut self, query: DhtQuery, succeeded: bool, now: Instant, jitter: f64) {
         let (DhtQuery::Provide(key) | DhtQuery::Lookup(key)) = query;
         let Some(state) = self.rooms.values_mut().find(|state| state.key == key) else { return };
-        let (pause, min_interval) =
-            (state.pause(self.steady_interval), state.min_interval(self.steady_interval));
+        let pause = state.pause(self.steady_interval);
+        let min_interval = state.min_interval(self.steady_interval);
         let (task, most) = match query {
             DhtQuery::Provide(_) => (&mut state.provide, limits::DHT_PROVIDE_MOST),
             // A room with enough neighbours is looked up from time to time: it may be split in two parts.

@@ -12,10 +12,12 @@ const ENTRIES: u16 = 512;
 
 /// A copy of a message whose header announces only the first [`ENTRIES`] entries.
 pub(crate) fn bounded(message: &[u8]) -> Option<Vec<u8>> {
-    let (mut message, mut left) = (message.to_vec(), ENTRIES);
+    let mut message = message.to_vec();
+    let mut left = ENTRIES;
     for count in message.get_mut(COUNTS..HEADER)?.as_chunks_mut().0 {
         let kept = u16::from_be_bytes(*count).min(left);
-        (*count, left) = (kept.to_be_bytes(), left - kept);
+        *count = kept.to_be_bytes();
+        left = left - kept;
     }
     Some(message)
 }

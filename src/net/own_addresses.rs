@@ -108,7 +108,8 @@ impl OwnAddresses {
             // Of the addresses in local networks, that in the direction of the Internet is in the network with the most peers.
             let rank = (rank(addr), !scope::ip_of(addr).is_some_and(|ip| Outward::now().has(ip)));
             let at = self.known.partition_point(|own| own.rank <= rank);
-            let (addr, is_told) = (addr.clone(), false);
+            let addr = addr.clone();
+            let is_told = false;
             self.known.insert(at, OwnAddress { addr, rank, is_listener: false, is_external: false, is_told });
             at
         });
@@ -138,7 +139,8 @@ impl OwnAddresses {
 impl OwnAddress {
     fn tell(&self, tell: &mut impl FnMut(FromSwarm<'_>)) {
         // Protocols do not distinguish listeners.
-        let (addr, listener_id) = (&self.addr, ListenerId::next());
+        let addr = &self.addr;
+        let listener_id = ListenerId::next();
         if self.is_listener {
             tell(match self.is_told {
                 true => FromSwarm::NewListenAddr(NewListenAddr { listener_id, addr }),

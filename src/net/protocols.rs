@@ -233,7 +233,9 @@ fn erase<T: Send + 'static>(result: T) -> Erased {
 impl Runner {
     fn new(streams: &Streams, name: StreamProtocol, limit: usize, is_offered: bool) -> Self {
         let (sender, results) = async_channel::bounded(limit);
-        let (streams, serving, bell) = (streams.clone(), Slots::new(limit), Bell::new());
+        let streams = streams.clone();
+        let serving = Slots::new(limit);
+        let bell = Bell::new();
         let mut runner =
             Runner { name, streams, is_offered: false, bell, sender, results, running: 0, limit, serving };
         runner.offer(is_offered);
@@ -261,7 +263,8 @@ impl Runner {
 
     fn start(&self, slot: Option<SlotId>, task: BoxFuture<'static, Erased>) {
         self.streams.control.set_busy(&self.name, true);
-        let (sender, bell) = (self.sender.clone(), self.bell.waker.clone());
+        let sender = self.sender.clone();
+        let bell = self.bell.waker.clone();
         self.streams.spawn(async move {
             let result = (slot, task.await);
             // The node may have ended.

@@ -16,7 +16,9 @@ pub(crate) type Origin = Option<IpAddr>;
 /// slots are free than its network has. So each network takes at most half of what the others left, and one IP address a
 /// third.
 pub(crate) fn has_slot(origin: Origin, most: usize, taken: impl Iterator<Item = Origin>) -> bool {
-    let (mut all, mut of_owner, mut of_host) = (0, 0, 0);
+    let mut all = 0;
+    let mut of_owner = 0;
+    let mut of_host = 0;
     let prefixes = origin.map(|ip| (Prefix::of_owner(ip), Prefix::of_host(ip)));
     for other in taken {
         all += 1;

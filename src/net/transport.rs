@@ -213,7 +213,8 @@ pub(crate) fn build_for(
     let unread = UNREAD_BYTES.min(memory::budget() / memory::limits::UNREAD_PART);
     let (mut stack, driver, side) = stack(key, transports, Some(relayed), unread, is_metered, outbound)?;
     let traffic = stack.traffic.insert(traffic::Traffic::default()).clone();
-    let (handshakes, budget) = (stack.handshakes.clone(), Arc::clone(&stack.budget));
+    let handshakes = stack.handshakes.clone();
+    let budget = Arc::clone(&stack.budget);
     let transport = with_quic::prefer(dns::for_node(stack, circuits.resolved_names(), local)).boxed();
     Ok(Built { transport, driver, circuits, side, handshakes, traffic, budget })
 }

@@ -37,7 +37,9 @@ impl Completions {
 /// What may follow `words` on a command line, one a line, with a tab before its description. A line `:files` or
 /// `:directories` leaves the proposals to the shell.
 pub(crate) fn proposals(root: Grammar, words: &[String]) -> String {
-    let (words, mut kept, mut accepted) = (super::split(words), Vec::new(), 0);
+    let words = super::split(words);
+    let mut kept = Vec::new();
+    let mut accepted = 0;
     for word in &words {
         kept.push(word.as_str());
         match CommandLine::new(root).read(&kept) {

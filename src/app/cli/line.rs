@@ -28,7 +28,8 @@ impl<'a> Line<'a> {
     pub(crate) fn new(line: &'a str) -> Self {
         let line = line.trim().trim_start_matches("--");
         let end = line.find(|c: char| c.is_whitespace() || c == '=' || c == ':').unwrap_or(line.len());
-        let (name, rest) = (line[..end].to_ascii_lowercase().replace('_', "-"), line[end..].trim_start());
+        let name = line[..end].to_ascii_lowercase().replace('_', "-");
+        let rest = line[end..].trim_start();
         // A value may begin with a colon, as `:8080` does.
         let has_sign = rest.starts_with('=') || rest.starts_with(": ") || line[end..].starts_with(':');
         let written = rest[usize::from(has_sign)..].trim_start();
@@ -46,7 +47,8 @@ impl<'a> Line<'a> {
             let field = name.replace('-', "_");
             TABLE.iter().position(|spec| spec.is_in(mode) && spec.field == field)
         };
-        let (name, own) = (self.name.as_str(), row(&self.name));
+        let name = self.name.as_str();
+        let own = row(&self.name);
         let rows = [own, row(&format!("no-{name}"))];
         match (own.filter(|at| TABLE[*at].value.is_some()), self.value) {
             _ if name.is_empty() => Err("the name of an option is missing".into()),
@@ -109,7 +111,8 @@ impl<'a> Line<'a> {
         if self.is_quoted || self.name == "publish" {
             return add(value).map(|()| None);
         }
-        let (bare, repeats) = (bare(value), TABLE[at].times == Times::Many);
+        let bare = bare(value);
+        let repeats = TABLE[at].times == Times::Many;
         let list = bare.strip_prefix('[').and_then(|list| list.strip_suffix(']')).filter(|_| repeats);
         // These two are checked only with other lines, and have no blanks.
         let is_word =

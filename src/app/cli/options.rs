@@ -49,7 +49,8 @@ impl NodeOptions {
 
     /// Returns the names of the options that differ from `before`, and need this to have an effect.
     pub(crate) fn differences(&self, before: &Self, needs: Needs) -> Vec<String> {
-        let (new, old) = (self.fields(), before.fields());
+        let new = self.fields();
+        let old = before.fields();
         let mut names = Vec::new();
         for (at, spec) in TABLE.iter().enumerate() {
             if spec.needs == needs && new[at].values() != old[at].values() {

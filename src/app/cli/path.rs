@@ -7,7 +7,8 @@ use crate::base::{
 
 /// The same where 0.2 took the path as it is written: the folder that it made then may hold a key, and stays in use.
 pub(crate) fn path(text: &str) -> String {
-    let (meant, first) = (expanded(text), text.split('/').next().unwrap_or_default());
+    let meant = expanded(text);
+    let first = text.split('/').next().unwrap_or_default();
     // A file such as `~notes.txt` is no home directory.
     let is_home = first == "~" || first.starts_with('~') && first != text;
     let is_kept = if meant == text { is_home } else { os_text::decode(first).exists() };

@@ -141,7 +141,9 @@ impl CommandLine {
             _ => return Err(self.unknown(&option)),
         };
         if value.len() > limits::OPTION_BYTES && spec.value != Some("text") {
-            let (start, bytes, most) = (shortened(value), value.len(), limits::OPTION_BYTES);
+            let start = shortened(value);
+            let bytes = value.len();
+            let most = limits::OPTION_BYTES;
             return Err(format!("{option} '{start}' has {bytes} bytes; at most {most} fit in an option"));
         }
         // argh sees one level at a time, and lets an option repeat if any command of its parser does.
@@ -183,7 +185,8 @@ impl CommandLine {
     }
 
     fn unknown(&self, word: &str) -> String {
-        let (word, mut known) = (&shortened(word), Vec::new());
+        let word = &shortened(word);
+        let mut known = Vec::new();
         match word.starts_with('-') {
             true => self.grammar.options().for_each(|option| known.push(option.field)),
             false => (self.grammar.commands)().iter().for_each(|command| known.push(command.name)),

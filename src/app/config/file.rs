@@ -31,7 +31,8 @@ impl ConfigFile {
     /// Reads the file that a command line names, and returns its options, too. Each line is checked by itself, so that an error
     /// has a line number.
     pub(in crate::app) fn read(given: &NodeOptions) -> Result<(Self, NodeOptions), ConfigError> {
-        let (mut file, mut values) = (ConfigFile::default(), Values::new());
+        let mut file = ConfigFile::default();
+        let mut values = Values::new();
         if let Some(path) = &given.config {
             file.path = crate::base::files::os_text::decode(path);
             file.text = text_input::read(&file.path, limits::CONFIG_FILE_BYTES)
@@ -105,7 +106,8 @@ pub(crate) fn room_file(path: &str) -> Result<Vec<String>, ConfigError> {
     let error = |why: String| ConfigError::RoomFile { file: path.into(), why };
     let text = text_input::read(&crate::base::files::os_text::decode(path), limits::CONFIG_FILE_BYTES)
         .map_err(error)?;
-    let (mut lines, mut next) = (Vec::new(), 0);
+    let mut lines = Vec::new();
+    let mut next = 0;
     for (number, line) in entries(&text) {
         let mut room = [without_comment(line).to_owned()];
         if features::PRIVATE.is_built {

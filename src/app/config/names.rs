@@ -111,7 +111,8 @@ fn replace(options: &mut NodeOptions, list: &ContactList) -> Option<ConfigError>
                 values.push(value);
                 continue;
             };
-            let (now, once) = (list.called(&name).map(|contact| contact.peer), list.once_called(&name));
+            let now = list.called(&name).map(|contact| contact.peer);
+            let once = list.once_called(&name);
             if now.or(once).is_none() && error.is_none() {
                 let place = if word == value.trim() { String::new() } else { format!("'{value}': ") };
                 let why = format!(

@@ -235,8 +235,8 @@ fn is_left_by_root(path: &Path) -> bool {
     let (Ok(file), Ok(sockets)) = (fs::symlink_metadata(path), fs::read("/proc/net/unix")) else {
         return false;
     };
-    let (sockets, name) =
-        (String::from_utf8_lossy(&sockets), path.file_name().unwrap_or_default().to_string_lossy());
+    let sockets = String::from_utf8_lossy(&sockets);
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
     let may_be_it = |line: &str| {
         line.find(" /").is_none_or(|at| is_at(line[at + 1..].as_ref(), (file.dev(), file.ino())))
     };

@@ -377,7 +377,8 @@ fn invitation(
     let time = terms.lifetime.map(|lifetime| format!("{}s", lifetime.seconds()));
     let answer = client
         .ask(&call.maybe("as", name).flag_if("once", terms.is_once).maybe("validFor", time.as_ref()))?;
-    let (room, is_new) = (answer.value.text("room"), !answer.value.has("existing"));
+    let room = answer.value.text("room");
+    let is_new = !answer.value.has("existing");
     match special {
         // Nobody reads such a line, so a mistyped name would send all its holders to another room.
         Some(_) if is_new => print_error(&format!("the private room '{room}' is new")),

@@ -43,7 +43,8 @@ impl View<'_> {
     }
 
     fn fill_form(&self, mut form: &str, lines: &[String]) -> Option<String> {
-        let (mut text, answer) = (String::new(), self.answer);
+        let mut text = String::new();
+        let answer = self.answer;
         while let Some((before, rest)) = form.split_once('{') {
             let gap;
             (gap, form) = rest.split_once('}')?;
@@ -97,7 +98,8 @@ fn message_in(message: &JsonValue, is_private: Option<bool>) -> String {
         "" => None,
         _ => Some(author(message)),
     };
-    let (room, subject) = (message.text("room"), message.text("subject"));
+    let room = message.text("room");
+    let subject = message.text("subject");
     let room = if subject.is_empty() { room.into() } else { text::one_line(&format!("{room}/{subject}")) };
     text::message(
         &text::room_name(&room, is_private),
@@ -140,7 +142,8 @@ fn verdict(answer: &JsonValue) -> Reachability {
 pub(super) fn peers(view: &View<'_>) -> Vec<String> {
     view.each("peers", &|one| {
         let rtt = one.number("rttMs").map_or_else(|| "-".into(), |ms| format!("{ms:.1} ms"));
-        let (addrs, agent) = (one.texts("addrs").join(" "), text::one_line(one.text("agent")));
+        let addrs = one.texts("addrs").join(" ");
+        let agent = text::one_line(one.text("agent"));
         format!("{}  {rtt}  {}  {addrs}  {agent}", peer(one), one.text("path"))
     })
 }
@@ -324,7 +327,9 @@ pub(super) fn transfers(view: &View<'_>) -> Vec<String> {
 /// As `file 3 from ada (…RzfL4S), 'map.png', 81234 bytes: offered`.
 pub(super) fn transfer(transfer: &JsonValue) -> String {
     let way = if transfer.text("direction") == "inbound" { "from" } else { "to" };
-    let (number, size, name) = (count(transfer, "transfer"), count(transfer, "size"), transfer.text("name"));
+    let number = count(transfer, "transfer");
+    let size = count(transfer, "size");
+    let name = transfer.text("name");
     format!("file {number} {way} {}, '{name}', {size} bytes: {}", label(transfer), transfer_state(transfer))
 }
 

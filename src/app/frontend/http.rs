@@ -144,7 +144,8 @@ async fn serve(mut stream: tcp::Stream, handler: Handler, is_answered: &AtomicBo
             None => return Ok(()),
         };
         is_answered.store(true, Ordering::Relaxed);
-        let (is_head, keeps) = (request.is_head(), request.keeps_alive());
+        let is_head = request.is_head();
+        let keeps = request.keeps_alive();
         let answer = async {
             let (response, upgrade) = match handler(request).await {
                 Outcome::Response(response) => (response, None),
@@ -217,7 +218,8 @@ async fn write(stream: &mut tcp::Stream, bytes: Vec<u8>) -> io::Result<()> {
 async fn shut_down(mut stream: tcp::Stream) -> io::Result<()> {
     stream.get_ref().shutdown(Shutdown::Write)?;
     let rest = async {
-        let (mut bytes, mut length) = ([0; 1024], 0);
+        let mut bytes = [0; 1024];
+        let mut length = 0;
         // A client that sends more than this may lose the response.
         while length < limits::HTTP_HEAD_BYTES {
             match stream.read(&mut bytes).await? {

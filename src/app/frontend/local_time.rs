@@ -37,7 +37,8 @@ pub(super) fn stamp(now: SystemTime) -> String {
 pub(super) fn date(time_ms: u64) -> String {
     let local = |seconds: i64| seconds + OFFSET.get().map_or(0, |offset| offset(seconds));
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs() as i64);
-    let (then, now) = (local((time_ms / 1000) as i64), local(now));
+    let then = local((time_ms / 1000) as i64);
+    let now = local(now);
     match then.div_euclid(86_400) {
         day if day == now.div_euclid(86_400) => clock(then),
         day if (features::HISTORY.is_built || features::PRIVATE.is_built)

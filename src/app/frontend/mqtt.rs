@@ -263,7 +263,8 @@ impl Server {
                 self.close(0, Reason::Stopping, cx);
             }
             room.has_warned = self.room.has_warned;
-            (self.broker, self.room) = (broker, room);
+            self.broker = broker;
+            self.room = room;
         }
     }
 
@@ -311,7 +312,8 @@ impl Server {
 
     /// Packets that have waited come first, so that a later connection does not overtake them.
     fn read(&mut self, cx: &mut Context<'_>) {
-        let (mut incomplete, mut largest) = (0, (0, 0));
+        let mut incomplete = 0;
+        let mut largest = (0, 0);
         for was_paused in [true, false] {
             let mut at = 0;
             for _ in 0..self.clients.len() {

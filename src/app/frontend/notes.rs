@@ -103,7 +103,8 @@ fn of_leaf_access(change: &str, access: &LeafAccess) -> Vec<String> {
 
 /// What a removal has ended, and what remains. `roster`: the one after the removal.
 pub(super) fn of_removal(roster: &Roster, effects: &RemovalEffects) -> Vec<String> {
-    let (room, mut notes) = (&roster.room, Vec::new());
+    let room = &roster.room;
+    let mut notes = Vec::new();
     if effects.closed_invitations.iter().any(|closed| closed.is_ephemeral) {
         notes.push(EPHEMERAL.into());
     }

@@ -76,7 +76,8 @@ impl PeerPage {
 
     pub(super) fn configured(&self, addrs: &[&str], invitation: Option<&str>) -> String {
         let config = json::page_config(addrs, invitation).replace('<', "\\u003c");
-        let (before, after) = (&self.html[..self.mark], &self.html[self.mark + MARK.len()..]);
+        let before = &self.html[..self.mark];
+        let after = &self.html[self.mark + MARK.len()..];
         [before, r#"<script type="application/json" id="config">"#, &config, "</script>", after].concat()
     }
 }

@@ -136,7 +136,8 @@ pub(crate) async fn serve(
     events.want_chat();
     let terminal = output.is_terminal();
     let colour = terminal && wants_colour();
-    let (is_log, is_calm) = (input.is_none() && !terminal, is_calm && terminal);
+    let is_log = input.is_none() && !terminal;
+    let is_calm = is_calm && terminal;
     let style =
         Style { node: &handle, terminal, colour, is_log, is_calm, is_dialling: &AtomicBool::new(false) };
     let (replies, shown) = async_channel::bounded(limits::COMMANDS);
@@ -168,9 +169,11 @@ async fn read(
 ) -> io::Result<()> {
     let guest = || guest.filter(|_| features::HAS_ATTACHING);
     let mut question = Question::new(matches!(source, Source::Editor(_)));
-    let (handle, mut input) = (style.node, Input::new(source));
+    let handle = style.node;
+    let mut input = Input::new(source);
     let mut current = guest().and_then(|guest| guest.room.clone());
-    let (mut shown, mut sent) = (Vec::new(), Vec::new());
+    let mut shown = Vec::new();
+    let mut sent = Vec::new();
     // An order that has succeeded. The inner `None` is the start of the node.
     let mut done = Some(Occasion::Join);
     loop {
@@ -217,7 +220,8 @@ async fn read(
             ParsedLine::Order(Order { mut command, asked }) => {
                 guest().inspect(|guest| guest.locate(&mut command));
                 style.note_dial(&command);
-                let (step, occasion) = (Move::of(&command), Occasion::of(&command, &asked));
+                let step = Move::of(&command);
+                let occasion = Occasion::of(&command, &asked);
                 match handle.request(input.in_mode(command)).await {
                     Ok(answer) => {
                         input.is_astray &= matches!(step, Move::Stay | Move::Leave(_));
@@ -399,7 +403,8 @@ async fn write(
     while let Some(next) = next(&events, &replies, style).await {
         let Shown::Text(first) = next else { continue };
         // Events that are ready are written together.
-        let (mut lines, mut next) = (String::new(), Some(first));
+        let mut lines = String::new();
+        let mut next = Some(first);
         while let Some(text) = next {
             if !text.is_empty() {
                 lines += &style.line(&super::qr::fitted(&text));

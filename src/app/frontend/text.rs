@@ -18,7 +18,8 @@ pub(super) fn room_name(room: &str, is_private: Option<bool>) -> String {
 
 /// A message. `author`: a [`label`]; none if the message is unsigned.
 pub(super) fn message(room: &str, author: Option<String>, is_action: bool, text: &str) -> String {
-    let (author, text) = (author.unwrap_or_else(|| "unsigned".into()), printable(text));
+    let author = author.unwrap_or_else(|| "unsigned".into());
+    let text = printable(text);
     match is_action {
         true => format!("[{room}] * {author} {text}"),
         false => format!("[{room}] {author}: {text}"),
@@ -80,7 +81,8 @@ pub(super) fn label(peer: &dyn Display, nick: &str, is_taken: bool) -> String {
 
 /// An address of a node with its peer ID, as each option takes it. That of a reservation has it already.
 pub(super) fn with_peer(addr: &dyn Display, peer: &dyn Display) -> String {
-    let (addr, end) = (addr.to_string(), format!("/p2p/{peer}"));
+    let addr = addr.to_string();
+    let end = format!("/p2p/{peer}");
     if addr.ends_with(&end) { addr } else { addr + &end }
 }
 

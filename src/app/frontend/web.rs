@@ -174,7 +174,8 @@ impl WebServer {
         // One copy for the server, however many connections it has.
         let slots: Arc<Slots> = Arc::new(slots);
         let site = Arc::new(site);
-        let (spawner, node) = (executor.clone(), handle.clone());
+        let spawner = executor.clone();
+        let node = handle.clone();
         let handler = move |request: Request| {
             let answer = match site.wants_peer_page(&request) {
                 true => Err((handle.clone(), site.clone())),
@@ -247,7 +248,9 @@ impl Site {
         let trusts_loopback = self.sites.trusts_loopback(request);
         match accept(request) {
             Ok(response) => {
-                let (slot, handle, executor) = (Slots::clone(slots), handle.clone(), executor.clone());
+                let slot = Slots::clone(slots);
+                let handle = handle.clone();
+                let executor = executor.clone();
                 let upgrade: Upgrade = Box::new(move |stream, early| {
                     let is_local =
                         stream.get_ref().peer_addr().is_ok_and(|addr| addr.ip().to_canonical().is_loopback());
@@ -300,7 +303,8 @@ impl Site {
         if !self.sites.has_origin(request) {
             return refuse(403, "only a member page whose Origin is in --web-host can connect here\n");
         }
-        let (peers, is_proxied) = (self.peers.clone(), self.sites.may_be_proxied(request));
+        let peers = self.peers.clone();
+        let is_proxied = self.sites.may_be_proxied(request);
         // A client sends nothing before the response (RFC 6455, section 4.1).
         let upgrade: Upgrade = Box::new(move |stream, _| {
             // Otherwise the client is gone.

@@ -10,7 +10,8 @@ pub(crate) fn read_on_demand() {
         static __executable_start: u8;
         static etext: u8;
     }
-    let (start, end) = (&raw const __executable_start, &raw const etext);
+    let start = &raw const __executable_start;
+    let end = &raw const etext;
     // SAFETY: this advice changes no memory. The gap between two segments makes it report an error, and it holds all the same.
     unsafe { libc::madvise(start.cast_mut().cast(), end.addr() - start.addr(), libc::MADV_RANDOM) };
 }

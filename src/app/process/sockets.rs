@@ -12,7 +12,8 @@ pub(crate) fn bytes() -> usize {
 }
 
 fn bytes_of(file: RawFd) -> usize {
-    let (mut figures, mut length) = (Figures::default(), size_of::<Figures>() as libc::socklen_t);
+    let mut figures = Figures::default();
+    let mut length = size_of::<Figures>() as libc::socklen_t;
     // SAFETY: it writes at most `length` bytes. For a file that is no socket, or is closed by now, it fails and writes none.
     unsafe {
         libc::getsockopt(file, libc::SOL_SOCKET, libc::SO_MEMINFO, figures.as_mut_ptr().cast(), &mut length)

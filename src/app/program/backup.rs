@@ -40,7 +40,9 @@ pub(crate) fn take(mut args: cli::Backup) -> Result<(), Fault> {
     let is_usual = args.identity.is_none() && args.state_dir.is_none();
     if is_usual {
         let [identity, state_dir, history] = configured()?;
-        (args.identity, args.state_dir, args.history) = (identity, state_dir, args.history.or(history));
+        args.identity = identity;
+        args.state_dir = state_dir;
+        args.history = args.history.or(history);
     }
     logs::set(LogConfig::default());
     let key = path("identity", args.identity)?;
@@ -99,7 +101,8 @@ pub(crate) fn restore(mut args: cli::Restore) -> Result<(), Fault> {
     if input.is_terminal() {
         return Err(usage("a backup cannot be read from a terminal; name its file, or use a pipe"));
     }
-    let (mut input, summary) = (BufReader::new(input), if args.json { json } else { text });
+    let mut input = BufReader::new(input);
+    let summary = if args.json { json } else { text };
     if args.show {
         return print(&summary(&backup::examine(&mut input).map_err(failure)?, None, &[]))
             .map_err(Fault::Stdio);
@@ -113,7 +116,8 @@ pub(crate) fn restore(mut args: cli::Restore) -> Result<(), Fault> {
                 "the configuration file has 'identity', but a restore puts the key into a state directory; remove that line, or give --state-dir",
             ));
         };
-        (args.state_dir, args.history) = (state_dir, args.history.or(history));
+        args.state_dir = state_dir;
+        args.history = args.history.or(history);
     }
     let to = Destination {
         dir: state_dir(args.state_dir)?,

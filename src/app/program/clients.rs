@@ -196,7 +196,10 @@ fn start_node(wanted: OwnNode, options: &cli::NodeOptions, is_offline: bool) -> 
     if is_offline {
         (config.listen, config.bootstrap, config.relays, config.stun_servers) = Default::default();
         (config.mainline, config.remembers) = Default::default();
-        (config.mdns, config.portmap, config.dht, config.no_discovery) = (false, false, None, true);
+        config.mdns = false;
+        config.portmap = false;
+        config.dht = None;
+        config.no_discovery = true;
     }
     on_thread::start_reactor().map_err(|e| format!("the system refuses a thread ({e})"))?;
     let (node, handle) = host.start(&config).map_err(|e| e.to_string())?;
@@ -234,7 +237,8 @@ fn configure(args: cli::NodeOptions, is_user: bool) -> Result<Config, String> {
     (config.rooms, config.publish, config.inviters) = Default::default();
     config.drop_forwards();
     // It has the user's nickname, and a room to which a pairing admits it is there for `warren run`.
-    (config.history, config.remembers) = (None, is_user && !config.source.forbids_memory);
+    config.history = None;
+    config.remembers = is_user && !config.source.forbids_memory;
     config.mail.is_off = true;
     config.proxy = Proxy::from_environment();
     logs::set(config.log);

@@ -68,7 +68,8 @@ impl<T: Send + 'static> Named<T> {
 
 /// Repeats an attempt until it returns `true`, or the node ends.
 async fn retry(attempt: Box<dyn FnMut() -> bool + Send>, node: &Handle) {
-    let (attempt, mut delay) = (Arc::new(Mutex::new(attempt)), RETRY.first);
+    let attempt = Arc::new(Mutex::new(attempt));
+    let mut delay = RETRY.first;
     let succeeded = async {
         loop {
             Delay::new(RETRY.advance(&mut delay)).await;

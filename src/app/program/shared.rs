@@ -60,7 +60,9 @@ impl Place {
     pub(super) fn join(self, options: Option<Vec<String>>) -> Option<Result<UnixStream, String>> {
         let spawn = SPAWN.get()?;
         flock(&self.lock, FlockOperation::LockShared).ok()?;
-        let (mut node, mut child, mut why) = (UnixStream::connect(&self.socket), None, String::new());
+        let mut node = UnixStream::connect(&self.socket);
+        let mut child = None;
+        let mut why = String::new();
         if node.is_err() {
             let (mut ours, theirs) = UnixStream::pair().ok()?;
             let program = files::os_text::encode(env::current_exe().ok()?);
@@ -69,7 +71,8 @@ impl Place {
             drop(theirs);
             // It ends its output when it listens, or has said why not. The node of another command may have been faster.
             let _ = ours.read_to_string(&mut why);
-            (node, child) = (UnixStream::connect(&self.socket), Some(ours));
+            node = UnixStream::connect(&self.socket);
+            child = Some(ours);
         }
         if node.is_ok() {
             *USE.lock() = Some((self, child));

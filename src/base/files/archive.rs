@@ -60,7 +60,9 @@ impl Head {
         if input.fill_buf()?.is_empty() {
             return Ok(None);
         }
-        let (mut start, mut size, mut length) = ([0; 9], [0; 8], [0; 2]);
+        let mut start = [0; 9];
+        let mut size = [0; 8];
+        let mut length = [0; 2];
         for field in [&mut start[..], &mut size, &mut length] {
             input.read_exact(field)?;
         }

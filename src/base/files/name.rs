@@ -6,7 +6,8 @@ use crate::base::{limits, model::is_invisible};
 /// A name that is one entry of a directory, also on FAT, is not hidden, is no option of a command, and looks like what it is.
 /// Other characters become `_`. One that is too long keeps its extension.
 pub(crate) fn safe(name: &str) -> String {
-    let (mut safe, mut before) = (String::new(), ' ');
+    let mut safe = String::new();
+    let mut before = ' ';
     for c in name.chars() {
         // Joiners, variation selectors and tags belong to the spelling of Persian, Indic and Mongolian words, and of emoji.
         let is_spelling = matches!(c, '\u{180b}'..='\u{180f}' | '\u{200c}' | '\u{200d}' | '\u{fe00}'..='\u{fe0f}' | '\u{e0020}'..='\u{e01ef}')

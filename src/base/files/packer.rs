@@ -153,7 +153,8 @@ impl Packer {
             None => {
                 // The list may be older than the lock.
                 locked::check(&self.root.join(OsStr::from_bytes(&head.path)))?;
-                let (root, mut names) = (super::open_any(&self.root)?, head.path.split(|byte| *byte == b'/'));
+                let root = super::open_any(&self.root)?;
+                let mut names = head.path.split(|byte| *byte == b'/');
                 file.insert(names.try_fold(root, |folder, name| open_in(folder, name, OFlags::RDONLY))?)
             }
         };

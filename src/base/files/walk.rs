@@ -39,7 +39,8 @@ impl Walk {
     /// Returns `None` at the end.
     pub(crate) fn next_head(&mut self) -> io::Result<Option<Head>> {
         while let Some((entries, folder, traits)) = self.folders.last_mut() {
-            let (mut path, traits) = (folder.clone(), *traits);
+            let mut path = folder.clone();
+            let traits = *traits;
             let found = match entries.next() {
                 Some(Ok(entry)) => {
                     path.push(entry.file_name());

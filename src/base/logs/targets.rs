@@ -69,7 +69,8 @@ pub(crate) const fn join<const N: usize>(mut parts: &[&str]) -> [u8; N] {
     while let [part, later @ ..] = parts {
         let (place, rest) = free.split_at_mut(part.len());
         place.copy_from_slice(part.as_bytes());
-        (free, parts) = (rest, later);
+        free = rest;
+        parts = later;
     }
     bytes
 }

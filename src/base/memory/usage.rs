@@ -91,7 +91,8 @@ impl Share {
     /// Returns how many bytes the store may hold, once for each measurement. `held` returns how many it holds.
     pub(crate) fn follow(&mut self, usage: &Usage, terms: Terms, held: &dyn Fn() -> usize) -> Option<usize> {
         (std::mem::replace(&mut self.serial, usage.serial) != usage.serial).then(|| {
-            let (held, excess) = (held(), usage.used().saturating_sub(usage.mark(terms.shrinks)));
+            let held = held();
+            let excess = usage.used().saturating_sub(usage.mark(terms.shrinks));
             let kept = held - excess.min(held / limits::SHRINK_PART);
             let floor = usage.floor(terms);
             let floor = if usage.left(limits::LAST_MARK) == 0 { floor / 2 } else { floor };

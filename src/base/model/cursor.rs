@@ -272,7 +272,8 @@ impl Cursor {
     /// later than `now` go first, since they would move the start past what is yet to be said.
     pub(crate) fn advance(&mut self, position: Position, now: Timestamp) {
         self.reach(position.mark);
-        let (author, positions) = (position.author, &self.positions);
+        let author = position.author;
+        let positions = &self.positions;
         let same =
             positions.iter().rposition(|read| read.author == author && read.next.run == position.next.run);
         let is_pinned = |read: &Position| self.pinned.contains(&(read.author, read.next.run));

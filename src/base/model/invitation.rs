@@ -85,7 +85,8 @@ impl Invitation {
         let text =
             if features::PRIVATE.is_built { super::recovery_code::RecoveryCode::hide(text) } else { text };
         let text = if features::PAIRING.is_built { super::code::Code::hide(&text) } else { text };
-        let (mut hidden, mut rest) = (String::new(), text.as_str());
+        let mut hidden = String::new();
+        let mut rest = text.as_str();
         while let Some(at) = rest.to_ascii_lowercase().find(SCHEME) {
             let (before, invitation) = rest.split_at(at);
             let is_end = |c: char| c.is_whitespace() || matches!(c, '\'' | '"');

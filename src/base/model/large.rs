@@ -77,7 +77,8 @@ impl Large {
 
     /// The media type and the name must have at most [`crate::engine::api::limits::LARGE_LABEL_BYTES`] each.
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let (mut bytes, key) = (Vec::new(), self.key.as_ref().map_or(&[][..], |key| key));
+        let mut bytes = Vec::new();
+        let key = self.key.as_ref().map_or(&[][..], |key| key);
         self.id().write(&mut bytes);
         for part in [key, self.media_type.as_bytes(), self.name.as_bytes()] {
             write_short(part, &mut bytes);

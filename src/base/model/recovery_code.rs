@@ -46,7 +46,9 @@ impl RecoveryCode {
     /// The first code in a text: all of the text in any spelling that parses, or whole words within it.
     pub(crate) fn find(text: &str) -> Option<&str> {
         // Where the latest words begin, by the count of letters and digits before them.
-        let (mut starts, mut count, mut at) = ([None; DIGITS], 0, 0);
+        let mut starts = [None; DIGITS];
+        let mut count = 0;
+        let mut at = 0;
         for word in words(text) {
             if !word.is_empty() {
                 starts[count % DIGITS] = Some((count, at));

@@ -73,7 +73,8 @@ impl FromStr for RosterName {
     type Err = RosterNameError;
 
     fn from_str(word: &str) -> Result<Self, RosterNameError> {
-        let (word, is_separator) = (word.trim(), |c: char| c.is_whitespace() || matches!(c, '/' | '@' | ':'));
+        let word = word.trim();
+        let is_separator = |c: char| c.is_whitespace() || matches!(c, '/' | '@' | ':');
         let person = word.split_once('/').map_or(word, |(person, _)| person);
         let is_valid = person.len() <= PERSON_BYTES
             && word.splitn(2, '/').all(|part| !part.is_empty() && !part.contains(is_separator));

@@ -39,7 +39,8 @@ pub(crate) fn is_quote(c: char) -> bool {
 pub(crate) fn bare(text: &str) -> String {
     let mut visible = String::new();
     text.chars().filter(|c| c.is_control() || !is_invisible(*c)).for_each(|c| visible.push(c));
-    let (mut text, is_edge) = (visible.as_str(), |c: char| c.is_whitespace() || is_quote(c));
+    let mut text = visible.as_str();
+    let is_edge = |c: char| c.is_whitespace() || is_quote(c);
     loop {
         text = text.trim_start_matches(is_edge).trim_end_matches(|c| is_edge(c) || ".,;".contains(c));
         let inside = text.get(1..text.len().max(1) - 1).unwrap_or_default();
@@ -105,7 +106,9 @@ fn may_be_months(text: &str) -> bool {
 /// The sum of numbers with ever smaller units, rounded down.
 fn quantity(text: &str, units: &[(&str, u64)], plain: u64) -> Option<u64> {
     let text = keyword(text);
-    let (mut rest, mut sum, mut above) = (text.strip_prefix('+').unwrap_or(&text), 0u64, u64::MAX);
+    let mut rest = text.strip_prefix('+').unwrap_or(&text);
+    let mut sum = 0u64;
+    let mut above = u64::MAX;
     loop {
         let (number, word);
         (number, rest) = take(rest, |c| c.is_ascii_digit() || c == '.' || c == ',');
@@ -130,7 +133,8 @@ fn quantity(text: &str, units: &[(&str, u64)], plain: u64) -> Option<u64> {
             return Some(sum);
         }
         rest = rest.strip_prefix(", ").unwrap_or(rest);
-        (rest, above) = (rest.strip_prefix("and").unwrap_or(rest).trim_start(), unit);
+        rest = rest.strip_prefix("and").unwrap_or(rest).trim_start();
+        above = unit;
     }
 }
 
@@ -223,7 +227,8 @@ pub(crate) fn multiaddr(text: &str) -> Result<Multiaddr, String> {
     if let Some(host) = spelled_out(host)? {
         text = host + peer;
     }
-    let (mut addr, mut has_case) = (String::new(), false);
+    let mut addr = String::new();
+    let mut has_case = false;
     for part in text.split('/').map(str::trim).filter(|part| !part.is_empty()) {
         let part = if has_case { part.into() } else { part.to_ascii_lowercase() };
         has_case = ["p2p", "ipfs", "certhash", "ip6zone"].contains(&part.as_str());

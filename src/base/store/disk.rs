@@ -34,6 +34,7 @@ impl Disk {
 /// `None`: the directory is missing.
 pub(super) fn mount_point(dir: &Path) -> Option<PathBuf> {
     let device = |path: &Path| path.metadata().ok().map(|about| about.dev());
-    let (own, dir) = (device(dir), dir.canonicalize().ok()?);
+    let own = device(dir);
+    let dir = dir.canonicalize().ok()?;
     dir.ancestors().take_while(|above| device(above) == own).last().map(Path::to_owned)
 }

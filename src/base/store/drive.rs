@@ -79,7 +79,8 @@ fn silence() -> io::Error {
 
 impl DriveFile {
     pub(crate) fn read(&self, offset: usize, length: usize) -> BoxFuture<'static, io::Result<Vec<u8>>> {
-        let (offset, mut bytes) = (self.start + offset as u64, vec![0; length]);
+        let offset = self.start + offset as u64;
+        let mut bytes = vec![0; length];
         self.call(move |file| file.read_exact_at(&mut bytes, offset).map(|()| bytes))
     }
 

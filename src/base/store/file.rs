@@ -133,7 +133,8 @@ impl StateFile {
     fn block(&self, why: String, most: u64) {
         let Some(writer) = &self.writer else { return };
         self.blockage.lock().obstacle = Some(why.clone());
-        let (path, blockage) = (writer.path.clone(), self.blockage.clone());
+        let path = writer.path.clone();
+        let blockage = self.blockage.clone();
         let is_cache = writer.unwritten == Kind::NotCached;
         let stands = move || {
             let Ok(bytes) = read(&path, most) else { return true };
@@ -293,12 +294,14 @@ impl Drop for StateFile {
 impl Writer {
     /// Writes until the queue is empty. `may_pause`: after a failure it waits, and tries again.
     fn work(self: &Arc<Self>, may_pause: bool) {
-        let (mut queue, mut retry) = (self.queue.lock(), None);
+        let mut queue = self.queue.lock();
+        let mut retry = None;
         while queue.bytes.is_some() || !queue.waiters.is_empty() {
             queue.served = std::mem::take(&mut queue.waiters);
             let mut is_repeated = false;
             if let Some(bytes) = queue.bytes.take() {
-                let (is_appended, is_damaged) = (queue.is_appended, queue.is_damaged);
+                let is_appended = queue.is_appended;
+                let is_damaged = queue.is_damaged;
                 // After a failure, appended bytes could land behind a torn record.
                 let earlier = queue.failure.clone().filter(|_| is_appended);
                 drop(queue);
@@ -310,7 +313,8 @@ impl Writer {
                 queue.is_damaged &= failure.is_some();
                 is_repeated = failure.is_some() && !is_appended && queue.bytes.is_none();
                 if is_repeated {
-                    (queue.bytes, queue.is_appended) = (Some(bytes), false);
+                    queue.bytes = Some(bytes);
+                    queue.is_appended = false;
                 }
                 queue.failure = failure;
             }

@@ -33,7 +33,8 @@ pub(crate) struct Watch {
 impl Watch {
     /// Silence is a standing fault of the path.
     pub(crate) fn new(path: &Path, faults: Reporter) -> Self {
-        let (reporter, subject) = (faults.clone(), path.to_owned());
+        let reporter = faults.clone();
+        let subject = path.to_owned();
         let mut watch = Self::calling(path, Box::new(move |why| reporter.begin(&subject.display(), why)));
         watch.faults = Some(faults);
         watch
@@ -47,7 +48,8 @@ impl Watch {
 
     /// `on_silent` gets a sentence at each look that finds the disk silent, and never after the drop.
     pub(super) fn calling(path: &Path, on_silent: Box<dyn Fn(String) + Send>) -> Self {
-        let (path, mut calls) = (Arc::new(path.to_owned()), CALLS.lock());
+        let path = Arc::new(path.to_owned());
+        let mut calls = CALLS.lock();
         // If the system refuses a thread, the call goes unwatched.
         if calls.is_some() || on_thread::detach(keep_watching).is_ok() {
             calls.get_or_insert_default().push(Call {

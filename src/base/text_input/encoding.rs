@@ -37,7 +37,8 @@ pub(super) fn order(start: &[u8], may_guess: bool) -> Option<Order> {
     let orders: [Order; 2] = [u16::from_le_bytes, u16::from_be_bytes];
     let units = start.as_chunks().0;
     orders.into_iter().find(|order| {
-        let (mut ascii, mut ends) = (0, 0);
+        let mut ascii = 0;
+        let mut ends = 0;
         match units {
             // The mark of UTF-32 begins like that of UTF-16.
             [first, rest @ ..] if order(*first) == 0xfeff => return rest.first() != Some(&[0, 0]),

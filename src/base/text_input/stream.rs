@@ -70,7 +70,9 @@ impl Splitter {
         self.has_ended = bytes.is_empty();
         self.buffer.drain(..self.taken);
         self.searched -= mem::take(&mut self.taken);
-        let (length, mut held, mut bytes) = (self.buffer.len(), mem::take(&mut self.held), bytes);
+        let length = self.buffer.len();
+        let mut held = mem::take(&mut self.held);
+        let mut bytes = bytes;
         if !matches!(self.encoding, Some(None)) {
             held.extend_from_slice(bytes);
             bytes = &held;

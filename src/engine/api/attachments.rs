@@ -79,7 +79,8 @@ impl Handle {
                         || format!("'{room}' has no such attachment as '{name}'; its history lists them");
                     let large = found.ok_or_else(|| Refusal::File(why()))?;
                     let body = self.body(room, &large).await?;
-                    let (to, name) = (dir.clone(), name::safe(&large.name));
+                    let to = dir.clone();
+                    let name = name::safe(&large.name);
                     let saved = on_thread::run(move || save(&body, &to, &name)).await.map_err(no_thread)?;
                     Answer::Saved(saved.map_err(|e| Refusal::File(format!("cannot save in '{dir}': {e}")))?)
                 }

@@ -77,7 +77,8 @@ impl Body {
             let mut bytes = Vec::with_capacity(wanted);
             while bytes.len() < wanted {
                 let at = offset + bytes.len();
-                let (number, skipped) = (at / limits::BODY_PIECE_BYTES, at % limits::BODY_PIECE_BYTES);
+                let number = at / limits::BODY_PIECE_BYTES;
+                let skipped = at % limits::BODY_PIECE_BYTES;
                 let mut piece = pieces.piece(number).await?;
                 cipher::apply(key.as_ref(), number, &mut piece);
                 piece.truncate(skipped + wanted - bytes.len());
@@ -116,7 +117,8 @@ impl Pieces {
     /// # Errors
     /// [`io::ErrorKind::TimedOut`] if its disk is silent; [`io::ErrorKind::InvalidData`] if its file is damaged.
     pub(crate) async fn piece(&self, number: usize) -> io::Result<Vec<u8>> {
-        let (start, length) = (number * limits::BODY_PIECE_BYTES, self.length(number));
+        let start = number * limits::BODY_PIECE_BYTES;
+        let length = self.length(number);
         let Some(file) = &self.file else { return Ok(self.bytes[start..][..length].to_vec()) };
         let piece = file.read(start, length).await.map_err(|e| match e.kind() {
             io::ErrorKind::TimedOut => e,

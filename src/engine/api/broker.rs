@@ -21,7 +21,8 @@ impl EventBus {
         let mut is_held = false;
         self.each(&mut |reader| {
             if reader.queue.hold != Hold::None {
-                (reader.queue.hold, is_held) = (Hold::Waiting, true);
+                reader.queue.hold = Hold::Waiting;
+                is_held = true;
                 reader.queue.wake();
             }
         });
@@ -52,7 +53,10 @@ impl EventReader {
     /// `WholeEnvelope`, also its client's own.
     pub(crate) fn attend(&self, room: Room) {
         let queue = &mut self.0.lock().queue;
-        (queue.is_listening, queue.has_own, queue.is_live, queue.room) = (true, true, false, Some(room));
+        queue.is_listening = true;
+        queue.has_own = true;
+        queue.is_live = false;
+        queue.room = Some(room);
         queue.is_broker = true;
     }
 

@@ -179,7 +179,8 @@ impl EventBus {
         let Readers { queues, missed, .. } = &mut *self.0.lock();
         queues.retain(|shared| {
             // Without another reference it has lost its reader.
-            let (is_read, mut reader) = (Arc::strong_count(shared) > 1, shared.lock());
+            let is_read = Arc::strong_count(shared) > 1;
+            let mut reader = shared.lock();
             match is_read {
                 true => visit(&mut reader),
                 false => *missed += reader.queue.missed_ever,
@@ -200,7 +201,8 @@ impl EventBus {
     /// The node has joined, left or sorted rooms.
     pub(crate) fn set_rooms(&self, rooms: Vec<(Room, bool)>, no_default: Option<Refusal>) {
         let mut readers = self.0.lock();
-        (readers.rooms, readers.no_default) = (rooms, no_default);
+        readers.rooms = rooms;
+        readers.no_default = no_default;
     }
 
     pub(super) fn check_default(&self) -> Result<(), Refusal> {

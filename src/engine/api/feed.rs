@@ -409,7 +409,8 @@ impl Feed {
 
     /// The reader has read all of the history.
     pub(crate) fn on_end(&mut self, queue: &mut Queue) {
-        let (owed, bookmark) = (std::mem::take(&mut self.owed), self.bookmark.take());
+        let owed = std::mem::take(&mut self.owed);
+        let bookmark = self.bookmark.take();
         let Some(follower) = &mut self.follower else { return queue.miss(owed as usize) };
         self.bookmark = bookmark.filter(|_| follower.is_owed_last);
         follower.is_current = true;
@@ -433,13 +434,15 @@ impl Feed {
         now: Timestamp,
         queue: &mut Queue,
     ) {
-        let (count, first) = (self.missing(post), first_at(post, Some(offset)));
+        let count = self.missing(post);
+        let first = first_at(post, Some(offset));
         let Some(Follower { start_point, untold, skipped, .. }) =
             self.follower.as_mut().filter(|_| count > 0 || post.is_cut)
         else {
             return;
         };
-        let (author, mark) = (first.end.author, Mark { log: start_point.mark().log, offset });
+        let author = first.end.author;
+        let mark = Mark { log: start_point.mark().log, offset };
         let read = self.cursor.position(author, post.place.run).copied();
         let mut position =
             Position { mark, ..read.unwrap_or(Position::new(author, post.place.began(), post.place)) };
@@ -458,8 +461,8 @@ impl Feed {
                 || read.is_some_and(|read| read.time > Timestamp::default())
                 || start_point.wants(&first)
                 || start_point.is_since_start(&first));
-        (*untold, *skipped) =
-            (untold.saturating_sub(count), skipped.saturating_sub(u64::from(count) + u64::from(post.is_cut)));
+        *untold = untold.saturating_sub(count);
+        *skipped = skipped.saturating_sub(u64::from(count) + u64::from(post.is_cut));
         self.skip(position, count, true);
         for count in [(count > 0).then_some(count), is_cut.then_some(0)].into_iter().flatten() {
             let position = if count == 0 { Position { next: behind, ..position } } else { position };
@@ -491,13 +494,15 @@ impl Feed {
 
     fn fall_behind(&mut self, offset: u64) {
         if self.bookmark.is_none() {
-            (self.bookmark, self.first_offset) = (Some(offset), offset);
+            self.bookmark = Some(offset);
+            self.first_offset = offset;
         }
     }
 
     /// Queues the events of a post, and moves the cursor. For `sub`, `write` in `app/frontend/json_lines.rs` reads the queue.
     fn give(&mut self, delivery: &mut Delivery<'_>, queue: &mut Queue) {
-        let (post, now) = (&delivery.appended.post, delivery.now);
+        let post = &delivery.appended.post;
+        let now = delivery.now;
         let line = LineInfo::of(post, delivery.appended.offset);
         let Some(log) = self.start_point().map(|start_point| start_point.mark().log) else {
             queue.push_post(delivery);
@@ -536,7 +541,8 @@ impl Feed {
 
     /// Gives a follower late lines that its cursor lists as skipped. Each line shrinks a range, and the author's position stays.
     fn give_skipped(&mut self, delivery: &Delivery<'_>, end: Position, queue: &mut Queue) {
-        let (post, is_withheld) = (&delivery.appended.post, self.withholds(delivery));
+        let post = &delivery.appended.post;
+        let is_withheld = self.withholds(delivery);
         let latest = self.cursor.latest(end.author).copied().unwrap_or(end);
         let mut read = |end: Position, lines| {
             self.cursor.skipped.find(end)?;

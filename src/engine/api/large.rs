@@ -55,8 +55,9 @@ impl Handle {
             return Box::pin(future::ready(Err(Refusal::NotBuilt("large values"))));
         }
         // A clone is another client, so it does not wait behind a message of this one.
-        let (node, key, command) =
-            (self.clone(), large.key, BodyCommand::Get(room, large.clone(), may_fetch));
+        let node = self.clone();
+        let key = large.key;
+        let command = BodyCommand::Get(room, large.clone(), may_fetch);
         Box::pin(async move {
             match node.ask_bodies(command).await? {
                 Answer::Body(body) => Ok(Body { key, ..body }),
@@ -120,7 +121,8 @@ impl Handle {
                 Command::SendLarge { room, data, media_type, name } => (room, data, media_type, name),
                 other => return Ok(other),
             };
-            let (size, most) = (data.bytes.len(), self.largest_body);
+            let size = data.bytes.len();
+            let most = self.largest_body;
             // An empty value has no body, and deletes a retained one.
             if size == 0 || data.is_large() {
                 return Ok(Command::Send { room, content: Content::Data(data) });
@@ -144,7 +146,8 @@ impl Handle {
                 check_for_code(&data.bytes).await?;
             }
             let key = if is_private { Some(cipher::key()?) } else { None };
-            let (mut bytes, mut hashes) = (std::mem::take(&mut data.bytes), Vec::new());
+            let mut bytes = std::mem::take(&mut data.bytes);
+            let mut hashes = Vec::new();
             bytes.shrink_to_fit();
             for (number, piece) in bytes.chunks_mut(BODY_PIECE_BYTES).enumerate() {
                 let text = piece.utf8_chunks().next().map_or("", |chunk| chunk.valid());

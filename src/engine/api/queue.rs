@@ -106,7 +106,8 @@ impl Queue {
     pub(super) fn has_room(&self, post: &Post) -> bool {
         let size = post.message.as_ref().map_or(0, |message| message.content.size());
         let events = if self.has_batches { 1 } else { post.lines as usize };
-        let (count, bytes) = (self.events.len() + events, self.bytes + size);
+        let count = self.events.len() + events;
+        let bytes = self.bytes + size;
         self.missed == 0
             && count <= limits::EVENTS / 8 * 7
             && bytes + events * 2 * size_of::<Event>() <= self.limit / 8 * 7

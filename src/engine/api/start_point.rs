@@ -63,7 +63,8 @@ impl StartPoint {
         present: Present,
         length_of: &dyn Fn(u64) -> Option<u64>,
     ) -> Self {
-        let (is_from_now, is_resumed) = (matches!(start, Start::Now), matches!(start, Start::Cursor(_)));
+        let is_from_now = matches!(start, Start::Now);
+        let is_resumed = matches!(start, Start::Cursor(_));
         let mut cursor = match start {
             Start::Now => Cursor::new(present.time.previous()),
             Start::Since(ms) => Cursor::new(Timestamp::from_ms(ms.min(Timestamp::END.ms())).previous()),
@@ -74,7 +75,8 @@ impl StartPoint {
         if !wants_late {
             cursor.skipped = Skipped::default();
         }
-        let (log, now) = (present.mark.log, is_from_now.then_some(present.mark.offset));
+        let log = present.mark.log;
+        let now = is_from_now.then_some(present.mark.offset);
         let read =
             cursor.marks.iter().filter_map(|mark| Some(length_of(mark.log)?.min(mark.offset))).max().or(now);
         let own = cursor.beginning.filter(|beginning| beginning.log >> 32 == log >> 32 && read.is_some());
@@ -83,7 +85,8 @@ impl StartPoint {
         let offset = read.unwrap_or(0);
         cursor.is_partial |= is_resumed && cursor.beginning.is_none();
         cursor.has_forgotten = cursor.start > beginning.start;
-        (cursor.beginning, cursor.marks) = (Some(beginning), vec![Mark { log, offset }]);
+        cursor.beginning = Some(beginning);
+        cursor.marks = vec![Mark { log, offset }];
         StartPoint {
             cursor,
             offset,
@@ -178,7 +181,8 @@ impl StartPoint {
 
     /// Whether one of the clocks dates a line after the start.
     pub(super) fn is_since_start(&self, LineInfo { shown_ms, said, .. }: &LineInfo) -> bool {
-        let (start, shown) = (self.beginning.start, Timestamp::from_ms(*shown_ms));
+        let start = self.beginning.start;
+        let shown = Timestamp::from_ms(*shown_ms);
         let has_age = said.is_exact || !said.is_dated && (self.is_resumed || !shown.is_plausible());
         // A clock on which the start has yet to come cannot tell what was before it.
         let is_young = self.is_resumed && start > self.author_time(shown, *said).ahead(CLOCKS_AGREE)

@@ -7,7 +7,8 @@ impl Message {
     /// that of the envelope, with its index XORed into the last two bytes.
     pub(crate) fn unpack(&self, each: &mut dyn FnMut(&Message)) {
         let Some(batch) = self.content.batch() else { return each(self) };
-        let (mut single, is_chat) = (self.clone(), self.content.is_chat());
+        let mut single = self.clone();
+        let is_chat = self.content.is_chat();
         for (index, value) in batch.values().enumerate() {
             match &mut single.content {
                 content if is_chat => {

@@ -64,8 +64,8 @@ impl Contents {
     pub(super) fn on_file(&mut self, path: &[u8]) {
         let bytes = std::mem::take(&mut self.start);
         let text = printable(path);
-        let (name, is_received) =
-            (text.rsplit('/').next().unwrap_or_default(), text.starts_with("state/files/"));
+        let name = text.rsplit('/').next().unwrap_or_default();
+        let is_received = text.starts_with("state/files/");
         // Of a longer file only the beginning is here.
         let is_judged = bytes.len() < limits::SUMMARIZED_BYTES && !store::is_later(&bytes);
         if !is_received && (names::tells_of_loss(name) || is_judged && is_damaged(path, &bytes)) {

@@ -117,8 +117,9 @@ impl<'a> Writer<'a> {
 
 impl<'a> Reader<'a> {
     pub(super) fn new(input: &'a mut dyn BufRead) -> Result<Self> {
-        let (mut reader, mut line, mut time) =
-            (Reader { input, sum: Sum::default() }, [0; FIRST_LINE.len()], [0; 8]);
+        let mut reader = Reader { input, sum: Sum::default() };
+        let mut line = [0; FIRST_LINE.len()];
+        let mut time = [0; 8];
         reader.read(&mut line)?;
         if line != *FIRST_LINE {
             return Err(match is_backup(&line) {

@@ -89,7 +89,8 @@ pub(super) fn is_among(kept: &Kept, path: &Path) -> bool {
 
 /// The part of a path that follows an existing directory, by whatever links either names that directory.
 pub(super) fn below(dir: &Path, path: &Path) -> Option<Vec<u8>> {
-    let (dir, path) = (dir.canonicalize().ok()?, path::absolute(path).ok()?);
+    let dir = dir.canonicalize().ok()?;
+    let path = path::absolute(path).ok()?;
     let top = path.ancestors().find(|top| top.canonicalize().is_ok_and(|top| top == dir))?;
     let rest = path.strip_prefix(top).ok()?.as_os_str().as_bytes();
     (rest.is_empty() || names::is_contained(rest)).then(|| rest.into())

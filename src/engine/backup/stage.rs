@@ -47,7 +47,8 @@ pub(super) struct Stage {
 
 impl Stage {
     pub(super) fn new(path: &Path, is_obsolete: IsObsolete) -> Result<Self> {
-        let (is_new, is_unfinished) = (!store::exists(path), store::exists(&path.join(RESTORE_STAGE)));
+        let is_new = !store::exists(path);
+        let is_unfinished = store::exists(&path.join(RESTORE_STAGE));
         let open = || {
             files::make_private_dir(path)?;
             let dir = File::open(path)?;
@@ -99,7 +100,8 @@ impl Stage {
 
     /// Moves what is in the way into a new folder, and returns that. It goes on with the folder of an interrupted restore.
     pub(super) fn make_way(&mut self) -> Result<Option<PathBuf>> {
-        let (old, part) = (self.in_the_way()?, format!("{}.part", names::REPLACED));
+        let old = self.in_the_way()?;
+        let part = format!("{}.part", names::REPLACED);
         self.is_unfinished = true;
         if old.is_empty() && !store::exists(&self.path.join(&part)) {
             return Ok(None);
@@ -120,12 +122,14 @@ impl Stage {
         for name in list(&self.path.join(RESTORE_STAGE), &|_, _| true)?.iter().rev() {
             transfer(name, &self.folder, &self.dir).map_err(|e| cannot("move files to", &self.path, e))?;
         }
-        (self.is_unfinished, self.is_new) = (false, false);
+        self.is_unfinished = false;
+        self.is_new = false;
         Ok(())
     }
 
     fn create(&self, path: &Path, kind: Kind) -> io::Result<File> {
-        let (mut parents, mut folder) = (path.iter().map(OsStr::as_bytes), self.folder.try_clone()?);
+        let mut parents = path.iter().map(OsStr::as_bytes);
+        let mut folder = self.folder.try_clone()?;
         let name = parents.next_back().unwrap_or_default();
         for parent in parents {
             folder = enter(&folder, parent)?;

@@ -134,7 +134,8 @@ impl Taking<'_> {
             })
         };
         for _ in 0..limits::LISTINGS {
-            let (mut all, mut is_same) = (Vec::new(), true);
+            let mut all = Vec::new();
+            let mut is_same = true;
             list(&mut |path, name| {
                 all.extend(
                     Snapshot::of(path, true)?.map(|snapshot| (join(names::STATE.as_bytes(), name), snapshot)),

@@ -36,8 +36,8 @@ impl Blobs {
 
     pub(super) fn on_surveyed(&mut self, survey: io::Result<Survey>, now: Instant) {
         let Some(folder) = &self.folder else { return };
-        let (dir, silence) =
-            (folder.path.display(), survey.as_ref().err().filter(|e| e.kind() == io::ErrorKind::TimedOut));
+        let dir = folder.path.display();
+        let silence = survey.as_ref().err().filter(|e| e.kind() == io::ErrorKind::TimedOut);
         faults!(self.faults, Kind::Unavailable)
             .set(&dir, silence.map(|e| format!("cannot read large values in '{dir}': {e}")));
         let Ok(Survey { space, files }) = survey else { return self.surveys.on_ended(None, false, now) };
@@ -89,7 +89,8 @@ impl Blobs {
                 && !entry.is_pinned()
                 && (is_retained || entry.rank() < Rank::Current)
         };
-        let (mut victims, mut used) = (Vec::new(), self.cache.memory());
+        let mut victims = Vec::new();
+        let mut used = self.cache.memory();
         while used + entries[new].id.size > self.memory_allowed {
             let loose = (0..entries.len()).filter(|at| may_go(&entries[*at]) && !victims.contains(at));
             let first = loose.min_by_key(|at| (entries[*at].rank(), entries[*at].recency()));

@@ -316,7 +316,9 @@ impl Cache {
             return Err(Full { most: self.largest(), will_pass: false });
         }
         let is_serving = self.entries.iter().any(Entry::is_served);
-        let (mut shares, mut others, mut used) = (Shares::default(), Vec::new(), 0);
+        let mut shares = Shares::default();
+        let mut others = Vec::new();
+        let mut used = 0;
         let own = shares.add(newcomer, self.cost(newcomer));
         for (at, entry) in self.entries.iter().enumerate() {
             if at != new && entry.takes_room() {
@@ -333,7 +335,8 @@ impl Cache {
             Need::Publishing(1..) => Rank::Current,
             _ => newcomer.rank().max(Rank::Passing),
         };
-        let (mut victims, mut in_use) = (Vec::new(), None);
+        let mut victims = Vec::new();
+        let mut in_use = None;
         while used + self.cost(newcomer) > self.room() {
             let may_go = |other: &Holder<'_>| match other.rank.cmp(&rank) {
                 std::cmp::Ordering::Less => true,

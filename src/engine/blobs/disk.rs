@@ -109,9 +109,14 @@ impl Folder {
                 continue;
             }
             if entry.life == Life::Over {
-                (entry.time, entry.floor, entry.serial, entry.life) = (time, rank, 1, Life::Stored);
+                entry.time = time;
+                entry.floor = rank;
+                entry.serial = 1;
+                entry.life = Life::Stored;
             }
-            (entry.state, entry.has_file, entry.search.due) = (State::Whole, true, None);
+            entry.state = State::Whole;
+            entry.has_file = true;
+            entry.search.due = None;
             // A start reads only the latest references.
             if author & 1 == 1 {
                 entry.add_referrer((author & !1, time));
@@ -149,7 +154,8 @@ impl Folder {
 
     /// Moves a damaged file out of the folder, to `bodies.damaged`.
     pub(super) fn set_aside(&self, entry: &Entry) {
-        let (folder, path) = (self.clone(), self.path_of(entry.id, &entry.room));
+        let folder = self.clone();
+        let path = self.path_of(entry.id, &entry.room);
         self.drive.detach(move || {
             // If this fails, the file stays until a sound copy overwrites it.
             let _ = store::set_aside_as(&path, &folder.path);
@@ -225,7 +231,8 @@ impl BodyFile {
     pub(super) fn open(self) -> BoxFuture<'static, io::Result<Arc<Pieces>>> {
         let BodyFile { folder, path, header, id } = self;
         folder.call(move |folder| {
-            let (file, mut hashes) = (files::open(&path)?, vec![0; Pieces::hash_bytes(id)]);
+            let file = files::open(&path)?;
+            let mut hashes = vec![0; Pieces::hash_bytes(id)];
             file.read_exact_at(&mut hashes, header.len() as u64)?;
             let file = Some(folder.drive.adopt(file, (header.len() + hashes.len()) as u64));
             Ok(Arc::new(Pieces { file, ..Pieces::new(id, hashes).ok_or(io::ErrorKind::InvalidData)? }))
@@ -234,7 +241,8 @@ impl BodyFile {
 
     /// A draft whose pieces go into this file.
     pub(super) fn draft(self, pieces: Pieces) -> Draft {
-        let (path, hashes) = (Some(self.path.clone()), pieces.hashes.clone());
+        let path = Some(self.path.clone());
+        let hashes = pieces.hashes.clone();
         Draft {
             path,
             creation: Some(Box::pin(async move { self.create(&hashes).await })),
@@ -244,7 +252,9 @@ impl BodyFile {
 
     /// Begins the file with all that comes before the pieces.
     fn create(&self, hashes: &[u8]) -> BoxFuture<'static, io::Result<DriveFile>> {
-        let (path, length, head) = (self.path.clone(), self.length(), [&self.header, hashes].concat());
+        let path = self.path.clone();
+        let length = self.length();
+        let head = [&self.header, hashes].concat();
         self.folder.call(move |folder| {
             files::make_private_dir(&folder.path)?;
             // A value that is published again gets the same bytes in place, so that a power cut cannot take the earlier one.
@@ -309,7 +319,8 @@ pub(crate) fn is_sound(file: &fs::File) -> bool {
         else {
             return Ok(false);
         };
-        let (id, start) = (header.0.id, write_header(&header).len());
+        let id = header.0.id;
+        let start = write_header(&header).len();
         let Some(pieces) = Pieces::new(id, read(start, Pieces::hash_bytes(id))?) else { return Ok(false) };
         (0..pieces.count()).try_fold(true, |is_sound, number| {
             let piece = read(start + pieces.hashes.len() + number * BODY_PIECE_BYTES, pieces.length(number))?;

@@ -41,7 +41,9 @@ pub(super) struct Call {
 impl Blobs {
     /// Asks for the bodies whose time has come: first those for which clients wait, then retained ones, and the latest first.
     pub(super) fn poll_searches(&mut self, view: &View<'_>) {
-        let (now, mut due, mut running) = (view.now, Vec::new(), 0);
+        let now = view.now;
+        let mut due = Vec::new();
+        let mut running = 0;
         for at in 0..self.cache.entries.len() {
             let entry = &mut self.cache.entries[at];
             entry.waiters.retain(|(answer, _)| !answer.is_closed());
@@ -89,17 +91,19 @@ impl Blobs {
             self.on_full(at, full, view);
             return false;
         }
-        let (room, question) =
-            (entry.room.clone(), Question::Get { id: entry.id, has_hashes: entry.takes_room() });
+        let room = entry.room.clone();
+        let question = Question::Get { id: entry.id, has_hashes: entry.takes_room() };
         let search = &mut self.cache.entries[at].search;
-        (search.is_asking, search.asked) = (true, asked);
+        search.is_asking = true;
+        search.asked = asked;
         self.call(peer, room, question, view);
         true
     }
 
     /// The peers of the present round.
     fn holders(entry: &Entry, view: &View<'_>) -> Vec<PeerId> {
-        let (mut peers, round) = (view.neighbours(&entry.room), entry.search.round as usize);
+        let mut peers = view.neighbours(&entry.room);
+        let round = entry.search.round as usize;
         let mut far = Vec::new();
         if round > 0 && (!entry.search.is_near || entry.search.round >= limits::BODY_ROUNDS) {
             let members =
@@ -121,8 +125,10 @@ impl Blobs {
 
     /// No peer of a round has sent the rest of a body.
     fn end_round(&mut self, at: usize, view: &View<'_>) {
-        let (now, entry) = (view.now, &mut self.cache.entries[at]);
-        let (is_young, is_current) = (entry.is_young(view), entry.rank() == Rank::Current);
+        let now = view.now;
+        let entry = &mut self.cache.entries[at];
+        let is_young = entry.is_young(view);
+        let is_current = entry.rank() == Rank::Current;
         // An old body is where it is, but a young one may be on its way, and so may the neighbours.
         let is_near =
             std::mem::take(&mut entry.search.is_near) && entry.search.round < limits::BODY_ROUNDS_NEAR;
@@ -139,12 +145,15 @@ impl Blobs {
         let most = if entry.waiters.is_empty() && !is_near { RETRY.most } else { limits::BODY_FRESH };
         let due = now + RETRY.nth(search.round).min(most);
         let goes_on = !is_missing || (is_young || is_current) && search.round < limits::BODY_ROUNDS;
-        (search.due, search.round, search.asked) = (goes_on.then_some(due), search.round + 1, 0);
+        search.due = goes_on.then_some(due);
+        search.round = search.round + 1;
+        search.asked = 0;
         if is_loss && !std::mem::replace(&mut search.is_reported, true) {
             self.losses.add(BodyLoss::Missing);
         }
         // Holders evict the oldest first, so the thousands of a camera's earlier snapshots are gone, too.
-        let (author, time) = (entry.author, entry.time);
+        let author = entry.author;
+        let time = entry.time;
         for other in self.cache.entries.iter_mut().filter(|_| !goes_on && !is_loss) {
             if other.author == author && other.time < time && other.waiters.is_empty() && !other.is_precious()
             {
@@ -155,9 +164,11 @@ impl Blobs {
     }
 
     fn on_full(&mut self, at: usize, Full { most, will_pass }: Full, view: &View<'_>) {
-        let (now, entry) = (view.now, &mut self.cache.entries[at]);
+        let now = view.now;
+        let entry = &mut self.cache.entries[at];
         if will_pass && now < entry.since + limits::BODY_SPARED {
-            (entry.search.due, entry.search.asked) = (Some(now + limits::BODY_LOOK), 0);
+            entry.search.due = Some(now + limits::BODY_LOOK);
+            entry.search.asked = 0;
             return self.wake_at(now + limits::BODY_LOOK);
         }
         // That older values do not fit is the meaning of a budget.
@@ -171,8 +182,8 @@ impl Blobs {
 
     /// Asks a peer, which is dialled if need be. [`Self::on_answer`] follows.
     pub(super) fn call(&mut self, peer: PeerId, room: Room, question: Question, view: &View<'_>) {
-        let (topic, pass) =
-            (view.rooms.membership().wire_name(&room), view.rooms.membership().pass(&room, &peer));
+        let topic = view.rooms.membership().wire_name(&room);
+        let pass = view.rooms.membership().pass(&room, &peer);
         let call = Call { peer, room, question, lease: self.streams.lease(peer) };
         self.called.push(peer);
         self.protocol.spawn(async move {
@@ -219,8 +230,8 @@ impl Blobs {
         if let State::Partial(draft) = std::mem::replace(&mut entry.state, State::Absent) {
             return Ok(Some(draft));
         }
-        let (pieces, need) =
-            (Pieces::new(entry.id, hashes.into()).ok_or(io::ErrorKind::InvalidData)?, entry.need());
+        let pieces = Pieces::new(entry.id, hashes.into()).ok_or(io::ErrorKind::InvalidData)?;
+        let need = entry.need();
         if let Err(full) = self.make_room(at, need, view.now) {
             self.on_full(at, full, view);
             return Ok(None);
@@ -239,7 +250,8 @@ impl Blobs {
             let entry = &mut self.cache.entries[at];
             entry.search.is_asking = false;
             if draft.has_grown {
-                (entry.since, entry.search.round) = (view.now, 0);
+                entry.since = view.now;
+                entry.search.round = 0;
             }
             if draft.count == draft.pieces.count() {
                 self.complete(at, Arc::new(draft.pieces), view.now);

@@ -49,7 +49,8 @@ impl Blobs {
     /// Waits until a neighbour has each body among the latest `lines` of this node. Then [`Self::next_confirmed`] returns the
     /// request, unless it is refused.
     pub(crate) fn confirm(&mut self, room: Room, lines: u32, answer: Option<Reply>, view: &View<'_>) {
-        let (now, first) = (view.now, view.rooms.lines_sent(&room).saturating_sub(lines));
+        let now = view.now;
+        let first = view.rooms.lines_sent(&room).saturating_sub(lines);
         let stays = answer.is_some() && !view.rooms.membership().is_visited(&room);
         let patience = if stays { limits::BODY_FRESH } else { CONFIRM_PATIENCE };
         let give_up = now + limits::BODY_PATIENCE_MOST;
@@ -84,7 +85,8 @@ impl Blobs {
             };
             let at = self.confirmations.iter().position(is_over)?;
             let confirmation = self.confirmations.remove(at);
-            let (is_open, stays) = (is_open(&confirmation), confirmation.patience < CONFIRM_PATIENCE);
+            let is_open = is_open(&confirmation);
+            let stays = confirmation.patience < CONFIRM_PATIENCE;
             // It is told once, and not again at the end of the node.
             for entry in
                 self.cache.entries.iter_mut().filter(|entry| !stays && confirmation.awaits(entry, view))
@@ -188,7 +190,8 @@ impl Blobs {
                 } else {
                     limits::BODY_TURN
                 };
-                (told.serial, told.due) = (0, now + pause);
+                told.serial = 0;
+                told.due = now + pause;
             }
             return;
         };

@@ -76,7 +76,10 @@ impl Blobs {
     /// Sends a peer the pieces of a whole body.
     fn serve(&mut self, caller: Caller, mut stream: Stream, at: usize, has_hashes: bool) {
         let entry = &self.cache.entries[at];
-        let (room, id, reader, body) = (entry.room.clone(), entry.id, entry.readers.clone(), self.open(at));
+        let room = entry.room.clone();
+        let id = entry.id;
+        let reader = entry.readers.clone();
+        let body = self.open(at);
         let serve = async move {
             let body = body.await;
             if body.is_err() {

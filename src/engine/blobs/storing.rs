@@ -71,8 +71,10 @@ impl Blobs {
         if let Some(pieces) = &entry.memory {
             return reply(&answer, Ok(Answer::Body(Body::new(pieces.clone()))));
         }
-        let (room, id, pieces, is_verified) =
-            (entry.room.clone(), entry.id, self.open(at), entry.is_verified(now));
+        let room = entry.room.clone();
+        let id = entry.id;
+        let pieces = self.open(at);
+        let is_verified = entry.is_verified(now);
         let verify = async move {
             let pieces = pieces.await?;
             for number in (0..pieces.count()).filter(|_| !is_verified) {
@@ -90,7 +92,8 @@ impl Blobs {
         for at in 0..self.cache.entries.len() {
             if let Some(write) = self.begin_write(at) {
                 let Entry { room, id, .. } = &self.cache.entries[at];
-                let (room, id) = (room.clone(), *id);
+                let room = room.clone();
+                let id = *id;
                 let result = write.await;
                 self.on_written(&room, id, result, Instant::now());
             }
@@ -121,7 +124,8 @@ impl Blobs {
         if !entry.is_whole() || entry.memory.is_some() {
             return;
         }
-        (entry.state, entry.has_file) = (State::Absent, false);
+        entry.state = State::Absent;
+        entry.has_file = false;
         if is_away(error) {
             self.surveys.set_stale();
         } else if let Some(folder) = &self.folder {
@@ -162,8 +166,11 @@ impl Blobs {
     pub(super) fn complete(&mut self, at: usize, pieces: Arc<Pieces>, now: Instant) {
         let entry = &mut self.cache.entries[at];
         self.serial += 1;
-        (entry.state, entry.since, entry.serial) = (State::Whole, now, self.serial);
-        (entry.search, entry.verified) = (Search::default(), Some(now));
+        entry.state = State::Whole;
+        entry.since = now;
+        entry.serial = self.serial;
+        entry.search = Search::default();
+        entry.verified = Some(now);
         if pieces.file.is_none() {
             entry.memory = Some(pieces.clone());
         }
@@ -176,19 +183,23 @@ impl Blobs {
         if let Some(folder) = self.folder.as_ref().filter(|_| entry.takes_room() || entry.has_file) {
             folder.remove(entry);
         }
-        (entry.state, entry.memory, entry.has_file, entry.is_owed) = (State::Absent, None, false, false);
+        entry.state = State::Absent;
+        entry.memory = None;
+        entry.has_file = false;
+        entry.is_owed = false;
     }
 
     /// Notes which values were replaced, and drops the bodies that no remembered message has.
     pub(super) fn tidy(&mut self, view: &View<'_>) {
         let opened = *self.opened.get_or_insert(view.rooms.clocks().steady());
-        let (queues, local) =
-            (Vec::from_iter(view.rooms.log().queues()), Some(view.rooms.membership().local()));
+        let queues = Vec::from_iter(view.rooms.log().queues());
+        let local = Some(view.rooms.membership().local());
         for at in (0..self.cache.entries.len()).rev() {
             let entry = &mut self.cache.entries[at];
             let is_in = |(room, since): &(&Room, Steady)| entry.room == **room && entry.recency().0 >= *since;
             entry.is_queued = entry.source == local && queues.iter().any(is_in);
-            let (room, rank) = (&entry.room, entry.rank());
+            let room = &entry.room;
+            let rank = entry.rank();
             entry.claims.retain(|claim| view.rooms.is_current(room, claim));
             if entry.rank() != rank {
                 self.serial += 1;
@@ -303,7 +314,8 @@ impl Blobs {
                 && let Some(write) = self.begin_write(at)
             {
                 let Entry { room, id, .. } = &self.cache.entries[at];
-                let (room, id) = (room.clone(), *id);
+                let room = room.clone();
+                let id = *id;
                 self.is_writing = true;
                 self.protocol.spawn(async move { Outcome::Written(room, id, write.await) });
             }

@@ -47,7 +47,8 @@ impl Surveys {
     pub(super) fn follow_history(&mut self, is_failing: bool, now: Instant) -> bool {
         let is_back = std::mem::replace(&mut self.is_failing, is_failing) && !is_failing;
         if is_back {
-            (self.next, self.is_stale) = (self.next.and(Some(now)), true);
+            self.next = self.next.and(Some(now));
+            self.is_stale = true;
         }
         is_back
     }

@@ -137,7 +137,8 @@ pub(super) async fn ask(
 /// # Errors
 /// [`io::ErrorKind::InvalidData`]: the holder has lied. [`io::ErrorKind::StorageFull`]: the draft's file cannot be written.
 pub(super) async fn pull(stream: &mut dyn Duplex, draft: &mut Draft) -> io::Result<()> {
-    let (mut window, end) = (Window::default(), Instant::now() + limits::BODY_TURN);
+    let mut window = Window::default();
+    let end = Instant::now() + limits::BODY_TURN;
     loop {
         let now = Instant::now();
         while now < end && draft.count + window.asked.len() < draft.pieces.count() && window.has_room() {

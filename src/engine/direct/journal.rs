@@ -184,7 +184,8 @@ fn take_record<'a>(mut bytes: &'a [u8], store: &mut Store, seen: &mut Seen) -> O
     let mut record = take_field(&mut bytes)?;
     let rest = bytes.strip_prefix(&sha256(record)[..CHECK_BYTES])?;
     let mut field = || take_field(&mut record);
-    let (kind, peer) = (*field()?.first()?, PeerId::from_bytes(field()?).ok()?);
+    let kind = *field()?.first()?;
+    let peer = PeerId::from_bytes(field()?).ok()?;
     if kind == 0 && peer == store.local {
         return Some(rest);
     }
@@ -194,7 +195,9 @@ fn take_record<'a>(mut bytes: &'a [u8], store: &mut Store, seen: &mut Seen) -> O
         return Some(rest);
     }
     let state = *MailState::ALL.get(usize::from(kind) - 1)?;
-    let (to, id, data) = (PeerId::from_bytes(field()?).ok()?, field()?.try_into().ok()?, field()?.to_vec());
+    let to = PeerId::from_bytes(field()?).ok()?;
+    let id = field()?.try_into().ok()?;
+    let data = field()?.to_vec();
     match store.find(&id, &to) {
         Some(letter) => letter.state = state,
         None => {

@@ -42,11 +42,14 @@ impl MailRoute {
 
     /// There is a reason to try at once: the hop was seen, or the user wrote again.
     pub(super) fn wake(&mut self, now: Instant) {
-        (self.retry, self.search, self.doublings) = (None, Some(now + limits::MAIL_SEARCH), 0);
+        self.retry = None;
+        self.search = Some(now + limits::MAIL_SEARCH);
+        self.doublings = 0;
     }
 
     pub(super) fn on_success(&mut self) {
-        (self.failures, self.doublings) = (0, 0);
+        self.failures = 0;
+        self.doublings = 0;
     }
 
     /// Returns whether to inform the user, which happens once until the next success.

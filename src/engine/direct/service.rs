@@ -171,7 +171,8 @@ impl Mail {
     /// Takes the letters of a file that could not be read at the start.
     pub(crate) fn take_returned(&mut self, seen: &mut Seen, now: Instant) {
         if self.journal.take_returned(&mut self.store, seen) {
-            (self.is_unsaved, self.due) = (true, Some(now));
+            self.is_unsaved = true;
+            self.due = Some(now);
         }
     }
 
@@ -213,10 +214,12 @@ impl Mail {
     pub(crate) fn on_card(&mut self, known: &mut SeenPeer, card: &[u8], now: Instant) {
         const WRITES: Rate = Rate { burst: MAILBOX_OWNERS as u32, interval: limits::MAIL_CARD_WRITE };
         if known.card != card && card.len() <= limits::MAIL_CARD_BYTES {
-            (known.card, known.is_changed) = (card.to_vec(), true);
+            known.card = card.to_vec();
+            known.is_changed = true;
             // Otherwise it is written with the next letter, or at the end.
             if WRITES.admit(&mut self.paces.card_writes, now) {
-                (self.is_unsaved, self.due) = (true, Some(now));
+                self.is_unsaved = true;
+                self.due = Some(now);
             }
         }
         self.wake(&known.peer, now);
@@ -266,7 +269,8 @@ impl Mail {
     /// Writes what has changed, and offers the letters that are due.
     pub(crate) fn poll(&mut self, connections: &mut Connections, seen: &mut Seen, now: Instant) {
         if std::mem::take(&mut seen.is_unsaved) {
-            (self.is_unsaved, self.due) = (true, Some(now));
+            self.is_unsaved = true;
+            self.due = Some(now);
         }
         if self.due.take_if(|due| *due <= now).is_some() {
             self.save(seen);
@@ -407,13 +411,15 @@ impl Mail {
         let mut unread = letters.filter(|(_, letter)| letter.state == MailState::Unread);
         let (at, direct) = unread.find_map(|(at, letter)| Some((at, self.direct(letter, directory)?)))?;
         self.store.letters[at].set(MailState::Read);
-        (self.is_unsaved, self.due) = (true, Some(Instant::now()));
+        self.is_unsaved = true;
+        self.due = Some(Instant::now());
         Some(direct)
     }
 
     /// A letter for frontends. `None`: it is another peer's, its peer is muted, or only its ID is left.
     fn direct(&self, letter: &Letter, directory: &Directory<'_>) -> Option<Direct> {
-        let (peer, state) = (*letter.peer(), letter.state);
+        let peer = *letter.peer();
+        let state = letter.state;
         if directory.rooms.membership().is_silenced(&peer)
             || !state.is_received() && letter.from != self.store.local
         {

@@ -36,7 +36,8 @@ impl Letter {
     }
 
     pub(super) fn set(&mut self, state: MailState) {
-        (self.state, self.is_changed) = (state, true);
+        self.state = state;
+        self.is_changed = true;
     }
 
     /// The other peer of the conversation.

@@ -105,8 +105,8 @@ struct Matches {
 
 impl Matches {
     fn new(roster: &Roster, word: &Nick, is_removed: bool) -> Self {
-        let (text, devices) =
-            (word.as_str(), || roster.devices.iter().filter(|one| one.is_removed == is_removed));
+        let text = word.as_str();
+        let devices = || roster.devices.iter().filter(|one| one.is_removed == is_removed);
         // A look ignores the slash, but `ada/m` is no device of `adam`.
         let (person, part) = text.split_once('/').map_or((text, None), |(person, part)| (person, Some(part)));
         let is_called = |device: &Device, part: &str| {

@@ -50,7 +50,9 @@ impl Seen {
     /// The peer may not write without a common room any more, and its nickname is like any other.
     pub(crate) fn unaddress(&mut self, peer: &PeerId) {
         if let Some(entry) = self.all.iter_mut().find(|entry| entry.peer == *peer && entry.is_addressed) {
-            (entry.is_addressed, entry.is_changed, self.is_unsaved) = (false, true, true);
+            entry.is_addressed = false;
+            entry.is_changed = true;
+            self.is_unsaved = true;
         }
     }
 

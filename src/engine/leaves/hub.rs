@@ -187,7 +187,8 @@ impl Hub {
     /// Lists an invitation again that this hub has made and forgotten, as after a restore. It counts as closed, since the hub
     /// may have forgotten a theft, too.
     fn recall_invitation(&mut self, told: &[u8], rooms: &Rooms) -> Option<Secret> {
-        let (nonce, hash) = (told.first_chunk()?, registry::hash_of(told));
+        let nonce = told.first_chunk()?;
+        let hash = registry::hash_of(told);
         let mut seeds =
             rooms.membership().order().iter().filter_map(|room| Some((room, self.seed(room, nonce, rooms)?)));
         let (room, seed) = seeds.find(|(_, seed)| registry::hash_of(seed) == hash)?;
@@ -203,12 +204,14 @@ impl Hub {
         terms: Option<Terms>,
         rooms: &Rooms,
     ) -> Result<Secret, Refusal> {
-        let (is_open, terms, local) =
-            (terms.is_some(), terms.unwrap_or_default(), rooms.membership().local());
+        let is_open = terms.is_some();
+        let terms = terms.unwrap_or_default();
+        let local = rooms.membership().local();
         // A leaf has no use for the ID of the room.
         let mut secret =
             Secret::new(Role::Member, seconds(rooms), Default::default(), seed, &local.to_bytes());
-        (secret.is_leaf, secret.lifetime) = (true, terms.lifetime);
+        secret.is_leaf = true;
+        secret.lifetime = terms.lifetime;
         let new = LeafInvitation {
             fleet: rooms.membership().meeting_point(room),
             id: invitation_id(&secret).map_err(|e| Refusal::Private(e.to_string()))?,
@@ -427,7 +430,8 @@ impl Hub {
         rooms: &Rooms,
         links: &Links,
     ) -> Fleet {
-        let (fleet, crossings) = (rooms.membership().meeting_point(room), rooms.log().crossings(room));
+        let fleet = rooms.membership().meeting_point(room);
+        let crossings = rooms.log().crossings(room);
         let value = subject.and_then(|subject| {
             Some((subject, rooms.log().history().last(room, subject.hash())?.offsets().end))
         });

@@ -241,7 +241,8 @@ impl Leaf {
         if std::mem::replace(&mut self.uplink.has_history, has_disk) != has_disk {
             self.uplink.save();
         }
-        let (seed, version) = (invitation.secret.as_ref()?.seed.into(), env!("CARGO_PKG_VERSION").into());
+        let seed = invitation.secret.as_ref()?.seed.into();
+        let version = env!("CARGO_PKG_VERSION").into();
         Some(Greeting { seed, version, is_diskless: !has_disk, ..links.greeting(hub, far, bridge)? })
     }
 
@@ -255,7 +256,8 @@ impl Leaf {
         now: Instant,
     ) -> Option<LinkOutput> {
         self.back_off(now);
-        let (answer, room) = (answer?, self.hub().filter(|(hub, _)| *hub == peer)?.1.room.clone());
+        let answer = answer?;
+        let room = self.hub().filter(|(hub, _)| *hub == peer)?.1.room.clone();
         if !answer.refusal.is_empty() {
             self.report(Some(format!(
                 "the hub of '{room}' refuses this leaf, so queued lines stay here: {}",

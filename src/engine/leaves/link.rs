@@ -220,7 +220,8 @@ impl Link {
         bridge: &mut Bridge<'_>,
     ) -> Option<()> {
         let now = bridge.steady();
-        let (time_ms, crossing) = (bridge.time_ms(), bridge.crossing(&self.far)?);
+        let time_ms = bridge.time_ms();
+        let crossing = bridge.crossing(&self.far)?;
         crossing.backlog = frame.backlog;
         if let Some(last) = (frame.stored as usize).checked_sub(1) {
             if !self.far.is_hub() {
@@ -275,7 +276,8 @@ impl Link {
     /// A received line as the room gets it. One that the room cannot take becomes a gap, since it would come again for ever.
     pub(super) fn for_room(&mut self, mut line: BridgedLine) -> Option<BridgedLine> {
         if !line.large.is_empty() && self.far.is_hub() {
-            let (missed, end) = (&mut self.received.missed, line.first_end.unwrap_or(line.end));
+            let missed = &mut self.received.missed;
+            let end = line.first_end.unwrap_or(line.end);
             missed.retain(|other| *other != end);
             if line.lost.is_some() {
                 missed.insert(0, end);

@@ -131,7 +131,8 @@ impl Links {
         bridge: &mut Bridge<'_>,
     ) -> Option<Greeting> {
         self.close(peer);
-        let (mark, log) = (bridge.open(far)?.received(), bridge.ledger(&far.room)?.id);
+        let mark = bridge.open(far)?.received();
+        let log = bridge.ledger(&far.room)?.id;
         let greeting = Greeting {
             log,
             stored_log: mark.log,
@@ -345,8 +346,11 @@ impl Links {
 
     /// Stages the lines of the first senders of one room.
     fn begin_round(&mut self, bridge: &mut Bridge<'_>, now: Instant) {
-        let (mut room, mut lines, mut marks, mut cost, mut pause) =
-            (None, Vec::new(), Vec::new(), 0, limits::ROUND);
+        let mut room = None;
+        let mut lines = Vec::new();
+        let mut marks = Vec::new();
+        let mut cost = 0;
+        let mut pause = limits::ROUND;
         for peer in std::mem::take(&mut self.senders) {
             let Some(link) = self.links.get_mut(&peer) else { continue };
             let counted = if link.far.is_hub() { 0 } else { link.waiting_cost() as u32 };

@@ -172,7 +172,8 @@ impl Pumps {
         let data = Data::new(line.subject.parse().map_err(|_| frame::malformed())?, bytes, line.is_retained);
         match self.node.stow(Command::SendLarge { room: Some(room.clone()), data, media_type, name }).await {
             Ok(Command::Body(BodyCommand::Send(_, body, data))) => {
-                (line.large, line.lost) = (data.large().ok_or_else(frame::malformed)?.encode(), None);
+                line.large = data.large().ok_or_else(frame::malformed)?.encode();
+                line.lost = None;
                 Ok(Some(body))
             }
             Ok(_) | Err(Refusal::TooLarge { .. }) => Ok(None),

@@ -124,7 +124,9 @@ impl Registry {
         else {
             return None;
         };
-        let (fleet, id, group) = (fleet.parse().ok()?, InvitationId::parse(id)?, group.parse().ok()?);
+        let fleet = fleet.parse().ok()?;
+        let id = InvitationId::parse(id)?;
+        let group = group.parse().ok()?;
         match (kind, first) {
             ("invitation", "open" | "once" | "closed") => self.invitations.push(LeafInvitation {
                 fleet,
@@ -237,7 +239,8 @@ impl Registry {
     ) -> Vec<InvitationId> {
         let mut closed = Vec::new();
         for invitation in self.invitations.iter_mut().filter(|one| one.is_open && is_meant(one)) {
-            (invitation.is_open, self.is_unsaved) = (false, true);
+            invitation.is_open = false;
+            self.is_unsaved = true;
             closed.push(invitation.id);
         }
         closed
@@ -263,7 +266,8 @@ impl Registry {
         seconds: u32,
         use_of: &mut dyn FnMut(&str) -> NameUse,
     ) -> Result<Option<Nick>, String> {
-        let (fleet, version) = (self.fleet_of(&peer, greeting)?.clone(), version(&greeting.version));
+        let fleet = self.fleet_of(&peer, greeting)?.clone();
+        let version = version(&greeting.version);
         if let Some(known) = self.leaves.get_mut(&peer).filter(|known| known.fleet == fleet) {
             self.is_unsaved |= std::mem::replace(&mut known.version, version) != known.version;
             return Ok(Some(known.name.clone()));
@@ -410,7 +414,8 @@ impl Registry {
             self.leaves.insert(*peer, Box::new(applicant.enrolment));
         }
         let removed = self.leaves.get_mut(peer)?;
-        (removed.is_removed, self.is_unsaved) = (true, true);
+        removed.is_removed = true;
+        self.is_unsaved = true;
         Some(removed)
     }
 

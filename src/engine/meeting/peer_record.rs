@@ -113,7 +113,8 @@ impl PeerRecord {
         while wire.encoded_len() + FRAME_BYTES > limits::CARD_BYTES {
             wire.addrs.pop()?;
         }
-        let (body, mut bytes) = (wire.encode_to_vec(), Vec::new());
+        let body = wire.encode_to_vec();
+        let mut bytes = Vec::new();
         for part in [&key.sign(&signed(slot, &body)).ok()?, &body] {
             prost::encode_length_delimiter(part.len(), &mut bytes).ok()?;
             bytes.extend(part);
@@ -130,14 +131,16 @@ impl PeerRecord {
     /// `None`: the value is of another relation or slot, or is forged.
     pub(super) fn open(value: &[u8], secret: &[u8; 32], slot: &[u8; 32]) -> Option<PeerRecord> {
         let (nonce, sealed) = value.split_first_chunk()?;
-        let (cipher, mut bytes) = (derivation(secret).cipher(b"card", &[]).ok()?, sealed.to_vec());
+        let cipher = derivation(secret).cipher(b"card", &[]).ok()?;
+        let mut bytes = sealed.to_vec();
         let nonce = Nonce::assume_unique_for_key(*nonce);
         let mut rest = &*cipher.open_in_place(nonce, Aad::from(slot), &mut bytes).ok()?;
         let mut part = || {
             let length = prost::decode_length_delimiter(&mut rest).ok()?;
             rest.split_off(..length)
         };
-        let (signature, body) = (part()?, part()?);
+        let signature = part()?;
+        let body = part()?;
         let wire = Wire::decode(body).ok()?;
         let key = PublicKey::try_decode_protobuf(&wire.key).ok()?;
         key.verify(&signed(slot, body), signature).then_some(())?;

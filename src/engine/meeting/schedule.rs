@@ -152,7 +152,8 @@ struct Entry {
 
 impl Schedule {
     pub(super) fn new(key: Keypair, now: Instant) -> Self {
-        let (peer, bells) = (key.public().to_peer_id(), Default::default());
+        let peer = key.public().to_peer_id();
+        let bells = Default::default();
         let mut own = Own { key, peer, place: None, number: 0, bells };
         own.renew_bells();
         Schedule {
@@ -326,7 +327,8 @@ impl Schedule {
             if std::mem::take(&mut self.needs_bells) || is_new_day && self.refresh.is_some() {
                 self.own.renew_bells();
             }
-            (self.changes, self.is_outdated) = (changed.or(self.changes), false);
+            self.changes = changed.or(self.changes);
+            self.is_outdated = false;
             self.refresh = Some(now + limits::CARD_REFRESH);
             self.entries.iter_mut().for_each(|entry| entry.list = Some(now));
         }
@@ -398,7 +400,8 @@ impl Own {
         urgency: Urgency,
         seconds: u32,
     ) -> Option<Action> {
-        let (place, bell) = (self.place.clone()?, self.bells[usize::from(wish.is_open)].seed);
+        let place = self.place.clone()?;
+        let bell = self.bells[usize::from(wish.is_open)].seed;
         let expires = seconds.saturating_add(limits::CARD_AGE.as_secs() as u32);
         let card = PeerRecord { purpose, peer: self.peer, expires, place, number: self.number, opened, bell };
         Some(Action::Put(slot.signer, card.seal(&self.key, &wish.relation.secret, &slot.public)?, urgency))
@@ -460,7 +463,10 @@ impl Entry {
 
     /// Earlier failures do not count any more.
     fn begin(&mut self, now: Instant) {
-        (self.since, self.read, self.pause, self.reads) = (now, now, Duration::ZERO, 0);
+        self.since = now;
+        self.read = now;
+        self.pause = Duration::ZERO;
+        self.reads = 0;
         self.other.iter_mut().for_each(Other::begin);
     }
 
@@ -480,7 +486,8 @@ impl Entry {
         };
         if self.read <= now {
             self.pause = Backoff { first: limits::READ_FIRST, most }.after(self.pause);
-            (self.read, self.reads) = (now + self.pause, self.reads.wrapping_add(1));
+            self.read = now + self.pause;
+            self.reads = self.reads.wrapping_add(1);
             let Relation { secret, with } = self.wish.relation;
             let writer = with.peer();
             // The other end's clock may show another day.
@@ -520,7 +527,8 @@ impl Entry {
         actions: &mut Vec<Action>,
     ) -> Option<Instant> {
         self.other.take_if(|other| other.is_forgotten(time.now));
-        let (other, wish) = (self.other.as_mut()?, &self.wish);
+        let other = self.other.as_mut()?;
+        let wish = &self.wish;
         if self.is_connected {
             actions.extend(other.on_connected().then_some(Action::Check(other.card.peer)));
             return None;

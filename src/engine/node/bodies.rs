@@ -175,7 +175,8 @@ impl LargeValues {
         if !features::HAS_LARGE {
             return;
         }
-        let (references, replaced) = (rooms.take_references(), rooms.take_replaced());
+        let references = rooms.take_references();
+        let replaced = rooms.take_replaced();
         let Some((bodies, view)) = self.bodies(rooms, mesh) else { return };
         references.into_iter().for_each(|reference| bodies.on_reference(reference, &view));
         replaced.iter().for_each(|(room, line)| bodies.on_replaced(room, *line, view.now));

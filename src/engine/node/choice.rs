@@ -49,7 +49,8 @@ impl Node {
     }
 
     pub(super) fn mainline_answer(&mut self) -> Answer {
-        let (choice, is_wanted) = (self.mainline_choice(), self.remembered.is_mainline_wanted);
+        let choice = self.mainline_choice();
+        let is_wanted = self.remembered.is_mainline_wanted;
         Answer::Mainline { choice, is_wanted, is_local: self.is_local_only() }
     }
 

@@ -356,7 +356,8 @@ impl Node {
         self.review_faults(now);
         self.api.today.update(SystemTime::now());
         let faults = self.api.faults.standing(now);
-        let (stats, budget) = (Box::new(self.stats()), Some(self.rooms.log().keep().bytes));
+        let stats = Box::new(self.stats());
+        let budget = Some(self.rooms.log().keep().bytes);
         let leaves = self.leaf_alerts();
         Answer::Status {
             me: self.who_am_i(),

@@ -70,12 +70,14 @@ impl Node {
         if !(features::HAS_TUNNELS || features::TRANSFERS.is_built) {
             return;
         }
-        let (list, config) = (self.paired.list(), &mut self.reloads.now);
+        let list = self.paired.list();
+        let config = &mut self.reloads.now;
         let has_names = features::PAIRING.is_built && config.set_contacts(list);
         if features::PAIRING.is_built {
             self.rooms.membership_mut().set_contacts(&list.contacts);
         }
-        let (mut ports, mut rules) = (config.tunnels.clone(), config.file_rules.clone());
+        let mut ports = config.tunnels.clone();
+        let mut rules = config.file_rules.clone();
         // The first rule that fits applies, and those of `--accept-files` have the user's directories.
         let at = rules.iter().filter(|rule| rule.is_automatic).count();
         let applied = list.rights.iter().filter(|grant| features::PAIRING.is_built && !grant.is_paused);
@@ -88,7 +90,8 @@ impl Node {
                     grant(Service::Metrics);
                 }
                 Right::Files => {
-                    let (from, most_bytes) = (grantee.clone(), limits::FILE_BYTES);
+                    let from = grantee.clone();
+                    let most_bytes = limits::FILE_BYTES;
                     rules.insert(at, FileRule { from, most_bytes, dir: None, is_automatic: true });
                 }
             }
@@ -233,7 +236,9 @@ impl Node {
 
     /// All that have rights, or else all contacts.
     fn holders(&self, by_rights: bool) -> Vec<Holder> {
-        let (list, config, mut holders) = (self.paired.list(), &self.reloads.now, Vec::<Holder>::new());
+        let list = self.paired.list();
+        let config = &self.reloads.now;
+        let mut holders = Vec::<Holder>::new();
         let mut add = |grantee: &Grantee| {
             if holders.iter().all(|holder| holder.grantee != *grantee) {
                 holders.push(self.holder(grantee.clone()));
@@ -250,7 +255,8 @@ impl Node {
     }
 
     pub(super) fn holder(&self, grantee: Grantee) -> Holder {
-        let (list, config) = (self.paired.list(), &self.reloads.now);
+        let list = self.paired.list();
+        let config = &self.reloads.now;
         let [mut rights, mut by_name, mut configured] = [const { Vec::new() }; 3];
         for grant in list.grants_to(&grantee) {
             if !grant.is_paused {

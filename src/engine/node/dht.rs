@@ -319,7 +319,8 @@ impl Network for Wires<'_> {
             return false;
         }
         *self.requests += 1;
-        let (open, wanted) = (self.protocol.open(ticket.peer), Wanted::Dialable(networks.clone()));
+        let open = self.protocol.open(ticket.peer);
+        let wanted = Wanted::Dialable(networks.clone());
         let exchange = async move { wire::exchange(&mut open.await?, frame, wanted).await };
         self.protocol.spawn(io_timeout(limits::DHT_QUERY_TIMEOUT, exchange).map(move |result| {
             let answer = result.and_then(|answer| {

@@ -463,7 +463,8 @@ impl Node {
     fn act(&mut self, action: nat::Action) {
         match action {
             nat::Action::Dial(opts) => {
-                let (peer, dial) = (opts.get_peer_id(), opts.connection_id());
+                let peer = opts.get_peer_id();
+                let dial = opts.connection_id();
                 if let Err(e) = self.swarm.dial(opts) {
                     logs::debug!("a dial for a direct connection failed at once: {e}");
                     self.traversal.hole_punch.on_dial_failure(peer, dial, &mut self.api.metrics);

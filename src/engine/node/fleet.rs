@@ -59,7 +59,8 @@ impl Node {
         while let Some(leaf) = self.leaves.get_mut()?.hub.take_moved(&mut self.rooms) {
             self.revoke_permissions(leaf, &mut LeafAccess::default());
         }
-        let (leaves, table) = (self.leaves.get_mut()?, &self.connections.table);
+        let leaves = self.leaves.get_mut()?;
+        let table = &self.connections.table;
         leaves.poll(&mut self.rooms, &|peer| table.has(peer), now);
         if let Some((peer, addrs)) = self.connections.same_key.take_found() {
             leaves.hub.on_same_key(&peer, &addrs);
@@ -71,7 +72,8 @@ impl Node {
         leaves.review(&self.rooms, now);
         let (hub, Invitation { room, .. }) = leaves.leaf.hub()?;
         let joined = self.rooms.membership().order();
-        let (hub, config) = (*hub, &self.reloads.now);
+        let hub = *hub;
+        let config = &self.reloads.now;
         let is_only_leaf =
             joined == [room.clone()] && self.paired.list().contacts.len() <= 1 && !config.is_relay;
         let is_direct = is_only_leaf && leaves.links.has(&hub) && !table.is_relayed(&hub);
@@ -207,12 +209,14 @@ impl Node {
 
     /// Founds the room of a leaf, and makes the hub a contact.
     pub(super) fn become_leaf(&mut self, mut invitation: Invitation) -> Result<(), Refusal> {
-        let (leaves, room) = (self.leaves.get().ok_or(NOT_BUILT)?, &invitation.room.clone());
+        let leaves = self.leaves.get().ok_or(NOT_BUILT)?;
+        let room = &invitation.room.clone();
         let hub = hub_of(&invitation).ok_or_else(|| {
             Refusal::NotAdmitted("the invitation has no address of its hub; copy the whole line again".into())
         })?;
         invitation.addrs.retain(|addr| peer_of(addr) == Some(hub));
-        let (former, membership) = (leaves.leaf.hub().cloned(), self.rooms.membership());
+        let former = leaves.leaf.hub().cloned();
+        let membership = self.rooms.membership();
         if let Some((_, other)) = former
             .as_ref()
             .filter(|(_, other)| other.room != *room && membership.order().contains(&other.room))
@@ -558,7 +562,8 @@ impl Node {
         else {
             return Ok(None);
         };
-        let (named, members) = (&self.reloads.now.tunnels.fleet, nodes.len());
+        let named = &self.reloads.now.tunnels.fleet;
+        let members = nodes.len();
         for room in self
             .rooms
             .membership()

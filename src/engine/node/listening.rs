@@ -64,7 +64,8 @@ impl Listening {
 
     pub(super) fn on_listening(&mut self, place: usize, listener: ListenerId) {
         let wanted = &mut self.0[place];
-        (wanted.state, wanted.error) = (ListenState::Listening(listener), None);
+        wanted.state = ListenState::Listening(listener);
+        wanted.error = None;
         wanted.delay = RETRY.first;
     }
 

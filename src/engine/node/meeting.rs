@@ -45,7 +45,8 @@ impl Node {
         if !self.meeting.is_due(now) {
             return;
         }
-        let (wishes, place) = (self.wishes(), self.place());
+        let wishes = self.wishes();
+        let place = self.place();
         let requests = self.meeting.poll(&wishes, place, &|peer| self.connections.table.has(peer), now);
         requests.check.into_iter().for_each(|peer| self.connections.check(peer));
         requests.reach.into_iter().for_each(|reach| self.reach(reach, now));

@@ -27,10 +27,8 @@ pub(super) fn collect(node: &Node) -> Result<Answer, Refusal> {
         all.registrations = services.registrations(Instant::now());
         all.refusals = services.refusals(node.swarm.behaviour().refused());
     }
-    let (is_hub, now) = (
-        node.leaves.get().is_some_and(|leaves| leaves.hub.is_used()),
-        (node.rooms.clocks().time().ms() / 1000) as u32,
-    );
+    let is_hub = node.leaves.get().is_some_and(|leaves| leaves.hub.is_used());
+    let now = (node.rooms.clocks().time().ms() / 1000) as u32;
     for room in node.rooms.membership().order() {
         // Anybody who reaches the port reads the names, so members appear only where the operator has asked for that.
         let is_named = node.reloads.now.tunnels.fleet.contains(&Grantee::Room(room.clone()));
@@ -84,8 +82,8 @@ pub(super) fn check_ready(node: &mut Node, now: Instant) -> Result<Answer, Refus
             || host.cause.is_some_and(|cause| cause.outcome == DialOutcome::UnknownName);
         (is_nobody || host.state == HostState::Up) && now >= node.api.started + limits::READY_ALONE
     };
-    let (is_first, membership) =
-        (node.connections.bootstraps.named(now).all(is_settled), node.rooms.membership());
+    let is_first = node.connections.bootstraps.named(now).all(is_settled);
+    let membership = node.rooms.membership();
     for room in membership.order() {
         // A guest has got its key from a member, and so is not the first.
         let is_guest = membership.private().get(room).is_some_and(|access| access.awaits_listing());

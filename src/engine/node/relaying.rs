@@ -16,7 +16,8 @@ const IS_BUILT: bool = features::RELAY_SERVER.is_built && features::PRIVATE.is_b
 impl Node {
     /// A connected peer offers to relay.
     pub(super) fn on_relay_found(&mut self, peer: PeerId, id: ConnectionId, info: &Introduction) {
-        let (behaviour, networks) = (self.swarm.behaviour_mut(), self.connections.book.networks());
+        let behaviour = self.swarm.behaviour_mut();
+        let networks = self.connections.book.networks();
         if features::HAS_BROWSERS {
             let dialled = self.connections.table.dialled(&peer);
             behaviour.upkeep.browsers.on_dialled_relay(peer, &info.listen_addrs, networks, dialled);
@@ -43,7 +44,8 @@ impl Node {
     }
 
     pub(super) fn on_service(&mut self, request: ServiceRequest) {
-        let (peers, now) = (&self.connections, Instant::now());
+        let peers = &self.connections;
+        let now = Instant::now();
         self.services.with(|services| match request {
             ServiceRequest::Rendezvous(request) => {
                 services.on_rendezvous(request, &self.reloads.now.relay_limits, now)

@@ -68,7 +68,8 @@ fn report_skipped(before: &[String], config: &Config) {
     if !features::CONTROL.is_built {
         return;
     }
-    let (faults, skipped) = (faults!(config.faults, Kind::Configuration).shown(true), &config.source.skipped);
+    let faults = faults!(config.faults, Kind::Configuration).shown(true);
+    let skipped = &config.source.skipped;
     for sentence in before.iter().chain(skipped) {
         faults.set(sentence, skipped.contains(sentence).then(|| sentence.clone()));
     }
@@ -145,7 +146,8 @@ impl Node {
         }
         new.rooms = self.without_forbidden(&new.rooms, &new);
         let old = &self.reloads.now;
-        (new.faults, new.proxy) = (old.faults.clone(), old.proxy.clone());
+        new.faults = old.faults.clone();
+        new.proxy = old.proxy.clone();
         let mut changes = new.changes(&old.source, &self.reloads.start);
         // A new invitation counts even if its name is not new, and replaces a public room of that name.
         let is_invited =

@@ -89,8 +89,10 @@ impl Remembered {
         stored.rooms.append(&mut self.rooms);
         stored.rooms.truncate(limits::ROOMS);
         self.inviters.append(&mut stored.inviters);
-        (self.rooms, self.text) = (stored.rooms, stored.text);
-        (self.nick, self.mainline) = (self.nick.take().or(stored.nick), self.mainline.or(stored.mainline));
+        self.rooms = stored.rooms;
+        self.text = stored.text;
+        self.nick = self.nick.take().or(stored.nick);
+        self.mainline = self.mainline.or(stored.mainline);
         self.has_used_mainline |= stored.has_used_mainline;
         self.is_lobby_named |= stored.is_lobby_named;
         self.save();
@@ -170,7 +172,8 @@ impl Remembered {
     }
 
     pub(super) fn set_mainline(&mut self, is_on: bool) {
-        (self.mainline, self.is_mainline_wanted) = (Some(is_on), false);
+        self.mainline = Some(is_on);
+        self.is_mainline_wanted = false;
         self.save();
     }
 

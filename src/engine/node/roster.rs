@@ -50,7 +50,8 @@ impl Node {
     ) {
         let result = self.private_room(room).and_then(|room| {
             let peers = self.directory().to_remove(&room, name)?;
-            let (before, mut devices) = (self.rooms.roster(&room)?, Vec::new());
+            let before = self.rooms.roster(&room)?;
+            let mut devices = Vec::new();
             for peer in &peers {
                 let device = listed(&before, peer)?;
                 if is_remote && device.role == Role::Owner && !device.is_local {
@@ -224,8 +225,8 @@ impl Node {
         let mut roster = self.rooms.roster(room)?;
         for device in &mut roster.devices {
             if device.is_local {
-                (device.version, device.backlog) =
-                    (Some(env!("CARGO_PKG_VERSION").into()), Some(self.rooms.log().reach(room).queued));
+                device.version = Some(env!("CARGO_PKG_VERSION").into());
+                device.backlog = Some(self.rooms.log().reach(room).queued);
             } else if let Some(version) = self.connections.table.version(&device.peer) {
                 device.version = Some(version.into());
             }

@@ -50,7 +50,8 @@ fn snapshot(node: &Node) -> Snapshot {
 
 /// Connections, and peers by the best of theirs. Each combination of labels is there, if only with 0.
 fn connections(table: &ConnectionTable) -> (By<2>, By<3>) {
-    let (mut connections, mut peers) = (By::new(), By::new());
+    let mut connections = By::new();
+    let mut peers = By::new();
     for path in ["direct", "relayed"] {
         for transport in ["quic", "tcp"] {
             connections.push(([transport, path], 0));

@@ -40,8 +40,9 @@ impl Pairing {
                     return;
                 }
                 let stream = self.streams.open(*server, kademlia::protocol(DhtNetwork::Private));
-                let (request, networks, point) =
-                    (request.clone(), networks.clone(), open.meeting_point.clone());
+                let request = request.clone();
+                let networks = networks.clone();
+                let point = open.meeting_point.clone();
                 self.protocol.spawn(async move {
                     let ask = async { single::ask(stream.await?, request, networks).await };
                     let found = io_timeout(limits::PAIRING_SERVERS_PACE, ask).await;

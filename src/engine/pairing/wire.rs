@@ -114,7 +114,8 @@ pub(super) async fn exchange(
         send(stream, &proof).await?;
     }
     let end = end.ok_or_else(denied)?;
-    let (secret, greeting) = (end.derive("secret", &transcript), end.greeting.clone());
+    let secret = end.derive("secret", &transcript);
+    let greeting = end.greeting.clone();
     let end = Arc::downgrade(&{ end });
     frame::write(stream, &greeting).await?;
     Ok(Met { end, secret, greeting: frame::read(stream, limits::PAIRING_GREETING_BYTES).await? })

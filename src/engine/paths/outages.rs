@@ -53,7 +53,8 @@ impl Outages {
         for lost in &mut self.0 {
             // Connections notice one outage at different times.
             if back.door.is_some() && lost.door.is_none() && lost.since + DEAD_LINK >= back.since {
-                (lost.due, lost.tries) = (Some(now), 0);
+                lost.due = Some(now);
+                lost.tries = 0;
             }
         }
     }

@@ -65,7 +65,8 @@ impl Measure for Probes {
         self.streams.spawn(driver);
         let both = future::zip(anew(&mut transport, quic), anew(&mut transport, tcp));
         let (quic, tcp) = unless_stalled(both).await?;
-        let (quic, tcp) = (quic.or(has_quic.then_some(0))?, tcp?);
+        let quic = quic.or(has_quic.then_some(0))?;
+        let tcp = tcp?;
         logs::debug!("the witness returns {quic} bytes a second by QUIC, and {tcp} by TCP");
         Some((quic, tcp))
     }
@@ -100,10 +101,13 @@ fn anew(transport: &mut Authenticated, addr: Multiaddr) -> BoxFuture<'static, Op
 
 /// The bytes a second that come back within `time`. A peer that knows no pings cannot be found slow.
 async fn rate(stream: BoxFuture<'static, io::Result<Unsecured>>, time: Duration) -> u32 {
-    let (began, mut sent, mut returned) = (Instant::now(), 0, 0);
+    let began = Instant::now();
+    let mut sent = 0;
+    let mut returned = 0;
     let all = if time == limits::LAST_PROBE { limits::LAST_PROBE_BYTES } else { limits::PROBE_BYTES };
     let exchange = async {
-        let (mut stream, mut bytes) = (pin!(stream.await?), [0; 1024]);
+        let mut stream = pin!(stream.await?);
+        let mut bytes = [0; 1024];
         poll_fn(|cx| {
             while returned < all {
                 let most = all.min(limits::PROBE_FIRST_BYTES + 2 * returned);

@@ -75,7 +75,8 @@ impl Rests {
     pub(super) fn on_kept(&mut self, symptom: Symptom, now: Instant) {
         let (since, rest) = &mut self.0[symptom as usize];
         let has_lasted = now < *since + *rest + limits::TRIAL_REST.most;
-        (*since, *rest) = (now, limits::TRIAL_REST.after(if has_lasted { *rest } else { Duration::ZERO }));
+        *since = now;
+        *rest = limits::TRIAL_REST.after(if has_lasted { *rest } else { Duration::ZERO });
     }
 }
 

@@ -183,7 +183,8 @@ impl Candidates {
     /// When candidates of a room may be due.
     fn candidates_due(&self, room: &Room, view: &impl ConnectionView, now: Instant) -> Vec<Instant> {
         let Some(candidates) = self.rooms.get(room) else { return Vec::new() };
-        let (certain, expected) = (view.neighbours(room), neighbours(room, candidates, view));
+        let certain = view.neighbours(room);
+        let expected = neighbours(room, candidates, view);
         let mut due: Vec<Instant> = candidates
             .iter()
             .filter(|(peer, _)| !view.is_connected(peer))

@@ -57,7 +57,8 @@ impl Connections {
             if comeback.left == 0 || table.has(&peer) {
                 return false;
             }
-            (comeback.due, comeback.left) = (now + limits::COMEBACK_PAUSE, comeback.left - 1);
+            comeback.due = now + limits::COMEBACK_PAUSE;
+            comeback.left = comeback.left - 1;
             let hangs =
                 dialing.values().any(|dial| dial.peer == peer && now >= dial.since + limits::DIAL_HANGS);
             let mut addrs = book.dialable(peer);

@@ -123,7 +123,9 @@ impl Connections {
 
     pub(super) fn dial_bootstraps(&mut self, network: &mut dyn Network, now: Instant) {
         while let Some((i, addrs)) = self.bootstraps.due(now) {
-            let (peer, list, opts) = (target(addrs), list(addrs), dial_opts(addrs));
+            let peer = target(addrs);
+            let list = list(addrs);
+            let opts = dial_opts(addrs);
             let id = opts.connection_id();
             self.bootstraps.dialing(i, id);
             match network.dial(opts) {
@@ -251,7 +253,8 @@ impl Connections {
             self.bootstraps.report_failure(id)
         };
         if let Some((addrs, delay)) = self.bootstraps.failed(id, now, fastrand::f64()) {
-            let (list, delay) = (list(addrs), delay.as_secs_f64());
+            let list = list(addrs);
+            let delay = delay.as_secs_f64();
             logs::at!(level, "no connection to {list}, next try in {delay:.0} s: {why}");
         } else if let Some(addr) = self.table.asked.remove(&id) {
             return Some((addr, why));

@@ -84,7 +84,8 @@ impl Connections {
     pub(crate) fn addresses_of(&self, peer: PeerId, now: Instant) -> Vec<Multiaddr> {
         let mut addrs = self.book.dialable(peer);
         self.hearsay.limit(&mut addrs, |addr| self.book.is_confirmed(peer, addr), now);
-        let (known, most) = (addrs.len(), addrs.len() + limits::LEASE_RELAYS);
+        let known = addrs.len();
+        let most = addrs.len() + limits::LEASE_RELAYS;
         for (relay, entry) in &self.table.peers {
             let addr = entry.dialled.as_ref().filter(|addr| entry.is_relay && !scope::is_circuit(addr));
             if let Some(Ok(addr)) = addr.map(|addr| addr.clone().with_p2p(*relay)) {

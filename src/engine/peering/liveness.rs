@@ -46,7 +46,8 @@ impl Connections {
     /// Packets leave by another uplink. QUIC connections to relays and public peers follow with the first ping. The NAT of
     /// any other peer does not admit the new address, so neighbours are dialled again without waiting for the checks.
     pub fn on_other_uplink(&mut self, network: &mut dyn Network, now: Instant) {
-        (self.has_slept, self.check_due) = (true, Some(now));
+        self.has_slept = true;
+        self.check_due = Some(now);
         self.bootstraps.hurry(now);
         self.replacements.clear();
         // Their circuits survive the move, and would not survive a replacement.
@@ -182,12 +183,14 @@ impl Connections {
         if self.talk.due.is_some() {
             return;
         }
-        (self.talk.sent, self.talk.checked) = (sent, Some(now));
+        self.talk.sent = sent;
+        self.talk.checked = Some(now);
         for peer in network.mesh() {
             if let Some(entry) = self.table.peers.get(&peer).filter(|_| !network.is_heard(&peer)) {
                 // An answer does not say which of several connections work.
                 if link::IS_BUILT && entry.connections.len() == 1 && network.ask(peer) {
-                    (self.talk.has_asked, self.talk.due) = (true, Some(now + limits::TALK_ANSWER));
+                    self.talk.has_asked = true;
+                    self.talk.due = Some(now + limits::TALK_ANSWER);
                 } else {
                     self.checks.request_all(peer, entry);
                 }

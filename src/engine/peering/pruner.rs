@@ -123,7 +123,8 @@ impl Connections {
         let messages = Some(messages);
         let is_quiet = surplus.messages == messages;
         *surplus = Surplus { due: now + limits::SURPLUS_QUIET, messages };
-        let (mut is_left, mut has_circuits) = (false, false);
+        let mut is_left = false;
+        let mut has_circuits = false;
         let relays = self.table.relays_in_use();
         for (peer, entry) in self.table.peers.iter().filter(|(peer, _)| self.local > **peer) {
             let mut surplus = entry.surplus();

@@ -46,7 +46,8 @@ impl UdpPort {
     pub(super) fn receive(&mut self, socket: &Socket) -> io::Result<usize> {
         if let Some(wildcard) = &self.wildcard {
             let (length, stride, sender, asked) = wildcard.receive(socket, &mut self.buffer)?;
-            (self.origin, self.stride) = (Origin { sender, asked }, stride);
+            self.origin = Origin { sender, asked };
+            self.stride = stride;
             return Ok(length);
         }
         let (length, _, from) = rustix::net::recvfrom(socket, &mut *self.buffer, RecvFlags::empty())?;
@@ -84,7 +85,8 @@ impl Origin {
             }
             None => {}
         }
-        let (to, buffers) = (self.sender.into(), [IoSlice::new(bytes)]);
+        let to = self.sender.into();
+        let buffers = [IoSlice::new(bytes)];
         let send = |control| {
             socket.sendmsg(&MsgHdr::new().with_addr(&to).with_buffers(&buffers).with_control(control), 0)
         };

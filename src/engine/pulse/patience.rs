@@ -40,7 +40,8 @@ impl Patience {
     /// This node or a live neighbour was late. One pause has many such signs, which count once.
     pub(super) fn on_late(&mut self, now: Instant) {
         if self.doublings == 0 || now >= self.changed + self.least.beat() {
-            (self.doublings, self.changed) = ((self.doublings + 1).min(limits::PATIENCE_DOUBLINGS), now);
+            self.doublings = (self.doublings + 1).min(limits::PATIENCE_DOUBLINGS);
+            self.changed = now;
         }
     }
 
@@ -60,7 +61,8 @@ impl Patience {
         let is_calm =
             self.doublings > 0 && now >= self.changed + Duration::from_secs(self.time().seconds().into());
         if is_calm {
-            (self.doublings, self.changed) = (self.doublings - 1, now);
+            self.doublings = self.doublings - 1;
+            self.changed = now;
         }
         is_calm
     }

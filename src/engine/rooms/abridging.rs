@@ -35,7 +35,8 @@ impl Abridger for Envelopes {
     }
 
     fn split(&self, data: &[u8]) -> Option<Parts> {
-        let (mut content, signature) = (Fields(data).bytes(1), Fields(data).bytes(2));
+        let mut content = Fields(data).bytes(1);
+        let signature = Fields(data).bytes(2);
         let names = take_fields(&mut content, &[1, 2, 3, 4], usize::MAX)?;
         let stamp = take_fields(&mut content, &[5, 6], STAMP_BYTES)?;
         let said = take_fields(&mut content, &[7, 8, 9, 10, 11, 12], usize::MAX)?;
@@ -75,7 +76,8 @@ pub(super) fn padding_of(parts: &Parts) -> Option<usize> {
 
 /// Splits off the first fields while they have one of these tags, but `most` bytes at most.
 fn take_fields<'a>(content: &mut &'a [u8], tags: &[u64], most: usize) -> Option<&'a [u8]> {
-    let (mut fields, mut length) = (Fields(content), 0);
+    let mut fields = Fields(content);
+    let mut length = 0;
     while fields.next().is_some_and(|(tag, _)| tags.contains(&tag)) {
         length = content.len() - fields.0.len();
     }

@@ -63,7 +63,8 @@ struct Reading {
 impl Clock {
     /// Continues from the persisted upper bound of an earlier run, if there is one.
     pub fn new(bound: Option<Bound>, wall: SystemTime, now: Instant) -> Self {
-        let (persisted, wall) = (bound.map(|bound| bound.until), Timestamp::from_wall(wall));
+        let persisted = bound.map(|bound| bound.until);
+        let wall = Timestamp::from_wall(wall);
         let is_doubtful = persisted.is_some_and(|until| {
             wall.ahead(limits::CLOCK_AHEAD) < until || wall > until.ahead(limits::CLOCK_PAUSE)
         });

@@ -64,7 +64,8 @@ impl Endings {
     }
 
     pub(super) fn decode(file: StateFile, bytes: &[u8], now: Steady) -> Self {
-        let (mut rest, mut runs) = (bytes.strip_prefix(FIRST_LINE).unwrap_or_default(), Vec::new());
+        let mut rest = bytes.strip_prefix(FIRST_LINE).unwrap_or_default();
+        let mut runs = Vec::new();
         let mut is_whole = bytes.is_empty() || bytes == FIRST_LINE;
         while let Some([room, run, lines, flags, age]) = varints(&mut rest) {
             runs.push(Ending { room, run, lines, flags, began: time_of(age, now) });
@@ -155,7 +156,8 @@ impl Endings {
     /// A run ends before a place.
     pub(super) fn end(&mut self, place: Place, now: Steady) {
         if let Some(ending) = self.runs.iter_mut().find(|ending| ending.run == place.run) {
-            (ending.lines, ending.flags) = (place.number.into(), ending.flags & DATED);
+            ending.lines = place.number.into();
+            ending.flags = ending.flags & DATED;
             self.save(now);
         }
     }
@@ -168,7 +170,8 @@ impl Endings {
     }
 
     pub(super) fn encode(&self, room: &Room, now: Steady) -> Vec<u8> {
-        let (room, mut bytes) = (key_of(room), Vec::new());
+        let room = key_of(room);
+        let mut bytes = Vec::new();
         for ending in self.runs.iter().filter(|ending| ending.room == room && ending.flags & OPEN == 0) {
             write_varints(&mut bytes, &ending.words(now)[1..]);
         }
@@ -194,7 +197,8 @@ pub(super) fn goodbyes(post: &Post, mut endings: &[u8]) -> Vec<Post> {
     while let Some([run, lines, flags, age]) =
         varints(&mut endings).filter(|_| goodbyes.len() <= limits::ENDINGS)
     {
-        let (began, is_dated) = (Timestamp::from_bits(run), flags & DATED != 0 && post.said.is_dated);
+        let began = Timestamp::from_bits(run);
+        let is_dated = flags & DATED != 0 && post.said.is_dated;
         let by_wall = if is_dated { post.time.shown_ms(post.lead).saturating_sub(began.ms()) } else { 0 };
         goodbyes.push(Post {
             said: Dating { at: time_of(age.max(by_wall), post.said.at), is_exact: false, is_dated },

@@ -130,10 +130,13 @@ impl Entry {
     pub(crate) fn of(envelope: &Envelope, header: &Header, id: MessageId, data: &[u8]) -> Self {
         let _entered = Account::History.enter();
         let mut entry = Entry::new(envelope.key(id), Some(data.into()));
-        (entry.place, entry.lead, entry.revision) = (header.place, header.lead, header.revision());
+        entry.place = header.place;
+        entry.lead = header.lead;
+        entry.revision = header.revision();
         entry.version = Version::of(envelope.time, header.version);
         if let Body::Said(content) = &envelope.body {
-            (entry.lines, entry.is_large) = (content.lines(), content.data().is_some_and(Data::is_large));
+            entry.lines = content.lines();
+            entry.is_large = content.data().is_some_and(Data::is_large);
         }
         entry
     }
@@ -179,7 +182,8 @@ impl Body {
 impl Post {
     pub(crate) fn new(envelope: Envelope, header: &Header, id: MessageId, origin: Origin) -> Self {
         let Envelope { author, room, nick, time, body } = envelope;
-        let (is_goodbye, nick) = (matches!(body, Body::Gone), Some(nick));
+        let is_goodbye = matches!(body, Body::Gone);
+        let nick = Some(nick);
         let mut post =
             Post { origin, is_goodbye, lead: header.lead, ..Post::head(author, nick, time, header.place) };
         if header.run_age > 0 {
@@ -188,7 +192,8 @@ impl Post {
         post.pause = (header.pause > 0).then(|| millis(Duration::from_millis(header.pause)));
         if let Body::Said(content) = body {
             post.lines = content.lines();
-            let (author, nick) = (Some(author), post.nick.clone());
+            let author = Some(author);
+            let nick = post.nick.clone();
             post.message = Some(Box::new(Message {
                 room,
                 author,
@@ -411,7 +416,8 @@ pub fn read(data: &[u8]) -> Result<Unverified, OpenError> {
     if weak_key::is_weak(&key) {
         return Err(OpenError::WeakKey);
     }
-    let (signed, signature) = (signed_bytes(&sealed.content), sealed.signature);
+    let signed = signed_bytes(&sealed.content);
+    let signature = sealed.signature;
     Ok(Unverified { key, room, nick, content, signed, signature })
 }
 
@@ -461,7 +467,8 @@ impl Unverified {
 
     /// The same for a message whose signature was checked before.
     pub fn trust(self) -> Envelope {
-        let (author, time) = (self.author(), self.time());
+        let author = self.author();
+        let time = self.time();
         let Unverified { room, nick, content, .. } = self;
         let content = content.unpack_large();
         let body = match content.kind {

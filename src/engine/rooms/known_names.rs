@@ -109,7 +109,8 @@ impl KnownNames {
 
 /// The names in a text, and whether all of it was understood. A line that is cut short would be another name.
 pub(super) fn parse(text: &str) -> (Vec<(Room, bool)>, bool) {
-    let (mut names, mut is_whole) = (Vec::new(), text.starts_with(HEADER));
+    let mut names = Vec::new();
+    let mut is_whole = text.starts_with(HEADER);
     for line in text.split_inclusive('\n').skip(1) {
         let words = line.strip_suffix('\n').and_then(|line| line.split_once(' '));
         match words.map(|(kind, name)| (kind, name.parse())) {

@@ -251,7 +251,8 @@ impl Members {
             self.neighbours += usize::from(member.neighbour && !was_neighbour);
             return MemberChange::None;
         }
-        let (joined, last_message) = (now, now);
+        let joined = now;
+        let last_message = now;
         let earlier = self.departed.iter().position(|(other, _)| *other == peer);
         let mut member = Member {
             nick: None,

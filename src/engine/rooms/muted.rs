@@ -93,7 +93,8 @@ impl Muted {
 
 /// The peers in a text, and the numbers and beginnings of the lines that are none, or too many.
 pub(super) fn parse(text: &str) -> (FlatSet<PeerId>, Vec<(usize, String)>) {
-    let (mut peers, mut damaged) = (FlatSet::default(), Vec::new());
+    let mut peers = FlatSet::default();
+    let mut damaged = Vec::new();
     for (number, line) in text_input::entries(text) {
         let line = text_input::without_comment(line);
         // The time to decode base58 grows with the square of the length.

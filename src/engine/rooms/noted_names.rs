@@ -69,7 +69,8 @@ impl NotedNames {
         }
         let names = self.written.insert(self.lost.iter().cloned().chain(private.cloned()).collect());
         if self.notes.in_home.is_some() || self.notes.beside_socket.is_some() {
-            let (notes, names) = (self.notes.clone(), names.clone());
+            let notes = self.notes.clone();
+            let names = names.clone();
             self.errands.run(Box::new(move || write_all(&notes, &names, is_complete)));
         }
     }

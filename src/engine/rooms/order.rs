@@ -283,7 +283,8 @@ impl Order {
 
     /// The number from which on the lines of a run would be missed, given its first line.
     pub(crate) fn needed(&self, first: &LineInfo) -> u32 {
-        let (author, run) = (first.end.author, first.end.next.run);
+        let author = first.end.author;
+        let run = first.end.next.run;
         let follows_heard =
             self.sequences.get(&author).is_some_and(|sequence| sequence.hears(run, &self.ledger));
         let known = self.ledger.get((author, run));

@@ -180,9 +180,11 @@ impl Outbox {
     }
 
     pub(super) fn has_room(&self, content: &Content) -> bool {
-        let (mut count, mut bytes) = (1, content.size());
+        let mut count = 1;
+        let mut bytes = content.size();
         for line in self.trays.iter().flat_map(|tray| &tray.lines) {
-            (count, bytes) = (count + 1, bytes + line.content.size() + line.corrected.len());
+            count = count + 1;
+            bytes = bytes + line.content.size() + line.corrected.len();
         }
         count <= limits::LINES && bytes <= limits::BYTES
     }
@@ -333,7 +335,8 @@ impl Tray {
         self.pause.take_if(|until| *until <= now);
         if has_contact != self.contact.is_some() {
             let is_behind = has_contact && self.lines.iter().any(|line| line.sent.is_some());
-            (self.contact, self.asked) = (has_contact.then_some(now), 0);
+            self.contact = has_contact.then_some(now);
+            self.asked = 0;
             self.question = is_behind.then_some(now + limits::FIRST_QUESTION);
             self.pause = is_behind.then_some(now + limits::ORDER_PATIENCE);
         }
@@ -343,7 +346,9 @@ impl Tray {
 impl Line {
     pub(super) fn new(client: Option<u32>, time_ms: u64, content: Content) -> Self {
         let [corrected, envelope, record] = Default::default();
-        let (id, message, sent) = (fastrand::u64(..), None, None);
+        let id = fastrand::u64(..);
+        let message = None;
+        let sent = None;
         Line {
             id,
             client,
@@ -371,7 +376,9 @@ impl Line {
 
     /// Takes another version of the same line.
     pub(super) fn replace(&mut self, content: Content, envelope: &[u8]) {
-        (self.content, self.envelope, self.record) = (content, envelope.into(), Vec::new());
+        self.content = content;
+        self.envelope = envelope.into();
+        self.record = Vec::new();
     }
 
     pub(super) fn envelope(&self) -> Option<&[u8]> {
@@ -380,7 +387,9 @@ impl Line {
 
     /// With an empty one, the line is to be signed again.
     pub(super) fn set_envelope(&mut self, envelope: &[u8]) {
-        (self.envelope, self.sent, self.record) = (envelope.into(), None, Vec::new());
+        self.envelope = envelope.into();
+        self.sent = None;
+        self.record = Vec::new();
         self.message = self.envelope().map(message_id);
     }
 }

@@ -106,7 +106,8 @@ impl Default for Replay {
 impl Replay {
     /// A filter that remembers `authors` with their latest timestamps, and `traces` more with one each.
     fn new(authors: usize, traces: usize) -> Self {
-        let (traces, sweep) = (Traces::new(traces), Timestamp::default());
+        let traces = Traces::new(traces);
+        let sweep = Timestamp::default();
         Replay { authors: HashMap::new(), most: authors, traces, messages: 0, sweep }
     }
 
@@ -126,9 +127,11 @@ impl Replay {
             // The author's clock was set, or the message is from before that clock went wrong.
             let floor = window.latest().max(arrival.now.back(limits::STALE_AFTER));
             if time > floor {
-                (window.floor, window.proof) = (floor, None);
+                window.floor = floor;
+                window.proof = None;
             } else if arrival.is_live {
-                (window.floor, window.proof) = (window.floor.max(time.previous()), Some((time, arrival.now)));
+                window.floor = window.floor.max(time.previous());
+                window.proof = Some((time, arrival.now));
             } else {
                 return Freshness::Stale;
             }
@@ -201,7 +204,8 @@ impl Replay {
         // Some at a time, so that a stream of new authors does not cause a search of the table for each of them.
         let at = (self.most / 64).min(last.len().saturating_sub(1));
         let oldest = traces::nth_lowest(last, at);
-        let (traces, since) = (&mut self.traces, now.back(limits::AUTHOR_SILENCE));
+        let traces = &mut self.traces;
+        let since = now.back(limits::AUTHOR_SILENCE);
         self.authors.retain(|author, window| {
             let is_silent = window.latest() < since && window.proof.is_none();
             let stays = (window.last > oldest || !is_there(window)) && !is_silent;

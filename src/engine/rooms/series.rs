@@ -93,7 +93,9 @@ impl<'a> Iterator for Values<'a> {
 impl Content {
     /// The envelope for the first of some lines, at most `most`, and how many it has. `None`: the first one has to go alone.
     pub(crate) fn batch_of(lines: &mut dyn Iterator<Item = &Content>, most: usize) -> Option<(Self, usize)> {
-        let (mut values, mut size, mut kind) = (Vec::new(), 0, None);
+        let mut values = Vec::new();
+        let mut size = 0;
+        let mut kind = None;
         for line in lines {
             let (subject, value) = match line {
                 Content::Text(text) => ("", text.as_bytes()),
@@ -102,8 +104,8 @@ impl Content {
                 }
                 _ => break,
             };
-            let (value, is_text) =
-                (Value { subject, qos: 1, properties: &[], bytes: value }, subject.is_empty());
+            let value = Value { subject, qos: 1, properties: &[], bytes: value };
+            let is_text = subject.is_empty();
             let fits = BATCH.len() + size + value.size() < limits::TEXT_BYTES;
             if values.len() == most || !fits || *kind.get_or_insert(is_text) != is_text {
                 break;
@@ -111,9 +113,11 @@ impl Content {
             size += value.size();
             values.push(value);
         }
-        let (mut bytes, count) = (Vec::with_capacity(size), values.len());
+        let mut bytes = Vec::with_capacity(size);
+        let count = values.len();
         values.iter().for_each(|value| value.write(&mut bytes));
-        let (series, subject) = (vec![kind.filter(|_| count > 1)?.into()], BATCH.parse().ok()?);
+        let series = vec![kind.filter(|_| count > 1)?.into()];
+        let subject = BATCH.parse().ok()?;
         Some((Content::Data(Data { subject, bytes, is_retained: false, series }), count))
     }
 
@@ -145,7 +149,8 @@ impl Data {
             (single, []) => single,
             _ => Value { subject: BATCH, bytes: records, ..Value::default() },
         };
-        let (id, number) = (position.series.to_be_bytes(), position.number.to_be_bytes());
+        let id = position.series.to_be_bytes();
+        let number = position.number.to_be_bytes();
         let series = [&id[..], &number, &[value.qos], value.properties].concat();
         Some(Data { subject: value.subject.parse().ok()?, bytes: value.bytes.to_vec(), is_retained, series })
     }

@@ -14,7 +14,8 @@ pub(crate) fn lists(allow: &[String], deny: &[String]) -> Result<(Vec<PeerId>, V
     if !features::MODERATION.is_built {
         return Ok((Vec::new(), Vec::new()));
     }
-    let (allow, deny) = (peers("allow", allow)?, peers("deny", deny)?);
+    let allow = peers("allow", allow)?;
+    let deny = peers("deny", deny)?;
     match deny.iter().find(|peer| allow.contains(peer)) {
         Some(peer) => Err(ConfigError::AllowedAndDenied(*peer)),
         None => Ok((allow, deny)),

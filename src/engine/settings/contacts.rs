@@ -79,7 +79,8 @@ pub(crate) enum Right {
 impl ContactList {
     /// Also returns whether a line was left out.
     pub(crate) fn parse(bytes: &[u8]) -> (Self, bool) {
-        let (mut list, mut is_damaged) = (ContactList::default(), false);
+        let mut list = ContactList::default();
+        let mut is_damaged = false;
         let text = crate::base::text_input::decode(bytes);
         let last = text.split('\n').count();
         for (number, line) in
@@ -151,7 +152,8 @@ impl ContactList {
             return Some(());
         }
         if kind == "named" && self.lines_of_rights() < limits::GRANTS {
-            let (naming, right) = (Naming::parse(rest)?, word.parse().ok()?);
+            let naming = Naming::parse(rest)?;
+            let right = word.parse().ok()?;
             let to = Grantee::Peer(naming.peer);
             match self.rights.iter_mut().find(|grant| grant.to == to && grant.right == right) {
                 Some(grant) => grant.namings.push(naming),
@@ -184,7 +186,8 @@ impl ContactList {
 pub(crate) fn name(word: &str) -> Result<Nick, String> {
     let is_valid = word.chars().all(is_in_name) && !word.starts_with(['-', '.']);
     word.parse().ok().filter(|_| is_valid).ok_or_else(|| {
-        let (word, most) = (word.chars().take(PEER_ID_CHARS).collect::<String>(), NICK_BYTES);
+        let word = word.chars().take(PEER_ID_CHARS).collect::<String>();
+        let most = NICK_BYTES;
         format!(
             "'{word}' cannot be the name of a contact: use one word of up to {most} letters, digits and -_."
         )

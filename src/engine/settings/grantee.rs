@@ -23,16 +23,20 @@ pub struct GranteeError(String);
 
 /// The parts of `[WHAT from] GRANTEE [to DIR]`, as slices of it. A directory begins at the root or at home.
 pub(crate) fn rule_parts(rule: &str) -> (&str, &str, Option<&str>) {
-    let (mut what, mut from, mut at) = ("", 0, 0);
+    let mut what = "";
+    let mut from = 0;
+    let mut at = 0;
     for piece in rule.split_inclusive(char::is_whitespace) {
-        let (word, before) = (piece.trim_end().to_ascii_lowercase(), at);
+        let word = piece.trim_end().to_ascii_lowercase();
+        let before = at;
         at += piece.len();
         let rest = rule[at..].trim_start();
         if word == "to" && rest.trim_start_matches(spelling::is_quote).starts_with(['/', '~', '$']) {
             return (what, rule[from..before].trim(), Some(rest));
         }
         if from == 0 && word.ends_with("from") && !rest.is_empty() {
-            (what, from) = (rule[..before + word.len() - "from".len()].trim(), at);
+            what = rule[..before + word.len() - "from".len()].trim();
+            from = at;
         }
     }
     (what, rule[from..].trim(), None)

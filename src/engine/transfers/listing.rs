@@ -77,8 +77,10 @@ fn write(
     file: &File,
     check_room: &dyn Fn(u64) -> io::Result<()>,
 ) -> io::Result<Summary> {
-    let (mut walk, mut output) = (Walk::new(&record.source())?, BufWriter::new(file));
-    let (mut summary, mut length) = (Summary::default(), 0);
+    let mut walk = Walk::new(&record.source())?;
+    let mut output = BufWriter::new(file);
+    let mut summary = Summary::default();
+    let mut length = 0;
     output.write_all(MAGIC)?;
     while let Some(head) = walk.next_head()? {
         let bytes = summary.add(&head);
@@ -97,7 +99,8 @@ fn read(record: &Record) -> io::Result<(Packer, Exceptions)> {
         Some(file) => file.try_clone()?,
         None => files::open(&record.list_path().ok_or(io::ErrorKind::NotFound)?)?,
     });
-    let (mut magic, mut summary) = ([0; MAGIC.len()], Summary::default());
+    let mut magic = [0; MAGIC.len()];
+    let mut summary = Summary::default();
     input.rewind()?;
     input.read_exact(&mut magic)?;
     while let Some(head) = Head::read(&mut input)? {

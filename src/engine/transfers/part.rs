@@ -72,8 +72,11 @@ impl PartialFile {
         files::make_private_dir(&dir)?;
         let mode = fs::metadata(dir)?.mode();
         let group = if mode & Mode::SGID.bits() == 0 { 0 } else { mode & 0o070 };
-        let (path, beside, size) = (record.beside("part"), record.beside("hashes"), record.transfer.size);
-        let (mut offset, mut begun) = (0, 0);
+        let path = record.beside("part");
+        let beside = record.beside("hashes");
+        let size = record.transfer.size;
+        let mut offset = 0;
+        let mut begun = 0;
         let (data, contents) = if record.traits.kind.is_archive() {
             let checkpoint = match store::read(&beside, 2 * PIECE) {
                 Err(e) if e.kind() == io::ErrorKind::NotFound => Vec::new(),
@@ -146,7 +149,8 @@ impl PartialFile {
                 unpacker.is_repeating &= !(self.offset + PIECE).is_multiple_of(SYNC_BYTES);
             }
         }
-        (self.offset, self.begun) = (self.offset + data.len() as u64, 0);
+        self.offset = self.offset + data.len() as u64;
+        self.begun = 0;
         Ok(())
     }
 
@@ -181,7 +185,9 @@ impl PartialFile {
         }
         unpacker::apply(&self.data, record.traits, self.group);
         self.sync(&[])?;
-        let (part, dir, kind) = (record.beside("part"), record.dir().to_owned(), record.traits.kind);
+        let part = record.beside("part");
+        let dir = record.dir().to_owned();
+        let kind = record.traits.kind;
         let name = record.transfer.name.clone();
         // Before the renaming: in the other order, a crash between the two steps would have the file received twice.
         let mut save = |path: &str| {
@@ -220,15 +226,18 @@ impl PartialFile {
 pub(super) fn read_checkpoint(bytes: &[u8], size: u64, buffer: &mut [u8]) -> Option<(Unpacker, u64, usize)> {
     let (mut rest, count) =
         bytes.strip_prefix(CHECKPOINT).zip(Some(6)).or(bytes.strip_prefix(CHECKPOINT_1).zip(Some(3)))?;
-    let (mut numbers, mut unpacker) = ([0; 6], Unpacker::default());
+    let mut numbers = [0; 6];
+    let mut unpacker = Unpacker::default();
     for number in &mut numbers[..count] {
         *number = wire::number(rest.split_off(..8)?);
     }
     let [offset, written, head_bytes, spoiled, unnamed, named_bytes] = numbers;
     unpacker.head = rest.split_off(..head_bytes as usize)?.into();
     let named = str::from_utf8(rest.split_off(..named_bytes as usize)?).ok()?.into();
-    (unpacker.exceptions, unpacker.spoiled) = (Exceptions { named, unnamed }, Reason::decode(spoiled as u8));
-    (unpacker.written, unpacker.is_repeating) = (written, true);
+    unpacker.exceptions = Exceptions { named, unnamed };
+    unpacker.spoiled = Reason::decode(spoiled as u8);
+    unpacker.written = written;
+    unpacker.is_repeating = true;
     let piece = (offset <= size).then(|| wire::piece(buffer, offset, size))?;
     piece[HASH_BYTES..].get_mut(..rest.len())?.copy_from_slice(rest);
     Some((unpacker, offset, rest.len()))

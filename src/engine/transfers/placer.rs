@@ -78,7 +78,8 @@ impl Placer {
                 result => result?,
             };
         }
-        let (depth, folder) = (folders.len(), &path[..path.len() - wanted.len()]);
+        let depth = folders.len();
+        let folder = &path[..path.len() - wanted.len()];
         let existing =
             |name: &[u8]| open_in(&parent, name, if is_folder { OFlags::DIRECTORY } else { OFlags::WRONLY });
         let substitute = if made == Made::No { None } else { self.find_substitute(&parent, wanted, depth) };

@@ -119,11 +119,15 @@ impl Record {
             *number = fields.next()?.parse().ok()?;
         }
         let [number, size, is_inbound, token, modified, has_begun] = numbers;
-        let (peer, word) = (fields.next()?.parse().ok()?, fields.next()?);
+        let peer = fields.next()?.parse().ok()?;
+        let word = fields.next()?;
         let state = State::ALL.into_iter().find(|state| state.word() == word)?;
-        let (name, path, cause) = (fields.next()?, fields.next()?, fields.next()?);
+        let name = fields.next()?;
+        let path = fields.next()?;
+        let cause = fields.next()?;
         // A field is whole if something is behind it. The records of 0.2 end here.
-        let (mut traits, mut skipped) = (Traits::default(), String::new());
+        let mut traits = Traits::default();
+        let mut skipped = String::new();
         if let word @ [_, ..] = fields.next()?.as_bytes() {
             traits.kind = Kind::ALL.into_iter().find(|kind| kind.word().as_bytes() == word)?;
             (traits.modified, skipped) = (fields.next()?.parse().ok(), fields.next()?);
@@ -170,7 +174,8 @@ impl Record {
         if self.file.is_empty() {
             return None;
         }
-        let (faults, name) = (faults!(self.faults, faults::Kind::NotCached), os_text::shown(&self.file));
+        let faults = faults!(self.faults, faults::Kind::NotCached);
+        let name = os_text::shown(&self.file);
         let path = os_text::decode(&self.file);
         let _watch = Watch::new(&path, faults!(self.faults, faults::Kind::Unavailable));
         let written = check_state(&path).and_then(|()| files::write_atomically(&path, &bytes));

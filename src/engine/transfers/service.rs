@@ -136,7 +136,9 @@ impl Transfers {
             if let Some(dir) = &rule.dir
                 && rules[..index].iter().all(|earlier| earlier.dir != rule.dir)
             {
-                let (dir, inboxes, event_bus) = (dir.clone(), self.inboxes.clone(), self.event_bus.clone());
+                let dir = dir.clone();
+                let inboxes = self.inboxes.clone();
+                let event_bus = self.event_bus.clone();
                 self.errands.run(Box::new(move || warn_unless_writable(&dir, &inboxes, &event_bus)));
             }
         }
@@ -317,7 +319,10 @@ impl Transfers {
     fn add(&mut self, peer: PeerId, is_inbound: bool, offer: Offer, path: String) -> Option<usize> {
         let is_of_peer = |slot: &&Slot| slot.record.transfer.is_inbound && slot.record.transfer.peer == peer;
         let has_many = self.slots.iter().filter(is_of_peer).count() >= limits::TRANSFERS_LISTED_PER_PEER;
-        let (mut open, mut with_peer, mut number, mut free) = (0, 0, 1, None);
+        let mut open = 0;
+        let mut with_peer = 0;
+        let mut number = 1;
+        let mut free = None;
         for (index, slot) in self.slots.iter().enumerate() {
             let transfer = &slot.record.transfer;
             number = transfer.number.saturating_add(1).max(number);
@@ -337,8 +342,11 @@ impl Transfers {
         let has_room = self.slots.len() + self.spared.len() < limits::TRANSFERS;
         let index = if has_room { self.slots.len() } else { free?.0 };
         let Offer { token, size, name, traits, .. } = offer;
-        let (traits, skipped) = (traits.unwrap_or_default(), String::new());
-        let (state, cause, file) = (State::Preparing, String::new(), self.file_of(index).unwrap_or_default());
+        let traits = traits.unwrap_or_default();
+        let skipped = String::new();
+        let state = State::Preparing;
+        let cause = String::new();
+        let file = self.file_of(index).unwrap_or_default();
         let transfer =
             Transfer { number, peer, nick: None, is_inbound, name, size, offset: 0, state, path, cause };
         let slot = Slot::new(Record {
@@ -430,13 +438,15 @@ impl Transfers {
                 (peer, name, 0, path)
             }
         };
-        let (name, traits) = (name::safe(&name), Some(details.traits));
+        let name = name::safe(&name);
+        let traits = Some(details.traits);
         let offer = Offer { is_withdrawn: false, token: fastrand::u64(..), size, name, traits };
         let index = self.add(directory.address(&peer)?, false, offer, path);
         let index = index.ok_or_else(|| refuse(obstacle::TOO_MANY))?;
         self.name_leaves(directory);
         let slot = &mut self.slots[index];
-        (slot.job, slot.is_growing) = (Some(Job::Prepare(Vec::new(), details.has_more)), details.has_more);
+        slot.job = Some(Job::Prepare(Vec::new(), details.has_more));
+        slot.is_growing = details.has_more;
         Ok(Some(slot))
     }
 
@@ -477,7 +487,8 @@ impl Transfers {
         let slot = &mut self.slots[index];
         let job = slot.job.take_if(|_| !slot.is_unsaved).unwrap_or(Job::Save);
         let (stopper, stop) = async_channel::bounded(1);
-        let (record, reports) = (slot.record.clone(), self.reporter.clone());
+        let record = slot.record.clone();
+        let reports = self.reporter.clone();
         let worker = Worker {
             slot: index,
             record,
@@ -488,7 +499,8 @@ impl Transfers {
             is_unsaved: false,
         };
         on_thread::detach(move || worker.run(job))?;
-        (slot.worker, slot.is_unsaved) = (Some((lane, stopper)), false);
+        slot.worker = Some((lane, stopper));
+        slot.is_unsaved = false;
         Ok(())
     }
 

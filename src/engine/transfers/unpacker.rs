@@ -47,7 +47,8 @@ impl Unpacker {
         let mut done = 0;
         for &(at, reason) in marks {
             self.write(root, group, piece.get(done..at).filter(|_| at < piece.len()).ok_or_else(malformed)?)?;
-            (self.spoiled, done) = (Some(reason), at);
+            self.spoiled = Some(reason);
+            done = at;
         }
         self.write(root, group, &piece[done..])
     }
@@ -103,7 +104,8 @@ impl Unpacker {
                 }
             }
             self.head.clear();
-            (self.written, bytes) = (0, rest);
+            self.written = 0;
+            bytes = rest;
         }
     }
 

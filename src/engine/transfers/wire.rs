@@ -101,7 +101,8 @@ impl Version {
 
 impl Offer {
     pub(super) fn encode(&self) -> Vec<u8> {
-        let (kind, length) = ([self.is_withdrawn.into()], [self.name.len() as u8]);
+        let kind = [self.is_withdrawn.into()];
+        let length = [self.name.len() as u8];
         let traits = self.traits.map(Traits::encode);
         let traits = traits.as_ref().map_or(&[][..], |traits| traits);
         [
@@ -124,7 +125,8 @@ impl Offer {
         let (name, traits) = rest.split_at(length.into());
         let traits =
             traits.first_chunk().map(|traits| Traits::decode(*traits).ok_or(io::ErrorKind::InvalidData));
-        let (name, traits) = (name::safe(&String::from_utf8_lossy(name)), traits.transpose()?);
+        let name = name::safe(&String::from_utf8_lossy(name));
+        let traits = traits.transpose()?;
         Ok(Offer {
             is_withdrawn: kind == 1,
             token: number(&head[1..9]),
@@ -160,8 +162,8 @@ impl Reply {
         let mut head = [0; 9];
         stream.read_exact(&mut head).await?;
         let known = [Send, Done, Cancelled, NotAllowed, TooLarge, Busy, Failed, Partial];
-        let (verdict, offset) =
-            (known.get(usize::from(head[0])).copied().unwrap_or(Failed), number(&head[1..]));
+        let verdict = known.get(usize::from(head[0])).copied().unwrap_or(Failed);
+        let offset = number(&head[1..]);
         // The count of further exceptions follows the named ones.
         let most = 2 * EXCEPTIONS_BYTES;
         let mut text = vec![0; if verdict == Partial { offset.min(most as u64) as usize } else { 0 }];
@@ -185,7 +187,9 @@ impl Preface {
     }
 
     pub(super) fn read(stream: &mut impl io::Read) -> io::Result<Self> {
-        let (mut head, mut mark, mut marks) = ([0; 3], [0; 5], Vec::new());
+        let mut head = [0; 3];
+        let mut mark = [0; 5];
+        let mut marks = Vec::new();
         stream.read_exact(&mut head)?;
         for _ in 0..number(&head[1..]) {
             stream.read_exact(&mut mark)?;

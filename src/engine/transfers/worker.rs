@@ -146,7 +146,8 @@ impl Worker {
                 // This makes the directory, and has the upload removed after a crash.
                 record.save();
             }
-            let (file, transfer) = (part::create(&source)?, &mut record.transfer);
+            let file = part::create(&source)?;
+            let transfer = &mut record.transfer;
             part::check_space(&file, transfer.size - transfer.offset)?;
             file.write_all_at(bytes, transfer.offset)?;
             transfer.offset += bytes.len() as u64;
@@ -186,7 +187,8 @@ impl Worker {
     fn send(&mut self, stream: &mut Blocking, buffer: &mut [u8], version: Version) -> Result<(), Fault> {
         let Record { transfer: Transfer { size, offset: mut sent, .. }, modified, .. } = self.record;
         let watch = self.watch();
-        let (mut source, mut offset) = (Source::open(&mut self.record, version)?, sent / PIECE * PIECE);
+        let mut source = Source::open(&mut self.record, version)?;
+        let mut offset = sent / PIECE * PIECE;
         drop(watch);
         if let Source::Folder(packer) = &mut source {
             packer.advance(offset, &mut [])?;
@@ -207,7 +209,8 @@ impl Worker {
             if version == Version::Three {
                 stream.write_all(&preface.encode()).map_err(Fault::Cut)?;
             }
-            let (hash, length) = (sha256(&piece[HASH_BYTES..]), piece.len() - HASH_BYTES);
+            let hash = sha256(&piece[HASH_BYTES..]);
+            let length = piece.len() - HASH_BYTES;
             // The hash replaces the end of what the receiver has.
             let rest = &mut piece[(sent - offset) as usize..];
             rest[..HASH_BYTES].copy_from_slice(&hash);
@@ -253,8 +256,8 @@ impl Worker {
         part: &mut PartialFile,
         version: Version,
     ) -> Result<(), Fault> {
-        let (size, reply) =
-            (self.record.transfer.size, OfferStatus::Send.encode(part.offset + part.begun as u64));
+        let size = self.record.transfer.size;
+        let reply = OfferStatus::Send.encode(part.offset + part.begun as u64);
         stream.write_all(&reply).and_then(|()| stream.flush()).map_err(Fault::Cut)?;
         while part.offset < size {
             self.progress(part.offset + part.begun as u64);

@@ -254,7 +254,8 @@ impl Tunnel {
             carrier,
             ..
         } = self;
-        let (held, usage) = (memory.0.load(Ordering::Relaxed), memory::usage(now));
+        let held = memory.0.load(Ordering::Relaxed);
+        let usage = memory::usage(now);
         let free = limits::TUNNEL_BYTES.saturating_sub(held);
         log.set_free(free);
         log.limit(memory::window(), held);
@@ -263,7 +264,9 @@ impl Tunnel {
         let route =
             carrier.as_mut().zip(tag.filter(|_| has_flows)).and_then(|(carrier, tag)| carrier.route(tag, cx));
         let mut way = Way { buffer, was_full: route.as_ref().is_some_and(|route| route.is_full), route };
-        let (mut used, before, count) = (0, log.len(), channels.len());
+        let mut used = 0;
+        let before = log.len();
+        let count = channels.len();
         channels.retain_mut(|(channel, endpoint)| {
             if endpoint.is_none() {
                 if channel.reset.is_none() && !gate.admits(&channel.service) {
@@ -340,7 +343,8 @@ impl Future for Tunnel {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
-        let (now, mut due) = (Instant::now(), None);
+        let now = Instant::now();
+        let mut due = None;
         if self.ending.is_none() {
             match self.step(now, cx) {
                 Ok(next) => due = next,

@@ -218,7 +218,8 @@ impl TunnelEnd {
     fn try_other_loopback(&mut self) -> bool {
         let Some(port) = self.other_loopback.take() else { return false };
         let Ok(socket) = connect(&port).and_then(|socket| watch(Arc::new(socket))) else { return false };
-        (self.socket, self.other_loopback) = (socket, port.is_udp.then(|| twin(&port)));
+        self.socket = socket;
+        self.other_loopback = port.is_udp.then(|| twin(&port));
         true
     }
 

@@ -77,7 +77,8 @@ impl Forward {
         match sockets.and_then(|sockets| Listener::all(sockets, peer, &Service::Port(port))) {
             Ok(listeners) => {
                 logs::info!("forwarding {listen} to {port} at {peer}");
-                (self.listeners, self.reported) = (listeners, None);
+                self.listeners = listeners;
+                self.reported = None;
                 self.set_fault(None);
             }
             Err(refusal) => self.set_fault(Some(refusal.to_string())),

@@ -106,7 +106,8 @@ impl Link {
             && let Some(Poll::Ready(opened)) = self.opening.as_mut().map(|opening| opening.as_mut().poll(cx))
         {
             // An older peer does not have the protocol.
-            (self.express, self.opening) = (opened.ok().map(|stream| (stream, Vec::new())), None);
+            self.express = opened.ok().map(|stream| (stream, Vec::new()));
+            self.opening = None;
             cx.waker().wake_by_ref();
         }
         while !copies.is_empty() {
@@ -174,8 +175,9 @@ impl Opener {
         }
         let Some(attempt) = &mut self.attempt else { return Poll::Pending };
         let result = ready!(attempt.as_mut().poll(cx));
-        (self.attempt, self.has_failed, self.pause) =
-            (None, result.is_err(), Some(now + limits::TUNNEL_REOPEN));
+        self.attempt = None;
+        self.has_failed = result.is_err();
+        self.pause = Some(now + limits::TUNNEL_REOPEN);
         match result {
             Ok(stream) => Poll::Ready(Ok(stream)),
             Err(e) if e.kind() == io::ErrorKind::Unsupported => Poll::Ready(Err(Reason::Unsupported)),

@@ -110,7 +110,8 @@ impl Tunnels {
         ipv4_grants: Vec<(Service, Grantee)>,
         rooms: &Rooms,
     ) {
-        (self.config, self.ipv4_grants) = (config.clone(), ipv4_grants);
+        self.config = config.clone();
+        self.ipv4_grants = ipv4_grants;
         self.review(rooms);
     }
 
@@ -241,7 +242,8 @@ impl Tunnels {
 
     /// See [`TunnelCommand::Open`].
     pub(crate) fn open(&mut self, open: OpenChannel, failure: Option<Arc<Failure>>, reply: &Reply) {
-        let (peer, service) = (open.peer, open.service.clone());
+        let peer = open.peer;
+        let service = open.service.clone();
         let is_begun = self.memory.load(Ordering::Relaxed) < limits::TUNNEL_BYTES
             && TunnelEnd::of_face(open, failure, (reply.clone(), self.initiator), Instant::now()).is_ok_and(
                 |endpoint| {

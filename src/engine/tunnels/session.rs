@@ -147,7 +147,8 @@ impl<E> Session<E> {
         if self.other.replace(id).is_some_and(|other| other != id) {
             self.on_restart();
         }
-        (self.log.written, self.log.tunnel) = (0, number(&id[4..]) ^ number(&self.id[4..]));
+        self.log.written = 0;
+        self.log.tunnel = number(&id[4..]) ^ number(&self.id[4..]);
         Ok(self.log.acknowledge(
             if hello[8..16] == self.id { number(&hello[16..]) } else { 0 },
             self.log.bytes.len(),
@@ -157,7 +158,8 @@ impl<E> Session<E> {
     /// The other end has lost its channels. Those that it had not accepted have sent no data, and are opened again.
     fn on_restart(&mut self) {
         self.log = Log { share: self.log.share, ..Log::default() };
-        (self.received, self.data) = (0, (0, 0));
+        self.received = 0;
+        self.data = (0, 0);
         self.frame.clear();
         self.announce_again();
         for (channel, _) in &mut self.channels {
@@ -203,8 +205,10 @@ impl<E> Session<E> {
     /// Handles the frame if it is complete.
     fn parse(&mut self) -> Result<(), Reason> {
         let Some((header, name)) = self.frame.split_first_chunk::<HEADER_BYTES>() else { return Ok(()) };
-        let (id, value) = (number(&header[1..]), number(&header[5..]));
-        let (length, is_full) = (value as usize, self.is_full());
+        let id = number(&header[1..]);
+        let value = number(&header[5..]);
+        let length = value as usize;
+        let is_full = self.is_full();
         let is_extra = header[0] == OPEN_EXTRA;
         self.places.is_known = true;
         match (if is_extra { OPEN } else { header[0] }, find(&mut self.channels, id)) {
@@ -313,7 +317,8 @@ impl Log {
         let new = received.wrapping_sub(self.acknowledged) as usize;
         if new <= most {
             self.bytes.drain(..new);
-            (self.acknowledged, self.written) = (received, self.written.saturating_sub(new));
+            self.acknowledged = received;
+            self.written = self.written.saturating_sub(new);
         }
         new <= most
     }

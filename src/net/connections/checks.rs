@@ -73,7 +73,8 @@ impl NetworkWatch {
 
     /// Whether that difference concerns peers in other networks.
     pub(crate) fn has_moved(&mut self) -> bool {
-        let (mut outer, outward) = (self.known.clone(), Outward::now());
+        let mut outer = self.known.clone();
+        let outward = Outward::now();
         outer.1.iter_mut().for_each(|all| all.retain(|(ip, _)| !outward.is_inner(*ip)));
         std::mem::replace(&mut self.outer, outer) != self.outer
     }

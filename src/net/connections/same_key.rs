@@ -93,7 +93,8 @@ impl SameKey {
         if !self.protocol.has_room() {
             return;
         }
-        let (stream, report) = (self.protocol.open_on(peer, connection), Report { addr: other.to_vec() });
+        let stream = self.protocol.open_on(peer, connection);
+        let report = Report { addr: other.to_vec() };
         self.protocol.spawn(async move {
             let sent = async {
                 let mut stream = stream.await?;

@@ -277,7 +277,8 @@ impl Kademlia {
         self.paces.retain(|_, full| *full > now);
         let pace = PACE.take(self.paces.get(&caller.peer).copied(), now).ok_or(Refusal::TooFast)?;
         self.paces.insert(caller.peer, pace);
-        let (record, key) = (request.providers.pop(), &request.key);
+        let record = request.providers.pop();
+        let key = &request.key;
         request.closer.clear();
         match request.kind {
             _ if key.len() > limits::DHT_KEY_BYTES => return Err(Refusal::Unfit),
@@ -370,7 +371,8 @@ impl Kademlia {
 
     /// Dials the chosen nodes, and asks those that are connected. `false`: one has failed at once, so another is due.
     fn ask(&mut self, query: &mut Query, network: &mut dyn Network, now: Instant) -> bool {
-        let (is_record, mut is_settled) = (query.request.kind == wire::ADD_PROVIDER, true);
+        let is_record = query.request.kind == wire::ADD_PROVIDER;
+        let mut is_settled = true;
         let key = query.purpose.map(|(DhtQuery::Lookup(key) | DhtQuery::Provide(key))| key);
         let has_neighbour = query.nodes.iter().any(|near| network.is_connected(&near.contact.0));
         for near in query.nodes.iter_mut().filter(|near| matches!(near.state, State::Chosen | State::Dialled))

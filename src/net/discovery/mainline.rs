@@ -154,7 +154,8 @@ impl Mainline {
     pub(crate) fn stop(&mut self) {
         self.client.stop();
         self.resolving.clear();
-        (self.received, self.resolved) = (None, None);
+        self.received = None;
+        self.resolved = None;
         self.timer.set(None);
     }
 

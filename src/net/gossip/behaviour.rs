@@ -113,7 +113,8 @@ impl NetworkBehaviour for Behaviour {
     }
 
     fn on_swarm_event(&mut self, event: FromSwarm<'_>) {
-        let (now, _entered) = (Instant::now(), Account::Mesh.enter());
+        let now = Instant::now();
+        let _entered = Account::Mesh.enter();
         match event {
             FromSwarm::ConnectionEstablished(ConnectionEstablished {
                 peer_id,
@@ -171,7 +172,8 @@ impl NetworkBehaviour for Behaviour {
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<ToSwarm<Event, HandlerCommand>> {
         let _entered = Account::Mesh.enter();
         if let Some((peer_id, connection)) = self.unheard.pop() {
-            let (handler, event) = (NotifyHandler::Any, HandlerCommand::ExpectStream);
+            let handler = NotifyHandler::Any;
+            let event = HandlerCommand::ExpectStream;
             return Poll::Ready(match connection {
                 Some(id) => ToSwarm::CloseConnection { peer_id, connection: CloseConnection::One(id) },
                 None => ToSwarm::NotifyHandler { peer_id, handler, event },
@@ -188,7 +190,8 @@ impl NetworkBehaviour for Behaviour {
                 Some(Action::Report(event)) => return Poll::Ready(ToSwarm::GenerateEvent(event)),
                 None => {
                     if let Some(peer_id) = self.unasked.pop() {
-                        let (handler, event) = (NotifyHandler::Any, HandlerCommand::Ask);
+                        let handler = NotifyHandler::Any;
+                        let event = HandlerCommand::Ask;
                         return Poll::Ready(ToSwarm::NotifyHandler { peer_id, handler, event });
                     }
                     self.timer.set(self.router.next_timeout());

@@ -138,7 +138,8 @@ impl Handler {
         self.outbound = Outbound::Closed;
         self.pending.clear();
         self.link().map(Link::restart_outbound);
-        (self.offset, self.sent) = (0, 0);
+        self.offset = 0;
+        self.sent = 0;
         self.events.push_back(why);
     }
 
@@ -184,7 +185,8 @@ impl Handler {
 
     /// Reads what is there, up to about [`limits::STREAM_WRITE`], and reports whole RPCs.
     fn read(&mut self, cx: &mut Context<'_>) {
-        let (mut chunk, mut rpcs) = ([0; 4096], Vec::new());
+        let mut chunk = [0; 4096];
+        let mut rpcs = Vec::new();
         let mut is_readable = true;
         while let Some(stream) = &mut self.inbound
             && self.is_reading
@@ -197,11 +199,13 @@ impl Handler {
                 Ok(count) if self.received.push(&chunk[..count], &mut rpcs).is_ok() => continue,
                 Ok(_) => is_readable = false,
                 Err(_) => {
-                    (self.is_reset, self.expected) = (true, Some(Delay::new(limits::STREAM_REPLACED)));
+                    self.is_reset = true;
+                    self.expected = Some(Delay::new(limits::STREAM_REPLACED));
                     cx.waker().wake_by_ref();
                 }
             }
-            (self.inbound, self.received) = (None, Splitter::default());
+            self.inbound = None;
+            self.received = Splitter::default();
         }
         if !rpcs.is_empty() {
             if let Some(link) = self.link() {
@@ -285,7 +289,9 @@ impl ConnectionHandler for Handler {
             ConnectionEvent::FullyNegotiatedInbound(FullyNegotiatedInbound {
                 protocol: (stream, _), ..
             }) => {
-                (self.inbound, self.received, self.is_reset) = (Some(stream), Splitter::default(), false);
+                self.inbound = Some(stream);
+                self.received = Splitter::default();
+                self.is_reset = false;
                 self.link().map(Link::restart_inbound);
                 self.events.push_back(HandlerEvent::Accepted);
             }

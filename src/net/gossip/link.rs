@@ -109,7 +109,8 @@ impl Link {
     }
 
     fn add_offers(&self, rpc: &[u8]) -> Option<Vec<u8>> {
-        let (mut longer, mut has_offer) = (rpc.to_vec(), false);
+        let mut longer = rpc.to_vec();
+        let mut has_offer = false;
         for (is_subscribed, topic) in wire::subscriptions(Fields(rpc)) {
             let abridger = self.abridgers.find(topic).filter(|_| is_subscribed);
             let proof = abridger.and_then(|abridger| abridger.proof(&self.local, &self.peer));
@@ -206,7 +207,8 @@ fn join(kind: u8, topic: &[u8], abridger: &dyn Abridger, parts: &Parts) -> Optio
     if kind == CONTROL_RECORD {
         return Some([&parts.counters, topic, &parts.rest].concat());
     }
-    let (mut message, mut rpc) = (Vec::new(), Vec::new());
+    let mut message = Vec::new();
+    let mut rpc = Vec::new();
     RawMessage { data: &abridger.join(parts)?, topic, ..RawMessage::default() }.encode(&mut message);
     write_bytes(&mut rpc, 2, &message);
     Some(rpc)
@@ -217,8 +219,10 @@ type Replace<'a> = &'a mut dyn FnMut(&[u8]) -> Option<Vec<u8>>;
 
 /// Replaces some of whole RPCs. If none is replaced, as in a bulk stream, nothing is copied.
 fn rewrite(rpcs: Vec<u8>, replace: Replace<'_>) -> Vec<u8> {
-    let (mut rewritten, mut rest) = (Vec::new(), &rpcs[..]);
-    let (mut copied, mut start) = (0, 0);
+    let mut rewritten = Vec::new();
+    let mut rest = &rpcs[..];
+    let mut copied = 0;
+    let mut start = 0;
     while let Ok(Some(rpc)) = wire::next_rpc(&mut rest, usize::MAX) {
         let end = rpcs.len() - rest.len();
         if let Some(other) = replace(rpc) {

@@ -195,8 +195,13 @@ impl Peer {
 
     /// Another stream is used from now on. What an older one has taken since a time may be lost.
     pub(super) fn restart(&mut self, lacks_since: Option<Instant>) {
-        (self.is_greeted, self.is_stalled, self.in_flight, self.own_in_flight) = (false, false, 0, 0);
-        (self.has, self.lacks_since, self.ungreeted) = (Latest::default(), lacks_since, 0);
+        self.is_greeted = false;
+        self.is_stalled = false;
+        self.in_flight = 0;
+        self.own_in_flight = 0;
+        self.has = Latest::default();
+        self.lacks_since = lacks_since;
+        self.ungreeted = 0;
     }
 
     /// No connection is left. Subscriptions, mesh and score are kept in case that the peer comes back.
@@ -205,7 +210,10 @@ impl Peer {
         self.outbox.clear();
         (self.has, self.elsewhere) = Default::default();
         self.branch = Branch { is_known: self.branch.is_known, ..Branch::default() };
-        (self.promise, self.is_congesting, self.receipts, self.has_opened) = (None, false, 0, false);
+        self.promise = None;
+        self.is_congesting = false;
+        self.receipts = 0;
+        self.has_opened = false;
     }
 
     /// The peer has a message, and needs no copy. `id`: the beginning of its ID, with the topic if that is known. Returns

@@ -239,7 +239,9 @@ impl Router {
 
     /// The peers that a message of this node goes to. Those that only send take the place of no receiver.
     fn targets(&mut self, topic: TopicId, now: Instant) -> Vec<PeerId> {
-        let (mut targets, mut others, mut is_narrow) = (Vec::new(), Vec::new(), true);
+        let mut targets = Vec::new();
+        let mut others = Vec::new();
+        let mut is_narrow = true;
         let mut senders = Vec::new();
         for (id, peer) in self.peers.iter_mut() {
             if !peer.subscribed.contains(topic)
@@ -302,7 +304,10 @@ impl Router {
         if previous.is_some() {
             self.wake_at(now + limits::NOTE_DEFERRED);
         }
-        let (mut is_congested, mut is_overfull, mut is_noted, mut is_idle) = (false, false, false, false);
+        let mut is_congested = false;
+        let mut is_overfull = false;
+        let mut is_noted = false;
+        let mut is_idle = false;
         for (peer_id, peer) in self.peers.iter_mut() {
             if *peer_id == from {
                 peer.score.on_forwarded();
@@ -390,12 +395,14 @@ impl Router {
 
     /// Returns how many bytes of the RPC served a topic of this node.
     fn on_rpc(&mut self, from: &PeerId, rpc: Fields<'_>, now: Instant) -> usize {
-        let (mut useful, knows_notes) = (0, wire::knows_notes(rpc));
+        let mut useful = 0;
+        let knows_notes = wire::knows_notes(rpc);
         let acknowledges = wire::acknowledges(rpc);
         for ((is_subscribed, topic), sends_only) in wire::subscriptions(rpc).zip(wire::sends_only(rpc)) {
             // It may be another program by now.
             if is_subscribed && let Some(peer) = self.peers.get_mut(from) {
-                (peer.branch.is_known, peer.acknowledges) = (knows_notes, acknowledges);
+                peer.branch.is_known = knows_notes;
+                peer.acknowledges = acknowledges;
                 self.on_role(from, topic, sends_only, now);
             }
             useful += self.on_subscription(from, is_subscribed, topic, now);
@@ -530,7 +537,8 @@ impl Router {
                     peer.own_in_flight = peer.in_flight;
                 }
                 if peer.is_blocked() {
-                    (peer.progress, peer.taken) = (now, 0);
+                    peer.progress = now;
+                    peer.taken = 0;
                     self.expect_heartbeat(now);
                 }
                 return Some(Action::Send { peer: id, connection, bytes });

@@ -216,7 +216,8 @@ impl HolePunch {
             if attempts.current.is_some() {
                 continue;
             }
-            let (peer, count) = (*peer, attempts.count);
+            let peer = *peer;
+            let count = attempts.count;
             // DCUtR fails again where it failed before, unless something else is tried in between.
             if udp::IS_BUILT && count.is_multiple_of(2) {
                 if !self.udp.propose(peer, view) {
@@ -228,8 +229,10 @@ impl HolePunch {
                 continue;
             }
             logs::debug!("attempt {count} at a direct connection to {peer}");
-            let (own, stream) = (self.own_addresses(view), self.dcutr.open(peer));
-            let (number, open) = (self.begin(peer, DcutrRole::B), self.udp.opener(view));
+            let own = self.own_addresses(view);
+            let stream = self.dcutr.open(peer);
+            let number = self.begin(peer, DcutrRole::B);
+            let open = self.udp.opener(view);
             self.dcutr.spawn(async move {
                 let addrs = async { dcutr::initiate_with(stream.await?, &own, open).await };
                 Agreement { peer, number, role: DcutrRole::B, addrs: addrs.await }
@@ -333,8 +336,10 @@ impl HolePunch {
 
     /// Agrees with a peer that begins.
     fn respond(&mut self, caller: Caller, stream: Stream, view: &View<'_>) {
-        let (own, peer) = (self.own_addresses(view), caller.peer);
-        let (number, open) = (self.begin(peer, DcutrRole::A), self.udp.opener(view));
+        let own = self.own_addresses(view);
+        let peer = caller.peer;
+        let number = self.begin(peer, DcutrRole::A);
+        let open = self.udp.opener(view);
         let agreement = move |addrs| Agreement { peer, number, role: DcutrRole::A, addrs };
         let respond = async move { agreement(dcutr::respond_with(stream, &own, open).await) };
         self.dcutr.serve(caller, respond, agreement(Err(dcutr::Error::Timeout)));
@@ -350,7 +355,8 @@ impl HolePunch {
     /// The addresses for the peer to dial: the observed external ones, and those of the local network.
     fn own_addresses(&self, view: &View<'_>) -> Vec<Multiaddr> {
         let mut addrs: Vec<Multiaddr> = Vec::new();
-        let (guessed, own) = (guessed_tcp(&self.observed, &view.listeners), view.addresses());
+        let guessed = guessed_tcp(&self.observed, &view.listeners);
+        let own = view.addresses();
         let all = self.observed.iter().chain(&guessed).chain(&own);
         for addr in all.filter(|addr| !scope::is_circuit(addr)) {
             if !addrs.contains(addr) {

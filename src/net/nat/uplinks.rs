@@ -135,7 +135,10 @@ impl Uplinks {
     }
 
     fn start_over(&mut self) {
-        (self.examination, self.pause, self.failures, self.is_suspect) = (None, None, 0, true);
+        self.examination = None;
+        self.pause = None;
+        self.failures = 0;
+        self.is_suspect = true;
     }
 
     /// A dial has failed, or a peer is lost. Over TCP, that is the only sign of a dead uplink.
@@ -261,14 +264,16 @@ impl Uplinks {
         }
         if ipv6.is_none() {
             // The next network has another NAT64.
-            (self.advertised, self.resolved) = (None, None);
+            self.advertised = None;
+            self.resolved = None;
         }
         let mut exits: Vec<Exit> = links.iter().map(|link| link.exit).collect();
         let is_gone =
             |old: &Exit| exits.iter().all(|exit| exit.ip != old.ip && exit.interface != old.interface);
         self.former = self.links.iter().map(|link| link.exit).chain(self.former).find(is_gone);
         exits.extend(self.former);
-        (self.links, self.ipv6_only) = (links, ipv6_only);
+        self.links = links;
+        self.ipv6_only = ipv6_only;
         let advertised = self.advertised.filter(|(_, expiry)| Instant::now() < *expiry);
         let nat64 = advertised.map(|(prefix, _)| prefix).or(self.resolved).filter(|_| ipv6_only.is_some());
         let first = |state| self.links.iter().find(|link| link.state == state);

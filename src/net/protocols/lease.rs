@@ -155,7 +155,9 @@ impl LeaseTable {
     fn entry(&mut self, peer: PeerId) -> &mut Leased {
         let at = self.peers.iter().position(|leased| leased.peer == peer).unwrap_or(self.peers.len());
         if at == self.peers.len() {
-            let (wakers, dialled, pause) = (Vec::new(), Instant::now(), Duration::ZERO);
+            let wakers = Vec::new();
+            let dialled = Instant::now();
+            let pause = Duration::ZERO;
             self.peers.push(Leased {
                 peer,
                 leases: 0,

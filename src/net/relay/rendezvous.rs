@@ -92,7 +92,8 @@ impl RendezvousPoint {
     pub(crate) fn on_request(&mut self, caller: Caller, bytes: &[u8], most: usize, now: Instant) -> Vec<u8> {
         self.registrations.retain(|one| now < one.until);
         let kind = Fields(bytes).number(1).unwrap_or(REGISTER);
-        let (request, mut response) = (Fields(Fields(bytes).bytes(kind.saturating_add(2))), Vec::new());
+        let request = Fields(Fields(bytes).bytes(kind.saturating_add(2)));
+        let mut response = Vec::new();
         let (result, status_tag, refused) = match kind {
             REGISTER => (self.register(caller, request, most, &mut response, now), 1, &mut self.refused[0]),
             DISCOVER => (self.discover(caller, request, &mut response, now), 3, &mut self.refused[1]),
@@ -116,7 +117,8 @@ impl RendezvousPoint {
         now: Instant,
     ) -> Result<(), Rejection> {
         self.admit(caller, now)?;
-        let (namespace, record) = (namespace(request)?, request.bytes(2));
+        let namespace = namespace(request)?;
+        let record = request.bytes(2);
         let ttl = match request.number(3).unwrap_or(0) {
             _ if namespace.is_empty() => return Err(Rejection::Namespace),
             0 => limits::REGISTRATION_SECONDS,
@@ -161,7 +163,8 @@ impl RendezvousPoint {
         now: Instant,
     ) -> Result<(), Rejection> {
         self.admit(caller, now)?;
-        let (namespace, cookie) = (namespace(request)?, request.bytes(3));
+        let namespace = namespace(request)?;
+        let cookie = request.bytes(3);
         let mut next = match cookie.split_first_chunk() {
             Some((number, rest)) if rest.is_empty() || rest == namespace => u64::from_be_bytes(*number),
             None if cookie.is_empty() => self.first,
@@ -184,7 +187,8 @@ impl RendezvousPoint {
                     1,
                     &register(&one.namespace, &one.record, (one.until - now).as_secs().max(1)),
                 );
-                (next, left) = (one.number + 1, left - 1);
+                next = one.number + 1;
+                left = left - 1;
             }
         }
         write_bytes(response, 2, &[&next.to_be_bytes(), namespace].concat());

@@ -121,7 +121,8 @@ impl Reservations {
             if let ReservationState::Idle(at) = &mut relay.state
                 && relay.addr != addr
             {
-                (relay.addr, *at) = (addr, now);
+                relay.addr = addr;
+                *at = now;
             }
             return;
         }
@@ -315,7 +316,8 @@ impl Reservations {
             let mut host = relay.health.report(HostKind::Relay, addr, due, now);
             let is_idle = idle(&relay) && !is_needed;
             if is_idle && (self.wanted == 0 || !relay.health.is_down()) {
-                (host.state, host.cause) = (HostState::Unused, None);
+                host.state = HostState::Unused;
+                host.cause = None;
             }
             Some(host)
         })
@@ -345,7 +347,8 @@ impl Reservations {
 
 impl KnownRelay {
     fn new(addr: Multiaddr, named: Option<Multiaddr>, now: Instant) -> Self {
-        let (state, delay) = (ReservationState::Idle(now), RETRY.first);
+        let state = ReservationState::Idle(now);
+        let delay = RETRY.first;
         KnownRelay { addr, named, is_for_members: false, state, delay, health: Health::new(now) }
     }
 

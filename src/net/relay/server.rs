@@ -152,7 +152,8 @@ impl Behaviour {
             let is_offered = is_dialable && known.is_member;
             if std::mem::replace(&mut known.is_offered, is_offered) != is_offered {
                 for id in known.connections.keys() {
-                    let (handler, event) = (NotifyHandler::One(*id), HandlerCommand::Serve(is_offered));
+                    let handler = NotifyHandler::One(*id);
+                    let event = HandlerCommand::Serve(is_offered);
                     self.queue.push_back(ToSwarm::NotifyHandler { peer_id: *peer, handler, event });
                 }
             }

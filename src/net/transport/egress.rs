@@ -173,7 +173,8 @@ impl UplinkTable {
             && shared.table.is_internet(from)
             && at == shared.table.active
         {
-            (shared.silence.sent, shared.has_received) = (None, true);
+            shared.silence.sent = None;
+            shared.has_received = true;
         }
     }
 
@@ -206,7 +207,8 @@ impl Exit {
             // `SOL_UDP`, `UDP_SEGMENT` (udp(7)).
             add_control(&mut control, [17, 103], &(size as u16).to_ne_bytes());
         }
-        let (addr, buffers) = (to.into(), [IoSlice::new(bytes)]);
+        let addr = to.into();
+        let buffers = [IoSlice::new(bytes)];
         let message = MsgHdr::new().with_addr(&addr).with_buffers(&buffers).with_control(&control);
         match SockRef::from(socket).sendmsg(&message, 0) {
             // The interface has no GSO.
@@ -242,7 +244,8 @@ pub(crate) fn send_opener(
     let mut control = exit.map(Exit::control).unwrap_or_default();
     // `IPPROTO_IP`, `IP_TTL` (ip(7)); `IPPROTO_IPV6`, `IPV6_HOPLIMIT` (ipv6(7)).
     add_control(&mut control, if to.is_ipv4() { [0, 2] } else { [41, 52] }, &u32::from(hops).to_ne_bytes());
-    let (addr, buffers) = (to.into(), [IoSlice::new(&[0])]);
+    let addr = to.into();
+    let buffers = [IoSlice::new(&[0])];
     let message = MsgHdr::new().with_addr(&addr).with_buffers(&buffers).with_control(&control);
     SockRef::from(socket).sendmsg(&message, 0).map(drop)
 }

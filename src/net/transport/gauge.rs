@@ -102,9 +102,12 @@ impl Gauge {
         let is_hidden = self.is_inbound && received / seconds < limits::SLOW_RATE;
         let goes_on = (is_low || is_slow || is_hidden) && now <= self.slow_at + limits::GAUGE_PAUSE;
         let slow = u8::from(is_slow).saturating_add(if goes_on { self.slow } else { 0 });
-        (self.since, self.before, self.slow) = (now, counters, slow);
+        self.since = now;
+        self.before = counters;
+        self.slow = slow;
         if is_slow {
-            (self.slow_at, self.is_inbound) = (now, is_inbound);
+            self.slow_at = now;
+            self.is_inbound = is_inbound;
         }
         // Acknowledgements get none in return, and they may be all that the receiver of a fast flow sends.
         let is_unanswered = acks == 0 && received / seconds < limits::SLOW_RATE;

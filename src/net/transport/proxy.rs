@@ -111,7 +111,8 @@ impl Proxy {
 
 /// Reads the head and not a byte more: what follows is the peer's.
 pub(crate) async fn read_answer(stream: &mut Unsecured) -> io::Result<()> {
-    let (mut head, mut byte) = (Vec::new(), [0]);
+    let mut head = Vec::new();
+    let mut byte = [0];
     while !head.ends_with(b"\n\r\n") && !head.ends_with(b"\n\n") && head.len() < limits::PROXY_HEAD_BYTES {
         stream.read_exact(&mut byte).await?;
         head.push(byte[0]);
@@ -155,7 +156,8 @@ pub(crate) fn parse(url: &str) -> Result<(ServerName, String), String> {
 
 /// `exempt`: `*`, or domains, addresses and networks with commas or blanks between them. An entry with a port covers only that one.
 pub(crate) fn is_proxied(host: &str, port: u16, exempt: &str) -> bool {
-    let (ip, dotted) = (host.parse::<IpAddr>().ok(), format!(".{host}").to_ascii_lowercase());
+    let ip = host.parse::<IpAddr>().ok();
+    let dotted = format!(".{host}").to_ascii_lowercase();
     let covers = |entry: &str| match ip {
         _ if entry == "*" => true,
         Some(ip) => entry.parse::<Prefix>().is_ok_and(|network| network.contains(ip)),

@@ -113,7 +113,8 @@ where
         if opts.role == Role::Listener {
             return Ok(dial.boxed());
         }
-        let (quic_dials, duration) = (Arc::clone(&self.quic_dials), self.duration);
+        let quic_dials = Arc::clone(&self.quic_dials);
+        let duration = self.duration;
         // Looked up when this is first polled: the swarm begins all dials of a peer before it polls one.
         let head_start = async move {
             smol::future::or(quic_dials.ended(peer), Delay::new(duration)).await;

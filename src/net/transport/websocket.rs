@@ -89,7 +89,8 @@ impl libp2p::Transport for Transport {
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<TransportEvent<Upgrade, io::Error>> {
         while let Some((socket, remote)) = self.handshakes.take_over(cx) {
             let Ok(local) = socket.local_addr() else { continue };
-            let (handshakes, given_up) = (self.handshakes.clone(), self.tcp.given_up.clone());
+            let handshakes = self.handshakes.clone();
+            let given_up = self.tcp.given_up.clone();
             return Poll::Ready(TransportEvent::Incoming {
                 listener_id: ListenerId::next(),
                 upgrade: Box::pin(async move { adopt(socket, remote, &handshakes, given_up) }),
@@ -186,7 +187,8 @@ pub(crate) fn for_mqtt(
 /// Reads up to the empty line, or [`limits::WEBSOCKET_HEAD_BYTES`]. What follows stays in the reader.
 async fn read_head(stream: tcp::Stream) -> io::Result<(BufReader<tcp::Stream>, Vec<u8>)> {
     let mut io = BufReader::with_capacity(limits::WEBSOCKET_READ_BYTES, stream);
-    let (mut head, mut byte) = (Vec::new(), [0]);
+    let mut head = Vec::new();
+    let mut byte = [0];
     while !head.ends_with(b"\r\n\r\n") && head.len() < limits::WEBSOCKET_HEAD_BYTES {
         io.read_exact(&mut byte).await?;
         head.push(byte[0]);

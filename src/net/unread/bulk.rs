@@ -63,7 +63,8 @@ impl Demand {
         let passed = now.saturating_duration_since(*self.since.get_or_insert(now));
         if passed > period {
             self.window = if passed / 8 > period { 0 } else { self.window - self.window / 8 };
-            (self.since, self.read) = (Some(now), 0);
+            self.since = Some(now);
+            self.read = 0;
         }
         self.read = (self.read + bytes).min(limits::BULK_WINDOW / 2);
         self.window = self.window.max(2 * self.read);

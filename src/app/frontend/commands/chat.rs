@@ -31,7 +31,8 @@ pub(in crate::app::frontend) fn parse(line: &str, room: Option<&str>) -> Result<
         )));
     };
     row.check_built()?;
-    let (mut call, mut room) = (Object::command(row.name), room);
+    let mut call = Object::command(row.name);
+    let mut room = room;
     let mut operands = operands(row).peekable();
     let others;
     if features::PRIVATE.is_built {
@@ -63,7 +64,8 @@ fn take_options(row: &Row, mut call: Object, rest: &str) -> Result<(Object, Stri
     if options().next().is_none() {
         return Ok((call, rest.into()));
     }
-    let (mut words, mut others) = (rest.split_whitespace(), Vec::new());
+    let mut words = rest.split_whitespace();
+    let mut others = Vec::new();
     while let Some(word) = words.next() {
         if let Some(option) = options().find(|option| word.strip_prefix("--") == Some(option.field)) {
             let value = if option.is_switch() { None } else { words.next() };

@@ -52,7 +52,8 @@ pub(super) fn invite_in_role(fields: &Fields) -> Result<Command, BadLine> {
     let role = if is_leaf || is_ephemeral { Some(Role::Member) } else { fields.role()? };
     let mut command = invite(fields, role)?;
     if let Command::Invite { terms, name, .. } = &mut command {
-        (terms.is_leaf, terms.is_ephemeral) = (is_leaf, is_ephemeral);
+        terms.is_leaf = is_leaf;
+        terms.is_ephemeral = is_ephemeral;
         if is_ephemeral && (terms.is_once || name.as_ref().is_some_and(|name| name.device().is_some())) {
             return Err(BadLine::new(
                 "bad_value",

@@ -11,8 +11,10 @@ use crate::{
 
 pub(super) fn begin(fields: &Fields) -> Result<Command, BadLine> {
     let size = fields.whole("size")?.try_into().unwrap_or(usize::MAX);
-    let (media_type, name) = (fields.optional("mediaType")?, fields.optional("name")?);
-    let (is_retained, room) = (fields.flag("retain")?, fields.room()?);
+    let media_type = fields.optional("mediaType")?;
+    let name = fields.optional("name")?;
+    let is_retained = fields.flag("retain")?;
+    let room = fields.room()?;
     Ok(Command::Part(Part::Begin(Upload {
         data: Data::new(fields.parsed("subject")?, Vec::new(), is_retained),
         media_type: media_type.unwrap_or_default().into(),
@@ -29,7 +31,8 @@ pub(super) fn append(fields: &Fields) -> Result<Command, BadLine> {
 }
 
 pub(super) fn read(fields: &Fields) -> Result<Command, BadLine> {
-    let (offset, room) = (fields.number("offset")?.unwrap_or(0), fields.parsed("room")?);
+    let offset = fields.number("offset")?.unwrap_or(0);
+    let room = fields.parsed("room")?;
     let large = base64::decode(fields.text("reference")?).and_then(|bytes| Large::decode(&bytes));
     let bad = || BadLine::new("bad_value", "'reference' is not that of an event 'large'".into());
     Ok(Command::Part(Part::Read {
@@ -48,6 +51,7 @@ pub(super) fn save(fields: &Fields) -> Result<Command, BadLine> {
 }
 
 pub(super) fn download(fields: &Fields) -> Result<Command, BadLine> {
-    let (transfer, offset) = (fields.whole("transfer")?, fields.number("offset")?.unwrap_or(0));
+    let transfer = fields.whole("transfer")?;
+    let offset = fields.number("offset")?.unwrap_or(0);
     Ok(Command::Chore(Chore::Download { transfer, offset }))
 }

@@ -42,7 +42,8 @@ pub(super) fn command(fields: &Fields) -> Result<Command, BadLine> {
         Some(wait) if !wait.is_zero() && wait <= limits::PAIRING_CODE_AGE => wait,
         Some(wait) => return Err(bad_wait(&wait.as_secs().to_string())),
     };
-    let (room, roster_name) = (fields.room()?, super::roster::guest(fields)?);
+    let room = fields.room()?;
+    let roster_name = super::roster::guest(fields)?;
     if room.is_none() && roster_name.is_some() {
         return Err(bad("--as gives a name in a private room; name that with --room".into()));
     }

@@ -87,7 +87,8 @@ pub(super) fn guest(fields: &Fields) -> Result<Option<RosterName>, BadLine> {
 
 /// The code of an answer, with what to do with it.
 pub(in crate::app::frontend) fn code(answer: &JsonValue) -> String {
-    let (room, code) = (answer.text("room"), answer.text("code"));
+    let room = answer.text("room");
+    let code = answer.text("code");
     format!(
         "the recovery code of {room} is shown only now:\n  {code}\n  Write it down, and keep it apart from your devices. \
         Whoever has it can read\n  the room, and take it over with 'warren recover {room}'."
@@ -103,11 +104,13 @@ pub(super) fn change_of_leaves(view: &View<'_>) -> Vec<String> {
 
 /// Empty for one member without a name, for which scripts know the words of the template.
 pub(super) fn removal(view: &View<'_>) -> Vec<String> {
-    let (answer, removed) = (view.answer, view.answer.list("removed"));
+    let answer = view.answer;
+    let removed = view.answer.list("removed");
     if removed.iter().any(|device| device.text("role") == "leaf") {
         return change_of_leaves(view);
     }
-    let (owners, has_rights) = (labels(answer.list("owners"), &|_| true), answer.has("hasRights"));
+    let owners = labels(answer.list("owners"), &|_| true);
+    let has_rights = answer.has("hasRights");
     if removed.is_empty()
         || owners.is_empty() && !removed.iter().any(|device| device.has("name")) && !view.is_terminal
     {
@@ -171,7 +174,8 @@ fn recover(fields: &Fields) -> Result<Command, BadLine> {
 }
 
 fn members(view: &View<'_>) -> Vec<String> {
-    let (answer, mut lines) = (view.answer, Vec::new());
+    let answer = view.answer;
+    let mut lines = Vec::new();
     let room = answer.text("room");
     for (list, heading) in [
         ("devices", "members of"),
@@ -216,8 +220,8 @@ pub(super) fn entry(one: &JsonValue) -> String {
         _ if one.text("role") == "leaf" && !one.has("backlog") => (label(one), Some("removed".into())),
         _ => (label(one), time("lastSeenMs", "last seen ").or(Some("not seen here".into()))),
     };
-    let (when, old) =
-        (when.unwrap_or("until revoked".into()), if one.has("old") { ", before 0.4" } else { "" });
+    let when = when.unwrap_or("until revoked".into());
+    let old = if one.has("old") { ", before 0.4" } else { "" };
     let kind = ["once", "ephemeral"]
         .into_iter()
         .find(|kind| one.has(kind))

@@ -44,7 +44,8 @@ pub(super) const EXPORT: Row = variant_of("search", build)
 
 fn build(fields: &Fields) -> Result<Command, BadLine> {
     let bad = |why| BadLine::new("bad_value", why);
-    let (typed, most) = (fields.optional("words")?.unwrap_or_default(), limits::SEARCH_WORD_BYTES);
+    let typed = fields.optional("words")?.unwrap_or_default();
+    let most = limits::SEARCH_WORD_BYTES;
     if typed.len() > most {
         return Err(bad(format!("'{}' has more than {most} bytes; search for fewer words", quote(typed))));
     }

@@ -54,7 +54,8 @@ pub(super) const JOIN: Row = command("join", |f| f.join())
 pub(super) const HISTORY: Row = command("history", |f| {
     let room = f.room()?;
     let limit = f.number("limit")?.unwrap_or(limits::HISTORY_SHOWN as u64);
-    let (before, wanted) = (f.number("before")?, f.earlier()?);
+    let before = f.number("before")?;
+    let wanted = f.earlier()?;
     // Only their bytes limit the retained values.
     let most = if matches!(wanted, Earlier::Last(_)) { usize::MAX } else { limits::HISTORY_SHOWN_MOST };
     Ok(Command::History { room, limit: limit.min(most as u64) as usize, before, wanted, page: f.paging() })
@@ -279,7 +280,8 @@ pub(super) static TABLE: &[Row] = &[
         .needs(TRANSFERS),
     command("send_copy", |f| {
         let details = f.upload_details()?;
-        let (size, peer) = (if details.has_more { u64::MAX } else { f.whole("size")? }, f.peer()?);
+        let size = if details.has_more { u64::MAX } else { f.whole("size")? };
+        let peer = f.peer()?;
         Ok(Command::File(FileCommand::SendCopy { size, peer, name: f.text("name")?.into() }, details))
     })
     .needs(TRANSFERS),

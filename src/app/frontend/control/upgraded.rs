@@ -57,7 +57,8 @@ impl UpgradedClient {
                 return self.open(peer, service).await;
             }
             Upgrade::Open(peer, service) => {
-                let (peer, socket) = (self.resolve(peer).await?, self.socket.clone());
+                let peer = self.resolve(peer).await?;
+                let socket = self.socket.clone();
                 let greeting = json::upgraded(&peer, None) + "\n";
                 return self
                     .ask(TunnelCommand::Open(OpenChannel { peer, service, socket, greeting }))
@@ -84,7 +85,8 @@ impl UpgradedClient {
 
     /// A Unix socket shows no reset, so only the last answer tells the client that it has all data.
     async fn open(&self, peer: PeerId, service: Service) -> Result<(), Refusal> {
-        let (mut client, mut sockets) = (self.watch()?, Vec::new());
+        let mut client = self.watch()?;
+        let mut sockets = Vec::new();
         self.greet(&peer, None);
         read(&mut client, &mut sockets).await;
         let socket = Arc::new(sockets.pop().ok_or_else(no_socket)?);

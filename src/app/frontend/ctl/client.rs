@@ -182,7 +182,8 @@ impl ControlClient {
 
     /// Sends commands in one write, so that the node handles them without a pause, and waits for the answer to the first.
     pub(super) fn ask_together(&mut self, commands: &[Object]) -> Result<ReceivedLine, CtlError> {
-        let (mut lines, first) = (String::new(), self.asked + 1);
+        let mut lines = String::new();
+        let first = self.asked + 1;
         for command in commands {
             self.asked += 1;
             lines += &command.clone().number("id", self.asked).line();
@@ -409,7 +410,8 @@ impl ControlClient {
 
     /// Reads a line, however slowly it comes within the patience since `began`; `None` at the end.
     fn read(&mut self, began: Instant) -> Result<Option<ReceivedLine>, CtlError> {
-        let (mut line, patience) = (Vec::new(), self.patience);
+        let mut line = Vec::new();
+        let patience = self.patience;
         loop {
             if self.stream.buffer().is_empty() {
                 // The system refuses a time of 0.

@@ -87,7 +87,8 @@ impl CursorFile {
     }
 
     fn read(&mut self) -> io::Result<Option<Cursor>> {
-        let (mut bytes, most) = (Vec::new(), 2 * limits::CURSOR_FILE_BYTES);
+        let mut bytes = Vec::new();
+        let most = 2 * limits::CURSOR_FILE_BYTES;
         self.file.try_clone()?.take(most as u64).read_to_end(&mut bytes)?;
         let text = crate::base::text_input::decode(&bytes);
         match text.strip_prefix(self.head.as_str()) {
@@ -136,8 +137,8 @@ fn parse(words: &str) -> io::Result<Cursor> {
 
 /// Fails if the file is missing because its disk is. A new cursor would skip the lines that the old one has not passed.
 fn check_disk(path: &Path) -> io::Result<()> {
-    let (mut note, dir) =
-        (MountNote::read(home_state_dir().map(|dir| dir.join("cursor-disks"))), durable::dir_of(path));
+    let mut note = MountNote::read(home_state_dir().map(|dir| dir.join("cursor-disks")));
+    let dir = durable::dir_of(path);
     if !store::exists(path)
         && let Some(point) = note.missing_disk(dir)?
     {

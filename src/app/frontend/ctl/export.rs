@@ -160,7 +160,8 @@ impl Export {
     fn fetch(&mut self, attachment: &JsonValue, mut file: File, path: &Path) -> Result<(), CtlError> {
         let read =
             Object::command("read").text("room", attachment.text("room")).flag("stored", self.is_alone);
-        let (read, mut offset) = (read.text("reference", attachment.text("reference")), 0);
+        let read = read.text("reference", attachment.text("reference"));
+        let mut offset = 0;
         let _waiting = waiting(&"an attachment");
         while Some(offset as f64) < attachment.number("size") {
             let answer = self.client.ask(&read.clone().number("offset", offset))?.value;
@@ -200,8 +201,8 @@ fn in_order(page: &JsonValue) -> Vec<&JsonValue> {
 /// Copies pages of these lengths, the last one first. The copy gets its name when it is complete.
 fn reverse(pages: &File, lengths: &[usize], path: &Path) -> io::Result<()> {
     let partial = path.with_file_name([MESSAGES, ".part"].concat());
-    let (mut file, mut offset) =
-        (create(&partial)?, lengths.iter().map(|length| *length as u64).sum::<u64>());
+    let mut file = create(&partial)?;
+    let mut offset = lengths.iter().map(|length| *length as u64).sum::<u64>();
     for length in lengths.iter().rev() {
         let mut page = vec![0; *length];
         offset -= *length as u64;

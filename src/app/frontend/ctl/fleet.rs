@@ -136,11 +136,11 @@ impl Addressee {
             Command::Status | Command::Nat | Command::Peers | Command::Rooms | Command::Reload
         );
         let fleet = connect(self.control.clone())?.fleet(or_members)?;
-        let (nodes, this, call) = (fleet.list("nodes"), self.clone(), call.clone());
-        let (local, time) = (
-            nodes.first().map(|node| node.text("peerId").to_owned()),
-            self.time.unwrap_or(limits::FLEET_TIMEOUT),
-        );
+        let nodes = fleet.list("nodes");
+        let this = self.clone();
+        let call = call.clone();
+        let local = nodes.first().map(|node| node.text("peerId").to_owned());
+        let time = self.time.unwrap_or(limits::FLEET_TIMEOUT);
         let ask = move |peer: String| {
             let peer = (Some(&peer) != local.as_ref()).then_some(peer);
             Addressee { is_all: peer.is_some(), peer, time: Some(time + limits::FLEET_GRACE), ..this }
@@ -178,10 +178,13 @@ pub(super) fn ask_each<T: Send + 'static>(
     let no_thread = |e| CtlError::Failed(format!("the system refuses a thread ({e})"));
     start_reactor().map_err(no_thread)?;
     let _waiting = waiting(&"the other nodes of the fleet");
-    let (mut unasked, mut asked, mut failed) = (nodes.iter(), VecDeque::new(), Vec::new());
+    let mut unasked = nodes.iter();
+    let mut asked = VecDeque::new();
+    let mut failed = Vec::new();
     loop {
         for node in unasked.by_ref().take(limits::FLEET_AT_ONCE - asked.len()) {
-            let (ask, peer) = (ask.clone(), node.text("peerId").to_owned());
+            let ask = ask.clone();
+            let peer = node.text("peerId").to_owned();
             asked.push_back((
                 node,
                 Instant::now() + time,

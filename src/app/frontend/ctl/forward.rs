@@ -75,7 +75,8 @@ pub(crate) fn forward_port(args: Forward, start: Start<'_>) -> Result<(), CtlErr
         }
         answer => answer,
     }?;
-    let (id, listen) = (answer.value.text("peerId"), answer.value.text("listen"));
+    let id = answer.value.text("peerId");
+    let listen = answer.value.text("listen");
     print_progress(&if args.json { answer.line } else { format!("forwarding {listen} to {port} at {id}") })?;
     // A nickname may mean another peer after a restart.
     let upgrade =
@@ -123,7 +124,8 @@ pub(super) fn find_again(
 
 /// The command line of an `ssh` that reaches the peer through `warren forward --stdio`. No port is open to other users.
 pub(crate) fn ssh_arguments(args: Ssh) -> Result<Vec<String>, CtlError> {
-    let (mut words, mut at) = (args.peer, 0);
+    let mut words = args.peer;
+    let mut at = 0;
     while let Some(count @ 1..) = words.get(at).map(|word| ssh_option_words(word)) {
         at += count;
     }

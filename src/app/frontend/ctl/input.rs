@@ -38,7 +38,8 @@ impl InputLines {
     pub(super) fn new(is_data: bool, is_escaped: bool) -> Result<Self, CtlError> {
         let most = if is_data { LARGE_BYTES } else { TEXT_BYTES };
         let mut splitter = Splitter::new(most);
-        (splitter.is_data, splitter.is_escaped) = (is_data, is_escaped);
+        splitter.is_data = is_data;
+        splitter.is_escaped = is_escaped;
         let input = standard().map_err(CtlError::Stdio)?;
         Ok(InputLines { input, splitter, number: 0, most, ahead: None, unescaped: Vec::new() })
     }
@@ -80,7 +81,8 @@ impl InputLines {
     /// Reads what is there, until nothing comes for a moment. Returns the number of lines, and whether there are more: some
     /// inputs never end.
     pub(super) fn count_rest(&mut self) -> (usize, bool) {
-        let (mut lines, give_up) = (0, Instant::now() + limits::PUBLISH_COUNT);
+        let mut lines = 0;
+        let give_up = Instant::now() + limits::PUBLISH_COUNT;
         let pause = Timespec { tv_sec: 0, tv_nsec: 100_000_000 };
         while Instant::now() < give_up {
             if let Some(line) = self.splitter.next() {

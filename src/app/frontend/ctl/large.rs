@@ -99,7 +99,8 @@ impl Backlog {
         deadline: Option<Instant>,
     ) -> Result<Fetched, CtlError> {
         let read = Object::command("read").text("room", event.text("room")).flag("pause", true);
-        let (read, mut bytes) = (read.text("reference", event.text("reference")), Vec::new());
+        let read = read.text("reference", event.text("reference"));
+        let mut bytes = Vec::new();
         loop {
             client.tell(read.clone().number("offset", bytes.len()))?;
             let deadline = deadline.map(|deadline| deadline.max(Instant::now() + limits::PART_GRACE));

@@ -18,7 +18,8 @@ use crate::{
 
 /// Sends a message, and prints its state; with `--wait` also the next one.
 pub(super) fn send(job: &Job<'_>) -> Result<(), CtlError> {
-    let (json, peer) = (job.is_json, job.words("peer").concat());
+    let json = job.is_json;
+    let peer = job.words("peer").concat();
     let wait = seconds("wait", job.words("wait").pop())?;
     limit_first_answer(wait);
     peer.parse::<PeerName>()?;
@@ -35,7 +36,8 @@ pub(super) fn send(job: &Job<'_>) -> Result<(), CtlError> {
     };
     show(&sent)?;
     let Some(wait) = wait else { return Ok(()) };
-    let (deadline, wait) = (Instant::now().checked_add(wait), wait.as_secs());
+    let deadline = Instant::now().checked_add(wait);
+    let wait = wait.as_secs();
     let _waiting = waiting(&format_args!("{peer} to receive it, for up to {wait} s"));
     // A closed output must not end the wait.
     let never_closed = File::open("/dev/null").map_err(CtlError::Stdio)?;

@@ -182,8 +182,8 @@ fn confirm_leaving(room: &Room, client: &mut ControlClient) -> Result<(), CtlErr
     if count == 0 {
         return Ok(());
     }
-    let (prompt, mut line) =
-        (format!("Leave '{room}', and delete {}? [y/N] ", text::only_copies(count)), String::new());
+    let prompt = format!("Leave '{room}', and delete {}? [y/N] ", text::only_copies(count));
+    let mut line = String::new();
     write(prompt).and_then(|()| io::stdin().read_line(&mut line)).map_err(CtlError::Stdio)?;
     if answer(&line) == Some(true) {
         Ok(())
@@ -275,7 +275,9 @@ fn listen(job: &Job<'_>) -> Result<(), CtlError> {
     for room in job.words("room") {
         rooms.push(Room::read(room)?);
     }
-    let (json, has_own, has_names) = (job.is_json, job.has("own"), job.has("names"));
+    let json = job.is_json;
+    let has_own = job.has("own");
+    let has_names = job.has("names");
     let mut client = job.node.connect()?;
     client.ask(&Object::command("listen"))?;
     let status = client.ask(&Object::command("whoami"))?.value;

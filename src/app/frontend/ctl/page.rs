@@ -37,7 +37,8 @@ pub(crate) fn print_page(args: Page) -> Result<(), CtlError> {
     }
     let nat = client.ask(&Object::command("nat"))?.value;
     let is_proven = ["reachable", "partly"].contains(&nat.text("verdict"));
-    let (peer, listening) = (status.text("peerId"), status.texts("listening"));
+    let peer = status.text("peerId");
+    let listening = status.texts("listening");
     if !addrs.iter().any(|addr| leads_in(addr, peer, &listening, is_proven)) {
         print_error(LOCAL_ONLY);
     }

@@ -184,7 +184,8 @@ type ReadyLines = VecDeque<Result<(usize, Vec<u8>), CtlError>>;
 impl Publisher {
     fn send_lines(&mut self, keeps_going: bool, is_escaped: bool) -> Result<(), CtlError> {
         let mut lines = InputLines::new(self.subject.is_some(), is_escaped)?;
-        let (mut ready, mut failed) = (ReadyLines::new(), 0);
+        let mut ready = ReadyLines::new();
+        let mut failed = 0;
         loop {
             let mut bytes: usize = ready.iter().flatten().map(|(_, line)| line.len()).sum();
             while (ready.is_empty()
@@ -232,7 +233,9 @@ impl Publisher {
     /// Gives the node as many of the lines behind those in flight as fit a command. Returns whether it has.
     fn launch(&mut self, ready: &ReadyLines) -> Result<bool, CtlError> {
         let subject = self.subject.as_ref().map_or("", Subject::as_str);
-        let (mut texts, mut filled, mut json_bytes) = (Vec::new(), 0, 0);
+        let mut texts = Vec::new();
+        let mut filled = 0;
+        let mut json_bytes = 0;
         // The lines of the envelopes that are full.
         let mut whole = 0;
         let flying = self.flights.iter().sum();
@@ -240,9 +243,11 @@ impl Publisher {
             let size = series::Value { subject, bytes: line, ..Default::default() }.size();
             let is_plain = scan::plain_length(line, *b"\"\\\x7f", false) == line.len();
             if series::BATCH.len() + filled + size >= limits::TEXT_BYTES {
-                (whole, filled) = (texts.len(), 0);
+                whole = texts.len();
+                filled = 0;
             }
-            (filled, json_bytes) = (filled + size, json_bytes + if is_plain { size } else { 6 * size });
+            filled = filled + size;
+            json_bytes = json_bytes + if is_plain { size } else { 6 * size };
             match str::from_utf8(line) {
                 Ok(text)
                     if filled <= limits::TEXT_BYTES
@@ -278,7 +283,8 @@ impl Publisher {
     fn send_together(&mut self, ready: &mut ReadyLines) -> Result<bool, CtlError> {
         while self.flights.len() < self.window && self.launch(ready)? {}
         let Some(count) = self.flights.pop_front() else { return Ok(false) };
-        let (began, expected) = (Instant::now(), self.sent + count);
+        let began = Instant::now();
+        let expected = self.sent + count;
         self.client.asked += 1;
         let (answer, refusal) = match self.client.next_answer() {
             Ok(answer) => (answer.value, None),
@@ -288,7 +294,8 @@ impl Publisher {
             Err(e) => return Err(e),
         };
         // It prints what the node would have answered to each line.
-        let (mut printed, mut sent) = (String::new(), answer.number("sent").unwrap_or_default() as usize);
+        let mut printed = String::new();
+        let mut sent = answer.number("sent").unwrap_or_default() as usize;
         for id in answer.text("messageIds").split_terminator(' ') {
             if self.is_json {
                 let ok = Object::event("ok")
@@ -357,7 +364,8 @@ impl Publisher {
             Some(subject) => Content::Data(Data::new(subject, bytes, self.is_retained)),
             None => Content::Text(String::from_utf8_lossy(&bytes).into_owned()),
         };
-        let (give_up, mut alone) = (Instant::now() + self.wait, None);
+        let give_up = Instant::now() + self.wait;
+        let mut alone = None;
         loop {
             let began = Instant::now();
             let is_impatient = give_up < began + PUBLISH_PATIENCE;
@@ -380,7 +388,8 @@ impl Publisher {
                 );
             }
             if (is_alone || is_opening && !self.was_closed) && Instant::now() < give_up {
-                let (room, seconds) = (&self.room, self.wait.as_secs());
+                let room = &self.room;
+                let seconds = self.wait.as_secs();
                 alone.get_or_insert_with(|| {
                     waiting(&format_args!("a member of '{room}', for up to {seconds} s"))
                 });
@@ -449,7 +458,8 @@ fn read(path: String, text: Option<&String>, is_data: bool) -> Result<Vec<u8>, C
     if let Some(text) = text {
         return Err(CtlError::TwoTexts(text.clone()));
     }
-    let (mut bytes, most) = (Vec::new(), if is_data { LARGE_BYTES } else { limits::TEXT_BYTES });
+    let mut bytes = Vec::new();
+    let most = if is_data { LARGE_BYTES } else { limits::TEXT_BYTES };
     let file =
         if path == "-" { input::standard() } else { File::open(crate::base::files::os_text::decode(&path)) };
     // A text in UTF-16 has up to twice the bytes, and a mark.

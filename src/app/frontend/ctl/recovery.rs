@@ -57,7 +57,8 @@ pub(super) fn recover(job: &Job<'_>) -> Result<(), CtlError> {
     }
     let wait = seconds("wait", job.words("wait").pop())?.unwrap_or(limits::RECOVERY_WAIT);
     super::client::limit_first_answer(Some(wait));
-    let (mut client, asked) = (job.node.connect()?, Asked::bare(job.row));
+    let mut client = job.node.connect()?;
+    let asked = Asked::bare(job.row);
     let mut call = job.row.call(job.row.name, job.values).map_err(usage)?.show("code", &read_code()?);
     let mut preview = call.clone().flag("preview", true);
     for option in ["remove", "keep"] {
@@ -118,7 +119,8 @@ fn ask_when_open(
     wait: Duration,
 ) -> Result<ReceivedLine, CtlError> {
     let is_closed = |answer: &_| matches!(answer, Err(CtlError::Refused(refusal)) if refusal.is("closed"));
-    let (answer, began) = (client.ask(preview), Instant::now());
+    let answer = client.ask(preview);
+    let began = Instant::now();
     if !is_closed(&answer) {
         return answer;
     }

@@ -139,8 +139,8 @@ fn exchange(
     request: &[u8],
     time: Duration,
 ) -> Result<Vec<u8>, CtlError> {
-    let (deadline, place) =
-        (Deadline { at: Instant::now() + time, watched: None }, format!("'{service}' at {peer}"));
+    let deadline = Deadline { at: Instant::now() + time, watched: None };
+    let place = format!("'{service}' at {peer}");
     client.open(peer, service, time).map_err(|e| match e {
         // As for a late response, the exit code is 1: the node on this machine works.
         CtlError::Broken(e) if PeerSilent::is(&e) => CtlError::Failed(e.to_string()),
@@ -264,7 +264,8 @@ impl Server {
     fn work(&self) -> io::Result<()> {
         loop {
             (&self.node).write_all(b"\n")?;
-            let (mut peer, mut sockets) = ([0; PEER_ID_CHARS], Vec::new());
+            let mut peer = [0; PEER_ID_CHARS];
+            let mut sockets = Vec::new();
             let length = passing::take(self.node.as_fd(), &mut peer, &mut sockets)?;
             // Without a socket the node has ended, or this process has too many files. The next write tells.
             if let Some(socket) = sockets.first() {

@@ -250,7 +250,8 @@ impl Subscriber {
         // Each line of a joined event is a message.
         let most = message.number("lines").map_or(1, |lines| lines as usize);
         let wanted = self.count.map_or(most, |count| count - self.printed);
-        let (mut bytes, mut count) = (Vec::new(), 0);
+        let mut bytes = Vec::new();
+        let mut count = 0;
         for words in display::words(message).splitn(most, '\n').take(wanted) {
             let payload = binary.as_deref().unwrap_or(words.as_bytes());
             bytes.extend_from_slice(heading.as_bytes());
@@ -285,7 +286,8 @@ impl Subscriber {
             Fetched::Lost(why) => Some(why),
             Fetched::Interrupted => None,
         };
-        let (subject, reason) = (event.text("subject"), why.as_deref().unwrap_or("it has not arrived yet"));
+        let subject = event.text("subject");
+        let reason = why.as_deref().unwrap_or("it has not arrived yet");
         let text = format!("a value of '{}/{subject}' is missing: {reason}", self.room);
         if self.is_json && why.is_some() {
             let gap = renamed(r#""event":"gap""#).number("count", 1).text("message", &text);
@@ -308,7 +310,8 @@ impl Subscriber {
         if self.file.is_none() {
             return write(bytes).map(|()| true).map_err(CtlError::Stdio);
         }
-        let (mut is_begun, mut give_up) = (false, None);
+        let mut is_begun = false;
+        let mut give_up = None;
         for piece in bytes.chunks(limits::OUTPUT_PIECE_BYTES) {
             if !self.client.wait(Awaited::Output, stdout(), self.deadline.filter(|_| !is_begun))? {
                 let give_up = *give_up.get_or_insert(Instant::now() + limits::OUTPUT_GRACE);

@@ -47,7 +47,8 @@ use crate::{
 
 /// Offers files, and waits until the peer has them. One that fails does not hold up the others.
 pub(super) fn send(job: &Job<'_>) -> Result<(), CtlError> {
-    let (peer, paths) = (job.words("peer").concat(), job.words("file"));
+    let peer = job.words("peer").concat();
+    let paths = job.words("file");
     if paths.is_empty() || paths.len() > 1 && job.has("name") {
         return Err(CtlError::Usage(
             "name a file or folder, or - for standard input; with --name, only one".into(),
@@ -61,7 +62,9 @@ pub(super) fn send(job: &Job<'_>) -> Result<(), CtlError> {
         ));
     }
     peer.parse::<PeerName>()?;
-    let (mut queue, mut small, mut failure) = (Vec::new(), Vec::new(), None);
+    let mut queue = Vec::new();
+    let mut small = Vec::new();
+    let mut failure = None;
     for path in paths.into_iter().rev() {
         match examine(path) {
             Ok((_, Some(0..=limits::BUNDLED_FILE_BYTES))) if name_of(path).len() <= FILE_NAME_BYTES => {
@@ -124,8 +127,8 @@ struct Sender<'a> {
 impl Sender<'_> {
     /// Sends many small files as one transfer. Returns `false` if they have to go one by one.
     fn send_bundle(&mut self, paths: Vec<String>) -> Result<bool, CtlError> {
-        let (name, traits) =
-            (format!("{} files", paths.len()), Traits { kind: Kind::Bundle, modified: None });
+        let name = format!("{} files", paths.len());
+        let traits = Traits { kind: Kind::Bundle, modified: None };
         match self.upload(&name, &name, traits, None, &mut Packer::bundle(paths)) {
             Err(CtlError::Refused(_) | CtlError::File { .. }) => return Ok(false),
             result => result?,
@@ -147,7 +150,8 @@ impl Sender<'_> {
     fn offer(&mut self, given: &str) -> Result<(), CtlError> {
         let failed = |e: io::Error| failed(given, &e);
         let (traits, size) = examine(given).map_err(failed)?;
-        let (job, is_folder) = (self.job, traits.kind == Kind::Folder);
+        let job = self.job;
+        let is_folder = traits.kind == Kind::Folder;
         // Paths of open descriptors mean something else to the node.
         let is_own = given.starts_with("/dev/fd/") || given.starts_with("/proc/");
         if (is_folder || size.is_some()) && !(is_own || job.has("copy") || job.has("name")) {
@@ -204,7 +208,8 @@ impl Sender<'_> {
             Some(size) => command.number("size", size),
             None => command.flag("more", true),
         })?;
-        let (number, mut buffer) = (number(&answer), vec![0; limits::UPLOAD_BYTES]);
+        let number = number(&answer);
+        let mut buffer = vec![0; limits::UPLOAD_BYTES];
         while left != Some(0) {
             let most = left.unwrap_or(u64::MAX).min(buffer.len() as u64) as usize;
             let count = match source.read(&mut buffer[..most]) {
@@ -249,7 +254,8 @@ impl Sender<'_> {
     fn poll(&mut self) -> Result<(), CtlError> {
         // Events would be no basis: a client that lags loses them. The pause adds little to the time of a transfer.
         std::thread::sleep((self.changed.elapsed() / 32).clamp(TRANSFER_REPORT / 50, TRANSFER_REPORT));
-        let (answer, mut progress) = (self.client.ask(&Object::command("files"))?, None);
+        let answer = self.client.ask(&Object::command("files"))?;
+        let mut progress = None;
         let mut is_running = false;
         show_progress("");
         for (number, given) in std::mem::take(&mut self.open) {

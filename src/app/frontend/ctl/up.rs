@@ -295,7 +295,8 @@ impl Setup {
     fn start_under_procd(&self) -> Result<PathBuf, CtlError> {
         let mut words = vec![INIT_SCRIPT, "up"];
         self.given().into_iter().for_each(|(name, value)| words.extend([name, value]));
-        let (output, errors) = (io::stdout(), io::stderr());
+        let output = io::stdout();
+        let errors = io::stderr();
         self.service.run(&words, if self.args.json { errors.as_fd() } else { output.as_fd() })?;
         Ok(self.service.socket().unwrap_or_default())
     }
@@ -390,7 +391,8 @@ impl Setup {
 
     /// `names`: those of the options in the file. What the user has chosen there stays.
     fn missing_lines(&self, names: &[String], stored: &Config) -> Result<Vec<String>, CtlError> {
-        let (options, mut lines) = (&ReadOptions::of(&stored.source).all, Vec::new());
+        let options = &ReadOptions::of(&stored.source).all;
+        let mut lines = Vec::new();
         let has = |any: &[&str]| names.iter().any(|name| any.contains(&name.trim_start_matches("no-")));
         if !has(&["remember"]) {
             lines.push("remember".into());
@@ -480,7 +482,9 @@ impl Setup {
         invitation: Option<Invitation>,
         socket: String,
     ) -> Result<(), CtlError> {
-        let (control, json, code) = (Some(socket), self.args.json, self.args.invitation.clone());
+        let control = Some(socket);
+        let json = self.args.json;
+        let code = self.args.invitation.clone();
         let Some(invitation) = invitation else {
             if !code.is_empty() {
                 let before = client.ask(&Object::command("whoami"))?.value;

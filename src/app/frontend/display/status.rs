@@ -25,8 +25,10 @@ const BRIEF: &str = "verdict,fault,advice,waiting,overdue,node,private,public,no
 mainline,relay,bootstrap,up,messages,external,listening";
 
 pub(in crate::app::frontend) fn status(view: &View<'_>) -> Vec<String> {
-    let (status, line) = (view.answer, |(name, value): (&str, String)| format!("{name:<12}{value}"));
-    let (node, mut rows) = (format!("{} ({})", status.text("nick"), status.text("peerId")), rows(status));
+    let status = view.answer;
+    let line = |(name, value): (&str, String)| format!("{name:<12}{value}");
+    let node = format!("{} ({})", status.text("nick"), status.text("peerId"));
+    let mut rows = rows(status);
     if !features::CONTROL.is_built || !view.is_terminal {
         return [node].into_iter().chain(rows.into_iter().map(line)).collect();
     }
@@ -38,7 +40,8 @@ pub(in crate::app::frontend) fn status(view: &View<'_>) -> Vec<String> {
         !(*name == "advice" && is_repeated || *name == "listening" && has_other && is_loopback(value))
     });
     rows.extend([("verdict", summary(status)), ("node", node)]);
-    let (mut lines, mut height) = (Vec::new(), 0);
+    let mut lines = Vec::new();
+    let mut height = 0;
     for wanted in BRIEF.split(',') {
         for (name, value) in rows.iter().filter(|(name, _)| *name == wanted).take(ROWS_OF_KIND) {
             let text = line((name, value.clone()));
@@ -89,7 +92,8 @@ fn rows(status: &JsonValue) -> Vec<(&str, String)> {
     row("rooms", or_none(status.texts("rooms").join(", ")));
     // A node of 0.2 does not say it.
     if status.has("privateRooms") {
-        let (private, mut public) = (status.texts("privateRooms"), status.texts("rooms"));
+        let private = status.texts("privateRooms");
+        let mut public = status.texts("rooms");
         public.retain(|room| !private.contains(room));
         row("private", or_none(private.join(", ")));
         row("public", or_none(public.join(", ")));
@@ -103,7 +107,8 @@ fn rows(status: &JsonValue) -> Vec<(&str, String)> {
     row("connected", format!("{}; in the address book: {}", count("connections"), count("knownPeers")));
     row("messages", format!("{} sent, {} received", count("sent"), count("delivered")));
     if count("todayBytesOut") > 0.0 {
-        let (from, to) = (count("todayBytesIn"), count("todayBytesOut"));
+        let from = count("todayBytesIn");
+        let to = count("todayBytesOut");
         row("today", format!("{from} bytes from the Internet, {to} to it"));
     }
     row("not shown", or_none(not_shown(status)));

@@ -149,7 +149,8 @@ impl Fields {
     pub(in crate::app::frontend) fn lines(&self) -> Result<Vec<Content>, BadLine> {
         let subject: Option<Subject> =
             self.optional("subject")?.map(|word| value("subject", word)).transpose()?;
-        let (text, mut lines) = (self.text("text")?, Vec::new());
+        let text = self.text("text")?;
+        let mut lines = Vec::new();
         for line in text.split('\n') {
             if lines.len() == BATCH_LINES {
                 return Err(bad_value("text", text, &format!("it has more than {} lines", BATCH_LINES)));

@@ -25,7 +25,8 @@ pub(super) fn reference(object: Object, large: &Large) -> Object {
 
 /// The lists of an answer to `history`. The `index` of a large value is its place among those of both.
 pub(super) fn history(ok: Object, messages: &[Message]) -> Object {
-    let (mut small, mut large) = (Vec::new(), Vec::new());
+    let mut small = Vec::new();
+    let mut large = Vec::new();
     for (index, one) in messages.iter().enumerate() {
         match one.content.data().is_some_and(Data::is_large) {
             true => large.push(message(Object::event("large"), one).number("index", index).line()),

@@ -132,7 +132,8 @@ fn linked(object: Object, message: &Message, links: &Links) -> Object {
 /// The lines of a batch as one text, if they have one subject, and are texts without line breaks.
 fn join(content: &Content) -> Option<Content> {
     let batch = content.batch()?;
-    let (mut bytes, mut subject) = (Vec::with_capacity(batch.bytes.len()), None);
+    let mut bytes = Vec::with_capacity(batch.bytes.len());
+    let mut subject = None;
     for value in batch.values() {
         if *subject.get_or_insert(value.subject) != value.subject || value.bytes.contains(&b'\n') {
             return None;

@@ -77,9 +77,11 @@ fn memory_usage(object: Object) -> Object {
 
 /// The bytes of the heap, in all and by subsystem.
 pub(super) fn heap(object: Object) -> Object {
-    let (mut parts, mut all) = (Object::new(), 0);
+    let mut parts = Object::new();
+    let mut all = 0;
     for (name, bytes) in accounts::totals() {
-        (parts, all) = (parts.number(name, bytes), all + bytes);
+        parts = parts.number(name, bytes);
+        all = all + bytes;
     }
     if features::METRICS.is_built && all > 0 {
         object.number("heapBytes", all).raw("heap", &parts.line())

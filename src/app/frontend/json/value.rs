@@ -36,7 +36,10 @@ pub(super) fn number_text<'a>(object: &'a str, name: &str) -> &'a str {
     if name == "id" && rest.ends_with(",\"id\":") {
         return &object[rest.len()..object.len() - 1];
     }
-    let (mut depth, mut start, mut is_meant, mut number) = (0, 0, false, "");
+    let mut depth = 0;
+    let mut start = 0;
+    let mut is_meant = false;
+    let mut number = "";
     for (at, byte) in Syntax::of(object) {
         match byte {
             b':' if depth == 1 => {
@@ -62,7 +65,9 @@ pub(super) fn number_text<'a>(object: &'a str, name: &str) -> &'a str {
 /// tinyjson checks them one element at a time, so that it never holds more than a few values.
 fn emptied(text: &str) -> Option<String> {
     // `open` has the positions in `kept` of the brackets that are not closed yet.
-    let (mut kept, mut open, mut copied) = (String::new(), Vec::new(), 0);
+    let mut kept = String::new();
+    let mut open = Vec::new();
+    let mut copied = 0;
     for (at, byte) in Syntax::of(text) {
         let is_opening = matches!(byte, b'[' | b'{');
         if !is_opening && (open.len() < 2 || !matches!(byte, b'0'..=b'9' | b',' | b']' | b'}')) {
@@ -140,7 +145,8 @@ struct Shape {
 
 impl Shape {
     fn of(text: &str) -> Self {
-        let (mut depth, mut shape) = (0_usize, Shape::default());
+        let mut depth = 0_usize;
+        let mut shape = Shape::default();
         for (_, byte) in Syntax::of(text) {
             match byte {
                 b'[' | b'{' => depth += 1,
@@ -215,7 +221,8 @@ fn plain_length(text: &str) -> usize {
 /// Parses what nearly all lines are, several times as fast as tinyjson: an object of strings, flags and small numbers, without
 /// white space or rare escapes. `None` says nothing about the text.
 fn flat(text: &str) -> Option<JsonValue> {
-    let (mut rest, mut fields) = (text.strip_prefix('{')?, HashMap::with_capacity(14));
+    let mut rest = text.strip_prefix('{')?;
+    let mut fields = HashMap::with_capacity(14);
     for _ in 0..limits::COMMAND_COMMAS {
         let name = take_string(&mut rest)?;
         rest = rest.strip_prefix(':')?;
@@ -240,7 +247,8 @@ fn flat(text: &str) -> Option<JsonValue> {
 }
 
 fn take_string(text: &mut &str) -> Option<String> {
-    let (mut rest, mut string) = (text.strip_prefix('"')?, String::new());
+    let mut rest = text.strip_prefix('"')?;
+    let mut string = String::new();
     loop {
         let plain;
         (plain, rest) = rest.split_at(plain_length(rest));

@@ -57,7 +57,8 @@ impl<'a> Parts<'a> {
             Part::Read { room, large, offset, pauses, may_fetch } => {
                 is_paused.store(pauses, Ordering::Relaxed);
                 let size = large.size as u64;
-                let (body, answers) = (handle.find_body(room, &large, may_fetch), answers.clone());
+                let body = handle.find_body(room, &large, may_fetch);
+                let answers = answers.clone();
                 self.reads.push(Box::pin(async move {
                     let part = part_of(body.await, offset).await;
                     if !part.as_ref().is_ok_and(|bytes| offset + (bytes.len() as u64) < size) {

@@ -436,7 +436,8 @@ fn mainline(encoder: &mut Encoder<'_>, status: Option<&MainlineStatus>) -> Resul
     )?;
     encoder.counter("mainline_queries", "Queries to it", status.queries)?;
     encoder.counter("mainline_answers", "Valid answers from it", status.answers)?;
-    let (help, unit) = ("Size of those queries and answers", Some(&Unit::Bytes));
+    let help = "Size of those queries and answers";
+    let unit = Some(&Unit::Bytes);
     count(&mut encoder.0.encode_descriptor("mainline", help, unit, MetricType::Counter)?, status.bytes)
 }
 
@@ -453,7 +454,8 @@ fn discovery(encoder: &mut Encoder<'_>, snapshot: &Snapshot) -> Result {
 
 impl Collector for MetricSource<Usage> {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> Result {
-        let (mut encoder, usage) = (Encoder(encoder), &self.0);
+        let mut encoder = Encoder(encoder);
+        let usage = &self.0;
         if let Some(cpu) = usage.cpu_seconds {
             let help = "CPU time used, user and system";
             encoder

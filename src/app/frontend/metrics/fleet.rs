@@ -57,7 +57,8 @@ async fn fetch(peer: PeerId, handle: &Handle) -> Result<String, String> {
         .request(Command::Tunnel(TunnelCommand::Open(open)))
         .await
         .map_err(|refusal| refusal.to_string())?;
-    let (mut input, mut text) = (Lines::new(ours.into()), Vec::new());
+    let mut input = Lines::new(ours.into());
+    let mut text = Vec::new();
     while let Ok(bytes) = input.bytes().await
         && !bytes.is_empty()
         && text.len() < limits::FLEET_METRICS_BYTES

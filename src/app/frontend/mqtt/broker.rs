@@ -197,7 +197,9 @@ impl Broker {
 
     /// Begins a turn, and does what is due.
     pub(super) fn begin(&mut self, now: Uptime, wall_ms: u64) {
-        (self.now, self.wall_ms, self.work) = (now, wall_ms, 0);
+        self.now = now;
+        self.wall_ms = wall_ms;
+        self.work = 0;
         self.users.poll(now);
         self.outbox.begin(now);
         self.losses.report(now);
@@ -327,7 +329,8 @@ impl Broker {
                 to.download = None;
             }
         }
-        let (before, is_journaled) = (to.output.len(), self.is_journaled(slot));
+        let before = to.output.len();
+        let is_journaled = self.is_journaled(slot);
         let Broker { retained, bodies, losses, work, .. } = self;
         let sources = Sources { retained, bodies, losses, work };
         if !self.commits.stalls(to)
@@ -347,7 +350,8 @@ impl Broker {
         if queue.bytes == 0 || queue.deferred.is_behind() || queue.deferred.awaits_own() {
             to.congested = None;
         } else if to.congested.take_if(|until| *until <= self.now).is_some() {
-            (to.is_slow, self.impatient) = (true, self.now.after(limits::MQTT_IMPATIENT));
+            to.is_slow = true;
+            self.impatient = self.now.after(limits::MQTT_IMPATIENT);
         } else if is_long && !to.is_slow {
             // All share one deadline, so that connections cannot take turns in holding the publishers.
             let until = self.congested.unwrap_or(self.now.after(limits::MQTT_CONGESTED));
@@ -456,7 +460,8 @@ impl Broker {
     pub(super) fn report(&mut self, text: fmt::Arguments<'_>) {
         let mut level = log::Level::Info;
         if self.may_warn() {
-            (level, self.quiet) = (log::Level::Warn, self.now.after(limits::MQTT_REPORT));
+            level = log::Level::Warn;
+            self.quiet = self.now.after(limits::MQTT_REPORT);
         }
         logs::at!(level, "MQTT: {text}");
     }
@@ -536,8 +541,9 @@ impl Broker {
                 continue;
             }
             // Sessions that are not restored get retained values from the mirror.
-            let (has_gap, now, is_missed) =
-                (self.has_gap, self.elapsed(), arrival == Provenance::Missed && rank == u64::MAX);
+            let has_gap = self.has_gap;
+            let now = self.elapsed();
+            let is_missed = arrival == Provenance::Missed && rank == u64::MAX;
             let has_waited = |session: &Session| {
                 is_missed && session.subscribed.is_some_and(|since| since.after(age) <= now)
             };

@@ -39,7 +39,9 @@ impl Server {
         if let Some(reopening) = &mut self.reopening
             && let Poll::Ready((tls, listener)) = reopening.as_mut().poll(cx)
         {
-            (self.tls, self.listener, self.reopening) = (Some(tls), Some(listener), None);
+            self.tls = Some(tls);
+            self.listener = Some(listener);
+            self.reopening = None;
             self.files.end_obstacle();
             faults!(self.room.faults, Kind::NotListening).end(&SUBJECT);
             logs::info!("{SUBJECT} works now");

@@ -39,7 +39,8 @@ impl Gathering {
                 self.eager_until = now.after(limits::MQTT_EAGER);
             }
         }
-        (self.patient, self.held) = (0, 0);
+        self.patient = 0;
+        self.held = 0;
         true
     }
 

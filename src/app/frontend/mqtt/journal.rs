@@ -55,7 +55,9 @@ impl Journal {
         if is_damaged {
             file.set_damaged();
         }
-        let (key, is_empty, pause) = (key.clone(), commits.is_empty() && !is_damaged, Duration::ZERO);
+        let key = key.clone();
+        let is_empty = commits.is_empty() && !is_damaged;
+        let pause = Duration::ZERO;
         (
             Journal {
                 file,
@@ -113,7 +115,8 @@ impl Journal {
 
     /// Writes all sessions, and blocks until that has ended. Returns whether they are stored.
     pub(super) fn write_now(&mut self, broker: &mut Broker, room: &RoomLink) -> bool {
-        (self.frames, self.write) = (None, None);
+        self.frames = None;
+        self.write = None;
         let is_stored = self.begin(broker, room).is_some() && is_written(&self.file);
         self.on_written(is_stored, broker);
         is_stored
@@ -138,7 +141,8 @@ impl Journal {
         } else {
             self.file.append(bytes);
         }
-        (self.frames, self.is_empty) = (Some(frames), false);
+        self.frames = Some(frames);
+        self.is_empty = false;
         Some(())
     }
 

@@ -70,7 +70,9 @@ impl Blobs {
         let node = self.node.clone();
         Box::pin(async {
             let (node, room) = node.ok_or(Refusal::Ended)?;
-            let (room, media_type, name) = (Some(room), String::new(), String::new());
+            let room = Some(room);
+            let media_type = String::new();
+            let name = String::new();
             match node.stow(Command::SendLarge { room, data, media_type, name }).await? {
                 Command::Body(BodyCommand::Send(_, body, data)) => Ok((body, data.bytes)),
                 _ => Err(Refusal::Ended),
@@ -100,7 +102,8 @@ impl Download {
             return Poll::Ready(true);
         };
         self.offset += piece.len();
-        (self.piece, self.deadline) = (piece, now.after(limits::MQTT_STALLED));
+        self.piece = piece;
+        self.deadline = now.after(limits::MQTT_STALLED);
         Poll::Ready(!self.piece.is_empty())
     }
 }

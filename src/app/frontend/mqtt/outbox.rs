@@ -59,7 +59,8 @@ struct Batch {
 
 impl Outbox {
     pub(super) fn new(series: u32) -> Self {
-        let (position, batches) = (Position { series, number: 0 }, Vec::new());
+        let position = Position { series, number: 0 };
+        let batches = Vec::new();
         let (unstored, settled) = Default::default();
         Outbox {
             position,
@@ -222,7 +223,8 @@ impl Outbox {
     }
 
     fn remove(&mut self, at: usize) -> Batch {
-        let (position, batch) = (self.position_of(at), self.batches.remove(at));
+        let position = self.position_of(at);
+        let batch = self.batches.remove(at);
         self.settled.extend(batch.commit.map(|_| position));
         self.given -= usize::from(at < self.given);
         self.bytes -= batch.cost();

@@ -217,7 +217,8 @@ impl<'a> Reader<'a> {
 
 impl<'a> Properties<'a> {
     pub(super) fn new(bytes: &'a [u8], allowed: &[u8]) -> Result<Self, Reason> {
-        let (mut reader, mut seen) = (Reader(bytes), 0_u64);
+        let mut reader = Reader(bytes);
+        let mut seen = 0_u64;
         while !reader.0.is_empty() {
             let (id, _) = reader.property()?;
             if id != USER_PROPERTY && (!allowed.contains(&id) || seen & 1 << id != 0) {
@@ -243,7 +244,8 @@ impl<'a> Properties<'a> {
 
     /// Appends all but one.
     pub(super) fn write_without(self, unwanted: u8, out: &mut Vec<u8>) {
-        let (mut reader, mut before) = (Reader(self.0), self.0);
+        let mut reader = Reader(self.0);
+        let mut before = self.0;
         while let Ok((id, _)) = reader.property() {
             if id != unwanted {
                 out.extend_from_slice(&before[..before.len() - reader.0.len()]);

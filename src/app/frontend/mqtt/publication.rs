@@ -27,7 +27,8 @@ impl Publication {
         let seconds = Properties(value.properties).number(MESSAGE_EXPIRY);
         let expires =
             seconds.map(|seconds| now.after(Duration::from_secs(seconds.into()).saturating_sub(age)));
-        let (topic, payload) = (value.subject.into(), value.bytes.to_vec());
+        let topic = value.subject.into();
+        let payload = value.bytes.to_vec();
         Arc::new(Publication { topic, payload, properties, qos: value.qos, is_retained, expires })
     }
 

@@ -242,7 +242,8 @@ impl Retained {
             if !stays {
                 self.bytes[*kind as usize] -= self.cost(message, *shed);
                 if !message.payload.is_empty() {
-                    (self.has_lost, self.has_evicted) = (true, true);
+                    self.has_lost = true;
+                    self.has_evicted = true;
                     evicted(&message.topic);
                 }
             }

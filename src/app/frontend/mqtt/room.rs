@@ -112,7 +112,8 @@ impl RoomLink {
                 Some(Item::Event(event)) => event,
                 Some(Item::Missed(count)) => {
                     broker.losses.add(Loss::Gap, count.max(1), self.client.room.as_str());
-                    (self.mirror.is_stale, broker.has_gap) = (true, true);
+                    self.mirror.is_stale = true;
+                    broker.has_gap = true;
                     continue;
                 }
                 None => return Poll::Ready(()),
@@ -150,7 +151,8 @@ impl RoomLink {
                 if let Event::Gap { count, .. } = **gap {
                     // A gap of unknown size has the count 0.
                     broker.losses.add(Loss::Gap, count.max(1) as usize, own.as_str());
-                    (self.mirror.is_stale, broker.has_gap) = (true, true);
+                    self.mirror.is_stale = true;
+                    broker.has_gap = true;
                 }
                 self.advance(position.as_ref(), broker);
             }
@@ -289,7 +291,8 @@ impl RoomLink {
         broker.work += 1;
         match &answer {
             Ok(Answer::Following(_, cursor)) => {
-                (self.cursor, self.step) = (Some(cursor.clone()), NextCommand::LoadRetained);
+                self.cursor = Some(cursor.clone());
+                self.step = NextCommand::LoadRetained;
                 broker.on_following(cursor.marks.first().copied().unwrap_or_default());
                 self.recall = broker.now.after(limits::MQTT_RECALL);
                 // It was closed until it could be joined.
@@ -307,13 +310,15 @@ impl RoomLink {
                 self.has_warned = true;
                 let message = format!("MQTT: clients are refused for now: {refusal}{advice}");
                 faults!(self.faults, Kind::Unavailable).begin(&"--mqtt", message);
-                (self.retry, broker.room) = (broker.now.after(limits::MQTT_RETRY), RoomState::Closed);
+                self.retry = broker.now.after(limits::MQTT_RETRY);
+                broker.room = RoomState::Closed;
             }
         }
     }
 
     fn on_open(&mut self, broker: &mut Broker) {
-        (self.step, broker.room) = (NextCommand::Send, RoomState::Open);
+        self.step = NextCommand::Send;
+        broker.room = RoomState::Open;
         if std::mem::take(&mut self.has_warned) {
             faults!(self.faults, Kind::Unavailable).end(&"--mqtt");
             logs::info!("MQTT: '{}' is open, and clients are accepted now", self.client.room);

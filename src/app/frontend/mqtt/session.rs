@@ -321,8 +321,10 @@ impl Queue {
             let Some(mut next) = self.waiting.remove(at) else { break };
             let is_repeated = next.id != 0;
             if !is_repeated && next.terms.qos > 0 {
-                (next.id, self.latest_id) = (id, id);
-                (next.is_saved, self.is_changed) = (false, true);
+                next.id = id;
+                self.latest_id = id;
+                next.is_saved = false;
+                self.is_changed = true;
             }
             let is_allowed = next.is_released || self.rights.may_read(&next.message.topic);
             let is_sent = is_allowed
@@ -386,7 +388,8 @@ impl Delivery {
             to.reply(PUBREL, self.id);
             return Ok(());
         }
-        let (mut properties, mut length) = (Vec::new(), Vec::new());
+        let mut properties = Vec::new();
+        let mut length = Vec::new();
         if to.is_v5 {
             properties.extend_from_slice(&terms.properties);
             message.write_properties(&mut properties, now);
@@ -394,7 +397,8 @@ impl Delivery {
         }
         let first = PUBLISH | u8::from(is_repeated) << 3 | terms.qos << 1 | u8::from(terms.is_retained);
         let id = &self.id.to_be_bytes()[..if terms.qos > 0 { 2 } else { 0 }];
-        let (topic, before) = (message.topic.as_bytes(), to.output.len());
+        let topic = message.topic.as_bytes();
+        let before = to.output.len();
         let (payload, missing) = body.as_ref().map_or((&message.payload[..], 0), |body| (&[], body.len()));
         let parts = [&(topic.len() as u16).to_be_bytes(), topic, id, &length, &properties, payload];
         packet::write_head(&mut to.output, first, &parts, missing);

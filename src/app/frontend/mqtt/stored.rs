@@ -137,8 +137,10 @@ impl SessionFile {
     }
 
     fn read_late(&mut self, missing_disk: Option<Receiver<()>>, faults: &FaultList) {
-        let (read, syncs) = (self.reader(faults), self.syncs());
-        (self.is_begun, self.journal) = (true, None);
+        let read = self.reader(faults);
+        let syncs = self.syncs();
+        self.is_begun = true;
+        self.journal = None;
         self.late = Some(Box::pin(async move {
             if let Some(disk) = missing_disk {
                 // The channel only closes.

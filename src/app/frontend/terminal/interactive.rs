@@ -80,7 +80,8 @@ impl<'a> Interactive<'a> {
         replies: Receiver<Shown>,
     ) -> io::Result<()> {
         // As another client, a typing mark does not wait behind a message.
-        let (mut typed, handle) = (Some(typed), self.view.style.node.clone());
+        let mut typed = Some(typed);
+        let handle = self.view.style.node.clone();
         // A complete line that the node has not taken yet: until then the keys after it wait, however much was pasted.
         let mut line = None;
         // A log line would be written into the one that is being typed.
@@ -144,7 +145,8 @@ impl<'a> Interactive<'a> {
     }
 
     async fn draw(&mut self, text: &str) -> io::Result<()> {
-        (self.screen.status, self.screen.prompt) = (self.view.status(), self.view.prompt());
+        self.screen.status = self.view.status();
+        self.screen.prompt = self.view.prompt();
         self.screen.draw(text).await
     }
 }

@@ -78,7 +78,8 @@ impl Question {
             // The node itself warns those that join.
             return invite.map(|_| Shown::Text("* /mainline on, or --relay, lets other homes in".into()));
         }
-        (self.is_open, self.invite) = (true, invite);
+        self.is_open = true;
+        self.invite = invite;
         Some(Shown::Text(format!("* {why}\n  {QUESTION}")))
     }
 

@@ -121,12 +121,14 @@ fn said(message: &Message, author: Option<String>, style: Style<'_>) -> String {
 fn earlier(messages: &[Message], style: Style<'_>) -> Option<String> {
     let mut shown = messages.to_vec();
     shown.retain(|message| message.content.is_conversation() && !is_redundant(message, messages));
-    let (count, mut behind) = (shown.len(), shown.len());
+    let count = shown.len();
+    let mut behind = shown.len();
     shown.retain(|message| {
         behind -= 1;
         behind < limits::HISTORY_JOINED || message.corrects().is_some()
     });
-    let (room, hidden) = (shown.first()?.room.clone(), count - shown.len());
+    let room = shown.first()?.room.clone();
+    let hidden = count - shown.len();
     let mut text = style.answer(&Asked::history(), Answer::History(room.clone(), shown));
     if features::HAS_EDITING && style.terminal && hidden > 0 {
         text += &format!(

@@ -19,7 +19,8 @@ pub(super) use include_compact;
 
 /// Copies the lines that are kept, if `kept` has room for them, and returns their length.
 pub(super) const fn copy(mut source: &[u8], kept: &mut [u8]) -> usize {
-    let (mut length, mut is_in_block) = (0, false);
+    let mut length = 0;
+    let mut is_in_block = false;
     while !source.is_empty() {
         let line;
         (line, source) = split_line(source.trim_ascii_start());

@@ -59,7 +59,8 @@ impl<A: GlobalAlloc, const IS_ON: bool> Reusing<A, IS_ON> {
 
     /// The newest block whose size is within an eighth of the wanted one. musl mostly resizes such a block in its place.
     fn reuse(&self, wanted: Layout) -> Option<*mut u8> {
-        let (mut kept, size) = (self.kept_for(wanted)?, wanted.size());
+        let mut kept = self.kept_for(wanted)?;
+        let size = wanted.size();
         let fits =
             |layout: &Layout| layout.size().abs_diff(size) <= size / 8 && layout.align() == wanted.align();
         let at = kept.blocks.iter().rposition(|(_, layout)| fits(layout))?;

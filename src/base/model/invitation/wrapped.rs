@@ -41,13 +41,15 @@ impl Collector {
     pub(crate) fn feed(&mut self, text: &str, has_public: bool, now: Instant) -> Option<String> {
         if self.until.is_some_and(|until| until <= now) {
             // The text stays, since the checksum still shows the last line of a secret that waited long for Enter.
-            (self.until, self.is_public) = (None, false);
+            self.until = None;
+            self.is_public = false;
         }
         if self.text.len() > 2 * limits::INVITATION_BYTES {
             let cut = self.text.floor_char_boundary(self.text.len() - limits::INVITATION_BYTES);
             self.text = self.text[cut..].into();
         }
-        let (before, was_open) = (self.text.len(), self.until.is_some());
+        let before = self.text.len();
+        let was_open = self.until.is_some();
         squeeze(text, &mut self.text);
         if self.text.len() == before {
             return None;
@@ -65,7 +67,8 @@ impl Collector {
             begun => begun,
         };
         if let Some((_, is_public)) = begun {
-            (self.until, self.is_public) = (Some(now + limits::INVITATION_REST), is_public);
+            self.until = Some(now + limits::INVITATION_REST);
+            self.is_public = is_public;
         }
         let start = begun.map_or(if was_open { 0 } else { before }, |(start, _)| start);
         let is_part = begun.is_some() || was_open && is_fragment(text);
@@ -120,7 +123,9 @@ pub(super) fn has_secret(text: &str) -> bool {
 
 /// Replaces each secret by an ellipsis, also a wrapped one, and one that is cut short behind its `#`.
 pub(super) fn hide(text: &str) -> String {
-    let (mut hidden, mut rest, mut is_behind_mark) = (String::new(), text, false);
+    let mut hidden = String::new();
+    let mut rest = text;
+    let mut is_behind_mark = false;
     while let Some(first) = rest.chars().next() {
         let mut end = if hidden.ends_with('#') && letters(rest) >= MOST_LETTERS { letters(rest) } else { 0 };
         if first == 'A' {
@@ -240,7 +245,9 @@ fn is_secret(word: &str) -> bool {
 
 /// The letters that a secret at the beginning of a text would have, and the bytes of the text up to the last of them.
 fn secret_letters(text: &str) -> (String, usize) {
-    let (mut word, mut end, mut last) = (String::new(), 0, ' ');
+    let mut word = String::new();
+    let mut end = 0;
+    let mut last = ' ';
     for (at, c) in text.char_indices() {
         // An error quotes a line break as `\n`.
         if !(is_filler(c) || c == '\\' || last == '\\') {

@@ -79,7 +79,9 @@ impl CodeGuard {
 
 impl Stream {
     fn refused(&mut self, lines: &[&[u8]], heads: &[Head], stops: bool, now: Instant) -> Vec<usize> {
-        let (mut spans, mut ends, mut refused) = (Vec::with_capacity(lines.len()), Vec::new(), Vec::new());
+        let mut spans = Vec::with_capacity(lines.len());
+        let mut ends = Vec::new();
+        let mut refused = Vec::new();
         for line in lines {
             let start = self.scanner.position();
             ends.append(&mut self.scanner.feed(line, heads));
@@ -96,7 +98,8 @@ impl Stream {
             if let Some(end) =
                 ends.iter().rfind(|end| (span.start + 1..span.end + DIGITS as u64).contains(end))
             {
-                (self.rest, self.until) = (end.saturating_sub(span.end), now + limits::INVITATION_REST);
+                self.rest = end.saturating_sub(span.end);
+                self.until = now + limits::INVITATION_REST;
                 self.is_in_capitals = lines[at].iter().any(u8::is_ascii_uppercase)
                     && !lines[at].iter().any(u8::is_ascii_lowercase);
             } else if self.rest > 0 && now < self.until && may_continue(lines[at], self.is_in_capitals) {

@@ -41,7 +41,8 @@ const LINE_END: u8 = 34;
 
 /// The value of each byte as a digit, or its other meaning. Zero is a separator, since `recover` reads UTF-16.
 static VALUES: [u8; 256] = {
-    let (mut values, mut at) = ([SEPARATOR; 256], 0);
+    let mut values = [SEPARATOR; 256];
+    let mut at = 0;
     while at < ALPHABET.len() {
         values[ALPHABET.as_bytes()[at] as usize] = at as u8;
         at += 1;
@@ -114,7 +115,8 @@ impl Scanner {
         let last_bits = heads.iter().fold(0u64, |set, head| set | 1 << (head.0 % 64));
         let mut at = 0;
         while at < bytes.len() {
-            let (byte, value) = (bytes[at], VALUES[bytes[at] as usize]);
+            let byte = bytes[at];
+            let value = VALUES[bytes[at] as usize];
             if value < SEPARATOR {
                 at += self.read_digits(&bytes[at..], last_bits);
                 if last_bits >> (self.values % 64) & 1 != 0 && heads.contains(&Head(self.values)) {
@@ -131,10 +133,11 @@ impl Scanner {
                 }
             }
             if value == BARRIER {
-                (self.word_starts, self.line_starts) = (0, 0);
+                self.word_starts = 0;
+                self.line_starts = 0;
             }
-            (self.is_in_word, self.is_in_line) =
-                (is_letter, is_letter || self.is_in_line && value != LINE_END);
+            self.is_in_word = is_letter;
+            self.is_in_line = is_letter || self.is_in_line && value != LINE_END;
             // Only the first of several separators ends a word.
             while !is_letter && at < bytes.len() && VALUES[bytes[at] as usize] == SEPARATOR {
                 at += 1;
@@ -146,21 +149,29 @@ impl Scanner {
     /// Reads up to a code's length of the digits with which `bytes` begins, and returns how many. It stops where a head may end:
     /// `last_bits` is the set of the heads' lowest six bits. Nearly all bytes of a pipe pass only through this loop.
     fn read_digits(&mut self, bytes: &[u8], last_bits: u64) -> usize {
-        let (ring, mut values, mut late, mut count) = (&mut *self.ring, self.values, self.late_letters, 0);
-        let (first, bytes) = (self.position as usize % RING, bytes.get(..DIGITS).unwrap_or(bytes));
+        let ring = &mut *self.ring;
+        let mut values = self.values;
+        let mut late = self.late_letters;
+        let mut count = 0;
+        let first = self.position as usize % RING;
+        let bytes = bytes.get(..DIGITS).unwrap_or(bytes);
         while count < bytes.len() && VALUES[bytes[count] as usize] < SEPARATOR {
             let value = u64::from(VALUES[bytes[count] as usize]);
             ring[(first + count) % RING] = bytes[count];
-            (values, late, count) = (values << 5 | value, late << 1 | value >> 4, count + 1);
+            values = values << 5 | value;
+            late = late << 1 | value >> 4;
+            count = count + 1;
             if last_bits >> (values % 64) & 1 != 0 {
                 break;
             }
         }
-        (self.values, self.late_letters) = (values % (1 << (5 * HEAD_DIGITS)), late);
+        self.values = values % (1 << (5 * HEAD_DIGITS));
+        self.late_letters = late;
         self.position += count as u64;
         self.word_starts = (self.word_starts << 1 | u64::from(!self.is_in_word)) << (count - 1);
         self.line_starts = (self.line_starts << 1 | u64::from(!self.is_in_line)) << (count - 1);
-        (self.is_in_word, self.is_in_line) = (true, true);
+        self.is_in_word = true;
+        self.is_in_line = true;
         count
     }
 
@@ -170,16 +181,22 @@ impl Scanner {
         if (self.late_letters % (2 * FIRST)).count_ones() < LATE_LETTERS {
             return false;
         }
-        let (mut starts, mut lengths) = (self.word_starts % (2 * FIRST), 0u64);
+        let mut starts = self.word_starts % (2 * FIRST);
+        let mut lengths = 0u64;
         while starts != 0 {
             let length = starts.trailing_zeros() + 1;
-            (starts, lengths) = (starts >> length, lengths | 1 << length);
+            starts = starts >> length;
+            lengths = lengths | 1 << length;
         }
         // Line breaks may cut the usual groups anywhere.
         if !fills_lines && lengths.count_ones() > GROUP_LENGTHS && lengths >> (GROUP + 1) != 0 {
             return false;
         }
-        let (passage, mut seen, mut pairs, mut mixed, mut capitals) = (self.passage(), 0u32, 0, 0, 0);
+        let passage = self.passage();
+        let mut seen = 0u32;
+        let mut pairs = 0;
+        let mut mixed = 0;
+        let mut capitals = 0;
         for (at, &byte) in passage.iter().enumerate() {
             let value = VALUES[usize::from(byte)];
             seen |= 1 << value;

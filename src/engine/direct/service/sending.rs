@@ -165,7 +165,9 @@ impl Mail {
     ) {
         let is_it = |courier: &&mut Courier| courier.offered.is_some_and(|(_, number)| number == attempt);
         let Some(Courier { route, offered, .. }) = self.couriers.iter_mut().find(is_it) else { return };
-        let (id, to, is_direct) = (offered.take().map(|(id, _)| id), route.to, route.hop == route.to);
+        let id = offered.take().map(|(id, _)| id);
+        let to = route.to;
+        let is_direct = route.hop == route.to;
         let why: &dyn std::fmt::Display = match &result {
             Ok(Verdict::Taken) => {
                 route.on_success();
@@ -209,7 +211,8 @@ impl Mail {
         let attempt = self.attempt;
         let open = self.protocol.open(peer);
         let exchange = async move {
-            let (mut stream, mut verdict) = (open.await?, [0]);
+            let mut stream = open.await?;
+            let mut verdict = [0];
             frame::write(&mut stream, &request).await?;
             stream.read_exact(&mut verdict).await?;
             Ok(verdict[0].into())

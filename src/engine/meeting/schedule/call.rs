@@ -94,7 +94,10 @@ impl Other {
 
     /// The peer is wanted anew, or this node has moved.
     pub(super) fn begin(&mut self) {
-        (self.opened, self.tried, self.again, self.pause) = (None, None, None, Duration::ZERO);
+        self.opened = None;
+        self.tried = None;
+        self.again = None;
+        self.pause = Duration::ZERO;
         self.has_rung = self.is_pending;
     }
 

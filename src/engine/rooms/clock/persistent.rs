@@ -42,7 +42,8 @@ impl PersistentClock {
     pub(crate) fn from_settings(settings: &Settings<'_>) -> Self {
         // Messages of plain rooms have no timestamp.
         let (file, persisted) = load(settings.clock_file.filter(|_| !settings.plain), &settings.faults);
-        let (wall, now) = (SystemTime::now(), Instant::now());
+        let wall = SystemTime::now();
+        let now = Instant::now();
         // The system's random numbers: those of `fastrand` follow from the time since the boot.
         let random = RandomState::new().hash_one(0_u64);
         let mut this = Self::start(file, persisted.map(|(bound, _)| bound), random, wall, now);
@@ -63,7 +64,8 @@ impl PersistentClock {
     }
 
     fn start(file: StateFile, bound: Option<Bound>, random: u64, wall: SystemTime, now: Instant) -> Self {
-        let (mut clock, time) = (Clock::new(bound, wall, now), Timestamp::from_wall(wall));
+        let mut clock = Clock::new(bound, wall, now);
+        let time = Timestamp::from_wall(wall);
         if !time.is_plausible() || !clock.latest.is_near(time, limits::CLOCK_FOLLOWED) {
             let offset = random % Timestamp::default().ahead(limits::CLOCK_SCATTER).bits();
             clock.latest = Timestamp::from_bits(clock.latest.bits().saturating_add(offset));
@@ -227,7 +229,8 @@ impl PersistentClock {
         if let Some(bound) = self.clock.end() {
             self.persist(Renewal { bound, is_urgent: true });
         }
-        (self.file, self.is_lasting) = (StateFile::default(), false);
+        self.file = StateFile::default();
+        self.is_lasting = false;
     }
 
     /// Flash may take a second for it, so only an urgent one is waited for, and not for long.

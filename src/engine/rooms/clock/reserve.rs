@@ -107,7 +107,8 @@ impl UpperBound {
         lead: Option<Lead>,
         now: Instant,
     ) -> Option<Renewal> {
-        let (old, until) = (self.persisted, self.next_bound(latest, time));
+        let old = self.persisted;
+        let until = self.next_bound(latest, time);
         let left = if self.is_counting(latest) { Duration::ZERO } else { limits::CLOCK_LEFT };
         // The clock may have been set back by days.
         let is_far = old.until > until.ahead(limits::CLOCK_AHEAD);

@@ -11,7 +11,8 @@ impl Content {
     /// Moves a reference from the bytes to where it travels.
     pub(super) fn pack_large(mut self) -> Self {
         if let Some(reference) = crate::base::model::large::reference_in(&self.bytes) {
-            (self.large, self.bytes) = (reference.to_vec(), Vec::new());
+            self.large = reference.to_vec();
+            self.bytes = Vec::new();
             if !self.retain {
                 self.text = std::mem::replace(&mut self.subject, crate::engine::rooms::series::BATCH.into());
             }

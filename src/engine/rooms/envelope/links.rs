@@ -75,7 +75,8 @@ impl Header {
     }
 
     pub(crate) fn decode_links(&self) -> Option<Box<Links>> {
-        let (fields, revision) = (Fields(&self.links), self.revision());
+        let fields = Fields(&self.links);
+        let revision = self.revision();
         (!self.links.is_empty()).then(|| {
             Box::new(Links {
                 reply: LineRef::decode(fields.bytes(REPLY)),

@@ -29,9 +29,11 @@ pub(crate) fn seal(
     peers: &[PeerId],
 ) -> Result<Vec<u8>, SigningError> {
     let mut content = Content { version: VERSION, time: time.bits(), kind, ..Content::default() };
-    (content.lead, content.borrowed) = (header.lead, header.is_borrowed);
+    content.lead = header.lead;
+    content.borrowed = header.is_borrowed;
     content.author = key.public().encode_protobuf();
-    (content.room, content.nick) = (room.as_str().into(), nick.as_str().into());
+    content.room = room.as_str().into();
+    content.nick = nick.as_str().into();
     for peer in peers {
         content.addrs.push(Multiaddr::from(Protocol::P2p(*peer)).to_vec());
     }

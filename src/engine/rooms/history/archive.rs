@@ -104,7 +104,9 @@ impl<A, W> Archive<A, W> {
     pub(crate) fn new(opener: Opener, database: io::Result<Database>, opened: &Opened, now: Instant) -> Self {
         let failure = database.as_ref().err().map(io::Error::to_string);
         let transaction = database.as_ref().map_or(usize::MAX, Database::transaction_bytes);
-        let (dir, keep, faults) = (opener.dir.clone(), opener.keep, opener.faults.clone());
+        let dir = opener.dir.clone();
+        let keep = opener.keep;
+        let faults = opener.faults.clone();
         let mut worker = Worker::new(opener, database, opened.steady);
         let thread = Thread::start(move |job| worker.answer(job));
         let failure = failure.or(thread.refusal().map(|e| format!("the history has no thread: {e}")));
@@ -189,7 +191,8 @@ impl<A, W> Archive<A, W> {
             let bytes = size + size_of::<Write>();
             writes.pending.push(write);
             writes.bytes += bytes;
-            (self.unwritten, self.uncommitted) = (self.unwritten + bytes, self.uncommitted + size);
+            self.unwritten = self.unwritten + bytes;
+            self.uncommitted = self.uncommitted + size;
             let due = match self.keep.is_lazy {
                 _ if self.uncommitted > limits::HISTORY_SAVE_BYTES || self.is_behind() => now,
                 true if is_retained => {
@@ -285,7 +288,10 @@ impl<A, W> Archive<A, W> {
             (writes.committing, writes.has_start[1]) = (writes.written, writes.has_start[0])
         });
         self.commit = Some((steady, mem::take(&mut self.waiters)));
-        (self.due, self.undeferred, self.uncommitted, self.latest) = (None, None, 0, now);
+        self.due = None;
+        self.undeferred = None;
+        self.uncommitted = 0;
+        self.latest = now;
         self.thread.send(Job::Commit(steady));
         self.tidy.take().into_iter().for_each(|tidy| self.tidy(tidy));
     }
@@ -416,7 +422,8 @@ impl<A, W> Archive<A, W> {
         self.rooms.retain(|_, writes| {
             writes.has_start[2] = writes.has_start[1];
             let is_forgotten = writes.forgetting == 1 && writes.written == Counts::default();
-            (writes.committed, writes.forgetting) = (writes.committing, writes.forgetting.saturating_sub(1));
+            writes.committed = writes.committing;
+            writes.forgetting = writes.forgetting.saturating_sub(1);
             !is_forgotten || writes.is_touched || !writes.pending.is_empty()
         });
         if self.failure.take().is_some() {
@@ -437,13 +444,16 @@ impl<A, W> Archive<A, W> {
         faults!(self.faults, Kind::NotStored).begin(&self.dir.display(), why.clone());
         for writes in self.rooms.values_mut() {
             self.unwritten -= mem::take(&mut writes.bytes);
-            (writes.pending, writes.written) = (Vec::new(), writes.committed);
+            writes.pending = Vec::new();
+            writes.written = writes.committed;
         }
         let waiters = self.take_waiters().into_iter();
         self.news.extend(waiters.map(|waiter| News::Stored(waiter, Some(why.clone()))));
         let pause = limits::DISK_RETRY.after(self.failure.take().map_or(Duration::ZERO, |(_, pause)| pause));
-        (self.failure, self.latest) = (Some((why, pause)), now);
-        (self.is_writing, self.is_ready) = (false, false);
+        self.failure = Some((why, pause));
+        self.latest = now;
+        self.is_writing = false;
+        self.is_ready = false;
     }
 }
 

@@ -99,12 +99,14 @@ impl Disk {
     /// The same. `found` returns `true` for a message that this node cannot read now, and may later: its file is not removed.
     pub(crate) fn load(dir: PathBuf, found: &mut dyn FnMut(Room, &[u8]) -> bool) -> io::Result<Self> {
         files::make_private_dir(&dir)?;
-        let (mut files, mut stored_bytes) = (Vec::new(), 0);
+        let mut files = Vec::new();
+        let mut stored_bytes = 0;
         let faults = FaultList::default();
         for number in own_files(&dir, &faults)? {
             let path = path(&dir, number);
             let Some(bytes) = read(&path, &faults) else { continue };
-            let (mut is_spared, mut size) = (false, 0);
+            let mut is_spared = false;
+            let mut size = 0;
             let damaged = decode(&bytes, &mut |room, data| {
                 size += data.len();
                 is_spared |= found(room, data);
@@ -165,7 +167,8 @@ impl Disk {
             let kept: usize = history.stored().map(|(_, data)| data.len()).sum();
             self.tidy = None;
             if self.stored_bytes > kept + kept / limits::HISTORY_FORGOTTEN {
-                (self.is_whole, self.due) = (true, Some(now));
+                self.is_whole = true;
+                self.due = Some(now);
             }
         }
         self.tidy.get_or_insert(now + limits::HISTORY_TIDY);
@@ -205,7 +208,9 @@ impl Disk {
         let earlier = self.retry.take();
         if failure.is_some() {
             let retry = Retry::after(earlier, now);
-            (self.is_whole, self.due, self.retry) = (true, Some(retry.next), Some(retry));
+            self.is_whole = true;
+            self.due = Some(retry.next);
+            self.retry = Some(retry);
         }
         faults!(self.faults, Kind::NotStored).set(&dir, failure);
     }
@@ -239,12 +244,14 @@ impl Disk {
         self.is_replacing = std::mem::take(&mut self.is_whole) || left.is_none() && is_full;
         let mut replaced = Vec::new();
         if self.is_replacing {
-            (messages, replaced) = (history.stored().collect(), self.files.clone());
+            messages = history.stored().collect();
+            replaced = self.files.clone();
             self.stored_bytes = 0;
         }
         self.stored_bytes += messages.iter().map(|(_, data)| data.len()).sum::<usize>();
         self.slack = left.unwrap_or(limits::HISTORY_SAVE_BYTES.saturating_sub(encoded_bytes(&messages)));
-        let (dir, latest) = (self.dir.clone(), self.latest);
+        let dir = self.dir.clone();
+        let latest = self.latest;
         // A write to flash may take a second.
         let write = move || match latest.filter(|_| left.is_some()) {
             Some(latest) => {
@@ -282,7 +289,8 @@ pub(crate) fn own_files(dir: &Path, faults: &FaultList) -> io::Result<Vec<u32>> 
         }
     }
     numbers.sort_unstable();
-    let (mut own, mut has_foreign) = (Vec::new(), false);
+    let mut own = Vec::new();
+    let mut has_foreign = false;
     for number in numbers {
         let path = path(dir, number);
         let name = path.display();
@@ -321,14 +329,16 @@ pub(super) fn report_damage(path: &Path, damaged: usize, faults: &FaultList) {
 }
 
 fn report_unreadable(path: &Path, error: &io::Error, faults: &FaultList) {
-    let (name, file) = (path.display(), path.to_owned());
+    let name = path.display();
+    let file = path.to_owned();
     let message = format!("cannot read '{name}': {error}; the next start reads it again");
     faults!(faults, Kind::Unreadable).begin_while(&name, message, move || store::exists(&file));
 }
 
 /// Writes files under the first free numbers behind the latest one, and then removes those that they replace.
 fn write_new(dir: &Path, latest: Option<u32>, mut messages: &[Stored], replaced: &[(u32, bool)]) -> Saved {
-    let (mut number, mut numbers) = (latest.map_or(0, |latest| latest.wrapping_add(1)), Vec::new());
+    let mut number = latest.map_or(0, |latest| latest.wrapping_add(1));
+    let mut numbers = Vec::new();
     while numbers.is_empty() || !messages.is_empty() {
         while store::exists(&path(dir, number)) {
             number = number.wrapping_add(1);

@@ -129,7 +129,8 @@ impl Entry {
     /// Brings a copy of an entry up to date. The copy keeps its ID, which is its position in a page.
     pub(crate) fn update(&mut self, version: &Entry) {
         if self.data.is_some() && version.replaces(self) {
-            (self.data, self.revision) = (version.data.clone(), version.revision);
+            self.data = version.data.clone();
+            self.revision = version.revision;
         }
     }
 

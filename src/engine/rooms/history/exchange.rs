@@ -106,7 +106,9 @@ pub(super) async fn ask(
     link: Option<Link>,
     ended: &mut Ended,
 ) -> io::Result<()> {
-    let (sweep, mut window, mut has_last) = (ended.sweep.unwrap_or(Sweep::ALL), own.window, own.has_last);
+    let sweep = ended.sweep.unwrap_or(Sweep::ALL);
+    let mut window = own.window;
+    let mut has_last = own.has_last;
     let mut sent: Option<Vec<MessageId>> = None;
     let (hello, answer) = loop {
         let is_rest = sent.is_some();
@@ -116,15 +118,16 @@ pub(super) async fn ask(
                 .await?
                 .own;
         }
-        let (mut hello, link) =
-            (Hello::new(&topic, since, has_last, &pass).with(&own), link.as_ref().filter(|_| !is_rest));
+        let mut hello = Hello::new(&topic, since, has_last, &pass).with(&own);
+        let link = link.as_ref().filter(|_| !is_rest);
         hello.request = link.map(|link| link.request.clone()).unwrap_or_default();
         write(&mut stream, hello.clone()).await?;
         let answer: Hello = read_soon(&mut stream).await?;
         if !pass.accepts(&answer.proof) {
             return Err(io::ErrorKind::PermissionDenied.into());
         }
-        (ended.window, ended.wants_last) = (answer.window(), answer.last);
+        ended.window = answer.window();
+        ended.wants_last = answer.last;
         match link {
             Some(link) if !hello.request.is_empty() && !answer.request.is_empty() => {
                 own = Remembered::default();
@@ -135,7 +138,8 @@ pub(super) async fn ask(
                     }
                     // The first exchange of a sweep fetches the unnumbered lines too, since an author wrote those before its
                     // numbered ones. Retained values wait for the last exchange, or they would overtake the lines.
-                    (window.only_fetches, has_last) = (true, false);
+                    window.only_fetches = true;
+                    has_last = false;
                 }
             }
             // It runs an older version now. The next exchange has a window.
@@ -155,7 +159,8 @@ pub(super) async fn ask(
     }
     own.end_at(ended.window.until);
     own.leave_out(&answer.evicted);
-    let (common, has_last) = (hello.common(&answer), hello.wants_last(&answer));
+    let common = hello.common(&answer);
+    let has_last = hello.wants_last(&answer);
     ended.until = if has_last { own.window.until } else { own.window.until.max(common) };
     let entries = own.since(common, has_last);
     if let Some(mut side) = Initiator::new(hello, &answer, entries)? {
@@ -180,10 +185,13 @@ pub(super) async fn respond(
     link: Option<Link>,
     ended: &mut Ended,
 ) -> io::Result<()> {
-    let (mut hello, has_last) = (hello.clone(), own.has_last);
-    (ended.window, ended.wants_last) = (hello.window(), hello.last);
+    let mut hello = hello.clone();
+    let has_last = own.has_last;
+    ended.window = hello.window();
+    ended.wants_last = hello.last;
     if let Some(link) = link {
-        let (is_rest, mut sent) = (!hello.request.is_empty() && !link.request.is_empty(), Vec::new());
+        let is_rest = !hello.request.is_empty() && !link.request.is_empty();
+        let mut sent = Vec::new();
         if is_rest {
             let mut answer = Hello::new(&topic, since, has_last, &pass).with(&own);
             answer.request.clone_from(&link.request);
@@ -195,9 +203,10 @@ pub(super) async fn respond(
                 read => read?,
             };
         }
-        let (named, terms) = (hello.window(), own.window.terms);
-        let (window, most) =
-            (Window { until: named.until, terms: named.terms, ..own.window }, named.bytes + named.step());
+        let named = hello.window();
+        let terms = own.window.terms;
+        let window = Window { until: named.until, terms: named.terms, ..own.window };
+        let most = named.bytes + named.step();
         // Retained values that the peer does not want would only shorten the window.
         let has_last = has_last && hello.last;
         own = link.get(&ended.room, ended.peer, Need::Window { window, most, has_last, is_rest }).await?.own;
@@ -206,7 +215,8 @@ pub(super) async fn respond(
             own.leave_out_sent(&sent, link.began);
         }
     }
-    let (hello, mut answer) = (&hello, Hello::new(&topic, since, has_last, &pass).with(&own));
+    let hello = &hello;
+    let mut answer = Hello::new(&topic, since, has_last, &pass).with(&own);
     let common = hello.common(&answer);
     ended.window = hello.window();
     let is_complete = ended.window.from == Timestamp::default()

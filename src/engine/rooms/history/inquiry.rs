@@ -72,9 +72,11 @@ impl Inquiries {
     }
 
     pub(crate) fn ask(&mut self, peer: PeerId, question: Question) {
-        let (stream, subject) = (self.protocol.open(peer), question.subject);
+        let stream = self.protocol.open(peer);
+        let subject = question.subject;
         let ask = async move {
-            let (mut stream, mut version) = (stream.await?, [0; 8]);
+            let mut stream = stream.await?;
+            let mut version = [0; 8];
             frame::write(&mut stream, &question).await?;
             stream.read_exact(&mut version).await?;
             Ok(Version(u64::from_be_bytes(version)))

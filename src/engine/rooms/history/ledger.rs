@@ -168,7 +168,8 @@ impl Ledger {
         if appended.is_late && post.lines > 0 {
             self.late_offset = offset;
         }
-        let (next, length) = (post.place.after(post.lines), self.counts.length);
+        let next = post.place.after(post.lines);
+        let length = self.counts.length;
         if next.run != 0 && (next.number > 0 || post.is_cut) {
             let run = self.run_of(post);
             if length > first && (appended.is_heard || !post.is_earlier()) {
@@ -178,8 +179,11 @@ impl Ledger {
                 heard.said_by = heard.said_by.max(appended.said_by);
             }
             run.note_unseen(&appended, first);
-            (run.next, run.end_offset, run.nick) = (run.next.max(next.number), length, post.nick.clone());
-            (run.time, run.said) = (run.time.max(post.time), run.said.max(post.said.at));
+            run.next = run.next.max(next.number);
+            run.end_offset = length;
+            run.nick = post.nick.clone();
+            run.time = run.time.max(post.time);
+            run.said = run.said.max(post.said.at);
             run.had.close_holes(run.next);
             if post.is_goodbye {
                 run.end = if post.is_cut { End::Unknown } else { End::Known };
@@ -245,12 +249,14 @@ impl Ledger {
         let mut ends: Vec<u64> = self.runs().map(|run| run.end_offset).collect();
         let Some(surplus) = ends.len().checked_sub(limits::RUNS) else { return Steady::MIN };
         ends.sort_unstable();
-        let (last, mut is_needed) = (ends[surplus], is_needed.into_iter());
+        let last = ends[surplus];
+        let mut is_needed = is_needed.into_iter();
         let mut said = Steady::MIN;
         self.runs.retain(|_, run| {
             let stays = is_needed.next() == Some(true) || run.end_offset > last;
             if !stays {
-                (said, self.forgotten_end) = (said.max(run.said), self.forgotten_end.max(run.end_offset));
+                said = said.max(run.said);
+                self.forgotten_end = self.forgotten_end.max(run.end_offset);
                 if !is_stored && run.had.iter().next().is_some() {
                     self.floors.raise(run.id(), run.said);
                 }

@@ -127,7 +127,8 @@ impl History {
     pub fn insert(&mut self, room: &Room, key: Key<'_>, data: &[u8], now: Timestamp) -> bool {
         self.now = now;
         let entry = Entry::new(key, Some(data.into()));
-        let (since, _entered) = (self.since(now), Account::History.enter());
+        let since = self.since(now);
+        let _entered = Account::History.enter();
         if !self.is_on() {
             return false;
         }

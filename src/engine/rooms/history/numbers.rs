@@ -91,12 +91,14 @@ pub(super) fn decode_end(bytes: &mut &[u8]) -> Option<(Checkpoint, bool)> {
 
 /// By author and run, up to the first malformed one.
 pub(crate) fn decode_runs(mut bytes: &[u8], now: Steady) -> Vec<Offered> {
-    let (bytes, mut runs) = (&mut bytes, Vec::<Offered>::new());
+    let bytes = &mut bytes;
+    let mut runs = Vec::<Offered>::new();
     decode_end(bytes);
     while let Some([author, run, age, chat, data, count]) =
         varints(bytes).filter(|_| runs.len() < limits::QUERY_RUNS)
     {
-        let (id, mut had) = ((author, run), Spans::default());
+        let id = (author, run);
+        let mut had = Spans::default();
         had.set_run(run);
         for [number, lines] in (0..count).map_while(|_| varints(bytes)) {
             had.cover(Span { first: Place { run, number: number as u32 }, lines: lines as u32 }, u32::MAX);
@@ -142,7 +144,8 @@ pub(crate) fn wants<'a>(
             [(chat..all, true, since), (all..needed, false, since), (needed..u32::MAX, false, Steady::MIN)];
         for (part, is_chat, since) in parts.into_iter().skip(usize::from(run.bytes[0] == 0)) {
             for offered in run.had.iter().map(Span::numbers) {
-                let (mut start, end) = (offered.start.max(part.start), offered.end.min(part.end));
+                let mut start = offered.start.max(part.start);
+                let end = offered.end.min(part.end);
                 let own = had.into_iter().flat_map(Spans::iter).map(Span::numbers);
                 for own in own.chain(std::iter::once(end..end)) {
                     let numbers = start..own.start.min(end);
@@ -164,7 +167,8 @@ pub(crate) fn encode_wants(wants: &[Want], after: Timestamp, now: Steady) -> Vec
     let mut bytes = Vec::new();
     write_varints(&mut bytes, &[after.bits()]);
     for Want { run, numbers, is_chat, since } in wants.iter().take(limits::WANTS) {
-        let (first, lines) = (numbers.start.into(), numbers.len() as u64);
+        let first = numbers.start.into();
+        let lines = numbers.len() as u64;
         write_varints(&mut bytes, &[run.0, run.1, first, lines, (*is_chat).into(), age(*since, now)]);
     }
     bytes

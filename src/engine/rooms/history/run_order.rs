@@ -115,7 +115,8 @@ impl RunOrder {
 
     /// Links each run that a post names as ended to its successor. `goodbyes` has those runs, the earliest first.
     pub(crate) fn note_endings(&mut self, post: &Post, goodbyes: &[Post]) {
-        let (author, mut successor) = (author_of(&post.author), post.place.run);
+        let author = author_of(&post.author);
+        let mut successor = post.place.run;
         self.note(post);
         for goodbye in goodbyes.iter().rev() {
             self.note(goodbye);
@@ -135,7 +136,8 @@ impl RunOrder {
     /// Sorts an author's runs anew if there is a reason against the place of one of them.
     fn review(&mut self, id: RunId) {
         let (Range { start, end }, Some(at)) = (self.of(id.0), self.position(id)) else { return };
-        let (runs, run) = (&self.runs, &self.runs[at]);
+        let runs = &self.runs;
+        let run = &self.runs[at];
         if runs[start..at].iter().all(|before| run.reason_to_precede(before).is_none())
             && runs[at + 1..end].iter().all(|behind| behind.reason_to_precede(run).is_none())
         {
@@ -162,7 +164,8 @@ impl RunOrder {
 
     /// Like [`Self::precedes`], but true in both directions if nothing tells the order of the two runs.
     pub(crate) fn may_precede(&self, author: Author, run: u64, other: u64) -> Option<bool> {
-        let (at, other_at) = (self.position((author, run))?, self.position((author, other))?);
+        let at = self.position((author, run))?;
+        let other_at = self.position((author, other))?;
         Some(at < other_at || self.runs[other_at].is_first_by_chance(&self.runs[at]))
     }
 

@@ -121,7 +121,8 @@ impl Run {
     pub(crate) fn add(&mut self, entry: &Entry, changed: u64) {
         self.had.cover(entry.span(), self.next);
         self.bytes[usize::from(!entry.is_chat())] += (limits::HISTORY_ENTRY_BYTES + entry.size()) as u64;
-        (self.began, self.said) = (self.began.min(entry.said.at), self.said.max(entry.said.at));
+        self.began = self.began.min(entry.said.at);
+        self.said = self.said.max(entry.said.at);
         self.changed = changed;
     }
 
@@ -140,10 +141,12 @@ impl Run {
     pub(crate) fn merge(&mut self, other: &Run) {
         self.nick = self.nick.take().or_else(|| other.nick.clone());
         self.bytes = [0, 1].map(|class| self.bytes[class].max(other.bytes[class]));
-        (self.began, self.said) = (self.began.min(other.began), self.said.max(other.said));
-        (self.changed, self.end_offset) =
-            (self.changed.max(other.changed), self.end_offset.max(other.end_offset));
-        (self.next, self.time) = (self.next.max(other.next), self.time.max(other.time));
+        self.began = self.began.min(other.began);
+        self.said = self.said.max(other.said);
+        self.changed = self.changed.max(other.changed);
+        self.end_offset = self.end_offset.max(other.end_offset);
+        self.next = self.next.max(other.next);
+        self.time = self.time.max(other.time);
         self.end = self.end.max(other.end);
         self.unseen = self.unseen.into_iter().chain(other.unseen).min_by_key(|unseen| unseen.lines);
         self.heard = self.heard.into_iter().chain(other.heard).reduce(|one, other| Heard {

@@ -152,7 +152,8 @@ impl Schedule {
     pub(super) fn begin(&mut self, room: Room, peer: PeerId, now: Instant) -> (Ended, Receiver<()>) {
         let (slot, end) = async_channel::bounded(1);
         let mut sweep = self.due.remove(&(room.clone(), peer)).map_or(Sweep::ALL, |due| due.sweep);
-        (sweep.is_optional, sweep.asked) = (false, None);
+        sweep.is_optional = false;
+        sweep.asked = None;
         self.running
             .insert(room.clone(), Running { peer, began: now, is_fetching: sweep.is_fetching, _end: slot });
         self.set_first(&room, now);
@@ -173,7 +174,8 @@ impl Schedule {
     ///
     /// Returns whether nothing is left to compare with the neighbour.
     pub(crate) fn on_ended(&mut self, ended: &Ended, latest_old: Option<Timestamp>, now: Instant) -> bool {
-        let (room, peer) = (&ended.room, ended.peer);
+        let room = &ended.room;
+        let peer = ended.peer;
         // It may have made way for another one.
         let is_running = |running: &Running| ended.sweep.is_some() && running.began == ended.began;
         if self.running.get(room).is_some_and(is_running) {
@@ -205,7 +207,8 @@ impl Schedule {
                 if from == Timestamp::END || is_stuck && !ended.has_more_lines() {
                     return true;
                 }
-                let (terms, has_pushed) = (Some(ended.window.terms), sweep.has_pushed || ended.has_pushed);
+                let terms = Some(ended.window.terms);
+                let has_pushed = sweep.has_pushed || ended.has_pushed;
                 let is_quick = now < ended.began + limits::HISTORY_QUICK;
                 let halvings = sweep.halvings.saturating_sub(u8::from(is_quick));
                 (
@@ -239,7 +242,8 @@ impl Schedule {
 
     /// The same for an exchange that a neighbour has begun.
     fn on_answered(&mut self, ended: &Ended, has_news: bool, now: Instant) -> bool {
-        let (key, from) = ((ended.room.clone(), ended.peer), ended.window.from);
+        let key = (ended.room.clone(), ended.peer);
+        let from = ended.window.from;
         if ended.is_cut() && has_news || ended.has_more_lines() {
             self.request(&key.0, key.1, now, Sweep { is_fetching: has_news, ..Sweep::since(from) });
         }

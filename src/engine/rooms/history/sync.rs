@@ -219,7 +219,8 @@ impl Side {
 impl Step {
     /// Its messages, of which it may have `most`.
     pub(super) fn messages(&self, most: usize) -> Result<Vec<Vec<u8>>, Violation> {
-        let (mut envelopes, mut rest) = (Vec::new(), &self.envelopes[..]);
+        let mut envelopes = Vec::new();
+        let mut rest = &self.envelopes[..];
         while let Some((length, behind)) = rest.split_first_chunk() {
             let length = usize::from(u16::from_be_bytes(*length));
             if length == 0 || envelopes.len() >= most {
@@ -247,7 +248,8 @@ impl Initiator {
         let mut state =
             Negentropy::owned(set, limits::HISTORY_RANGE_BYTES).map_err(|_| Violation("frames"))?;
         let ranges = state.initiate().map_err(|_| Violation("the first ranges"))?;
-        let (wanted, to_send) = (VecDeque::new(), VecDeque::new());
+        let wanted = VecDeque::new();
+        let to_send = VecDeque::new();
         Ok(Some(Initiator { side, state: Some(state), ranges, wanted, to_send, sent_bytes: 0 }))
     }
 
@@ -289,7 +291,8 @@ impl Initiator {
             return Ok(envelopes);
         }
         let Some(state) = &mut self.state else { return Err(Violation("ranges after the end")) };
-        let (mut have, mut need) = (Vec::new(), Vec::new());
+        let mut have = Vec::new();
+        let mut need = Vec::new();
         let next = state.reconcile_with_ids(&step.ranges, &mut have, &mut need);
         self.ranges = next.map_err(|_| Violation("malformed ranges"))?.unwrap_or_default();
         if self.wanted.len() + need.len() > limits::HISTORY_ENTRIES {
@@ -317,7 +320,9 @@ impl Responder {
         if !rest.is_empty() || ids.len() > limits::HISTORY_WANTED {
             return Err(Violation("malformed IDs"));
         }
-        let (mut envelopes, mut bytes, mut handled) = (Vec::new(), 0, 0);
+        let mut envelopes = Vec::new();
+        let mut bytes = 0;
+        let mut handled = 0;
         for id in ids {
             if let Some(data) = self.side.data(id) {
                 bytes += data.len();

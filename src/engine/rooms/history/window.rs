@@ -51,7 +51,8 @@ pub(crate) struct Terms {
 impl Terms {
     /// What both can keep.
     pub(crate) fn and(self, other: Terms) -> Terms {
-        let (budget, since) = (self.budget.min(other.budget), self.since.max(other.since));
+        let budget = self.budget.min(other.budget);
+        let since = self.since.max(other.since);
         Terms { budget, is_keeper: self.is_keeper || other.is_keeper, since }
     }
 }
@@ -72,7 +73,9 @@ impl Window {
             | u64::from(self.awaits_neighbour) << 3
             | u64::from(self.is_disk_away) << 4
             | u64::from(self.halvings) << 8;
-        let (from, until, needed) = (self.from.bits(), self.until.bits(), self.needed.bits());
+        let from = self.from.bits();
+        let until = self.until.bits();
+        let needed = self.needed.bits();
         let numbers = u64::from(next.number) << 32 | u64::from(gap_end);
         let words = [from, until, needed, budget as u64, self.bytes as u64, flags, next.run, numbers];
         words.map(u64::to_be_bytes).as_flattened().to_vec()

@@ -122,7 +122,8 @@ impl Members {
                 let end = member.last_message + member.wait(self.doubts.patience);
                 self.doubts.all.iter_mut().for_each(|doubt| doubt.end = doubt.end.max(end));
             }
-            (member.announced, member.pulse) = (time.unwrap_or_default(), pulse);
+            member.announced = time.unwrap_or_default();
+            member.pulse = pulse;
         }
     }
 
@@ -189,7 +190,8 @@ impl Members {
     ///
     /// A connection outside of the mesh has most likely been pruned. If its member is dead, those of that member's mesh ask.
     pub(crate) fn on_lost(&mut self, lost: &PeerId, was_in_mesh: bool, now: Instant) {
-        let (count, doubts) = (self.all.len(), &mut self.doubts);
+        let count = self.all.len();
+        let doubts = &mut self.doubts;
         doubts.was_cut_off |=
             self.neighbours == 0 && doubts.dropped.is_some_and(|time| now < time + DEAD_LINK);
         doubts.all.retain(|doubt| doubt.peer != *lost);
@@ -197,7 +199,8 @@ impl Members {
         let most = if was_in_mesh { limits::WATCHED_MEMBERS } else { limits::FEW_MEMBERS };
         for (peer, member) in self.all.iter().filter(|(_, member)| count <= most && !member.neighbour) {
             let ask = now + member.pulse.map_or(limits::MISSING_DELAY, OfflineAfter::ping) / 50 * fiftieths;
-            let (is_lost, is_few) = (peer == lost, count <= limits::FEW_MEMBERS);
+            let is_lost = peer == lost;
+            let is_few = count <= limits::FEW_MEMBERS;
             if is_lost && is_few || member.answers() && (is_lost || is_few) {
                 doubts.add(peer, member, if member.answers() { ask } else { now }, member.answers());
             }
@@ -232,7 +235,9 @@ impl Members {
 
     /// The members to ask for now. They come again until [`Self::on_asked`] has had them.
     pub(crate) fn take_missing(&mut self, now: Instant) -> Vec<PeerId> {
-        let (all, doubts, mut peers) = (&self.all, &mut self.doubts.all, Vec::new());
+        let all = &self.all;
+        let doubts = &mut self.doubts.all;
+        let mut peers = Vec::new();
         doubts.retain(|doubt| all.get(&doubt.peer).is_some_and(|member| doubt.holds(member)));
         for doubt in doubts {
             // A node that has stood still must read the answers first.
@@ -281,7 +286,8 @@ impl Suspicions {
     fn add(&mut self, peer: &PeerId, member: &Member, since: Instant, asks: bool) -> Option<&mut Suspicion> {
         self.all.retain(|doubt| doubt.peer != *peer || doubt.holds(member));
         if member.may_be_doubted() && self.all.iter().all(|doubt| doubt.peer != *peer) {
-            let (end, ask) = (since + member.wait(self.patience), asks.then_some(since));
+            let end = since + member.wait(self.patience);
+            let ask = asks.then_some(since);
             self.all.push(Suspicion {
                 peer: *peer,
                 announced: member.announced,

@@ -41,7 +41,8 @@ impl AuthorClock {
         if time != Timestamp::from_ms(time.ms()) {
             reading = reading.min(expected);
         } else if is_doubted || !is_late {
-            (self.is_exact, self.late_since) = (true, None);
+            self.is_exact = true;
+            self.late_since = None;
         }
         self.reading = Some((reading, now));
     }

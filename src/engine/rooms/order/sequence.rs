@@ -335,7 +335,8 @@ impl Sequence {
 
     fn review_first(&mut self, Stage { ledger, listening, .. }: &Stage<'_>) {
         let Some(Held { post, place, arrived, .. }) = self.held.front() else { return };
-        let (first, expected) = (LineInfo::first_of(post), self.expected(*place, ledger));
+        let first = LineInfo::first_of(post);
+        let expected = self.expected(*place, ledger);
         // The ledger also counts the posts that wait, so it tells only of runs that this sequence does not follow.
         let run = ledger
             .get((self.key(), place.run))
@@ -352,8 +353,11 @@ impl Sequence {
         let awaits_unseen = post.lines == 0 && unseen_until >= Some(listening.start);
         let unseen_until = unseen_until.map(|until| listening.latest_end(&post.author, until));
         if let Some(held) = self.held.front_mut() {
-            (held.unseen_until, held.awaits_unseen) = (unseen_until, awaits_unseen);
-            (held.expected, held.is_heard, held.is_missed) = (expected, is_heard, is_missed);
+            held.unseen_until = unseen_until;
+            held.awaits_unseen = awaits_unseen;
+            held.expected = expected;
+            held.is_heard = is_heard;
+            held.is_missed = is_missed;
         }
     }
 
@@ -397,7 +401,8 @@ impl Sequence {
 
     fn follows(&self, first: &Held, stage: &Stage<'_>) -> bool {
         let &Stage { is_settled, is_crowded, .. } = stage;
-        let (is_next, is_ending) = (first.missing() == 0, first.post.is_goodbye && first.post.is_earlier());
+        let is_next = first.missing() == 0;
+        let is_ending = first.post.is_goodbye && first.post.is_earlier();
         // A follower that has passed a part of the run would get a gap for the rest, so neighbours are asked first.
         let lacks_tail = first.expected.is_some() && !is_next;
         match self.next {
@@ -413,15 +418,16 @@ impl Sequence {
 
     /// Moves the sequence past a released post. `None`: the author has used the post's numbers twice.
     fn advance(&mut self, held: Held, stage: &Stage<'_>) -> Option<Appended> {
-        let (is_late, gap) =
-            (self.is_former(&held, stage.ledger), if held.is_heard { held.missing() } else { 0 });
+        let is_late = self.is_former(&held, stage.ledger);
+        let gap = if held.is_heard { held.missing() } else { 0 };
         let Held { mut post, mut place, count, expected, is_heard, unseen_until, .. } = held;
         if place.number < expected.unwrap_or(0) {
             place.number = expected.filter(|_| post.is_cut)?;
         }
         if !is_late {
             if !self.next.unwrap_or_default().shares_run(place) {
-                (self.gap_end, self.was_live) = (0, false);
+                self.gap_end = 0;
+                self.was_live = false;
             }
             // However wrong the author's clock is, the post was said while this node listened.
             if self.was_live && post.is_earlier() && post.is_of_series() {
@@ -433,7 +439,8 @@ impl Sequence {
             self.next = Some(if place.run == 0 { place } else { place.after(count) });
             self.was_live |= !post.is_earlier();
             self.is_heard = is_heard || post.said.at >= stage.listening.start;
-            (self.latest, self.has_ended) = (post.time, post.is_goodbye);
+            self.latest = post.time;
+            self.has_ended = post.is_goodbye;
         }
         let said_by = self.said_by(&post, stage.ledger);
         Some(Appended {

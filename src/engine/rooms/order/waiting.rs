@@ -36,8 +36,8 @@ impl Occasion<'_> {
     }
 
     fn ends_wait(self, sequence: &Sequence, first: &Held, now: Instant) -> bool {
-        let (is_hole, waited) =
-            (sequence.is_hole(first), now.saturating_duration_since(sequence.waits_since));
+        let is_hole = sequence.is_hole(first);
+        let waited = now.saturating_duration_since(sequence.waits_since);
         match self {
             Occasion::None => false,
             Occasion::Forced => true,

@@ -43,7 +43,8 @@ impl Contents {
     /// The whole file.
     pub(super) fn encode(&mut self, trays: &mut [Tray], key: &Keypair) -> Vec<u8> {
         seal_changed(trays, key);
-        let (mut bytes, mut ids) = (FIRST_LINE.to_vec(), FlatSet::default());
+        let mut bytes = FIRST_LINE.to_vec();
+        let mut ids = FlatSet::default();
         for line in trays.iter().flat_map(|tray| &tray.lines) {
             push(&mut bytes, &line.record);
             ids.insert(line.id);
@@ -55,7 +56,9 @@ impl Contents {
     /// The bytes to append. `None`: the whole file has to be written, as when half of it would be outdated.
     pub(super) fn encode_changes(&mut self, trays: &mut [Tray], key: &Keypair) -> Option<Vec<u8>> {
         let (mut bytes, changed) = seal_changed(trays, key);
-        let (mut gone, mut new, mut needed) = (std::mem::take(&mut self.ids), 0, 0);
+        let mut gone = std::mem::take(&mut self.ids);
+        let mut new = 0;
+        let mut needed = 0;
         for line in trays.iter().flat_map(|tray| &tray.lines) {
             new += usize::from(!gone.remove(&line.id));
             needed += line.record.len();
@@ -63,7 +66,8 @@ impl Contents {
         }
         self.has_outdated |= changed > new || !gone.is_empty();
         if !gone.is_empty() {
-            let (mut ids, mut record) = (Vec::new(), Vec::new());
+            let mut ids = Vec::new();
+            let mut record = Vec::new();
             gone.iter().for_each(|id| write_varint(&mut ids, *id));
             write_bytes(&mut record, GONE, &ids);
             push(&mut bytes, &seal(record, key)?);
@@ -75,8 +79,8 @@ impl Contents {
 
     /// The lines that can be read, and whether they are all.
     pub(super) fn decode(&mut self, bytes: &[u8], key: &Keypair) -> (Vec<(Destination, Line)>, bool) {
-        let (mut rest, mut is_whole) =
-            (bytes.get(FIRST_LINE.len()..).unwrap_or_default(), bytes.starts_with(FIRST_LINE));
+        let mut rest = bytes.get(FIRST_LINE.len()..).unwrap_or_default();
+        let mut is_whole = bytes.starts_with(FIRST_LINE);
         let mut lines = Vec::new();
         while !rest.is_empty() {
             let Some(record) = varint(&mut rest).and_then(|length| take(&mut rest, length.try_into().ok()?))
@@ -93,7 +97,8 @@ impl Contents {
 
 /// Gives a record to each line that lacks one. Returns those records as the file has them, and their number.
 fn seal_changed(trays: &mut [Tray], key: &Keypair) -> (Vec<u8>, usize) {
-    let (mut bytes, mut count) = (Vec::new(), 0);
+    let mut bytes = Vec::new();
+    let mut count = 0;
     for Tray { to, lines, .. } in trays {
         for line in lines.iter_mut().filter(|line| line.record.is_empty()) {
             // Sealing fails only for a key that cannot be exported, and this one has a file.
@@ -133,9 +138,11 @@ fn encode_line(to: &Destination, line: &Line, key: &Keypair) -> Option<Vec<u8>> 
         [line.reply, line.corrects].map(|other| other.map(|other| other.encode()).unwrap_or_default());
     let message = line.message.as_ref().map_or(&[][..], |id| id);
     let corrected = if line.envelope.is_empty() { &line.corrected[..] } else { &[] };
-    let (mut numbers, mut record) = (Vec::new(), Vec::new());
+    let mut numbers = Vec::new();
+    let mut record = Vec::new();
     write_varints(&mut numbers, &[line.id, line.time_ms, to.is_private.into(), is_action.into()]);
-    let (room, point) = (to.room.as_str(), to.meeting_point.as_ref().map_or("", Room::as_str));
+    let room = to.room.as_str();
+    let point = to.meeting_point.as_ref().map_or("", Room::as_str);
     let fields: [&[u8]; _] = [
         &numbers,
         room.as_bytes(),

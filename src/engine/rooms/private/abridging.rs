@@ -43,10 +43,12 @@ impl Abridger for Epoch {
 
     fn join(&self, parts: &Parts) -> Option<Vec<u8>> {
         let (&[keep, zeros], mut rest) = parts.rest.split_first_chunk()?;
-        let (salt, signature) = (take(&mut rest, SALT_BYTES)?, take(&mut rest, SIGNATURE_BYTES)?);
+        let salt = take(&mut rest, SALT_BYTES)?;
+        let signature = take(&mut rest, SIGNATURE_BYTES)?;
         let rest = rest.get(zeros.into()..)?.to_vec();
         let parts = Parts { names: parts.names.clone(), counters: parts.counters.clone(), rest };
-        let (time, mut message) = (time_of(&parts)?, Vec::new());
+        let time = time_of(&parts)?;
+        let mut message = Vec::new();
         write_bytes(&mut message, ENVELOPE, &Envelopes.join(&parts)?);
         let sealed = self.encrypt(time, salt, &message).ok()?;
         Some(Seal { time, salt, sealed: &sealed, keep: keep != 0 }.encode(self.topic(), signature.to_vec()))

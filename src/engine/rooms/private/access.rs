@@ -192,12 +192,14 @@ impl Access {
         ticket: Option<Ticket>,
     ) -> Result<Self, Denied> {
         let id = notice.room().ok_or(Denied::Forged)?;
-        let (owner_key, revision, lineage) =
-            (notice.owner.clone(), notice.revision(), Lineage::new(&notice.owner));
+        let owner_key = notice.owner.clone();
+        let revision = notice.revision();
+        let lineage = Lineage::new(&notice.owner);
         let invited = ticket.as_ref().map(|ticket| Party::new(&ticket.seed)).transpose()?;
         if let Some(keeper) = invited.as_ref().filter(|_| ticket.is_some_and(|ticket| ticket.is_keeper())) {
             let topic = notice.open(BoxContent::Topic, &keeper.seal).ok_or(Denied::NotInvited)?;
-            let (topic, signer) = (topic_of(&topic)?, keeper.signer.clone());
+            let topic = topic_of(&topic)?;
+            let signer = keeper.signer.clone();
             let keys = Keys::Keeper(Box::new(KeeperKeys { topic, past: Vec::new(), signer }));
             return Ok(Access {
                 id,
@@ -219,7 +221,8 @@ impl Access {
         let parties = [Some(&member), invited.as_ref()];
         let owner = parties.into_iter().flatten().find_map(|party| state.owner_secret(&party.seal));
         let owner = owner.filter(|owner| is_key(owner, &notice.owner)).map(Zeroizing::new);
-        let (mut newcomers, mut admission) = (FlatMap::default(), None);
+        let mut newcomers = FlatMap::default();
+        let mut admission = None;
         let listed = state.present(&own.peer);
         let is_new = listed.is_none_or(|listed| owner.is_some() && !listed.is_owner);
         if let Some(invited) = invited.filter(|_| is_new) {
@@ -350,7 +353,8 @@ impl Access {
     /// [`Denied::NotInvited`]: this node is no longer a member. [`Denied::Forged`]: it is not of this room.
     pub fn update(&mut self, data: &[u8], own: &Identity) -> Result<Update, Denied> {
         let notice = Notice::read(data).ok_or(Denied::Forged)?;
-        let (heads, is_successor) = (self.lineage.heads(), notice.owner != self.owner);
+        let heads = self.lineage.heads();
+        let is_successor = notice.owner != self.owner;
         // In a dispute, this node stays with the head that it has.
         let is_followed = heads.contains(&&*notice.owner) && !(is_successor && heads.contains(&&*self.owner));
         if notice.room() != Some(self.id) || !is_followed {
@@ -509,7 +513,8 @@ impl Access {
 
     /// Builds a pass that accepts the proofs of keepers, and those by `room_key`.
     fn pass_by(&self, room_key: Option<PublicKey>, own: &PeerId, peer: &PeerId) -> Pass {
-        let (to_peer, from_peer) = (self.passed(own, peer), self.passed(peer, own));
+        let to_peer = self.passed(own, peer);
+        let from_peer = self.passed(peer, own);
         let proof = match &self.keys {
             Keys::Member(keys) => keys.ring.present().sign(&to_peer),
             Keys::Keeper(keys) => keys.signer.sign(&to_peer).map_err(FrameError::from),

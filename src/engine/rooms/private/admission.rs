@@ -41,7 +41,9 @@ impl Admission {
     }
 
     pub(super) fn member(&self, peer: &PeerId, is_owner: bool, changed: u64) -> Member {
-        let (peer, seal, via) = (peer.to_bytes(), self.seal.clone(), self.invitation);
+        let peer = peer.to_bytes();
+        let seal = self.seal.clone();
+        let via = self.invitation;
         Member { peer, seal, via, is_owner, changed, ..Member::default() }
     }
 

@@ -65,7 +65,9 @@ impl Seal<'_> {
     /// The frame with a signature.
     pub(super) fn encode(self, topic: &Room, signature: Vec<u8>) -> Vec<u8> {
         let Seal { time, salt, sealed, keep } = self;
-        let (time, salt, sealed) = (time.bits(), salt.to_vec(), sealed.to_vec());
+        let time = time.bits();
+        let salt = salt.to_vec();
+        let sealed = sealed.to_vec();
         Wire { time, salt, sealed, signature, epoch: epoch_of(topic), keep }.encode_to_vec()
     }
 }

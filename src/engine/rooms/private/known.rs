@@ -178,7 +178,9 @@ impl Known {
     }
 
     pub(super) fn on_left(&mut self) {
-        (self.is_joined, self.is_confirmed, self.proven) = (false, false, None);
+        self.is_joined = false;
+        self.is_confirmed = false;
+        self.proven = None;
     }
 
     /// Whether the keys may be deleted when the user leaves the room for good.

@@ -116,7 +116,8 @@ impl Lineage {
     /// The X25519 key of the present code, if the code or the owners' key `head` has signed it. A former owners' key is not
     /// enough, since a removed owner can sign a link anew. `in_notices`: the keys that notices of `head` give for the code.
     pub(super) fn verified_seal(&self, head: &[u8], in_notices: &[&[u8]]) -> Option<&[u8]> {
-        let (code, seal) = (self.code()?, self.claimed_seal()?);
+        let code = self.code()?;
+        let seal = self.claimed_seal()?;
         let is_signed = self.self_signed_seal().is_some() || code.from == head || in_notices.contains(&seal);
         (is_signed && !self.has_foreign_code()).then_some(seal)
     }
@@ -212,7 +213,8 @@ impl Lineage {
         if !has_first_code && offered.root == self.root || self.heads() != [head] || !is_endorsed(offered) {
             return;
         }
-        let (root, endorsement) = (offered.root.clone(), offered.endorsement.clone());
+        let root = offered.root.clone();
+        let endorsement = offered.endorsement.clone();
         let mut whole = Lineage { root, links: Vec::new(), endorsement, ..self.clone() };
         offered.links.iter().chain(&self.links).for_each(|link| whole.add(room, link, true));
         let keeps_all = whole.recovery_before(&self.root).is_some()

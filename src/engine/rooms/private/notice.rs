@@ -221,7 +221,8 @@ impl Draft<'_> {
     /// The notice, encoded and signed.
     pub(super) fn issue(self) -> Result<Vec<u8>, FrameError> {
         let Draft { room, epoch: number, time, secret, owner, mut state } = self;
-        let (epoch, owner_key) = (Epoch::new(secret)?, signer(*owner)?);
+        let epoch = Epoch::new(secret)?;
+        let owner_key = signer(*owner)?;
         let [sender, owner_sender]: [KeyBytes; 2] = [random()?, random()?];
         let topic = base64::decode_url(epoch.topic().as_str()).and_then(|bytes| bytes.try_into().ok());
         let mut all = [
@@ -400,7 +401,8 @@ impl State {
 
 impl Invited {
     pub(super) fn close(&mut self, time: u64) {
-        (self.is_closed, self.changed) = (true, time.max(self.changed.saturating_add(1)));
+        self.is_closed = true;
+        self.changed = time.max(self.changed.saturating_add(1));
     }
 
     pub(super) fn is(&self, role: Role) -> bool {

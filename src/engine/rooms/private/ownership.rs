@@ -46,7 +46,8 @@ impl Ownership {
     }
 
     pub(super) fn changes_since(&self, before: &Ownership) -> Vec<OwnershipChange> {
-        let (added, removed) = (self.owners_not_in(before), before.owners_not_in(self));
+        let added = self.owners_not_in(before);
+        let removed = before.owners_not_in(self);
         let is_recovery = before.knows_code && self.recovery.is_some() && self.recovery != before.recovery;
         let mut changes = Vec::new();
         if is_recovery || !added.is_empty() || !removed.is_empty() {

@@ -417,7 +417,8 @@ impl PrivateRooms {
             return;
         }
         let Some(known) = self.rooms.get_mut(name).filter(|known| known.is_joined) else { return };
-        (known.is_confirmed, known.proven) = (false, None);
+        known.is_confirmed = false;
+        known.proven = None;
         self.ask_all(name, None);
         self.retry.get_or_insert(now + limits::NOTICE_RETRY);
     }

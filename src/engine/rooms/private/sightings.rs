@@ -120,14 +120,17 @@ impl Sightings {
 
     pub(super) fn on_announced(&mut self, peer: &PeerId, version: &str, backlog: u64) {
         let entry = self.of(peer);
-        (entry.version, entry.backlog) = (label::version(version).unwrap_or_default(), backlog);
+        entry.version = label::version(version).unwrap_or_default();
+        entry.backlog = backlog;
     }
 
     /// Notes an exchange of notices with a device. `keeper` is the number of a keeper's invitation, and 0 for a member.
     pub(super) fn on_exchange(&mut self, peer: &PeerId, keeper: u32, release: Release, seconds: u32) {
         let entry = self.of(peer);
-        (entry.keeper, entry.seen) = (keeper, seconds);
-        (entry.is_old, entry.knows_terms) = (release.is_old, release.knows_terms);
+        entry.keeper = keeper;
+        entry.seen = seconds;
+        entry.is_old = release.is_old;
+        entry.knows_terms = release.knows_terms;
     }
 
     pub(super) fn forget(&mut self, peer: &PeerId) {

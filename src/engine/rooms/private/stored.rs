@@ -39,7 +39,8 @@ struct Stored {
 /// The rooms in a file, and whether all of it was understood. Of a damaged one, the rooms before the damage are left, and
 /// perhaps the name of the next.
 pub(super) fn decode(bytes: &[u8], own: &Identity) -> (KnownRooms, bool, Option<Room>) {
-    let (mut stored, mut rooms) = (Stored::default(), KnownRooms::default());
+    let mut stored = Stored::default();
+    let mut rooms = KnownRooms::default();
     let mut is_whole = bytes.strip_prefix(MAGIC).is_some_and(|mut bytes| stored.merge(&mut bytes).is_ok());
     let cut = bytes.get(MAGIC.len() + stored.encoded_len() + 1..).filter(|_| !is_whole).and_then(name_at);
     for room in stored.rooms {
@@ -47,7 +48,8 @@ pub(super) fn decode(bytes: &[u8], own: &Identity) -> (KnownRooms, bool, Option<
             is_whole = false;
             continue;
         };
-        let (is_given_up, sightings) = (room.is_given_up, Sightings::decode(&room.sightings));
+        let is_given_up = room.is_given_up;
+        let sightings = Sightings::decode(&room.sightings);
         let is_left = room.is_left;
         let entrance = entrance(&room, own).unwrap_or_else(|| {
             logs::info!("the file of private rooms has no key of this node for the room '{name}'");
@@ -106,14 +108,18 @@ fn access(room: &StoredRoom, own: &Identity) -> Option<Box<Access>> {
 /// What the file has for these rooms.
 pub(super) fn encode(rooms: &KnownRooms) -> Vec<u8> {
     let stored = |(name, known): (&Room, &Known)| {
-        let (name, sightings) = (name.as_str().to_owned(), known.sightings.encode());
+        let name = name.as_str().to_owned();
+        let sightings = known.sightings.encode();
         let mut room = StoredRoom { name, sightings, ..StoredRoom::default() };
         if let Some(access) = known.last_access() {
-            (room.notice, room.old_secrets) = (access.notice().to_vec(), access.old_secrets());
-            (room.lineage, room.forks) = (access.lineage.encode_under(access.owner()), access.encode_forks());
+            room.notice = access.notice().to_vec();
+            room.old_secrets = access.old_secrets();
+            room.lineage = access.lineage.encode_under(access.owner());
+            room.forks = access.encode_forks();
             room.expired = access.expiries.encode();
             if let Some(ticket) = access.ticket() {
-                (room.role, room.seed) = (ticket.role as u32, ticket.seed.to_vec());
+                room.role = ticket.role as u32;
+                room.seed = ticket.seed.to_vec();
             }
         }
         match &known.entrance {

@@ -100,7 +100,8 @@ impl Traces {
 
     /// Drops the timestamps of no honest clock. Returns whether there were any.
     fn drop_far(&mut self, now: Timestamp) -> bool {
-        let (before, far) = (self.latest.len(), now.ahead(limits::CLOCK_AHEAD).bits());
+        let before = self.latest.len();
+        let far = now.ahead(limits::CLOCK_AHEAD).bits();
         self.latest.numbers.retain(|_, latest| *latest <= far);
         let has_dropped = self.latest.len() < before;
         self.has_dropped_far |= has_dropped;

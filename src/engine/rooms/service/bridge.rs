@@ -301,7 +301,8 @@ impl Bridge<'_> {
     pub(crate) fn pass(&mut self, far: &FarEnd, offset: u64) -> Option<()> {
         let due = self.outbound.next_wanted(far, offset, self.shared);
         let ledger = self.shared.log.ledger_mut(&far.room)?;
-        let (length, crossing) = (ledger.counts.length, ledger.crossings.get_mut(far.peer)?);
+        let length = ledger.counts.length;
+        let crossing = ledger.crossings.get_mut(far.peer)?;
         crossing.passed = offset;
         if due.is_none() {
             crossing.commands = 0;

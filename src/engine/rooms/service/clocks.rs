@@ -95,7 +95,8 @@ impl Clocks {
         id: MessageId,
         origin: Origin,
     ) -> Post {
-        let (at, post) = (self.steady(), Post::new(envelope, header, id, origin));
+        let at = self.steady();
+        let post = Post::new(envelope, header, id, origin);
         let is_dated =
             self.agrees(post.time.shown_ms(post.lead), at) && (!post.is_own() || self.hybrid.is_confirmed());
         Post { said: Dating { at, is_exact: true, is_dated }, ..post }

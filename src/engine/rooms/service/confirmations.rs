@@ -79,7 +79,8 @@ impl Confirmations {
         match shared.membership.named(room) {
             Ok(room) => {
                 let place = sending.place(&room);
-                let (first, give_up) = (place.number.saturating_sub(lines), shared.clocks.now() + DELIVERY);
+                let first = place.number.saturating_sub(lines);
+                let give_up = shared.clocks.now() + DELIVERY;
                 let confirmation = Confirmation { room, first, answer, give_up };
                 if shared.membership.joined().sends_only(&confirmation.room) && !shared.membership.is_plain()
                 {
@@ -107,7 +108,8 @@ impl Confirmations {
             if let Some(oldest) = of_room.nth_back(limits::LAGGING - 1) {
                 self.lagging.remove(oldest);
             }
-            let (room, active) = (room.clone(), shared.clocks.now());
+            let room = room.clone();
+            let active = shared.clocks.now();
             self.lagging.push(Lagging { room, peer, from, state: State::Stalled, active, passed: 0 });
         }
     }
@@ -126,7 +128,8 @@ impl Confirmations {
         let passed =
             if progress.next.shares_run(sending.place(&ended.room)) { progress.next.number } else { 0 };
         if passed > lagging.passed || ended.has_pushed {
-            (lagging.passed, lagging.active) = (passed, shared.clocks.now());
+            lagging.passed = passed;
+            lagging.active = shared.clocks.now();
         }
         let is_done = if ended.window.terms.is_some() { passed >= until } else { !ended.has_pushed };
         if is_done && ended.result.is_ok() && ended.sweep.is_some() {
@@ -142,9 +145,12 @@ impl Confirmations {
         self.poll_acknowledgements(shared, cx);
         let now = shared.clocks.now();
         for lagging in &mut self.lagging {
-            let (room, sweep, peer) = (&lagging.room, Sweep::since(lagging.from), lagging.peer);
+            let room = &lagging.room;
+            let sweep = Sweep::since(lagging.from);
+            let peer = lagging.peer;
             if lagging.state == State::Stalled && !cx.mesh.is_peer_stalled(&peer) {
-                (lagging.state, lagging.active) = (State::Behind(sending.place(room).number), now);
+                lagging.state = State::Behind(sending.place(room).number);
+                lagging.active = now;
                 // If no more lines follow, only an announcement shows the neighbour that the last ones are missing.
                 if let Some(announcer) = shared.membership.announcer(room) {
                     announcer.answer(now, limits::ORDER_TICK);
@@ -199,7 +205,8 @@ impl Confirmations {
                 }
                 _ => return None,
             };
-            let (peer, nick) = (lagging.peer, shared.membership.nick_of(&lagging.peer));
+            let peer = lagging.peer;
+            let nick = shared.membership.nick_of(&lagging.peer);
             let name = nick.as_ref().map_or("a member", |nick| nick.as_str());
             let sentence = format!("some lines have not reached {name} ({peer}): {why}");
             verdict = verdict.map(|_| Err(Refusal::Undelivered(sentence)));

@@ -53,7 +53,9 @@ impl Intake {
     pub(super) fn take_gossip(&mut self, shared: &mut Shared, cx: &mut Context<'_>) -> bool {
         let Some(received) = cx.mesh.next_received() else { return false };
         let Some((room, source)) = shared.membership.joined().source_of(received.topic) else { return true };
-        let (from, raw, id) = (received.from, received.message.raw(), *received.message.id());
+        let from = received.from;
+        let raw = received.message.raw();
+        let id = *received.message.id();
         let result = match shared.membership.is_plain() {
             true => self.validate_plain(&room, &raw, &id, shared, cx),
             false if shared.membership.privacy().is_kept(&room) => {
@@ -130,7 +132,8 @@ impl Intake {
             shared.ignore(shared.clocks.live_post(envelope, &header, delivery.id, Origin::Gossip), room, cx);
             return Err(Validation::Ignored);
         }
-        let (place, is_live) = (header.place, delivery.from == envelope.author);
+        let place = header.place;
+        let is_live = delivery.from == envelope.author;
         let from = (cx.ip_of)(&delivery.from);
         let (counter, validation) =
             match self.check_time(&envelope, (&header, &delivery.id), from, is_live, shared) {
@@ -177,7 +180,8 @@ impl Intake {
         }
         let before = shared.clocks.hybrid().now();
         if is_live {
-            let (time, was_unsure) = (shared.clocks.time(), shared.clocks.hybrid().is_unsure());
+            let time = shared.clocks.time();
+            let was_unsure = shared.clocks.hybrid().is_unsure();
             shared.clocks.hybrid_mut().on_envelope(envelope.author, from, (envelope.time, header));
             // Announcements were held back while this node did not know the time.
             if was_unsure && !shared.clocks.hybrid().is_unsure() {
@@ -296,7 +300,8 @@ fn accept_live(
     shared: &mut Shared,
     cx: &mut Context<'_>,
 ) {
-    let (room, place) = (&envelope.room.clone(), header.place);
+    let room = &envelope.room.clone();
+    let place = header.place;
     // A new run shows that the member has restarted, perhaps without seeming to leave. It has to learn the names again.
     let run = shared.log.logged(room).map(|state| state.order.progress(&envelope.author).next.run);
     if matches!(envelope.body, Body::Here(..)) && run.is_some_and(|run| run != 0 && run != place.run) {

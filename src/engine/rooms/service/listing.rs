@@ -96,7 +96,8 @@ pub(super) fn latest(
     wanted: (&Earlier, Paging),
     shared: &Shared,
 ) -> Vec<Message> {
-    let (history, mut listing) = (shared.log.history(), listing(before, limit, wanted, shared));
+    let history = shared.log.history();
+    let mut listing = listing(before, limit, wanted, shared);
     loop {
         let found = match wanted.0 {
             Earlier::Last(_) => history.retained_page(room, listing.before),

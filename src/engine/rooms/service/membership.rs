@@ -118,7 +118,8 @@ impl Membership {
         clocks: &Clocks,
         cx: &mut Context<'_>,
     ) -> Result<bool, Refusal> {
-        let (is_private, now) = (is_closed || self.privacy.check_join(room)?, clocks.now());
+        let is_private = is_closed || self.privacy.check_join(room)?;
+        let now = clocks.now();
         if self.joined.is_full() {
             return Err(Refusal::TooManyRooms);
         }
@@ -129,7 +130,8 @@ impl Membership {
             _ => None,
         };
         self.offer_abridging(room, topic, cx.mesh);
-        let (mut state, mut neighbours) = (JoinedRoom::new(topic, now), Vec::<PeerId>::new());
+        let mut state = JoinedRoom::new(topic, now);
+        let mut neighbours = Vec::<PeerId>::new();
         // In a private room a neighbour has to prove first that it is a member.
         if let Some(topic) = topic
             && !self.privacy.is_confidential(room)

@@ -189,7 +189,8 @@ impl Privacy {
 
     /// A warning if a public room has a name that looks like that of a private one. `new` is one of the two.
     pub(super) fn twin_warning(&self, new: &Room, joined: &[Room]) -> Option<String> {
-        let (new_look, mut warning) = (look(new.as_str()), None);
+        let new_look = look(new.as_str());
+        let mut warning = None;
         for other in self.names.private().chain(joined) {
             if self.is_private(other) != self.is_private(new) && look(other.as_str()) == new_look {
                 let (public, private) = if self.is_private(new) { (other, new) } else { (new, other) };

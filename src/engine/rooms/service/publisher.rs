@@ -316,7 +316,8 @@ impl Publisher {
         // A run also ends before its numbers could overflow. An envelope has fewer than `TEXT_BYTES` lines.
         if is_first || is_set_back || run.place.after(TEXT_BYTES as u32).number == u32::MAX {
             endings.end(run.place, *steady);
-            (run.place, run.began) = (Place { run: time.bits(), number: 0 }, *now);
+            run.place = Place { run: time.bits(), number: 0 };
+            run.began = *now;
         }
         let dated = if body.is_said() { clock.header_of_message(time) } else { clock.header(time) };
         let mut header = Header { is_broker: membership.is_broker(room), place: run.place, ..dated };
@@ -325,7 +326,8 @@ impl Publisher {
             header.echoes = membership.echoes().encode(room, *now);
             header.offline_after = membership.joined().offline_after;
             if membership.is_private(room) {
-                (header.release, header.backlog) = (env!("CARGO_PKG_VERSION").into(), *backlog);
+                header.release = env!("CARGO_PKG_VERSION").into();
+                header.backlog = *backlog;
             }
         } else if body.retained() != 0 {
             header.version = seen.next(header.shown(time));
@@ -402,7 +404,9 @@ impl Publisher {
         cx: &mut Context<'_>,
     ) -> Result<MessageId, SendError> {
         let (topic, name) = target.may_publish(body, cx.mesh)?;
-        let (room, data, now) = (target.room, &sealed.data, target.now);
+        let room = target.room;
+        let data = &sealed.data;
+        let now = target.now;
         if body.is_said() {
             cx.mesh.check_receiver(topic, now).map_err(|error| target.publish_error(error))?;
         }

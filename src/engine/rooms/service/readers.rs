@@ -57,8 +57,8 @@ impl Readers {
         shared: &Shared,
         cx: &mut Context<'_>,
     ) {
-        let (post, is_ending) =
-            (&mut appended.post, shared.log.logged(room).is_some_and(|state| state.is_ending));
+        let post = &mut appended.post;
+        let is_ending = shared.log.logged(room).is_some_and(|state| state.is_ending);
 
         present(room, post, shared);
         if appended.gap > 0 || post.message.is_some() && !post.is_earlier() {
@@ -120,10 +120,12 @@ impl Readers {
         own_run: &dyn Fn(&Room) -> u64,
         shared: &mut Shared,
     ) -> Result<Answer, Refusal> {
-        let (room, is_behind) = (shared.membership.named(room)?, !start.is_now());
+        let room = shared.membership.named(room)?;
+        let is_behind = !start.is_now();
         let was_visited = (is_behind || has_last) && shared.want_history(&room);
         let start_point = start_point(&room, start, shared).ok_or(Refusal::NoRoom)?;
-        let (state, cursor) = (shared.log.logged(&room).ok_or(Refusal::NoRoom)?, start_point.cursor.clone());
+        let state = shared.log.logged(&room).ok_or(Refusal::NoRoom)?;
+        let cursor = start_point.cursor.clone();
         // The reader pauses if lines in the log could overtake earlier lines that this node has yet to fetch. Those are the
         // node's own lines from before a restart, for which its new lines do not wait, or all lines from before a visit.
         let own = cursor
@@ -160,7 +162,8 @@ impl Readers {
 
     /// Shows the backlogs that are complete, ends the pauses that are over, and gives the readers that are behind some more.
     pub(super) fn poll(&mut self, shared: &mut Shared) {
-        let (schedule, now) = (&shared.exchanges.schedule, shared.clocks.now());
+        let schedule = &shared.exchanges.schedule;
+        let now = shared.clocks.now();
         for room in shared.membership.order() {
             if self.backlogs.contains_key(room) && !schedule.is_fetching(room) {
                 self.show_backlog(room, shared);

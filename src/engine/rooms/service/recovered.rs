@@ -47,7 +47,9 @@ pub(super) fn post_recovered(
     cx: &mut Context<'_>,
 ) -> bool {
     let Some(state) = shared.log.logged(room) else { return false };
-    let (here, now, bytes) = (shared.clocks.now() - state.joined, shared.clocks.time(), entry.size());
+    let here = shared.clocks.now() - state.joined;
+    let now = shared.clocks.time();
+    let bytes = entry.size();
     let was_shown = post.place.run == 0 && post.time >= now.back(here) && was_live;
     let young = if post.is_of_series() { here } else { here.min(HISTORY_YOUNG) };
     let is_young = |later: Steady| post.said.age(shared.clocks.steady() + later) <= young;
@@ -84,7 +86,10 @@ pub(super) fn accept_version(
     cx: &mut Context<'_>,
 ) -> Option<()> {
     let (message, admission) = shared.membership.privacy().read(room, data, Source::Neighbour).ok()?;
-    let (id, author, time, header) = (message_id(data), message.author(), message.time(), message.header());
+    let id = message_id(data);
+    let author = message.author();
+    let time = message.time();
+    let header = message.header();
     let was_here = shared.log.has_had(room, &message, &id);
     if !message.may_have_versions()
         || !was_here && header.revision() == 0
@@ -96,7 +101,8 @@ pub(super) fn accept_version(
     }
     let envelope = message.verify_signature().ok()?;
     let mut entry = Entry::of(&envelope, &header, id, data);
-    (entry.said, entry.arrived) = (shared.clocks.date_by_time(entry.shown_ms()), shared.clocks.steady());
+    entry.said = shared.clocks.date_by_time(entry.shown_ms());
+    entry.arrived = shared.clocks.steady();
     let post = Post { said: entry.said, ..Post::new(envelope, &header, id, Origin::Earlier) };
     shared.log.replace(room, &post, &entry, &shared.clocks);
 

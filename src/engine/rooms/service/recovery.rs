@@ -108,7 +108,8 @@ impl Recovery {
         self.met = now;
         if shared.log.history().is_on() {
             let turn = if shared.membership.local() > peer { Duration::ZERO } else { HISTORY_SECOND };
-            let (mut sweep, turn) = (Sweep::ALL, if is_spare { turn + HISTORY_SPARE } else { turn });
+            let mut sweep = Sweep::ALL;
+            let turn = if is_spare { turn + HISTORY_SPARE } else { turn };
             sweep.asked = is_spare.then_some(now);
             shared.exchanges.sweep(room, peer, now + turn + delay(), sweep);
         }
@@ -313,7 +314,9 @@ impl Recovery {
         pass: Pass,
         shared: &Shared,
     ) -> Option<Offer> {
-        let (state, history, time) = (shared.log.logged(room)?, shared.log.history(), shared.clocks.time());
+        let state = shared.log.logged(room)?;
+        let history = shared.log.history();
+        let time = shared.clocks.time();
         let mut since = history.since(time).max(state.since(time, shared.clocks.now()));
         // Members with 0.4 ignore budgets when they compare unnumbered messages. The offer leaves out the period that a full
         // history has dropped, or they would send those messages again.
@@ -374,7 +377,9 @@ impl Recovery {
     /// which may lack them too. Returns whether the neighbour was sent all that it wants, or `None` if the room was left.
     pub(super) fn on_validated(&mut self, received: &Received, shared: &mut Shared) -> Option<bool> {
         let &Received { ref ended, latest, has_news, is_spreading, .. } = received;
-        let (room, now, latest_old) = (&ended.room, shared.clocks.now(), (!has_news).then_some(latest));
+        let room = &ended.room;
+        let now = shared.clocks.now();
+        let latest_old = (!has_news).then_some(latest);
         let members = shared.membership.members(room)?;
         let has_served = shared.log.note_compared(ended, latest_old, &shared.clocks);
         let is_last = shared.exchanges.schedule.on_ended(ended, latest_old, now);
@@ -469,8 +474,8 @@ fn on_no_answer(room: &Room, peer: &PeerId, shared: &mut Shared) {
 }
 
 fn own_terms(room: &Room, shared: &Shared) -> Terms {
-    let (budget, is_keeper) =
-        (shared.log.budget(room).min(1 << 30) as usize, shared.membership.privacy().is_kept(room));
+    let budget = shared.log.budget(room).min(1 << 30) as usize;
+    let is_keeper = shared.membership.privacy().is_kept(room);
     Terms { budget, is_keeper, since: Timestamp::default() }
 }
 

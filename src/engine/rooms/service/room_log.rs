@@ -89,7 +89,8 @@ impl RoomLog {
     ) -> (Self, Steady) {
         // Plain rooms keep no history, since only an envelope proves its author when it is passed on later.
         let keep = if settings.plain { Keep { bytes: 0, ..settings.keep } } else { settings.keep };
-        let (mut history, mut steady) = (History::new(keep), 0);
+        let mut history = History::new(keep);
+        let mut steady = 0;
         let store = Optional::new(|| {
             let dir = if history.is_on() { settings.history_dir? } else { return None };
             let store;
@@ -113,7 +114,9 @@ impl RoomLog {
 
     /// Remembers the message of a post. Returns `false` if the history refuses it.
     pub(super) fn store_post(&mut self, room: &Room, post: &Post, mut entry: Entry, clocks: &Clocks) -> bool {
-        (entry.said, entry.place, entry.lines) = (post.said, post.place, post.lines);
+        entry.said = post.said;
+        entry.place = post.place;
+        entry.lines = post.lines;
         self.look_up_run(room, post);
         if let Some(line) = post.message.as_ref().and_then(|message| message.corrects())
             && post.author == self.local
@@ -215,7 +218,8 @@ impl RoomLog {
         (id, origin): (MessageId, Origin),
         clocks: &mut Clocks,
     ) {
-        let (time, content) = (clocks.tick(), Content::Text(text));
+        let time = clocks.tick();
+        let content = Content::Text(text);
         let message = Message {
             room: room.clone(),
             author: Some(author),
@@ -285,7 +289,9 @@ impl RoomLog {
         let mut versions =
             self.history.entries(room, entry.time).take_while(|other| other.time == entry.time);
         let is_latest = !versions.any(|other| other.replaces(entry));
-        let (room, post, entry) = (room.clone(), post.clone(), Box::new(entry.clone()));
+        let room = room.clone();
+        let post = post.clone();
+        let entry = Box::new(entry.clone());
         self.events.push_back(LogEvent::Replaced { room, post, entry, is_latest });
     }
 
@@ -299,7 +305,9 @@ impl RoomLog {
 
     /// Stores an entry. The ordering stage gives an offset only to a post with a message, so any other entry gets one here.
     fn insert(&mut self, room: &Room, mut entry: Entry, post: Option<&Post>, clocks: &Clocks) -> bool {
-        let (key, now, _entered) = ((entry.time, entry.id), clocks.now(), Account::History.enter());
+        let key = (entry.time, entry.id);
+        let now = clocks.now();
+        let _entered = Account::History.enter();
         if !self.history.is_on() || entry.place.run == 0 && clocks.is_future(entry.time) {
             return false;
         }
@@ -307,9 +315,10 @@ impl RoomLog {
         let is_last = self.retain(room, &entry, now);
         // The disk write does not depend on `put`, which also refuses entries that the memory has just dropped.
         let is_known = self.history.is_message(room, entry.time, &entry.id);
-        let (lines, store) = (entry.lines, self.store_mut().filter(|_| !is_known));
-        let (may_wait, has_no_post) =
-            (post.is_some_and(is_reading), post.is_none_or(|post| post.message.is_none()));
+        let lines = entry.lines;
+        let store = self.store_mut().filter(|_| !is_known);
+        let may_wait = post.is_some_and(is_reading);
+        let has_no_post = post.is_none_or(|post| post.message.is_none());
         let is_written = store
             .map(|store| store.archive.write_or_defer(room, Write::Add(entry.clone()), may_wait, now))
             .is_some();

@@ -108,7 +108,8 @@ impl Sending {
                 return own.chain([answer]).for_each(|to| reply_if_asked(to, Err(refusal.clone())));
             }
         };
-        let (is_dropped, mut refusal) = (mode.is_chained && !was_whole, None);
+        let is_dropped = mode.is_chained && !was_whole;
+        let mut refusal = None;
         if features::PRIVATE.is_built && !is_dropped {
             refusal = self.refuse_codes(&room, &mut lines, answer.is_some(), shared);
         }
@@ -216,7 +217,8 @@ impl Sending {
         if batch.lines.is_empty() {
             self.outbox.with(|outbox| outbox.take_back(shared.clocks.now()));
             let Batch { room, answer, ids, refusal, is_brief, .. } = *batch;
-            let (is_empty, sent) = (ids.is_empty(), Ok(Answer::SentLines { room, ids, refusal, is_brief }));
+            let is_empty = ids.is_empty();
+            let sent = Ok(Answer::SentLines { room, ids, refusal, is_brief });
             return if is_empty {
                 reply_if_asked(answer, sent)
             } else {
@@ -347,7 +349,8 @@ impl Sending {
         if shared.membership.is_plain()
             && let Body::Said(content) = &body
         {
-            let (author, text) = (shared.membership.local(), content.text().0.to_owned());
+            let author = shared.membership.local();
+            let text = content.text().0.to_owned();
             return shared.log.append_plain(room, author, text, (id, origin), &mut shared.clocks);
         }
         let envelope = Envelope {
@@ -376,8 +379,8 @@ impl Sending {
                 self.endings.end(run.place, post.said.at);
             }
         }
-        let (is_alone, seen) =
-            (self.writers.is_alone(room) && sealed.header.taken.is_empty(), self.writers.seen(room));
+        let is_alone = self.writers.is_alone(room) && sealed.header.taken.is_empty();
+        let seen = self.writers.seen(room);
         shared.log.note_written(room, &post, is_alone, seen, &shared.clocks);
         expect_acknowledgement(room, &post, shared, cx);
         shared.post(room, post, true, cx);

@@ -81,7 +81,8 @@ impl StrayEdits {
 
     /// Examines a message of this node. An edit is collected, and a deleted line gets a new deletion for its collected edits.
     fn on_message(&mut self, header: &Header, envelope: &Envelope) -> Option<()> {
-        let (search, links) = (self.search.as_mut()?, header.decode_links()?);
+        let search = self.search.as_mut()?;
+        let links = header.decode_links()?;
         if let (Some(line), Body::Said(content)) = (links.corrects, &envelope.body) {
             let is_edit = edited_text(content.text().0).is_some();
             if is_edit && line.time_ms >= search.since_ms && search.edits.len() < limits::SEARCHED_EDITS {
@@ -129,8 +130,8 @@ impl StrayEdits {
             return;
         }
         if let Some(change) = self.deletions.pop() {
-            let (room, lines) =
-                (change.envelope.room.clone(), vec![(Content::Action(DELETION_TEXT.into()), None)]);
+            let room = change.envelope.room.clone();
+            let lines = vec![(Content::Action(DELETION_TEXT.into()), None)];
             let mode = SendMode { is_queued: shared.check_queue(&room).is_ok(), ..SendMode::default() };
             let draft = Some(Draft::Correction(Box::new(change)));
             sending.send_linked(Some(room), (lines, draft), mode, (NO_CLIENT, None), shared, cx);

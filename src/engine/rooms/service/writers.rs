@@ -92,7 +92,8 @@ impl Writers {
         else {
             return;
         };
-        let (now, until) = (shared.clocks.now(), shared.clocks.now() + limits::INQUIRY_PATIENCE);
+        let now = shared.clocks.now();
+        let until = shared.clocks.now() + limits::INQUIRY_PATIENCE;
         let is_recent = |one: &Inquiry| one.subject == subject && now < one.began + limits::INQUIRY_VALID;
         if writer.is_informed || writer.inquiry.as_ref().is_some_and(is_recent) {
             return;
@@ -153,7 +154,8 @@ impl Writers {
         };
         let has_company = shared.membership.receiving_neighbours(room) > 0
             || shared.membership.has_keeper(room) && has_receiver();
-        let (has_parted, now) = (!has_company && writer.met.is_some(), shared.clocks.now());
+        let has_parted = !has_company && writer.met.is_some();
+        let now = shared.clocks.now();
         writer.met = has_company.then(|| writer.met.unwrap_or(now));
         writer.is_informed = writer.met.is_some_and(|met| {
             writer.is_informed

@@ -76,7 +76,8 @@ impl MqttFiles {
     /// Reads the files. Also returns the users. A certificate that cannot be used is only an [obstacle](Self::obstacle):
     /// other programs replace it, and the node may be the only way into its machine.
     pub(crate) fn read(paths: &MqttPaths<'_>) -> Result<(Self, Vec<MqttUser>), String> {
-        let (mut all, mut access) = (MqttFiles::default(), MqttAccess::default());
+        let mut all = MqttFiles::default();
+        let mut access = MqttAccess::default();
         if let Some(path) = paths.users {
             read_file("mqtt-users", path, &mut all.hashes, |text| users(&mut access, path, text))?;
         }
@@ -187,7 +188,8 @@ fn user(name: &str, hash: &str) -> Option<MqttUser> {
 }
 
 fn acl(access: &mut MqttAccess, text: &str) -> Result<(), String> {
-    let (lines, mut user) = (access.acl.insert(Vec::new()), "");
+    let lines = access.acl.insert(Vec::new());
+    let mut user = "";
     for (number, line) in entries(text) {
         let (word, rest) = first_word(line);
         match word.to_ascii_lowercase().as_str() {

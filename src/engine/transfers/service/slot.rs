@@ -166,7 +166,8 @@ impl Slot {
                     return Err("has failed: wait for each answer, and upload no more than the size");
                 }
                 if self.is_growing {
-                    (self.record.transfer.size, self.is_growing) = (offset + bytes.len() as u64, has_more);
+                    self.record.transfer.size = offset + bytes.len() as u64;
+                    self.is_growing = has_more;
                 }
                 self.job = Some(Job::Prepare(bytes, self.is_growing));
             }
@@ -216,7 +217,9 @@ impl Slot {
     }
 
     fn on_reply(&mut self, stream: Stream, version: Version, reply: &Reply) {
-        let (verdict, offset, size) = (reply.verdict, reply.offset, self.record.transfer.size);
+        let verdict = reply.verdict;
+        let offset = reply.offset;
+        let size = self.record.transfer.size;
         if verdict != OfferStatus::Send || offset > size {
             return self.on_verdict(verdict, &reply.exceptions);
         }
@@ -284,7 +287,8 @@ impl Slot {
 
     /// Offers the file after the pause.
     fn offer(&mut self, lease: Arc<Lease>) -> Wait {
-        let (offer, pause) = (self.as_offer(), RETRY.advance(&mut self.pause));
+        let offer = self.as_offer();
+        let pause = RETRY.advance(&mut self.pause);
         let write = async move {
             let (stream, version) = send(&lease, &offer, pause).await?;
             Ok(StreamProgress::OfferWritten(stream, version))

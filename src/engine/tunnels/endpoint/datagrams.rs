@@ -110,7 +110,8 @@ impl TunnelEnd {
         now: Instant,
         cx: &mut Context<'_>,
     ) -> Poll<Result<(), Reason>> {
-        let (room, flow) = (channel.room(log), &mut self.flow);
+        let room = channel.room(log);
+        let flow = &mut self.flow;
         if room > 0 && !flow.leaving.is_empty() {
             let (sent, rest) = flow.leaving.split_at(room.min(flow.leaving.len()));
             channel.send(sent, log);

@@ -72,7 +72,8 @@ impl<E> Session<E> {
         let mut retries = if places.retry.take_if(|at| *at <= now).is_some() { SERVICE_CHANNELS } else { 0 };
         let taken = channels.iter().filter(|(channel, _)| !channel.is_waiting()).count();
         let most = places.theirs.unwrap_or(limits::TUNNEL_CHANNELS).min(TUNNEL_PLACES);
-        let (mut left, mut blocked) = (most.saturating_sub(taken), Vec::new());
+        let mut left = most.saturating_sub(taken);
+        let mut blocked = Vec::new();
         for at in 0..channels.len() {
             let channel = &channels[at].0;
             let is_same = |other: &Channel| other.service == channel.service;
@@ -90,8 +91,10 @@ impl<E> Session<E> {
                         blocked.push(at);
                         continue;
                     }
-                    (left, retries) = (left - 1, retries - usize::from(standing == Standing::Refused));
-                    let (channel, is_narrow) = (&mut channels[at].0, is_extra && places.theirs.is_some());
+                    left = left - 1;
+                    retries = retries - usize::from(standing == Standing::Refused);
+                    let channel = &mut channels[at].0;
+                    let is_narrow = is_extra && places.theirs.is_some();
                     channel.place(is_extra, is_narrow);
                     log.push_bytes(
                         if is_narrow { OPEN_EXTRA } else { OPEN },
@@ -110,12 +113,17 @@ impl Channel {
     pub(super) fn place(&mut self, is_extra: bool, is_narrow: bool) {
         self.standing = if is_extra { Standing::Extra } else { Standing::Ordinary };
         self.least = if is_narrow { limits::EXTRA_WINDOW } else { limits::TUNNEL_WINDOW };
-        (self.credit, self.granted, self.window) = (self.least, self.least, self.least);
+        self.credit = self.least;
+        self.granted = self.least;
+        self.window = self.least;
     }
 
     /// The other end does not know it, or no longer.
     pub(super) fn wait(&mut self, standing: Standing) {
-        (self.standing, self.least, self.credit, self.granted) = (standing, 0, 0, 0);
+        self.standing = standing;
+        self.least = 0;
+        self.credit = 0;
+        self.granted = 0;
     }
 
     pub(in crate::engine::tunnels) fn is_waiting(&self) -> bool {

@@ -122,7 +122,8 @@ impl KnownPeer {
     /// Ends such a delay. The peer gets its tries again.
     pub(super) fn hurry(&mut self, now: Instant) {
         if let (DialState::Waiting(at), limits::BOOK_TRIES..) = (&mut self.state, self.failures) {
-            (*at, self.failures) = (now.min(*at), 1);
+            *at = now.min(*at);
+            self.failures = 1;
         }
     }
 

@@ -402,7 +402,8 @@ pub(crate) async fn ping_once(mut stream: Stream) -> io::Result<()> {
 
 /// Sends a ping, and returns the time until it is back.
 pub(super) async fn ping(stream: &mut Stream) -> io::Result<Duration> {
-    let (mut sent, mut returned) = ([0; PING_BYTES], [0; PING_BYTES]);
+    let mut sent = [0; PING_BYTES];
+    let mut returned = [0; PING_BYTES];
     sent.fill_with(|| fastrand::u8(..));
     stream.write_all(&sent).await?;
     stream.flush().await?;

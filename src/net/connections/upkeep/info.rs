@@ -99,7 +99,8 @@ impl Info {
     pub(super) fn update(&mut self, newer: &Info) {
         self.is_metered = newer.is_metered.or(self.is_metered);
         self.introduction.is_metered = self.is_metered == Some(true);
-        let (known, newer) = (&mut self.introduction, newer.introduction.clone());
+        let known = &mut self.introduction;
+        let newer = newer.introduction.clone();
         if !newer.agent_version.is_empty() {
             known.agent_version = newer.agent_version;
         }

@@ -63,7 +63,8 @@ impl Query {
     pub(super) fn new(id: u32, purpose: Option<DhtQuery>, key: Vec<u8>, now: Instant) -> Self {
         let is_lookup = matches!(purpose, Some(DhtQuery::Lookup(_)));
         let kind = if is_lookup { wire::GET_PROVIDERS } else { wire::FIND_NODE };
-        let (target, deadline) = (hash(&key), now + limits::DHT_QUERY_TIMEOUT);
+        let target = hash(&key);
+        let deadline = now + limits::DHT_QUERY_TIMEOUT;
         Query {
             id,
             purpose,
@@ -133,13 +134,15 @@ impl Query {
         for turn in 0..limits::DHT_PATHS * limits::DHT_PATH_REQUESTS {
             let path = 1 << (turn % limits::DHT_PATHS);
             let asked = self.nodes.iter().filter(|near| near.asker == path && is_awaited(near)).count();
-            let (mut wanted, mut has_late) = (k, false);
+            let mut wanted = k;
+            let mut has_late = false;
             for near in
                 self.nodes.iter_mut().filter(|near| near.paths & path != 0 && near.state != State::Failed)
             {
                 if near.state == State::Known && asked < limits::DHT_PATH_REQUESTS {
-                    (near.state, near.asker, near.patience) =
-                        (State::Chosen, path, now + limits::DHT_PATIENCE);
+                    near.state = State::Chosen;
+                    near.asker = path;
+                    near.patience = now + limits::DHT_PATIENCE;
                     is_open = true;
                     break;
                 }
@@ -158,18 +161,22 @@ impl Query {
 
     /// Ends the search, and has the `k` closest nodes of each path that have answered store a record.
     pub(super) fn store(&mut self, id: u32, record: Contact, k: usize, now: Instant) {
-        (self.id, self.deadline) = (id, now + limits::DHT_QUERY_TIMEOUT);
-        (self.request.kind, self.request.providers) = (wire::ADD_PROVIDER, vec![record]);
+        self.id = id;
+        self.deadline = now + limits::DHT_QUERY_TIMEOUT;
+        self.request.kind = wire::ADD_PROVIDER;
+        self.request.providers = vec![record];
         for path in 0..limits::DHT_PATHS {
             let mut wanted = k;
             for near in self.nodes.iter_mut().filter(|near| near.paths & (1 << path) != 0) {
                 if wanted > 0 && near.state == State::Answered {
-                    (near.asker, wanted) = (ALL_PATHS, wanted - 1);
+                    near.asker = ALL_PATHS;
+                    wanted = wanted - 1;
                 }
             }
         }
         self.nodes.retain_mut(|near| {
-            (near.state, near.patience) = (State::Chosen, now + limits::DHT_PATIENCE);
+            near.state = State::Chosen;
+            near.patience = now + limits::DHT_PATIENCE;
             near.asker == ALL_PATHS
         });
     }

@@ -34,7 +34,8 @@ struct Record {
 impl Records {
     /// Stores a record, or renews it.
     pub(crate) fn add(&mut self, key: &[u8], provider: Contact, origin: Origin, now: Instant) {
-        let (key, peer) = (hash(key), provider.0);
+        let key = hash(key);
+        let peer = provider.0;
         self.0.retain(|kept| kept.expires > now && (kept.key != key || kept.provider.0 != peer));
         self.make_room(limits::DHT_KEYS_PER_PROVIDER, origin, &|kept| kept.provider.0 == peer);
         self.make_room(limits::DHT_PROVIDERS_PER_KEY, origin, &|kept| kept.key == key);

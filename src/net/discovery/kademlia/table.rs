@@ -57,7 +57,8 @@ impl Table {
         owner: Option<Prefix>,
         is_alive: &dyn Fn(&PeerId) -> bool,
     ) -> Option<PeerId> {
-        let (peer, hash) = (contact.0, hash(&contact.0.to_bytes()));
+        let peer = contact.0;
+        let hash = hash(&contact.0.to_bytes());
         let bucket = (hash ^ self.me).leading_zeros();
         let route = Route { contact, hash, bucket, owner, failures: 0 };
         self.remove(&peer);

@@ -93,7 +93,8 @@ pub(crate) async fn exchange(
         // This node has one request for each stream.
         Wanted::Dialable(_) => stream.close().await?,
     }
-    let (mut reader, mut chunk) = (Reader::new(wanted), [0; 512]);
+    let mut reader = Reader::new(wanted);
+    let mut chunk = [0; 512];
     while reader.left > 0 {
         let room = reader.left.min(chunk.len());
         match stream.read(&mut chunk[..room]).await? {
@@ -196,7 +197,8 @@ impl Reader {
             return Ok(());
         }
         let number = self.number;
-        (self.number, self.shift) = (0, 0);
+        self.number = 0;
+        self.shift = 0;
         match mem::replace(&mut self.part, Part::Tag) {
             Part::Length => {
                 let (most, fault) = match self.wanted {
@@ -224,7 +226,8 @@ impl Reader {
                 self.within = Some((self.tag, self.left.checked_sub(number).ok_or_else(malformed)?));
             }
             Part::Size => {
-                (self.part, self.number) = (Part::Bytes, number);
+                self.part = Part::Bytes;
+                self.number = number;
                 self.bytes.reserve_exact(number.min(ADDRESS_BYTES + 1));
             }
             _ if self.within.is_none() && self.tag == TYPE => self.message.kind = number.min(255) as u8,

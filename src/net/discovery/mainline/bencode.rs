@@ -31,7 +31,8 @@ impl<'a> Value<'a> {
 
 /// The first value, and the bytes behind it.
 pub(super) fn split(bytes: &[u8]) -> Option<(Value<'_>, &[u8])> {
-    let (mut rest, mut depth) = (bytes, 0_usize);
+    let mut rest = bytes;
+    let mut depth = 0_usize;
     loop {
         rest = match rest {
             [b'd' | b'l', rest @ ..] => {

@@ -91,7 +91,9 @@ impl<'a> Answer<'a> {
             b"e" => (Value::default(), None),
             _ => return None,
         };
-        let (seq, value, token) = (body.get("seq").number(), body.get("v").0, body.get("token").string());
+        let seq = body.get("seq").number();
+        let value = body.get("v").0;
+        let token = body.get("token").string();
         if bytes.len() > MAINLINE_ANSWER_BYTES
             || value.len() > limits::MAINLINE_VALUE_BYTES
             || token.is_some_and(|token| token.len() > limits::MAINLINE_TOKEN_BYTES)

@@ -163,8 +163,8 @@ impl Search {
     /// Even turns go to the two closest holders, and odd ones to the next. A single odd turn spares IPv6.
     fn poll(&mut self, turns: usize, now: Instant) {
         let first = self.turn;
-        (self.turn, self.polls_without) =
-            (first.wrapping_add(turns), self.polls_without.saturating_add(turns));
+        self.turn = first.wrapping_add(turns);
+        self.polls_without = self.polls_without.saturating_add(turns);
         self.begin(Stage::Poll, now, &|rank, count, is_ipv6| {
             let next = count.saturating_sub(2).clamp(1, limits::MAINLINE_POLL_TURNS);
             (0..turns).map(|n| first.wrapping_add(n)).any(|turn| match turn % 2 {
@@ -178,11 +178,13 @@ impl Search {
     pub(super) fn put(&mut self, signer: &Keypair, bytes: &[u8]) {
         let mut value = Vec::new();
         bencode::put_string(&mut value, "", bytes);
-        let (signer, signature) = (signer.clone(), Vec::new());
+        let signer = signer.clone();
+        let signature = Vec::new();
         let put = Put { signer, value, seq: 0, signature, stored: 0, is_refused: false, is_beaten: false };
         // The value that this one replaces may have been sent already.
         self.seq = self.seq.max(self.put.as_ref().map(|put| put.seq).filter(|seq| *seq > 0));
-        (self.put, self.tries) = (Some(Box::new(put)), 0);
+        self.put = Some(Box::new(put));
+        self.tries = 0;
         if self.stage != Stage::Lookup {
             self.stage = Stage::Queued;
         }
@@ -217,7 +219,8 @@ impl Search {
             return self.on_sign_of_life(from, answer);
         };
         let mut near = self.near.remove(at);
-        (near.state, near.is_alive) = (State::Done, true);
+        near.state = State::Done;
+        near.is_alive = true;
         // A host may name nodes at random.
         near.is_neighbour |= near.names_further(answer, &self.target) && !contacts.hosts.contains(&from);
         if answer.seq >= self.seq {
@@ -350,10 +353,13 @@ impl Search {
         }
         if self.stage == Stage::Lookup {
             self.near.retain(|near| near.state != State::Due);
-            (self.looked_up, self.polls_without, self.losses) = ((self.answers > 0).then_some(now), 0, 0);
+            self.looked_up = (self.answers > 0).then_some(now);
+            self.polls_without = 0;
+            self.losses = 0;
             // The value has expired, and the next writer begins anew.
             if self.put.is_none() && self.answers > 0 && !is_far && self.found < self.seq {
-                (self.seq, self.found) = (None, None);
+                self.seq = None;
+                self.found = None;
             }
         }
         let nodes = match (self.stage, &mut self.put) {
@@ -362,11 +368,14 @@ impl Search {
                 if !put.sign(&self.slot, self.seq) {
                     return self.end(0, events);
                 }
-                (self.seq, put.is_refused, put.is_beaten) = (Some(put.seq), false, false);
+                self.seq = Some(put.seq);
+                put.is_refused = false;
+                put.is_beaten = false;
                 return self.begin(Stage::Store, now, &|_, _, _| true);
             }
             (Stage::Store, Some(put)) => {
-                (put.stored, self.found) = (self.answers, self.found.max(Some(put.seq)));
+                put.stored = self.answers;
+                self.found = self.found.max(Some(put.seq));
                 // Each writer asks the same nodes, so that one of two sees the other.
                 return self.begin(Stage::ReadBack, now, &|rank, _, _| rank < 2);
             }
@@ -390,13 +399,18 @@ impl Search {
         }
         let is_near = self.far_lookups == 0;
         events.push_back(Event::Done(Outcome { key: self.slot.key, nodes, is_near }));
-        (self.stage, self.put, self.tries) = (Stage::Idle, None, 0);
+        self.stage = Stage::Idle;
+        self.put = None;
+        self.tries = 0;
     }
 
     /// Begins a stage. It asks the closest holders of each IP family that `is_due` picks by their rank, their number and
     /// whether the family is IPv6.
     fn begin(&mut self, stage: Stage, now: Instant, is_due: &dyn Fn(usize, usize, bool) -> bool) {
-        (self.stage, self.began, self.queries, self.answers) = (stage, now, 0, 0);
+        self.stage = stage;
+        self.began = now;
+        self.queries = 0;
+        self.answers = 0;
         // A holder that was late for a lookup may be dead, or have another token by now.
         for near in &mut self.near {
             match near.state {
@@ -437,7 +451,8 @@ impl Search {
     /// either, so those without may have half of the places.
     fn closest(&self, is_ipv6: bool, wanted: &dyn Fn(&Near) -> bool) -> Vec<usize> {
         let mut places = Vec::new();
-        let (mut bound, mut others) = (0, 0);
+        let mut bound = 0;
+        let mut others = 0;
         for (at, near) in self.near.iter().enumerate() {
             if near.addr.is_ipv6() == is_ipv6 && wanted(near) {
                 places.push(at);

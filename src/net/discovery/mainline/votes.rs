@@ -36,12 +36,15 @@ impl Votes {
             self.latest.remove(0);
         }
         self.latest.push(Vote { voter, addr, at: now });
-        let (mut of_ip, mut most, mut best) = (0, 0, addr);
+        let mut of_ip = 0;
+        let mut most = 0;
+        let mut best = addr;
         for vote in self.latest.iter().filter(|vote| vote.addr.ip() == addr.ip()) {
             let equal = self.latest.iter().filter(|other| other.addr == vote.addr).count();
             of_ip += 1;
             if equal > most {
-                (most, best) = (equal, vote.addr);
+                most = equal;
+                best = vote.addr;
             }
         }
         // Two equal ports decide nothing: the others may be lies, or from before a change.

@@ -245,7 +245,8 @@ impl Core {
     pub(super) fn handle_timeout(&mut self, now: Instant) {
         let stale = self.known.expire(now, &mut self.events);
         for segment in self.segments().collect::<Vec<_>>() {
-            let (delay, jitter) = (self.delay(), self.random.f64());
+            let delay = self.delay();
+            let jitter = self.random.f64();
             let Some(state) = self.state(segment) else { continue };
             if stale.contains(&segment)
                 && state.last_query.is_none_or(|at| at + limits::MDNS_QUERY_SHARED <= now)
@@ -296,7 +297,8 @@ impl Core {
     }
 
     fn on_query(&mut self, segment: Segment, from: SocketAddr, query: &Query, now: Instant) {
-        let (delay, jitter) = (self.delay(), self.random.f64());
+        let delay = self.delay();
+        let jitter = self.random.f64();
         let still = |ttl: u32| u64::from(ttl) * 2 >= limits::MDNS_TTL.as_secs();
         let is_known = query.known.iter().any(|(name, ttl)| *name == self.name && still(*ttl));
         let Some(state) = self.state(segment) else { return };

@@ -154,11 +154,13 @@ impl Announcement<'_> {
     /// As many addresses as fit [`limits::MDNS_DATAGRAM_BYTES`]. Empty without any address.
     fn write(&self, query: &Query, ttl: u32, flush: bool) -> Vec<u8> {
         let strings = self.addrs.iter().map(|addr| format!("{KEY}={addr}/p2p/{}", self.peer));
-        let (mut text, mut message) = (TXT::new(), Vec::new());
+        let mut text = TXT::new();
+        let mut message = Vec::new();
         for string in strings.filter_map(|string| string.try_into().ok()).take(limits::MDNS_OWN_ADDRESSES) {
             let longer = text.clone().with_char_string(string);
             if let Some(bytes) = self.datagram(query, ttl, flush, longer.clone()) {
-                (text, message) = (longer, bytes);
+                text = longer;
+                message = bytes;
             }
         }
         message
@@ -166,7 +168,8 @@ impl Announcement<'_> {
 
     /// The message with this TXT record, if it fits. `flush`: its records replace cached ones (RFC 6762, section 10.2).
     fn datagram(&self, query: &Query, ttl: u32, flush: bool, text: TXT<'_>) -> Option<Vec<u8>> {
-        let (own, host) = (format!("{}.{SERVICE}", self.name), format!("{}.local", self.name));
+        let own = format!("{}.{SERVICE}", self.name);
+        let host = format!("{}.local", self.name);
         let record = |name, data| ResourceRecord::new(Name::new_unchecked(name), CLASS::IN, ttl, data);
         let mut packet = Packet::new_reply(query.id);
         packet.set_flags(PacketFlag::AUTHORITATIVE_ANSWER);

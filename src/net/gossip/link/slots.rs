@@ -28,7 +28,8 @@ impl Slots {
         self.next = (self.next + usize::from(known.is_none())) % limits::SLOTS;
         record.extend_from_slice(&[at as u8, new_label.len() as u8, counters.len() as u8]);
         record.extend_from_slice(new_label);
-        let (slot, mut mask) = (self.open(at, new_label)?, 0);
+        let slot = self.open(at, new_label)?;
+        let mut mask = 0;
         for (index, byte) in counters.iter().enumerate() {
             if index % 8 == 0 {
                 mask = record.len();
@@ -46,7 +47,8 @@ impl Slots {
     pub(super) fn read(&mut self, record: &mut &[u8]) -> Option<(Vec<u8>, Vec<u8>)> {
         let &[at, label_length, count] = take(record, 3)? else { return None };
         let slot = self.open(at.into(), take(record, label_length.into())?)?;
-        let (counters, mut mask) = (slot.counters.get_mut(..count.into())?, 0);
+        let counters = slot.counters.get_mut(..count.into())?;
+        let mut mask = 0;
         for (index, byte) in counters.iter_mut().enumerate() {
             if index % 8 == 0 {
                 mask = *record.split_off_first()?;

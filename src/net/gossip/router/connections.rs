@@ -127,7 +127,8 @@ impl Router {
                     self.actions.push_back(Action::Report(Event::Unsubscribed { peer: *id, topic }));
                 }
                 peer.before = peer.subscribed;
-                (peer.subscribed, peer.mesh) = (peer.confirmed, peer.mesh.and(peer.confirmed));
+                peer.subscribed = peer.confirmed;
+                peer.mesh = peer.mesh.and(peer.confirmed);
                 peer.since = peer.latest;
                 self.replace_parents();
             }
@@ -185,10 +186,12 @@ impl Router {
         peer.credit = (peer.credit + bytes).min(limits::CREDIT_BYTES);
         let has_moved = peer.taken >= limits::STALLED_BYTES;
         if has_moved {
-            (peer.progress, peer.taken) = (now, 0);
+            peer.progress = now;
+            peer.taken = 0;
         }
         if !peer.is_blocked() && std::mem::take(&mut peer.is_stalled) {
-            (peer.is_greeted, peer.lacks_since) = (false, Some(peer.since));
+            peer.is_greeted = false;
+            peer.lacks_since = Some(peer.since);
             self.expect_heartbeat(now);
         }
         if has_moved {

@@ -244,7 +244,8 @@ impl Router {
         if peer.score.value(now) < Score::GOSSIP {
             return 0;
         }
-        let (mut useful, mut missing) = (0, Vec::new());
+        let mut useful = 0;
+        let mut missing = Vec::new();
         for id in peer.admit(ids, now) {
             useful += id.len();
             let own = <&MessageId>::try_from(id);
@@ -358,7 +359,8 @@ impl Router {
             return self.offer(id, topics, age, now);
         }
         let tag = tag_of(id);
-        let (mut latest, mut bytes) = (Vec::new(), peer.queue.bytes(Origin::Answer));
+        let mut latest = Vec::new();
+        let mut bytes = peer.queue.bytes(Origin::Answer);
         for entry in self.store.since(age, now) {
             // It would take its own message for a forgery.
             let is_its_own = entry.author == tag || entry.from == Origin::Peer(peer.number);

@@ -147,7 +147,8 @@ impl Router {
     /// Prunes peers with a bad score, and random ones if the mesh is large, first those that forward nothing. Its [`Sources`] stay,
     /// and so do some peers that this node dialled: an attacker cannot choose them.
     fn trim(&mut self, topic: TopicId, now: Instant) {
-        let (mut bad, mut others) = (Vec::new(), Vec::new());
+        let mut bad = Vec::new();
+        let mut others = Vec::new();
         for (id, peer) in self.peers.iter_mut().filter(|(_, peer)| peer.is_in_mesh(topic)) {
             if peer.score.value(now) < 0.0 { bad.push(*id) } else { others.push(*id) }
         }
@@ -155,7 +156,8 @@ impl Router {
         if others.len() > high {
             self.rng.shuffle(&mut others);
             let mut sources = Sources { networks: Vec::new(), wanted: limits::MESH_SOURCES.min(low) };
-            let (mut dialled, mut order) = (0, [Vec::new(), Vec::new(), Vec::new()]);
+            let mut dialled = 0;
+            let mut order = [Vec::new(), Vec::new(), Vec::new()];
             for (id, peer) in others.iter().filter_map(|id| Some((*id, self.peers.get(id)?))) {
                 let is_dialled = peer.is_outbound && dialled < limits::MESH_DIALLED;
                 dialled += usize::from(is_dialled);

@@ -94,7 +94,8 @@ impl Peer {
             self.credit = self.credit.saturating_sub(limits::STALLED_BYTES);
         }
         if std::mem::take(&mut self.moved) >= YAMUX_WINDOW as usize || !self.is_blocked() {
-            (self.slow, self.lags_since) = (0, None);
+            self.slow = 0;
+            self.lags_since = None;
         } else {
             self.lags_since.get_or_insert(now);
             if now < self.progress + limits::GOSSIP_HEARTBEAT {

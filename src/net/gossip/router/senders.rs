@@ -83,7 +83,8 @@ impl Router {
         };
         topic.acknowledged.insert(span);
         // The event that follows wakes a publisher that waits for this.
-        (self.is_awaited, self.is_dirty) = (true, true);
+        self.is_awaited = true;
+        self.is_dirty = true;
         name.len() + bytes.len() + ACKNOWLEDGEMENT_FRAMING
     }
 

@@ -55,7 +55,8 @@ impl Allowance {
     }
 
     fn suspend(&mut self, now: Instant) {
-        (self.messages, self.closed) = (0, now + limits::SPARES_SUSPENDED);
+        self.messages = 0;
+        self.closed = now + limits::SPARES_SUSPENDED;
     }
 }
 

@@ -292,7 +292,8 @@ impl Peer {
     /// then all others.
     fn ask(&mut self, most: usize, seen: &Seen, wanted: &mut Vec<u64>, topics: &Topics, now: Instant) {
         let mut all = std::mem::take(&mut self.branch.awaited);
-        let (is_trusted, mut left) = (self.score.value(now) >= Score::GOSSIP, all.len());
+        let is_trusted = self.score.value(now) >= Score::GOSSIP;
+        let mut left = all.len();
         all.retain_mut(|awaited| {
             left -= 1;
             let key = awaited.topic.key(awaited.id);
@@ -338,7 +339,8 @@ impl Peer {
     }
 
     pub(super) fn write_notes(&mut self, topics: &Topics) {
-        (self.branch.noted_bytes, self.branch.deferred) = (0, None);
+        self.branch.noted_bytes = 0;
+        self.branch.deferred = None;
         let mut notes = std::mem::take(&mut self.branch.notes);
         notes.retain(|(note, topic, id)| *note != Note::Have || !self.has.contains(topic.key(*id)));
         // Their order counts: a choke may be taken back.

@@ -206,7 +206,8 @@ impl Client {
             match choose(&self.servers, candidate, now) {
                 Choice::Test(peer) => {
                     self.number = self.number.wrapping_add(1);
-                    let (addr, number) = (candidate.addr.clone(), self.number);
+                    let addr = candidate.addr.clone();
+                    let number = self.number;
                     candidate.pending = Some(number);
                     candidate.tried.push(peer);
                     self.running += 1;
@@ -328,7 +329,8 @@ impl Client {
     fn allowance(&mut self, now: Instant) -> u32 {
         let (since, sum) = self.data_sent.get_or_insert((now, 0));
         if now.saturating_duration_since(*since) >= limits::AUTONAT_DATA_PERIOD {
-            (*since, *sum) = (now, 0);
+            *since = now;
+            *sum = 0;
         }
         limits::AUTONAT_DATA_BUDGET.saturating_sub(*sum).min(limits::AUTONAT_DATA_MOST)
     }

@@ -536,7 +536,8 @@ impl AutoNat {
         client: PeerId,
         targets: Vec<Multiaddr>,
     ) -> Result<BoxFuture<'static, Vec<u8>>, DialBackError> {
-        let (dialler, mut dials) = (self.dialler().ok_or(DialBackError::Refused)?, Vec::new());
+        let dialler = self.dialler().ok_or(DialBackError::Refused)?;
+        let mut dials = Vec::new();
         for addr in targets {
             let Ok(dial) = dialler.dial(addr.clone(), FROM_NEW_PORT) else { continue };
             dials.push(Box::pin(exchange::reach(client, addr, dial)));

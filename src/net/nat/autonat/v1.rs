@@ -70,7 +70,8 @@ fn target(bytes: &[u8], is_own: bool, policy: &DialPolicy) -> Option<Multiaddr> 
 
 /// `result`: the address at which the client was reached.
 pub(crate) fn response(result: Result<Multiaddr, DialBackError>) -> Vec<u8> {
-    let (mut message, mut inner) = (Vec::new(), Vec::new());
+    let mut message = Vec::new();
+    let mut inner = Vec::new();
     write_number(&mut inner, 1, result.as_ref().map_or_else(|error| *error as u64, |_| 0));
     if let Ok(addr) = result {
         write_bytes(&mut inner, 3, addr.as_ref());

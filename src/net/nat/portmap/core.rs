@@ -193,13 +193,16 @@ impl GatewayCore {
         for mapping in &mut self.mappings {
             let stays = wanted.iter().any(|other| is_same(other, &mapping.requested));
             if mapping.is_unwanted == stays {
-                (mapping.is_unwanted, mapping.due, mapping.tries) = (!stays, Some(now), 0);
+                mapping.is_unwanted = !stays;
+                mapping.due = Some(now);
+                mapping.tries = 0;
             }
         }
         for &requested in wanted {
             if !self.mappings.iter().any(|mapping| is_same(&requested, &mapping.requested)) {
                 let nonce = pcp::nonce(&self.secret, self.gateway, requested.protocol, requested.internal);
-                let (due, trust) = (Some(now), limits::PORTMAP_LEASE_MAX);
+                let due = Some(now);
+                let trust = limits::PORTMAP_LEASE_MAX;
                 let mapping =
                     Mapping { requested, nonce, grant: None, is_unwanted: false, due, tries: 0, trust };
                 // A full table leaves this mapping out.
@@ -436,7 +439,8 @@ impl GatewayCore {
     fn renew_all(&mut self, at: Instant, but: Option<usize>) {
         for (index, mapping) in self.mappings.iter_mut().enumerate() {
             if mapping.grant.is_some() && Some(index) != but && mapping.due.is_some_and(|due| at < due) {
-                (mapping.due, mapping.tries) = (Some(at), 0);
+                mapping.due = Some(at);
+                mapping.tries = 0;
             }
         }
     }
@@ -468,7 +472,8 @@ impl GatewayCore {
         let renewal = most.map_or(renewal, |most| renewal.min(most)).min(self.extend_trust(index));
         self.report.ends_early |= seconds < self.lease / 2;
         let mapping = &mut self.mappings[index];
-        (mapping.tries, mapping.due) = (0, Some(now + renewal));
+        mapping.tries = 0;
+        mapping.due = Some(now + renewal);
         if mapping.is_unwanted {
             // The mapping became unwanted while the job was under way.
             mapping.due = Some(now);
@@ -511,7 +516,8 @@ impl GatewayCore {
             *self.report.support(method) = Support::Refused(why.into());
         }
         let mapping = &mut self.mappings[index];
-        (mapping.tries, mapping.due) = (0, Some(until));
+        mapping.tries = 0;
+        mapping.due = Some(until);
     }
 
     /// The method in use does not work, for the reason `why`. Tries the next one.
@@ -534,10 +540,14 @@ impl GatewayCore {
     }
 
     fn begin(&mut self, at: usize, now: Instant) {
-        (self.at, self.is_supported, self.resume) = (at, false, None);
-        (self.address, self.epoch) = (Address::default(), Epoch::default());
+        self.at = at;
+        self.is_supported = false;
+        self.resume = None;
+        self.address = Address::default();
+        self.epoch = Epoch::default();
         for mapping in &mut self.mappings {
-            (mapping.due, mapping.tries) = (Some(now), 0);
+            mapping.due = Some(now);
+            mapping.tries = 0;
         }
     }
 

@@ -56,7 +56,8 @@ pub(super) fn decode(bytes: &[u8]) -> Option<Reply> {
     if version != 0 || opcode & RESPONSE == 0 {
         return None;
     }
-    let (opcode, code) = (opcode & !RESPONSE, u16::from_be_bytes([c0, c1]));
+    let opcode = opcode & !RESPONSE;
+    let code = u16::from_be_bytes([c0, c1]);
     if code != 0 {
         return Some(Reply::Failed { opcode, code });
     }

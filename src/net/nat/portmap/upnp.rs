@@ -185,7 +185,9 @@ fn rank(kind: &str) -> Option<(bool, u8)> {
 async fn find(network: Network) -> Result<(Service, IpAddr), Failure> {
     let failed = |error| Failure::Refused(format!("SSDP: {error}"));
     let mut search = Search::new(network).map_err(failed)?;
-    let (mut fallback, mut failure, mut is_connected) = (None, Failure::NoResponse, false);
+    let mut fallback = None;
+    let mut failure = Failure::NoResponse;
+    let mut is_connected = false;
     while let Some(location) = search.next().await.map_err(failed)? {
         let services = match http::fetch(&location).await {
             Ok(text) => services_of(&text, &location, network.own.is_ipv6()),
@@ -285,7 +287,8 @@ async fn execute(
         if listed.is_some() {
             service.remember(protocol, mapping.external, 0);
         }
-        let (external, lease) = (SocketAddr::new(ip, mapping.external), short.unwrap_or(lease));
+        let external = SocketAddr::new(ip, mapping.external);
+        let lease = short.unwrap_or(lease);
         return Ok(Done::Mapped { external, lease, permanent: mapping.lease == 0, was_swept });
     }
 }
@@ -334,7 +337,8 @@ async fn map(service: &Service, wanted: UpnpMapping) -> Result<UpnpMapping, Call
     let host = if let IpAddr::V4(own) = wanted.own { own.to_bits() } else { 0 };
     let ports = fastrand::Rng::with_seed(u64::from(host) << 16 | u64::from(wanted.internal));
     let mut attempt = Attempt { mapping: wanted, lease: wanted.lease, has_moved: false, ports };
-    let (mut tries, mut is_own_removed) = (0, false);
+    let mut tries = 0;
+    let mut is_own_removed = false;
     loop {
         let Err(error) = call(service, "AddPortMapping", &arguments(&attempt.mapping)).await else {
             return Ok(attempt.mapping);
@@ -408,13 +412,17 @@ impl Attempt {
             }
             // The port is in use, or not allowed.
             CallError::Code(718 | 729 | 606) => {
-                (mapping.external, mapping.lease, *has_moved) = (ports.u16(1024..), *lease, true);
+                mapping.external = ports.u16(1024..);
+                mapping.lease = *lease;
+                *has_moved = true;
             }
             CallError::Http(http::Error::Timeout) => return false,
             // Any other error may mean any of these.
             _ if mapping.lease != 0 => mapping.lease = 0,
             _ if !*has_moved => {
-                (mapping.external, mapping.lease, *has_moved) = (ports.u16(1024..), *lease, true);
+                mapping.external = ports.u16(1024..);
+                mapping.lease = *lease;
+                *has_moved = true;
             }
             _ => return false,
         }

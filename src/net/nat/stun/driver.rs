@@ -306,7 +306,8 @@ impl StunDriver {
                 self.schedule.on_change(now);
             }
             DriverCommand::Servers(servers, named) => {
-                (self.config.servers, self.config.named) = (servers, named);
+                self.config.servers = servers;
+                self.config.named = named;
                 self.set_named(now);
                 self.schedule.on_change(now);
             }

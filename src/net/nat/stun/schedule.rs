@@ -87,7 +87,9 @@ impl Schedule {
         if depth == Depth::Full {
             self.last_full = Some(now);
         }
-        (self.last, self.is_full, self.stale) = (Some(now), false, None);
+        self.last = Some(now);
+        self.is_full = false;
+        self.stale = None;
         self.due = Some(now + jitter(limits::STUN_CHECK, random));
         depth
     }

@@ -26,7 +26,8 @@ impl NatSummary {
             Allocation::Random { .. } => "random",
             Allocation::Block(_) => "block",
         };
-        let (family, external) = (verdict.family.to_string(), verdict.external.clone());
+        let family = verdict.family.to_string();
+        let external = verdict.external.clone();
         NatSummary { family, mapping, filtering, ports, external, reach: reach(verdict) }
     }
 }

@@ -96,7 +96,8 @@ impl Examination {
                 if let Some((.., first)) =
                     sockets.iter().find(|(socket, is_quic, _)| has_answered(socket, *is_quic))
                 {
-                    (self.working, self.has_answer) = (Some(*first), true);
+                    self.working = Some(*first);
+                    self.has_answer = true;
                     return;
                 }
             }

@@ -437,7 +437,8 @@ impl Behaviour {
         let lost: Vec<ListenerId> = found.map(|(listener, _)| *listener).collect();
         for listener in lost {
             let Some(entry) = self.listeners.get_mut(&listener) else { continue };
-            (entry.connection, entry.is_reserved) = (other, false);
+            entry.connection = other;
+            entry.is_reserved = false;
             match other {
                 Some(other) => {
                     self.notify_handler(peer, other, HandlerCommand::Request(HopRequest::Reserve(listener)))

@@ -196,7 +196,8 @@ impl ConnectionHandler for Handler {
                     return;
                 }
                 self.offered += 1;
-                let (mut stream, accepts_circuits) = (protocol, self.is_reserved || self.accepts_circuits);
+                let mut stream = protocol;
+                let accepts_circuits = self.is_reserved || self.accepts_circuits;
                 self.run(async move {
                     match with_timeout(wire::accept(&mut stream, accepts_circuits)).await {
                         Ok((peer, limit)) => Some(HandlerEvent::Circuit { peer, stream, limit }),

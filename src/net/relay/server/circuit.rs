@@ -47,8 +47,11 @@ pub(super) async fn forward(
     limits: &Limits,
     meter: Meter,
 ) -> (u64, CloseReason) {
-    let (mut a, mut b, mut meter) = (a, b, meter);
-    let (mut to_b, mut to_a) = (Direction::default(), Direction::default());
+    let mut a = a;
+    let mut b = b;
+    let mut meter = meter;
+    let mut to_b = Direction::default();
+    let mut to_a = Direction::default();
     let mut timer = limits.time_limit().map_or_else(Delay::never, Delay::new);
     let reason = poll_fn(|cx| {
         let results = BUFFER.with_borrow_mut(|buffer| {
@@ -136,7 +139,8 @@ impl Direction {
                     return Poll::Ready(Err(io::Error::from(io::ErrorKind::WriteZero).into()));
                 }
                 Poll::Ready(Ok(written)) => {
-                    (self.needs_flush, self.stall) = (true, None);
+                    self.needs_flush = true;
+                    self.stall = None;
                     written
                 }
                 Poll::Ready(Err(e)) => return Poll::Ready(Err(e.into())),
@@ -160,13 +164,15 @@ impl Direction {
                 Poll::Ready(Ok(0)) => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
                 Poll::Ready(Ok(written)) => {
                     self.offset += written;
-                    (self.needs_flush, self.stall) = (true, None);
+                    self.needs_flush = true;
+                    self.stall = None;
                 }
                 Poll::Ready(Err(e)) => return Poll::Ready(Err(e)),
                 Poll::Pending => return Poll::Pending,
             }
         }
-        (self.buffered, self.offset) = (Vec::new(), 0);
+        self.buffered = Vec::new();
+        self.offset = 0;
         Poll::Ready(Ok(()))
     }
 

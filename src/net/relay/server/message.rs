@@ -95,7 +95,8 @@ fn status_message(status: Status, reservation: Option<Reservation>, limit: Optio
 
 /// Other implementations keep most protocols off a circuit that has any `Limit`, even an empty one.
 fn limit(limits: &Limits) -> Option<Limit> {
-    let (duration, data) = (limits.time_limit().map(|time| time.as_secs() as u32), limits.byte_limit());
+    let duration = limits.time_limit().map(|time| time.as_secs() as u32);
+    let data = limits.byte_limit();
     (duration.is_some() || data.is_some()).then_some(Limit { duration, data })
 }
 

@@ -156,7 +156,8 @@ impl Quota {
     ) -> Result<(), QuotaRefusal> {
         let until = now + limits::RELAY_RESERVATION;
         if let Some(reservation) = self.reservations.get_mut(&peer) {
-            (reservation.connection, reservation.until) = (connection, until);
+            reservation.connection = connection;
+            reservation.until = until;
             return Ok(());
         }
         let taken = self.reservations.values().map(|reservation| reservation.origin);

@@ -252,7 +252,8 @@ async fn look_up<E>(resolver: &Resolver, addr: &Multiaddr) -> Result<Vec<Multiad
 /// See <https://github.com/multiformats/multiaddr/blob/master/protocols/DNSADDR.md>.
 fn matching(addr: &Multiaddr, index: usize, texts: &[String]) -> Vec<Multiaddr> {
     let parts: Vec<_> = addr.iter().collect();
-    let (before, after) = (&parts[..index], &parts[index + 1..]);
+    let before = &parts[..index];
+    let after = &parts[index + 1..];
     let mut found: Vec<Multiaddr> = texts
         .iter()
         .filter_map(|text| text.strip_prefix("dnsaddr=")?.parse::<Multiaddr>().ok())

@@ -126,7 +126,8 @@ impl Query {
         // A reply repeats the query's ID and its question, which an attacker has to guess. Servers may change the case
         // of the name; no other byte of a question can be mistaken for a letter.
         let Some((head, rest)) = reply.split_first_chunk::<HEADER>() else { return ParsedResponse::Stray };
-        let (question, code) = (&self.bytes[HEADER..], head[FLAGS + 1] & CODE);
+        let question = &self.bytes[HEADER..];
+        let code = head[FLAGS + 1] & CODE;
         let fits = match head[COUNTS..COUNTS + 2] {
             [0, 1] => rest.get(..question.len()).is_some_and(|theirs| theirs.eq_ignore_ascii_case(question)),
             // A server that does not understand a query need not repeat it.
@@ -155,7 +156,8 @@ impl Query {
         let mut owner = &questions.first()?.qname;
         // Each alias is a record of its own, so a longer chain is a cycle.
         for _ in 0..=answers.len() {
-            let (mut records, mut alias) = (Vec::new(), None);
+            let mut records = Vec::new();
+            let mut alias = None;
             for answer in answers.iter().filter(|answer| answer.class == CLASS::IN && answer.name == *owner) {
                 match (&answer.rdata, self.kind) {
                     (RData::A(data), RecordType::A) => {

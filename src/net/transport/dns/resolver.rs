@@ -73,7 +73,8 @@ impl Resolver {
         }
         let kind = if family == Family::V6 { RecordType::Aaaa } else { RecordType::A };
         let records = self.search(&settings.resolv_conf, name, kind, family == Family::Any).await?;
-        let (mut v6, mut v4) = (Vec::new(), Vec::new());
+        let mut v6 = Vec::new();
+        let mut v4 = Vec::new();
         for record in records {
             if let Record::Ip(ip) = record {
                 if ip.is_ipv6() { &mut v6 } else { &mut v4 }.push(ip);
@@ -108,7 +109,8 @@ impl Resolver {
         if !is_name(name) {
             return Err(LookupError::BadName { name: name.to_owned() });
         }
-        let (config, name) = (Arc::clone(&self.config), name.to_owned());
+        let config = Arc::clone(&self.config);
+        let name = name.to_owned();
         let load = move || Settings::load(&config.resolv_conf, &config.hosts, &name);
         if let Ok(settings) = on_thread::run(load.clone()).await {
             return Ok(settings);
@@ -145,7 +147,8 @@ impl Resolver {
         let owned = || name.to_owned();
         let query =
             Query::new(random_id(), name, kind).ok_or_else(|| LookupError::BadName { name: owned() })?;
-        let (limit, count) = (conf.timeout.unwrap_or(self.config.try_timeout), conf.servers.len());
+        let limit = conf.timeout.unwrap_or(self.config.try_timeout);
+        let count = conf.servers.len();
         let late = if conf.timeout.is_some() { Duration::ZERO } else { limit * limits::DNS_LATE };
         let left = |end: Instant| end.min(until).saturating_duration_since(Instant::now());
         let mut failure = LookupError::TimedOut { name: owned() };
@@ -153,10 +156,12 @@ impl Resolver {
         let turns = conf.tries as usize * count;
         // The last turn sends nothing.
         for turn in (0..=turns).take_while(|_| Instant::now() < until) {
-            let (asked, end) = (turn % count, Instant::now() + if turn < turns { limit } else { late });
+            let asked = turn % count;
+            let end = Instant::now() + if turn < turns { limit } else { late };
             // Every second round is without EDNS, which some servers and firewalls drop.
             let has_edns = (turn / count).is_multiple_of(2);
-            let (server, port) = (&conf.servers[asked], self.config.port);
+            let server = &conf.servers[asked];
+            let port = self.config.port;
             let mut unsent = (turn < turns)
                 .then(|| Exchange::send(&mut exchanges[asked], server, port, &query, has_edns).err())
                 .flatten();
@@ -319,7 +324,8 @@ fn wanted(mut ips: Vec<IpAddr>, family: Family, name: &str) -> Lookup<IpAddr> {
 
 /// The records of both families. Once one has an address with a route, the other has only a little longer.
 async fn race<F: Future<Output = Lookup<Record>>>(v6: F, v4: F) -> Lookup<Record> {
-    let (v6, v4) = (pin!(v6), pin!(v4));
+    let v6 = pin!(v6);
+    let v4 = pin!(v4);
     let (first, other, is_v6, wait) = match select(v6, v4).await {
         // A route for IPv6 often leads nowhere, so IPv4 is worth a longer wait.
         Either::Left((first, other)) => (first, other, true, limits::DNS_TRY_TIMEOUT),
@@ -342,7 +348,8 @@ async fn race<F: Future<Output = Lookup<Record>>>(v6: F, v4: F) -> Lookup<Record
 /// Alternates IPv6 and IPv4, so that a family that does not work here costs one attempt and not all of them (RFC 8305,
 /// section 4).
 fn interleave(v6: Vec<IpAddr>, v4: Vec<IpAddr>) -> Vec<IpAddr> {
-    let (mut v6, mut v4) = (v6.into_iter(), v4.into_iter());
+    let mut v6 = v6.into_iter();
+    let mut v4 = v4.into_iter();
     let mut ips = Vec::new();
     for _ in 0..limits::DNS_ADDRESSES {
         let pair = [v6.next(), v4.next()];

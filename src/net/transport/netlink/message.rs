@@ -23,7 +23,8 @@ pub(super) struct Message<'a> {
 pub(super) fn messages(mut rest: &[u8]) -> impl Iterator<Item = Message<'_>> {
     std::iter::from_fn(move || {
         let len = u32_at(rest, 0)? as usize;
-        let (kind, flags) = (u16_at(rest, 4)?, u16_at(rest, 6)?);
+        let kind = u16_at(rest, 4)?;
+        let flags = u16_at(rest, 6)?;
         let payload = rest.get(16..len)?;
         rest = rest.get(len.next_multiple_of(4)..).unwrap_or_default();
         Some(Message { kind, flags, payload })

@@ -112,7 +112,8 @@ pub(super) fn collect<T: Default>(
 
 /// `false`: objects changed in the meantime.
 fn read_dump(socket: &OwnedFd, mut read: impl FnMut(&[u8])) -> io::Result<bool> {
-    let (mut part, mut is_consistent) = (Vec::new(), true);
+    let mut part = Vec::new();
+    let mut is_consistent = true;
     for _ in 0..limits::NETLINK_ANSWERS {
         part.clear();
         receive(socket, &mut part)?;

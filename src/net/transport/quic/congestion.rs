@@ -153,14 +153,18 @@ impl Congestion {
             if self.is_used {
                 self.end_round(now);
             }
-            (self.round, self.acknowledged, self.least) = (now, 0.0, f32::MAX);
+            self.round = now;
+            self.acknowledged = 0.0;
+            self.least = f32::MAX;
         }
     }
 
     fn end_round(&mut self, now: Instant) {
         let rate = self.acknowledged / seconds(self.round, now);
         self.rate = (self.rate * 0.996).max(rate);
-        let (base, aim, packet) = (self.base(), self.aim(), PACKET / self.rate);
+        let base = self.base();
+        let aim = self.aim();
+        let packet = PACKET / self.rate;
         let queue = self.least - base;
         let earlier = std::mem::replace(&mut self.earlier, self.window);
         self.since_dip = self.since_dip.saturating_add(1);
@@ -215,7 +219,9 @@ impl Congestion {
                 && self.window < TRIAL_WINDOW
                 && packet > LEAST_QUEUE / 2.0;
             if self.has_competed {
-                (self.window, self.rate, self.queued) = (fitting.max(LEAST_WINDOW), rate, PATIENCE - 1);
+                self.window = fitting.max(LEAST_WINDOW);
+                self.rate = rate;
+                self.queued = PATIENCE - 1;
             }
         }
     }
@@ -249,7 +255,8 @@ impl Congestion {
             return;
         }
         let claimed = if self.queued > 0 { self.fair } else { self.window };
-        (self.fair, self.is_limited) = (self.cubic.shrink(claimed).max(LEAST_WINDOW), true);
+        self.fair = self.cubic.shrink(claimed).max(LEAST_WINDOW);
+        self.is_limited = true;
         if is_yielding {
             self.cut(now, self.fair.min(self.window));
         } else {
@@ -261,12 +268,15 @@ impl Congestion {
     /// Takes this flow's own packets out of the queue, and leaves the line full.
     fn drain(&mut self, now: Instant) {
         self.cut(now, (self.rate * self.base()).min(self.window * 0.97));
-        (self.fair, self.is_limited) = (self.window, true);
+        self.fair = self.window;
+        self.is_limited = true;
     }
 
     fn cut(&mut self, now: Instant, window: f32) {
         self.window = window.max(LEAST_WINDOW);
-        (self.earlier, self.is_starting, self.shrunk) = (self.window, false, now);
+        self.earlier = self.window;
+        self.is_starting = false;
+        self.shrunk = now;
     }
 
     /// The path's own round trip.

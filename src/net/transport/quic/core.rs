@@ -316,7 +316,8 @@ impl Core {
             let transmit = self.endpoint.refuse(incoming, &mut answer);
             return self.reply(transmit, answer);
         }
-        let (remote, local_ip) = (incoming.remote_address(), incoming.local_ip());
+        let remote = incoming.remote_address();
+        let local_ip = incoming.local_ip();
         match self.endpoint.accept(incoming, now, &mut answer, None) {
             Ok((handle, quic)) => {
                 let silence = Silence::new(listeners_offer(&self.handshakes), None);

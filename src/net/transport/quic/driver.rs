@@ -93,9 +93,11 @@ impl EndpointDriver {
         self.pause = None;
         let Endpoint { socket, sockets, .. } = &*self.endpoint;
         for _ in 0..limits::QUIC_RECEIVE_CALLS {
-            let (mut count, mut size) = (0, 0);
+            let mut count = 0;
+            let mut size = 0;
             let polled = self.receiver.poll(socket, cx, |meta, bytes| {
-                (count, size) = (count + 1, size + bytes.len());
+                count = count + 1;
+                size = size + bytes.len();
                 match DatagramKind::of(bytes) {
                     Some(kind) => sockets.deliver(kind, meta, socket.local, bytes),
                     None if features::MAINLINE.is_built

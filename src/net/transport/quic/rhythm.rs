@@ -113,7 +113,8 @@ impl KeepAlive {
 
     /// An authentic packet has arrived.
     pub(super) fn on_heard(&mut self, now: Instant) {
-        (self.heard, self.ping) = (now, now + self.interval);
+        self.heard = now;
+        self.ping = now + self.interval;
         self.end = self.ping + self.grace;
     }
 

@@ -81,7 +81,8 @@ pub(super) async fn accept(
 /// The payload of the first HEADERS frame, once it is complete. Other frames are skipped (section 9).
 pub(super) fn headers(mut bytes: &[u8]) -> Option<&[u8]> {
     loop {
-        let (kind, length) = (varint(&mut bytes)?, varint(&mut bytes)?);
+        let kind = varint(&mut bytes)?;
+        let length = varint(&mut bytes)?;
         let payload = bytes.split_off(..usize::try_from(length).ok()?)?;
         if kind == u64::from(HEADERS) {
             return Some(payload);

@@ -161,7 +161,8 @@ impl Socket {
 
     fn try_send(&self, transmit: &quinn_udp::Transmit<'_>) -> io::Result<()> {
         self.route(transmit)?;
-        let (to, bytes) = (transmit.destination.ip(), transmit.contents.len());
+        let to = transmit.destination.ip();
+        let bytes = transmit.contents.len();
         meter::count(Way::Out, to, meter::UDP, bytes, transmit.segment_size.unwrap_or(bytes));
         Ok(())
     }

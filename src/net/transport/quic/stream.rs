@@ -122,7 +122,8 @@ impl AsyncWrite for Stream {
 
 impl Drop for Stream {
     fn drop(&mut self) {
-        let (reading, writing) = (!self.is_read, !self.is_written);
+        let reading = !self.is_read;
+        let writing = !self.is_written;
         let lingering = self.lingering.upgrade().filter(|_| features::WEBTRANSPORT.is_built && reading);
         // A connection that is gone has no streams.
         let _ = self.with(|state| state.drop_stream(self.id, reading && lingering.is_none(), writing));

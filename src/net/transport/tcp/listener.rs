@@ -96,7 +96,8 @@ impl Listener {
     }
 
     fn poll_accept(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<(Stream, SocketAddr, SocketAddr)>> {
-        let (mut skipped, mut refused) = (0, 0);
+        let mut skipped = 0;
+        let mut refused = 0;
         loop {
             let accepted = ready!(self.socket.poll_read(cx, TcpListener::accept));
             if let Ok((_, remote)) = &accepted

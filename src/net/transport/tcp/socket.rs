@@ -43,7 +43,8 @@ pub(super) fn connect(
     local_port: Option<u16>,
     uplinks: &UplinkTable,
 ) -> io::Result<TcpStream> {
-    let (egress, is_far) = (uplinks.lookup(addr.ip(), None), scope::is_public(addr.ip()));
+    let egress = uplinks.lookup(addr.ip(), None);
+    let is_far = scope::is_public(addr.ip());
     if let (Egress::Nat64(prefix), SocketAddr::V4(peer)) = (egress, addr) {
         addr.set_ip(prefix.embed(*peer.ip()).into());
     }

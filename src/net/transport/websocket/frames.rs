@@ -75,7 +75,9 @@ impl Framed {
     fn on_header(&mut self) -> Result<Option<usize>, End> {
         let [first, second, ..] = self.header[..self.filled] else { return Ok(Some(2)) };
         // With the reserved bits, since no extension is agreed.
-        let (opcode, is_final, short) = (first & !FINAL, first & FINAL != 0, usize::from(second & !MASKED));
+        let opcode = first & !FINAL;
+        let is_final = first & FINAL != 0;
+        let short = usize::from(second & !MASKED);
         let control_bytes = match opcode {
             _ if (second & MASKED != 0) == self.is_client => return Err(MALFORMED),
             TEXT => return Err(NOT_BINARY),
@@ -94,7 +96,8 @@ impl Framed {
             return Ok(Some(end));
         }
         let mut header = self.header;
-        (self.filled, self.mask) = (0, big_endian(&header[mask_at..payload_at]) as u32);
+        self.filled = 0;
+        self.mask = big_endian(&header[mask_at..payload_at]) as u32;
         match opcode {
             CLOSE => {
                 self.is_close_received = true;
@@ -111,7 +114,8 @@ impl Framed {
                 if length > self.most_bytes.into() {
                     return Err(TOO_LONG);
                 }
-                (self.remaining, self.is_fragmented) = (length as usize, !is_final);
+                self.remaining = length as usize;
+                self.is_fragmented = !is_final;
             }
         }
         Ok(None)
@@ -121,7 +125,8 @@ impl Framed {
         if self.is_close_sent {
             return;
         }
-        let (out, flag) = (&mut self.unsent, if self.is_client { MASKED } else { 0 });
+        let out = &mut self.unsent;
+        let flag = if self.is_client { MASKED } else { 0 };
         out.reserve(payload.len() + 8);
         out.extend_from_slice(&[FINAL | opcode, flag | payload.len().min(SHORT + 1) as u8]);
         if payload.len() > SHORT {

@@ -120,7 +120,8 @@ impl Core {
     pub(super) fn receive(&mut self, now: Instant, mut bytes: &[u8]) -> Result<usize, Error> {
         self.received = Some(now);
         if bulk::IS_BUILT && self.round_trip == RoundTrip::Wanted {
-            (self.round_trip, self.has_ping) = (RoundTrip::Asked(now), true);
+            self.round_trip = RoundTrip::Asked(now);
+            self.has_ping = true;
         }
         let mut frames = 0;
         while !bytes.is_empty() {
@@ -141,7 +142,8 @@ impl Core {
                     let (taken, rest) = bytes.split_at(bytes.len().min(*left as usize));
                     bytes = rest;
                     *left -= taken.len() as u32;
-                    let (id, is_end) = (*stream, *is_last && *left == 0);
+                    let id = *stream;
+                    let is_end = *is_last && *left == 0;
                     if *left == 0 {
                         self.input = EMPTY;
                     }
@@ -311,7 +313,9 @@ impl Core {
         for stream in self.streams.values_mut() {
             stream.end_sending();
         }
-        (self.pong, self.has_ping, self.farewell) = (None, false, false);
+        self.pong = None;
+        self.has_ping = false;
+        self.farewell = false;
         self.refused.clear();
         self.finish();
     }

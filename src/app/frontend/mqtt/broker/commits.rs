@@ -123,7 +123,9 @@ impl Broker {
         }
         commits.made += 1;
         commits.slots.resize(self.sessions.len(), false);
-        let (mut out, mut written, time) = (Vec::new(), Written::new(), self.began.at(self.now));
+        let mut out = Vec::new();
+        let mut written = Written::new();
+        let time = self.began.at(self.now);
         let before = std::mem::replace(&mut commits.cursor, cursor.to_string());
         let cursor =
             map_words(&commits.cursor, &before, |word, before| if word == before { "=" } else { word });
@@ -161,7 +163,9 @@ impl Broker {
     ) -> Result<Option<Cursor>, Reason> {
         let time = |from: &mut Reader<'_>| Ok(BootTime { boot: from.word()?, seconds: from.word()? });
         let Some(last) = commits.last() else { return Ok(None) };
-        let (last, mut cursor, mut sessions) = (time(&mut Reader(last))?, String::new(), Vec::new());
+        let last = time(&mut Reader(last))?;
+        let mut cursor = String::new();
+        let mut sessions = Vec::new();
         for commit in commits {
             let from = &mut Reader(commit);
             let before_last = Duration::from_secs(last.seconds.saturating_sub(time(from)?.seconds).into());

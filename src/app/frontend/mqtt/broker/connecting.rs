@@ -44,7 +44,8 @@ struct Connect<'a> {
 impl<'a> Connect<'a> {
     /// Reads what follows the version.
     fn read(mut body: Reader<'a>, &Connection { is_v5, is_v31, .. }: &Connection) -> Result<Self, Reason> {
-        let (flags, keep_alive) = (body.byte()?, body.short()?);
+        let flags = body.byte()?;
+        let keep_alive = body.short()?;
         let properties = body.properties(is_v5, packet::OF_CONNECT)?;
         let mut connect = Connect { flags, keep_alive, properties, name: body.text()?, ..Connect::default() };
         if flags & WILL != 0 {
@@ -128,7 +129,8 @@ impl Broker {
 
     /// Pauses the connection if the packet has to wait.
     pub(super) fn on_connect(&mut self, mut body: Reader<'_>, from: &mut Connection) -> Result<(), Reason> {
-        let (protocol, level) = (body.text()?, body.byte()?);
+        let protocol = body.text()?;
+        let level = body.byte()?;
         from.is_bridge = level & BRIDGE != 0;
         (from.is_v31, from.is_v5) = match (protocol, level & !BRIDGE) {
             ("MQIsdp", 3) => (true, false),
@@ -167,16 +169,21 @@ impl Broker {
             assigned.as_deref(),
             self.bodies.largest(),
         );
-        (session.name, session.user) = (name.into(), user.into());
+        session.name = name.into();
+        session.user = user.into();
         session.queue.rights = self.users.rights(user, name);
         session.queue.deferred.on_connect(self.log.end());
-        (session.connection, session.offline) = (self.connections, None);
-        (session.will, session.will_delay, session.device) = (will, will_delay, device);
+        session.connection = self.connections;
+        session.offline = None;
+        session.will = will;
+        session.will_delay = will_delay;
+        session.device = device;
         session.saved.is_head_changed = true;
         session.expiry = expiry.min(limits::MQTT_SESSION_SECONDS);
 
         let most = |id| properties.number(id).unwrap_or(u32::MAX) as usize;
-        (from.session, from.number) = (Some(slot), self.connections);
+        from.session = Some(slot);
+        from.number = self.connections;
         if self.has_passwords() {
             from.password = password.into();
         }
@@ -240,7 +247,8 @@ impl Broker {
     /// A session has no connection any more.
     fn detach(&mut self, slot: usize) {
         let session = &mut self.sessions[slot];
-        (session.offline, session.is_behind) = (Some(self.now), false);
+        session.offline = Some(self.now);
+        session.is_behind = false;
         session.saved.is_head_changed = true;
         session.queue.rewind();
         if session.expiry == 0 {

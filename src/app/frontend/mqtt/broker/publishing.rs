@@ -70,7 +70,8 @@ impl Broker {
         slot: usize,
         from: &mut Connection,
     ) -> Result<(), Reason> {
-        let (qos, subject) = (first >> 1 & QOS, body.text()?);
+        let qos = first >> 1 & QOS;
+        let subject = body.text()?;
         let id = if qos > 0 { body.id()? } else { 0 };
         let Properties(properties) = body.properties(from.is_v5, packet::OF_PUBLISH)?;
         let is_before = |other: &Upload| {
@@ -86,7 +87,8 @@ impl Broker {
         if missing == 0 {
             return self.on_complete(incoming, false, slot, from);
         }
-        let (size, largest) = (body.0.len() + missing, self.bodies.largest());
+        let size = body.0.len() + missing;
+        let largest = self.bodies.largest();
         // The reference has to fit where the beginning of the payload did.
         if size <= largest
             && self.leaf.is_none()
@@ -100,12 +102,14 @@ impl Broker {
                     self.now < *from.waits_until.get_or_insert(self.now.after(limits::MQTT_UPLOAD_WAIT));
             } else if payload.try_reserve_exact(size).is_ok() {
                 payload.extend_from_slice(body.0);
-                (incoming.payload, incoming.reserved) = (Some(payload), size);
+                incoming.payload = Some(payload);
+                incoming.reserved = size;
                 self.uploads.bytes += size;
             }
         }
         if !from.is_paused {
-            (from.incoming, from.waits_until) = (Some(incoming), None);
+            from.incoming = Some(incoming);
+            from.waits_until = None;
         }
         Ok(())
     }
@@ -117,7 +121,8 @@ impl Broker {
         if let Some(payload) = &mut incoming.payload {
             payload.extend_from_slice(part);
         }
-        (incoming.missing, from.heard) = (incoming.missing - part.len(), self.now);
+        incoming.missing = incoming.missing - part.len();
+        from.heard = self.now;
         if let Some(incoming) = from.incoming.take_if(|incoming| incoming.missing == 0) {
             self.uploads.bytes -= incoming.reserved;
             self.on_complete(incoming, true, slot, from)?;
@@ -154,18 +159,21 @@ impl Broker {
     /// Writes the receipts that are due, in the order of their messages (4.6).
     pub(super) fn send_receipts(&mut self, to: &mut Connection) {
         let mut ended = self.uploads.ended.iter().find(|(connection, ..)| *connection == to.number);
-        let (mut is_due, lingers) = (true, self.outbox.lingers_until().is_some());
+        let mut is_due = true;
+        let lingers = self.outbox.lingers_until().is_some();
         for mut receipt in std::mem::take(&mut to.receipts) {
             if let Some((_, envelope, code)) = ended.take_if(|_| receipt.envelope.is_none()) {
-                (receipt.envelope, receipt.commit, receipt.code) =
-                    (Some(*envelope), self.commits.wanted, *code);
+                receipt.envelope = Some(*envelope);
+                receipt.commit = self.commits.wanted;
+                receipt.code = *code;
             }
             if receipt.envelope.is_some_and(|envelope| self.outbox.unstored.contains(&envelope)) {
                 if !to.is_v5 {
                     to.unstored.get_or_insert(self.now.after(limits::MQTT_UNSTORED));
                     continue;
                 }
-                (receipt.commit, receipt.code) = (self.commits.wanted, receipt.code.max(NOT_STORED));
+                receipt.commit = self.commits.wanted;
+                receipt.code = receipt.code.max(NOT_STORED);
             }
             // After a refusal the client may use the identifier again, so the journal should no longer have it.
             is_due &= receipt.commit
@@ -206,7 +214,9 @@ impl Broker {
         slot: usize,
         from: &mut Connection,
     ) -> Result<(), Reason> {
-        let (message, id, is_v5) = (incoming.message.clone(), incoming.id, from.is_v5);
+        let message = incoming.message.clone();
+        let id = incoming.id;
+        let is_v5 = from.is_v5;
         let is_allowed = self.may_publish(slot, &message.topic);
         let unreleased = &mut self.sessions[slot].unreleased;
         let is_repeated = message.qos == 2 && unreleased.contains(&id);
@@ -231,8 +241,10 @@ impl Broker {
         };
         if message.qos > 0 {
             let kind = if message.qos == 1 { PUBACK } else { PUBREC };
-            let (envelope, code) = (code.map(|_| self.outbox.latest()), code.unwrap_or(SUCCESS));
-            let (commit, code) = (self.commits.wanted, self.conclude(code, id, slot, is_v5));
+            let envelope = code.map(|_| self.outbox.latest());
+            let code = code.unwrap_or(SUCCESS);
+            let commit = self.commits.wanted;
+            let code = self.conclude(code, id, slot, is_v5);
             from.receipts.push(Receipt { envelope, commit, kind, id, code });
         }
         Ok(())

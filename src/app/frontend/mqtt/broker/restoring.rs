@@ -34,7 +34,8 @@ impl Restorer {
             let Some(messages) = broker.retained.wanted(&topic) else { continue };
             let hash = |message: &Arc<Publication>| broker.retained.subject_hash(&message.topic).unwrap_or(0);
             let command = Command::Payloads(self.client.room.clone(), messages.iter().map(hash).collect());
-            (self.request, self.messages) = (Some(self.client.ask(command)), messages);
+            self.request = Some(self.client.ask(command));
+            self.messages = messages;
         }
         let Some(Poll::Ready(answer)) = self.request.as_mut().map(|request| request.as_mut().poll(cx)) else {
             return;

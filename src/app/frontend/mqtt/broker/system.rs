@@ -137,14 +137,17 @@ impl Broker {
     /// Publishes the figures that have changed.
     pub(super) fn update_figures(&mut self) {
         self.system.due = self.now.after(limits::MQTT_FIGURES);
-        let (mut connected, mut away, mut subscriptions) = (0, 0, 0);
+        let mut connected = 0;
+        let mut away = 0;
+        let mut subscriptions = 0;
         for session in self.sessions.iter().filter(|session| !session.name.is_empty()) {
             *(if session.offline.is_none() { &mut connected } else { &mut away }) += 1;
             subscriptions += session.subscriptions.iter().count();
         }
         let retained = self.retained.count();
         let present = [connected, connected, away, away, connected + away, subscriptions, retained];
-        let (counts, now) = (self.counts.0, self.now);
+        let counts = self.counts.0;
+        let now = self.now;
         let mut set =
             |name: &str, text: &str| self.set_system(&[SYSTEM, "broker/", name].concat(), text.as_bytes(), 0);
         set("version", concat!("warren version ", env!("CARGO_PKG_VERSION")));

@@ -32,7 +32,8 @@ impl RetainedEntry {
     }
 
     fn set_payload(&mut self, payload: &[u8]) {
-        let (topic, properties) = (self.message.topic.clone(), self.message.properties.clone());
+        let topic = self.message.topic.clone();
+        let properties = self.message.properties.clone();
         self.message = Arc::new(Publication { topic, properties, payload: payload.into(), ..*self.message });
     }
 }

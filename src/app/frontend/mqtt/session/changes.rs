@@ -112,7 +112,8 @@ impl Session {
         age: Duration,
         now: Uptime,
     ) -> Result<(), Reason> {
-        (self.offline, self.is_restored) = (Some(now), true);
+        self.offline = Some(now);
+        self.is_restored = true;
         for head in 0..from.word()? {
             (self.name, self.user) = (from.string()?.into(), from.string()?.into());
             if head == 0 {
@@ -151,7 +152,8 @@ impl Queue {
 
     fn write_changes(&mut self, out: &mut Vec<u8>, is_known: bool, written: &mut Written, now: Uptime) {
         if !is_known {
-            (self.ended, self.latest_serial) = (Vec::new(), 0);
+            self.ended = Vec::new();
+            self.latest_serial = 0;
         }
         put(out, &[], &[self.ended.len() as u32]);
         put(out, &[], &std::mem::take(&mut self.ended));
@@ -191,9 +193,12 @@ impl Queue {
             self.bytes -= self.waiting.remove(at).map_or(0, |ended| ended.size());
         }
         for _ in 0..from.word()? {
-            let (serial, id, is_released) = (from.word()?, from.word()? as u16, from.word()? != 0);
+            let serial = from.word()?;
+            let id = from.word()? as u16;
+            let is_released = from.word()? != 0;
             if serial > self.latest_serial {
-                let (terms, index) = (from.terms()?, from.word()? as usize);
+                let terms = from.terms()?;
+                let index = from.word()? as usize;
                 if index == messages.len() {
                     messages.push(from.message(age, now)?);
                 }
@@ -207,7 +212,8 @@ impl Queue {
 
     fn restore(&mut self, message: &Arc<Publication>, terms: Terms, serial: u32) {
         let delivery = Delivery { serial, ..Delivery::new(message.clone(), terms) };
-        (self.bytes, self.latest_serial) = (self.bytes + delivery.size(), serial);
+        self.bytes = self.bytes + delivery.size();
+        self.latest_serial = serial;
         self.waiting.push_back(delivery);
     }
 

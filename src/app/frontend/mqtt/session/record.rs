@@ -46,7 +46,8 @@ impl<'a> Reader<'a> {
     }
 
     pub(super) fn terms(&mut self) -> Result<Terms, Reason> {
-        let (properties, qos) = (self.field()?.to_vec(), self.word()?.min(2) as u8);
+        let properties = self.field()?.to_vec();
+        let qos = self.word()?.min(2) as u8;
         Ok(Terms { properties, qos, is_retained: self.word()? != 0, ..Terms::default() })
     }
 
@@ -55,8 +56,11 @@ impl<'a> Reader<'a> {
         age: Duration,
         now: Uptime,
     ) -> Result<Arc<Publication>, Reason> {
-        let (subject, properties, bytes) = (self.string()?, self.field()?, self.field()?);
-        let (qos, flags) = (self.word()?.min(2) as u8, self.word()?);
+        let subject = self.string()?;
+        let properties = self.field()?;
+        let bytes = self.field()?;
+        let qos = self.word()?.min(2) as u8;
+        let flags = self.word()?;
         let large = Large::decode(bytes).filter(|_| flags & 2 != 0).map(|large| large.to_bytes());
         let value = Value { subject, properties, bytes: large.as_deref().unwrap_or(bytes), qos };
         Properties::new(properties, packet::OF_PUBLISH)?;

@@ -160,11 +160,13 @@ impl Attached {
         if let Some(done) = line.number("done") {
             let count = (done as usize).saturating_sub(link.done).min(link.sent);
             self.lines.drain(..count);
-            (link.sent, link.done) = (link.sent - count, link.done + count);
+            link.sent = link.sent - count;
+            link.done = link.done + count;
         } else if line.has("forget") {
             screen.forget(line.text("forget"));
         } else if line.has("prompt") {
-            (screen.status, screen.prompt) = (line.text("status").into(), line.text("prompt").into());
+            screen.status = line.text("status").into();
+            screen.prompt = line.text("prompt").into();
             self.state = line;
             screen.draw("").await?;
         } else if line.has("text") && !line.has("more") {
@@ -178,7 +180,8 @@ impl Attached {
         if !self.state.has("prompt") {
             return Err(io::Error::other("the node has just stopped; try again"));
         }
-        let (sockets, peer) = (self.sockets.clone(), self.peer);
+        let sockets = self.sockets.clone();
+        let peer = self.peer;
         let hello =
             hello().text("room", self.state.text("room")).flag_if("private", self.state.has("private"));
         let back = Box::pin(async move {
@@ -227,8 +230,8 @@ impl Link {
     async fn open(sockets: &[PathBuf], peer: PeerId, hello: &Object) -> io::Result<Option<Self>> {
         for socket in sockets.iter().filter_map(|path| UnixStream::connect(path).ok()) {
             socket.set_nonblocking(true)?;
-            let (input, output) =
-                (Lines::new(socket.try_clone()?.into()), Output::non_blocking(socket.try_clone()?.into()));
+            let input = Lines::new(socket.try_clone()?.into());
+            let output = Output::non_blocking(socket.try_clone()?.into());
             let mut link = Link { socket, input, output, sent: 0, done: 0, text: String::new() };
             let me = link.ask(Object::command("whoami").number("id", 0)).await;
             if me.is_some_and(|me| me.text("peerId") == peer.to_base58())

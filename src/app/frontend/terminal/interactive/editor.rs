@@ -104,7 +104,8 @@ impl Editor {
 
     /// What a terminal shows of the text: a part that fits into so many columns, split at the cursor.
     pub(super) fn window(&self, columns: usize) -> (String, String) {
-        let (mut start, mut before) = (self.cursor, 0);
+        let mut start = self.cursor;
+        let mut before = 0;
         while start > 0 {
             let earlier = clusters::start(&self.text, start);
             before += width(&self.text[earlier..start]);
@@ -114,7 +115,8 @@ impl Editor {
             }
             start = earlier;
         }
-        let (mut end, mut after) = (self.cursor, before.min(columns));
+        let mut end = self.cursor;
+        let mut after = before.min(columns);
         while end < self.text.len() {
             let later = clusters::end(&self.text, end);
             after += width(&self.text[end..later]);
@@ -133,7 +135,8 @@ impl Editor {
         if is_text && text.starts_with('/') && !text.starts_with("/msg ") && !text.starts_with("/join ") {
             text.insert(0, '/');
         }
-        (self.cursor, self.recalled) = (0, None);
+        self.cursor = 0;
+        self.recalled = None;
         if !text.trim().is_empty() && self.history.back() != Some(&text) {
             if self.history.len() >= limits::EDITOR_LINES {
                 self.history.pop_front();

@@ -53,7 +53,8 @@ pub(crate) fn forget_withdrawn(path: Option<PathBuf>, node: &Handle) -> impl Fut
             if let (Item::Event(event), Some(path)) = (item, &path)
                 && let Event::Withdrawn(text) = &*event
             {
-                let (path, text) = (path.clone(), text.clone());
+                let path = path.clone();
+                let text = text.clone();
                 ERRANDS.run(Box::new(move || {
                     if let Err(e) = forget(&path, &text) {
                         logs::warn!(
@@ -69,7 +70,8 @@ pub(crate) fn forget_withdrawn(path: Option<PathBuf>, node: &Handle) -> impl Fut
 
 /// Whether a typed line has sent a text, or may name it by one of its words.
 pub(super) fn betrays(line: &str, text: &str) -> bool {
-    let (line, text) = (line.trim(), text.trim());
+    let line = line.trim();
+    let text = text.trim();
     let is_command = ["/me ", "/reply ", "/edit ", "//"].iter().any(|command| line.starts_with(command));
     line == text || is_command && line.ends_with(text) || names_own_line(line)
 }

@@ -57,8 +57,10 @@ pub(crate) async fn serve_attached(hello: String, stream: UnixStream, node: Hand
 }
 
 async fn serve(hello: &JsonValue, stream: UnixStream, node: &Handle) -> io::Result<()> {
-    let (input, output) = (Lines::throttled(stream.try_clone()?.into()), Output::non_blocking(stream.into()));
-    let (colour, is_dialling) = (hello.has("colour"), &AtomicBool::new(false));
+    let input = Lines::throttled(stream.try_clone()?.into());
+    let output = Output::non_blocking(stream.into());
+    let colour = hello.has("colour");
+    let is_dialling = &AtomicBool::new(false);
     let style = Style { node, terminal: true, colour, is_log: false, is_calm: true, is_dialling };
     let mut host = Host { view: View::new(style), output, state: String::new() };
     let events = node.subscribe_limited(CONTROL_EVENT_BYTES);
@@ -82,7 +84,8 @@ async fn serve(hello: &JsonValue, stream: UnixStream, node: &Handle) -> io::Resu
 
 /// Joins the rooms that a terminal names, and returns the one for its lines.
 async fn enter(hello: &JsonValue, node: &Handle) -> Result<Option<Room>, String> {
-    let (mut names, mut first) = (hello.texts("join"), None);
+    let mut names = hello.texts("join");
+    let mut first = None;
     if let Ok(room) = hello.text("room").parse::<Room>() {
         let has_key =
             matches!(node.request(Command::IsFounded(room.clone())).await, Ok(Answer::IsFounded(true)));
@@ -131,9 +134,12 @@ impl Host<'_> {
         let node = self.view.style.node;
         let Ok(Answer::WhoAmI(me)) = node.request(Command::WhoAmI).await else { return Ok(()) };
         let Ok(Answer::Rooms { rooms, .. }) = node.request(Command::Rooms).await else { return Ok(()) };
-        let (own, mut events, mut best) = (Some(me.peer), vec![Event::Started(me)], None);
+        let own = Some(me.peer);
+        let mut events = vec![Event::Started(me)];
+        let mut best = None;
         for info in rooms {
-            let (room, page) = (Some(info.room.clone()), Paging { has_attachments: true, is_exact: true });
+            let room = Some(info.room.clone());
+            let page = Paging { has_attachments: true, is_exact: true };
             let history = Command::History {
                 room,
                 before: None,
@@ -223,7 +229,8 @@ impl Host<'_> {
 
     /// Sends the prompt if it has changed, and a text unless it is empty.
     async fn show(&mut self, mut text: &str) -> io::Result<()> {
-        let (has_new_words, view) = (self.view.words.take_change(), &self.view);
+        let has_new_words = self.view.words.take_change();
+        let view = &self.view;
         let joined = view.style.node.room(view.room.as_ref());
         let first =
             joined.as_ref().map(|(room, _)| room).filter(|room| !is_left_to_node(room, view.style.node));

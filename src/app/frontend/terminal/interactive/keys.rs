@@ -113,7 +113,8 @@ impl KeyDecoder {
             // No terminal sends that much: the rest is text.
             return (self.bytes.len() > SEQUENCE).then_some((2, None));
         };
-        let (parameters, last) = (&self.bytes[2..2 + last], 2 + last);
+        let parameters = &self.bytes[2..2 + last];
+        let last = 2 + last;
         let is_modified = parameters.contains(&b';');
         let key = match (self.bytes[last], parameters) {
             (b'A', _) => Some(Keystroke::Up),

@@ -34,7 +34,8 @@ pub(super) enum Typed {
 impl Screen {
     pub(super) fn new(terminal: Terminal, output: Output, history: Option<PathBuf>) -> Self {
         let (history, lines) = LineHistory::load(history);
-        let (editor, keys) = (Editor::new(lines), KeyDecoder::default());
+        let editor = Editor::new(lines);
+        let keys = KeyDecoder::default();
         Screen { terminal, output, editor, keys, history, status: String::new(), prompt: String::new() }
     }
 

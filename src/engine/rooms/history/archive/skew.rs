@@ -67,11 +67,13 @@ impl Skew {
     }
 
     fn entry(self, entry: &mut Entry) {
-        (entry.said.at, entry.arrived) = (self.time(entry.said.at), self.time(entry.arrived));
+        entry.said.at = self.time(entry.said.at);
+        entry.arrived = self.time(entry.arrived);
     }
 
     fn run(self, run: &mut Run) {
-        (run.began, run.said) = (self.time(run.began), self.time(run.said));
+        run.began = self.time(run.began);
+        run.said = self.time(run.said);
         run.heard.iter_mut().for_each(|heard| heard.said_by = self.time(heard.said_by));
         run.unseen.iter_mut().for_each(|unseen| unseen.until = self.time(unseen.until));
     }

@@ -74,7 +74,8 @@ impl Thread {
     }
 
     fn on_answer(&mut self) {
-        (self.running, self.looks) = (self.running - 1, 0);
+        self.running = self.running - 1;
+        self.looks = 0;
         self.is_silent &= self.running > 0;
     }
 
@@ -99,7 +100,8 @@ impl Thread {
                 return Some(done);
             }
             // The first look may have been set for an earlier job.
-            (self.look, self.looks) = (None, self.looks + 1);
+            self.look = None;
+            self.looks = self.looks + 1;
             if self.looks > most_looks {
                 self.is_silent = true;
                 return None;

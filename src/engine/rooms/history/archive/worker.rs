@@ -179,7 +179,8 @@ impl Worker {
                 self.skew = Skew(opened.steady - self.steady);
                 self.other = Some(self.skew.opened(opened));
             }
-            (self.database, self.is_reopened) = (Some(database), true);
+            self.database = Some(database);
+            self.is_reopened = true;
             faults!(self.opener.faults, Kind::Unreadable).end(&self.opener.dir.display());
         }
         Ok(())

@@ -149,9 +149,12 @@ impl Books {
             }
             Ok(true)
         })?;
-        let (age, bytes, stored) = (books.age(), books.bytes(), books.head.clone());
+        let age = books.age();
+        let bytes = books.bytes();
+        let stored = books.head.clone();
         let age_ms = keep.age.map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
-        (books.head.age_ms, books.head.bytes) = (age_ms.or(stored.age_ms), keep.bytes.or(stored.bytes));
+        books.head.age_ms = age_ms.or(stored.age_ms);
+        books.head.bytes = keep.bytes.or(stored.bytes);
         books.are_options_new = books.head != stored;
         let ends_conversations = books.head.age_ms != stored.age_ms
             && books.age() != Duration::MAX
@@ -165,7 +168,9 @@ impl Books {
     }
 
     pub(super) fn warn_of_options(&self, path: &Path) {
-        let (name, seconds, bytes) = (path.display(), self.age().as_secs(), self.bytes());
+        let name = path.display();
+        let seconds = self.age().as_secs();
+        let bytes = self.bytes();
         if self.is_shortened {
             logs::warn!("--keep is shorter than before: '{name}' now drops messages after {seconds} seconds");
         }
@@ -184,7 +189,8 @@ impl Books {
     pub(super) fn resume(&mut self, trace: Trace) -> bool {
         let is_same = trace.commits.contains(&self.stamps[0]);
         if is_same {
-            (self.head.start, self.committed.start) = (trace.start, trace.start);
+            self.head.start = trace.start;
+            self.committed.start = trace.start;
         }
         is_same
     }
@@ -203,7 +209,9 @@ impl Books {
 
     /// Takes a bound as if `--keep-disk` had given it.
     pub(super) fn set_bytes(&mut self, bytes: u64) {
-        (self.head.bytes, self.committed.bytes, self.are_options_new) = (Some(bytes), Some(bytes), true);
+        self.head.bytes = Some(bytes);
+        self.committed.bytes = Some(bytes);
+        self.are_options_new = true;
     }
 
     pub(super) fn advance(&mut self, steady: Steady) {
@@ -217,7 +225,8 @@ impl Books {
 
     /// Forgets the counts of messages and of empty runs. Returns all rooms.
     pub(super) fn clear_counts(&mut self) -> Vec<RoomId> {
-        (self.head.empty_runs, self.is_changed) = (0, true);
+        self.head.empty_runs = 0;
+        self.is_changed = true;
         let rooms = Vec::from_iter(self.rooms.keys().copied());
         for room in &rooms {
             let tally = self.edit(*room);
@@ -291,7 +300,8 @@ impl Books {
     /// Adds a change, which may be negative, to its share and to the room.
     pub(super) fn count(&mut self, sql: &Sql<'_>, room: RoomId, change: Share) -> Result<()> {
         let old = self.share(sql, room, change.id)?;
-        let (new, tally) = (old.plus(change), self.edit(room));
+        let new = old.plus(change);
+        let tally = self.edit(room);
         tally.total = tally.total.plus(change);
         tally.shares = (tally.shares + u64::from(new.count > 0)).saturating_sub(u64::from(old.count > 0));
         tally.hot.retain(|share| share.id != new.id);
@@ -328,7 +338,9 @@ impl Books {
     pub(super) fn on_committed(&mut self) {
         self.before.clear();
         self.stamps[1] = self.stamps[2];
-        (self.committed, self.is_changed, self.are_options_new) = (self.head.clone(), false, false);
+        self.committed = self.head.clone();
+        self.is_changed = false;
+        self.are_options_new = false;
     }
 
     pub(super) fn roll_back(&mut self) {
@@ -338,7 +350,8 @@ impl Books {
                 None => _ = self.rooms.remove(&room),
             }
         }
-        (self.head, self.is_changed) = (self.committed.clone(), false);
+        self.head = self.committed.clone();
+        self.is_changed = false;
     }
 }
 

@@ -66,7 +66,8 @@ impl Cutoffs {
     /// The cut for a member with these terms. A member with 0.2 sends no terms.
     pub(super) fn cut(&mut self, view: &View<'_, '_>, room: RoomId, terms: Option<Terms>) -> Result<Cut> {
         let tally = view.books.tally(room);
-        let (added, total) = (tally.added, tally.total);
+        let added = tally.added;
+        let total = tally.total;
         let mut budget = Budget {
             room,
             most: signed(terms.map_or(HISTORY_ENTRIES, |terms| terms.budget) as u64),
@@ -101,9 +102,12 @@ impl Budget {
     }
 
     fn cut_in_common(self, view: &View<'_, '_>) -> Result<(Cut, u64)> {
-        let (mut left, mut cutoff, mut rows) = (self.most, i64::MIN, 0);
+        let mut left = self.most;
+        let mut cutoff = i64::MIN;
+        let mut rows = 0;
         view.walk_kinds(self.room, 0, i64::MAX, Direction::Back, &mut |mark| {
-            (left, rows) = (left - self.of_message(mark.size), rows + 1);
+            left = left - self.of_message(mark.size);
+            rows = rows + 1;
             if left < 0 {
                 cutoff = mark.time;
             }
@@ -123,9 +127,13 @@ impl Budget {
                 level = tried;
             }
         }
-        let (mut marks, mut starts, mut left, mut rows) = (Vec::new(), Vec::new(), most, 0);
+        let mut marks = Vec::new();
+        let mut starts = Vec::new();
+        let mut left = most;
+        let mut rows = 0;
         for share in shares {
-            let (mut kept, mut cutoff) = (self.of_share(&share).max(0), i64::MIN);
+            let mut kept = self.of_share(&share).max(0);
+            let mut cutoff = i64::MIN;
             if kept > level {
                 kept = 0;
                 let text = "SELECT time, ifnull(size, 0) FROM messages INDEXED BY by_share \
@@ -134,7 +142,8 @@ impl Budget {
                     let [time, size] = numbers_of(row)?;
                     let fits = kept + self.of_message(size) <= level;
                     if fits {
-                        (kept, rows) = (kept + self.of_message(size), rows + 1);
+                        kept = kept + self.of_message(size);
+                        rows = rows + 1;
                     } else {
                         cutoff = time;
                     }

@@ -39,7 +39,8 @@ impl Work<'_> {
         let Some(largest) = shares.first() else { return Ok(false) };
         let (mut victims, mut said_by) = self.dated_ahead(room, largest, most)?;
         if victims.is_empty() {
-            (victims, said_by) = (self.oldest(room, largest, shares.get(1), most)?, i64::MAX);
+            victims = self.oldest(room, largest, shares.get(1), most)?;
+            said_by = i64::MAX;
         }
         self.space.has_evicted |= !victims.is_empty();
         self.remove(room, &victims, Some(said_by))?;
@@ -72,10 +73,12 @@ impl Work<'_> {
         second: Option<&Share>,
         most: usize,
     ) -> Result<Vec<[i64; 1]>> {
-        let (tally, mut victims) = (self.books.tally(room), Vec::new());
+        let tally = self.books.tally(room);
+        let mut victims = Vec::new();
         // In a crowd of authors with a message or two, the largest share is no flooder's. The oldest of the crowd go.
         if largest.cost < tally.total.cost / HISTORY_EVICTED as i64 {
-            let (mean, mut seen) = (tally.total.cost / tally.shares.max(1) as i64, 0);
+            let mean = tally.total.cost / tally.shares.max(1) as i64;
+            let mut seen = 0;
             self.view().walk_kinds(room, 0, i64::MIN, Direction::Forward, &mut |mark| {
                 let share = self.sql.number("SELECT share FROM messages WHERE seq = ?", &[&mark.seq])?;
                 if self.books.share(&self.sql, room, share.unwrap_or_default())?.cost >= mean / 2 {

@@ -60,12 +60,15 @@ impl Work<'_> {
         let keeps_chat = self.books.tally(room).keeps_conversation && !self.books.is_age_given;
         let tally = self.books.edit(room);
         if !keeps_chat && tally.evicted < horizon.steady {
-            (tally.evicted_ms, tally.unnumbered) = (None, None);
+            tally.evicted_ms = None;
+            tally.unnumbered = None;
         }
-        let (mut old, most) = (Vec::new(), self.space.step_rows());
+        let mut old = Vec::new();
+        let most = self.space.step_rows();
         for lane in LANES.filter(|lane| !keeps_chat || lane & NOT_CHAT != 0) {
             let text = "SELECT seq, arrived < ? OR ifnull(wall < ?, 0) FROM messages WHERE seq >= ? AND seq < ? ORDER BY seq";
-            let (start, end) = (lane_start(room, lane), lane_start(room, lane + 1));
+            let start = lane_start(room, lane);
+            let end = lane_start(room, lane + 1);
             self.sql.each(text, &[&horizon.steady, &horizon.wall_ms, &start, &end], &mut |row| {
                 let goes = old.len() < most && row.get(1)?;
                 old.extend(goes.then_some([row.get(0)?]));
@@ -113,7 +116,9 @@ impl Work<'_> {
 
     /// Removes some rows of a room, and with the last ones its tally.
     pub(super) fn purge(&mut self, room: RoomId) -> Result<()> {
-        let (start, end, most) = (lane_start(room, 0), lane_start(room, LANES.end), self.space.step_rows());
+        let start = lane_start(room, 0);
+        let end = lane_start(room, LANES.end);
+        let most = self.space.step_rows();
         let text = "SELECT seq FROM messages WHERE seq >= ? AND seq < ?";
         self.remove(room, &self.sql.numbers(text, &[&start, &end], most)?, None)?;
         if self.sql.number(text, &[&start, &end])?.is_some() {
@@ -136,7 +141,8 @@ impl Work<'_> {
         let Some(Denial { share, from }) = self.books.edit(room).denials.pop() else { return Ok(()) };
         let text = "SELECT seq, time, size, run FROM messages INDEXED BY by_share \
                     WHERE room = ? AND share = ? AND time >= ? AND size IS NOT NULL ORDER BY time";
-        let (most, mut left) = (self.space.step_rows(), self.space.step_bytes());
+        let most = self.space.step_rows();
+        let mut left = self.space.step_bytes();
         for ([seq, time, size, run], nth) in
             self.sql.numbers(text, &[&room, &share, &from], most)?.into_iter().zip(1..)
         {
@@ -159,7 +165,8 @@ impl Work<'_> {
     /// Removes the first of these messages, and as many others as fit into a step. An eviction gives `said_by`, the latest
     /// time at which they can have been said. The history then counts as whole only after them.
     pub(super) fn remove(&mut self, room: RoomId, messages: &[[i64; 1]], said_by: Option<i64>) -> Result<()> {
-        let (mut left, mut runs) = (self.space.step_bytes(), Vec::new());
+        let mut left = self.space.step_bytes();
+        let mut runs = Vec::new();
         for [seq] in messages {
             let text = "SELECT share, run, ifnull(size, 0), shown, arrived FROM messages WHERE seq = ?";
             let [id, run, size, shown, arrived] =

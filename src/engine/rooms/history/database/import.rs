@@ -122,7 +122,8 @@ impl Database {
                 Err(e) if e.kind() == io::ErrorKind::InvalidData => return Err(e),
                 Err(e) => {
                     let path = ahead.sources.first().map_or(&**path, |source| source.path);
-                    let (name, file) = (path.display(), path.to_owned());
+                    let name = path.display();
+                    let file = path.to_owned();
                     let message = format!("the next start imports '{name}' and the later files, since {e}");
                     faults!(self.file.faults, Kind::Unreadable)
                         .begin_while(&name, message, move || store::exists(&file));
@@ -131,7 +132,8 @@ impl Database {
             }
         }
         if inherits {
-            let (name, bytes) = (dir.display(), self.books.bytes());
+            let name = dir.display();
+            let bytes = self.books.bytes();
             logs::warn!("the imported history '{name}' keeps up to {bytes} bytes; --keep-disk changes that");
         }
         Ok(!paths.is_empty())
@@ -145,13 +147,16 @@ impl Database {
         ahead: &mut ReadAhead<'a>,
     ) -> io::Result<()> {
         let Some(bytes) = disk::read(path, &self.file.faults) else { return Ok(()) };
-        let (hash, steady) = (sha256(&bytes), self.books.head.steady);
+        let hash = sha256(&bytes);
+        let steady = self.books.head.steady;
         let text = "SELECT open FROM imports WHERE hash = ?";
         let was_open: Option<Vec<u8>> =
             self.read(|view, _| view.sql.first(text, &[&hash], |row| Ok(row.get(0)?)))?;
-        let (mut open, mut count) = (Vec::new(), 0_usize);
+        let mut open = Vec::new();
+        let mut count = 0_usize;
         let damaged = disk::decode(&bytes, &mut |room, data| {
-            let (byte, bit) = (count / 8, 1_u8 << (count % 8));
+            let byte = count / 8;
+            let bit = 1_u8 << (count % 8);
             count += 1;
             if was_open.as_ref().is_some_and(|open| open.get(byte).is_none_or(|bits| bits & bit == 0)) {
                 return;
@@ -159,7 +164,8 @@ impl Database {
             match describe(&room, data) {
                 Import::Message(mut entry, author, nick) => {
                     let at = steady - newest.ms().saturating_sub(entry.time.ms()) as Steady;
-                    (entry.said, entry.arrived) = (Dating { at, is_exact: false, is_dated: true }, steady);
+                    entry.said = Dating { at, is_exact: false, is_dated: true };
+                    entry.arrived = steady;
                     let old = Old { source: number, room, entry, author, nick };
                     ahead.bytes += old.bytes();
                     ahead.messages.push(old);
@@ -237,11 +243,14 @@ impl Work<'_> {
         }
         let tally = self.books.edit(room);
         entry.offset = Some((tally.length, Origin::Earlier));
-        let (length, changes) = (tally.length + u64::from(entry.lines), tally.changes + 1);
-        (tally.length, tally.changes) = (length, changes);
+        let length = tally.length + u64::from(entry.lines);
+        let changes = tally.changes + 1;
+        tally.length = length;
+        tally.changes = changes;
         self.add(room, &entry)?;
         let text = "SELECT 1 FROM retained WHERE room = ? AND subject = ? AND (NOT imported OR (time, id) >= (?, ?))";
-        let (subject, time) = (entry.subject as i64, time_column(entry.time));
+        let subject = entry.subject as i64;
+        let time = time_column(entry.time);
         if subject != 0 && self.sql.number(text, &[&room, &subject, &time, &entry.id])?.is_none() {
             self.retain(room, &entry, true)?;
         }
@@ -251,8 +260,10 @@ impl Work<'_> {
         let stored = self.view().run(room, entry.run())?;
         let mut run = stored.clone().unwrap_or_else(|| Run::new(author, entry.place.run, entry.said.at));
         run.add(&entry, changes);
-        (run.nick, run.next, run.time, run.end_offset) =
-            (nick, entry.span().numbers().end, entry.time, length);
+        run.nick = nick;
+        run.next = entry.span().numbers().end;
+        run.time = entry.time;
+        run.end_offset = length;
         self.merge_run(room, run, stored.as_ref())
     }
 }

@@ -18,7 +18,9 @@ use crate::{
 
 impl View<'_, '_> {
     pub(super) fn lines(&self, room: RoomId, wants: &[Want], after: Timestamp, most: usize) -> Result<Found> {
-        let (after, mut stretches, mut starts) = (time_column(after), Vec::new(), Vec::new());
+        let after = time_column(after);
+        let mut stretches = Vec::new();
+        let mut starts = Vec::new();
         for want in wants.iter().filter(|want| !want.numbers.is_empty()) {
             for share in shares_of(want.run.0).into_iter().take(if want.is_chat { 1 } else { usize::MAX }) {
                 if !self.books.tally(room).is_denied(share)
@@ -49,7 +51,8 @@ impl View<'_, '_> {
             ];
             self.sql.first(text, values, |row| mark.read(row))
         };
-        let (mut found, mut left) = (Found::default(), most.min(limits::ANSWER_BYTES) as i64);
+        let mut found = Found::default();
+        let mut left = most.min(limits::ANSWER_BYTES) as i64;
         walk(starts, Direction::Forward, &step, &mut |mark| {
             // Two wants may name lines of one message.
             if found.entries.last().is_some_and(|last| last.id == mark.id) {
@@ -77,8 +80,9 @@ impl View<'_, '_> {
                               AND run = ? AND run != 0 AND size IS NOT NULL AND number <= ? ORDER BY number DESC";
         const FROM: &str = "SELECT number, time, said FROM messages INDEXED BY by_number WHERE room = ? AND share = ? \
                             AND run = ? AND run != 0 AND size IS NOT NULL AND number >= ? ORDER BY number";
-        let (run, mut low, mut high) =
-            (want.run.1 as i64, i64::from(want.numbers.start), i64::from(want.numbers.end));
+        let run = want.run.1 as i64;
+        let mut low = i64::from(want.numbers.start);
+        let mut high = i64::from(want.numbers.end);
         if let Some([number @ 0..=i64::MAX, lines]) =
             self.sql.first(BEFORE, &[&room, &share, &run, &low], numbers_of)?
             && number.saturating_add(lines) > low
@@ -86,7 +90,8 @@ impl View<'_, '_> {
             low = number;
         }
         // Most often the first line is wanted.
-        let (mut probe, mut is_found) = (low, false);
+        let mut probe = low;
+        let mut is_found = false;
         while low < high {
             match self
                 .sql

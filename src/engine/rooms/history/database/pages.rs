@@ -66,7 +66,8 @@ impl<'a> Pages<'a> {
     }
 
     fn row(&mut self, kind: u8, cell: &[u8]) -> Option<Vec<Value>> {
-        let (mut cell, page) = (if kind == INDEX_INNER { cell.get(4..)? } else { cell }, self.page_bytes);
+        let mut cell = if kind == INDEX_INNER { cell.get(4..)? } else { cell };
+        let page = self.page_bytes;
         let size = varint(&mut cell).filter(|size| *size <= limits::ROW_BYTES)? as usize;
         let id = if kind == TABLE_LEAF { Some(varint(&mut cell)? as i64) } else { None };
         let most = if kind == TABLE_LEAF { page - 35 } else { (page - 12) * 64 / 255 - 23 };

@@ -151,7 +151,8 @@ impl Page {
             None => {}
             Some(entry) if self.entries == 0 || self.bytes == 0 => self.found.next = Some(entry.time),
             Some(entry) => {
-                (self.entries, self.bytes) = (self.entries - 1, self.bytes.saturating_sub(entry.size()));
+                self.entries = self.entries - 1;
+                self.bytes = self.bytes.saturating_sub(entry.size());
                 self.found.entries.push(entry);
             }
         }

@@ -81,7 +81,8 @@ pub(super) fn finish(dir: &Path) -> io::Result<()> {
 pub(super) fn report(dir: &Path, faults: &FaultList) {
     let (path, _) = paths(dir);
     if let Some(copy) = store::damaged_copy(&path) {
-        let (name, copy) = (path.display().to_string(), copy.display());
+        let name = path.display().to_string();
+        let copy = copy.display();
         let message = format!(
             "'{name}' was damaged or lost, and is rebuilt from what was sound; check its disk, and remove '{copy}'"
         );
@@ -99,7 +100,9 @@ fn paths(dir: &Path) -> (PathBuf, PathBuf) {
 
 /// Returns the number of messages that were copied, and of those that the old database has counted.
 fn copy(path: &Path, part: &Path, identify: Option<Identify<'_>>, faults: &FaultList) -> Result<(i64, i64)> {
-    let (main, wal, mut header) = (files::open(path)?, files::open(&file::wal_of(path)).ok(), [0; 72]);
+    let main = files::open(path)?;
+    let wal = files::open(&file::wal_of(path)).ok();
+    let mut header = [0; 72];
     // A header that cannot be read is a damaged one.
     let _ = main.read_exact_at(&mut header, 0);
     let mut is_own = unsigned(&header[68..]) == file::APPLICATION;
@@ -110,7 +113,8 @@ fn copy(path: &Path, part: &Path, identify: Option<Identify<'_>>, faults: &Fault
     let sql = Sql::new(&new.file.connection);
     sql.pragma("journal_mode=OFF")?;
     sql.batch("BEGIN")?;
-    let (sizes, named) = ([limits::PAGE_BYTES, limits::SMALL_PAGE_BYTES], unsigned(&header[16..18]));
+    let sizes = [limits::PAGE_BYTES, limits::SMALL_PAGE_BYTES];
+    let named = unsigned(&header[16..18]);
     for page_bytes in sizes.into_iter().filter(|size| *size == named || !sizes.contains(&named)) {
         Pages::new(&main, wal.as_ref(), page_bytes)?.each_row(&mut |row| {
             if let Some(text) = insertion(row) {
@@ -179,7 +183,8 @@ fn insertion(row: &[Value]) -> Option<&'static str> {
 
 /// Makes the books and the runs agree with the messages.
 fn recount(work: &mut Work<'_>, identify: Option<Identify<'_>>) -> Result<()> {
-    let (reader, known) = (Sql::new(&work.file.connection), work.books.clear_counts());
+    let reader = Sql::new(&work.file.connection);
+    let known = work.books.clear_counts();
     reader.each("SELECT room, author, run, changed FROM runs NOT INDEXED", &[], &mut |row| {
         let [room, author, run, changed] = numbers_of(row)?;
         let tally = work.books.edit(room);
@@ -235,7 +240,9 @@ fn restore_run(
     tally.changes += 1;
     run.add(entry, tally.changes);
     if entry.offset.is_some() {
-        (run.next, run.time, run.end_offset) = (entry.span().numbers().end, entry.time, end_of(entry));
+        run.next = entry.span().numbers().end;
+        run.time = entry.time;
+        run.end_offset = end_of(entry);
     }
     work.merge_run(room, run, stored.as_ref())
 }

@@ -15,7 +15,8 @@ impl Work<'_> {
         let outdated = if entry.replaces(&current) {
             // The row stays, so that the line keeps its offset and its age.
             let text = "UPDATE messages SET id = ?, version = ?, large = 0, size = ?, data = ? WHERE seq = ?";
-            let (size, data) = (entry.size() as i64, entry.data.as_deref());
+            let size = entry.size() as i64;
+            let data = entry.data.as_deref();
             self.sql.change(text, &[&entry.id, &version_column(entry), &data.map(|_| size), &data, &seq])?;
             let share = Share { id: entry.author as ShareId, count: 0, cost: size - current.size() as i64 };
             self.books.count(&self.sql, room, share)?;
@@ -42,7 +43,8 @@ impl Work<'_> {
         // Rows with data come first. An honest author has no other line with this timestamp.
         let text = "SELECT * FROM messages INDEXED BY by_share WHERE room = ? AND share = ? AND time = ? \
                     ORDER BY size DESC";
-        let (mut current, mut count) = (None::<(i64, Entry)>, 0);
+        let mut current = None::<(i64, Entry)>;
+        let mut count = 0;
         self.sql.each(text, &[&room, &(line.author as ShareId), &time_column(line.time)], &mut |row| {
             if let Some(other) = self.view().entry(room, row).filter(|other| other.is_same_line(line))
                 && current.as_ref().is_none_or(|(_, best)| other.replaces(best))

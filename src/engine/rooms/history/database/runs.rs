@@ -85,8 +85,10 @@ impl View<'_, '_> {
                                  WHERE room = ? AND changed > ? ORDER BY changed";
         const BY_PERIOD: &str =
             "SELECT changed, said, author, run FROM runs INDEXED BY by_period WHERE room = ? AND period >= ?";
-        let (after, mut page) = (signed(after), BinaryHeap::new());
-        let (mut patience, mut is_sorted) = (2 * QUERY_RUNS as u64, true);
+        let after = signed(after);
+        let mut page = BinaryHeap::new();
+        let mut patience = 2 * QUERY_RUNS as u64;
+        let mut is_sorted = true;
         loop {
             let (text, from) = if is_sorted { (BY_CHANGE, after) } else { (BY_PERIOD, period_of(since)) };
             let mut left = patience;
@@ -105,7 +107,8 @@ impl View<'_, '_> {
             if left > 0 {
                 break;
             }
-            (patience, is_sorted) = (2 * patience, !is_sorted);
+            patience = 2 * patience;
+            is_sorted = !is_sorted;
         }
         let next = (page.len() > QUERY_RUNS).then(Timestamp::default);
         let page = page.into_sorted_vec();
@@ -124,7 +127,9 @@ impl Work<'_> {
         if stored.is_some_and(|stored| encode(stored) == record) {
             return Ok(());
         }
-        let (author, run, period) = (new.id().0 as i64, new.id().1 as i64, period_of(new.said));
+        let author = new.id().0 as i64;
+        let run = new.id().1 as i64;
+        let period = period_of(new.said);
         let values =
             rusqlite::params![room, author, run, signed(new.changed), new.said, period, seal(&record)];
         // SQLite writes the index of each column that is set, even to the same value.

@@ -21,7 +21,8 @@ pub(super) fn warning(sql: &Sql<'_>, books: &Books, path: &Path, now: Timestamp)
     let text = "SELECT count(*) FROM messages INDEXED BY by_time WHERE time < ?";
     let old = sql.number(text, &[&time_column(now.back(books.age()))]).ok()??;
     let all = books.count_all();
-    let (name, seconds) = (path.display(), books.age().as_secs());
+    let name = path.display();
+    let seconds = books.age().as_secs();
     let deleted = format!("{old} of the {all} messages in '{name}'");
     let remedy = "if you did not mean that, give a longer time, as 180d";
     (old > all / 2).then(|| {

@@ -51,7 +51,8 @@ impl Space {
 
     pub(super) fn on_begun(&mut self, file: &File, bytes: u64) -> Result<()> {
         let (size, used) = self.measure(&Sql::new(&file.connection))?;
-        let (disk, taken) = (Disk::of(&file.path), file.bytes());
+        let disk = Disk::of(&file.path);
+        let taken = file.bytes();
         let Allowed { usual, utmost } = allowed(disk, taken);
         let [by_disk, utmost] = [usual, utmost].map(|bytes| bytes.saturating_sub(self.wal).max(size));
         self.bound = bytes.saturating_sub(self.wal);
@@ -59,7 +60,8 @@ impl Space {
         self.for_queue = self.bound.min(for_queue.saturating_sub(self.wal));
         self.is_disk_short = by_disk < self.bound;
         self.ceiling = self.bound.min(by_disk).max(used);
-        (self.spare, self.utmost) = (self.ceiling - used, self.bound.min(utmost).max(used));
+        self.spare = self.ceiling - used;
+        self.utmost = self.bound.min(utmost).max(used);
         Ok(())
     }
 
@@ -71,7 +73,8 @@ impl Space {
     /// An eviction may cost the only copy of a line. Returns whether the ceiling has risen.
     pub(super) fn stretch_for_queue(&mut self) -> bool {
         let rises = self.ceiling < self.for_queue;
-        (self.ceiling, self.utmost) = (self.ceiling.max(self.for_queue), self.utmost.max(self.for_queue));
+        self.ceiling = self.ceiling.max(self.for_queue);
+        self.utmost = self.utmost.max(self.for_queue);
         self.is_disk_short &= self.for_queue < self.bound;
         rises
     }
@@ -102,7 +105,9 @@ impl Space {
     }
 
     fn on_ended(&mut self) {
-        (self.touched, self.has_evicted, self.wants_checkpoint) = (0, false, false);
+        self.touched = 0;
+        self.has_evicted = false;
+        self.wants_checkpoint = false;
     }
 
     /// The size of the main file, and that of its pages in use.

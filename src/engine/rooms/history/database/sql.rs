@@ -97,7 +97,8 @@ impl<'a> Sql<'a> {
     /// Runs a pragma to its end. Returns its last number, or 0.
     pub(super) fn pragma(&self, text: &str) -> Result<u64> {
         let mut statement = self.connection.prepare(&format!("PRAGMA {text}"))?;
-        let (mut rows, mut number) = (statement.query(&[] as Values<'_>)?, 0_i64);
+        let mut rows = statement.query(&[] as Values<'_>)?;
+        let mut number = 0_i64;
         while let Some(row) = rows.next()? {
             number = row.get(0).unwrap_or_default();
         }

@@ -28,7 +28,9 @@ pub(super) fn lost_commits(wal: &File) -> usize {
 
 /// Where the log has the latest committed version of each page, and the number of the database's pages at the last commit.
 pub(super) fn pages(wal: &File, page_bytes: usize) -> (HashMap<u32, u64>, Option<u32>) {
-    let (mut pages, mut open, mut count) = (HashMap::new(), Vec::new(), None);
+    let mut pages = HashMap::new();
+    let mut open = Vec::new();
+    let mut count = None;
     scan(wal, page_bytes, &mut |[number, committed], offset| {
         open.push((number, offset));
         if committed != 0 {
@@ -41,7 +43,8 @@ pub(super) fn pages(wal: &File, page_bytes: usize) -> (HashMap<u32, u64>, Option
 
 /// `sound` gets the first two numbers of each frame before the first damage, and the offset of its page.
 fn scan(wal: &File, page_bytes: usize, sound: &mut dyn FnMut([u32; 2], u64)) -> usize {
-    let (mut header, mut frame) = ([0; HEADER_BYTES], vec![0; FRAME_HEADER_BYTES + page_bytes]);
+    let mut header = [0; HEADER_BYTES];
+    let mut frame = vec![0; FRAME_HEADER_BYTES + page_bytes];
     if wal.read_exact_at(&mut header, 0).is_err() {
         return 0;
     }
@@ -52,9 +55,12 @@ fn scan(wal: &File, page_bytes: usize, sound: &mut dyn FnMut([u32; 2], u64)) -> 
         return 0;
     }
     let is_big = if has_header { magic == MAGIC[1] } else { cfg!(target_endian = "big") };
-    let (mut offset, mut is_whole, mut lost) = (HEADER_BYTES as u64, has_header, 0);
+    let mut offset = HEADER_BYTES as u64;
+    let mut is_whole = has_header;
+    let mut lost = 0;
     while wal.read_exact_at(&mut frame, offset).is_ok() {
-        let (has_salt, stored) = (frame[8..16] == header[16..24], pair(&frame[16..]));
+        let has_salt = frame[8..16] == header[16..24];
+        let stored = pair(&frame[16..]);
         let follows = || {
             checksum(checksum(previous, &frame[..8], is_big), &frame[FRAME_HEADER_BYTES..], is_big) == stored
         };
@@ -67,7 +73,8 @@ fn scan(wal: &File, page_bytes: usize, sound: &mut dyn FnMut([u32; 2], u64)) -> 
             // Without a header the salt is unknown, so any sound commit counts.
             lost += usize::from(if has_header { has_salt } else { follows() });
         }
-        (previous, offset) = (stored, offset + frame.len() as u64);
+        previous = stored;
+        offset = offset + frame.len() as u64;
     }
     lost
 }

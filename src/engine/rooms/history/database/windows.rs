@@ -29,7 +29,8 @@ impl View<'_, '_> {
             Some(_) => (HISTORY_WINDOW, most.min(limits::ANSWER_BYTES) as i64),
             None => (HISTORY_ENTRIES, i64::MAX),
         };
-        let (mut marks, mut next) = (Vec::new(), None);
+        let mut marks = Vec::new();
+        let mut next = None;
         let mut take = |mark: &Mark| {
             if mark.time >= until {
                 return Ok(false);
@@ -56,8 +57,8 @@ impl View<'_, '_> {
                 })?;
             }
             Some(Cut::ByShare(mut starts)) => {
-                let (step, before) =
-                    (|mark: &Mark| self.next_of_share(room, mark, Forward), since.saturating_sub(1));
+                let step = |mark: &Mark| self.next_of_share(room, mark, Forward);
+                let before = since.saturating_sub(1);
                 for start in &mut starts {
                     start.time = start.time.min(needed).max(before);
                     if start.time > before
@@ -72,7 +73,8 @@ impl View<'_, '_> {
         }
         let until = next.unwrap_or(until);
         // The one window of 0.2 may have more than an answer holds. Its latest messages get their data.
-        let (mut entries, mut left) = (Vec::with_capacity(marks.len()), limits::ANSWER_BYTES as i64);
+        let mut entries = Vec::with_capacity(marks.len());
+        let mut left = limits::ANSWER_BYTES as i64;
         for mark in marks.iter().rev().filter(|mark| mark.time < until) {
             left = left.saturating_sub(mark.size);
             entries.extend(self.message(room, mark.seq, left >= 0)?);

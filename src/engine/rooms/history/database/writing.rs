@@ -62,7 +62,9 @@ impl<'sql> Work<'sql> {
                 }
                 Write::Counts { length, changes, state } => {
                     let tally = self.books.edit(room);
-                    (tally.length, tally.changes, tally.state) = (length, changes, state);
+                    tally.length = length;
+                    tally.changes = changes;
+                    tally.state = state;
                 }
                 Write::HasQueue(has_queue) => self.books.edit(room).has_queue = has_queue,
                 Write::Deny(author) => self.deny(room, author)?,
@@ -92,7 +94,8 @@ impl<'sql> Work<'sql> {
 
     /// Adds a message that the room does not have.
     pub(super) fn add(&mut self, room: RoomId, entry: &Entry) -> Result<()> {
-        let (tally, id) = (self.books.edit(room), entry.author as ShareId);
+        let tally = self.books.edit(room);
+        let id = entry.author as ShareId;
         tally.added += 1;
         tally.kinds |= 1 << kind_of(entry);
         tally.oldest_ms = Some(tally.oldest_ms.unwrap_or(u64::MAX).min(entry.shown_ms()));
@@ -120,7 +123,8 @@ impl<'sql> Work<'sql> {
     /// Inserts a row into `messages` or `retained`, which differ in their `first` column only.
     fn insert(&mut self, text: &'static str, first: i64, room: RoomId, entry: &Entry) -> Result<()> {
         let Entry { place, said, arrived, .. } = entry;
-        let (start, shown) = (self.books.head.start, signed(entry.shown_ms()));
+        let start = self.books.head.start;
+        let shown = signed(entry.shown_ms());
         let values = rusqlite::params![
             first,
             room,

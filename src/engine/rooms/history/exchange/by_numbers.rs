@@ -44,7 +44,9 @@ pub(super) async fn compare(
     (request, window): (Vec<u8>, Window),
     ended: &mut Ended,
 ) -> io::Result<Vec<MessageId>> {
-    let (room, peer, is_initiator) = (&ended.room, ended.peer, ended.sweep.is_some());
+    let room = &ended.room;
+    let peer = ended.peer;
+    let is_initiator = ended.sweep.is_some();
     let outcome = ended.by_numbers.insert(ByNumbers::default());
     let offers = !(is_initiator && window.only_fetches);
     let runs = if offers { link.get(room, peer, Need::Runs(request)).await? } else { Supply::default() };

@@ -179,7 +179,8 @@ impl Crossing {
     }
 
     pub(crate) fn set_received(&mut self, mark: Mark) {
-        (self.log, self.offset) = (mark.log, mark.offset);
+        self.log = mark.log;
+        self.offset = mark.offset;
     }
 
     /// Notes a new link, and what the other end's greeting says about lines that it has not acknowledged. The mark names the

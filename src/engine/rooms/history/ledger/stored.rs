@@ -53,7 +53,8 @@ impl Ledger {
     /// Rebuilds a ledger from the database, with a new start ID. If `state` is unreadable, the cursors and checkpoints that
     /// name earlier starts are treated like those of another node.
     pub(crate) fn restore(counts: Counts, state: &[u8], runs: Vec<Run>) -> Self {
-        let (state, mut ledger) = (State::decode(state).unwrap_or_default(), Ledger::new());
+        let state = State::decode(state).unwrap_or_default();
+        let mut ledger = Ledger::new();
         let (starts, _) = state.starts.as_chunks::<3>();
         let old = starts.len().saturating_sub(limits::STARTS);
         let needed = starts[..old].iter().filter(|[id, ..]| state.crossings.needs_start(*id));
@@ -108,7 +109,8 @@ impl Ledger {
     pub(crate) fn append(&mut self, later: &Ledger) {
         let Counts { length, changes } = self.counts;
         for mut run in later.runs().cloned() {
-            (run.changed, run.end_offset) = (run.changed + changes, run.end_offset + length);
+            run.changed = run.changed + changes;
+            run.end_offset = run.end_offset + length;
             run.heard.iter_mut().for_each(|heard| heard.offset += length);
             run.unseen.iter_mut().for_each(|unseen| unseen.offset += length);
             if self.get(run.id()).is_some() {

@@ -76,7 +76,8 @@ impl Log {
 }
 
 fn is_wanted(wants: &[Want], entry: &Entry) -> bool {
-    let (run, numbers) = (entry.run(), entry.span().numbers());
+    let run = entry.run();
+    let numbers = entry.span().numbers();
     let later = &wants[wants.partition_point(|want| (want.run, want.numbers.end) <= (run, numbers.start))..];
     let mut touched = later.iter().take_while(|want| want.run == run && want.numbers.start < numbers.end);
     touched.any(|want| entry.said.at >= want.since && (entry.is_chat() || !want.is_chat))
@@ -84,7 +85,8 @@ fn is_wanted(wants: &[Want], entry: &Entry) -> bool {
 
 /// The first entries that have arrived since a time, up to a count and a number of bytes.
 fn take(entries: &mut dyn Iterator<Item = &Entry>, since: Steady, (count, most): (usize, usize)) -> Found {
-    let (mut found, mut bytes) = (Found::default(), 0);
+    let mut found = Found::default();
+    let mut bytes = 0;
     for entry in entries.filter(|entry| entry.arrived >= since) {
         bytes += entry.size();
         if found.entries.len() >= count || bytes > most && !found.entries.is_empty() {

@@ -78,7 +78,8 @@ impl History {
             }
         };
         let last_cutoffs = last.cutoffs(Measure::Count, most_last);
-        let (mut of_log, mut of_last) = (log.since(since), last.since(last_from));
+        let mut of_log = log.since(since);
+        let mut of_last = last.since(last_from);
         let mut is_whole = of_last.len() == last.entries.len() && of_last.len() <= limits::RETAINED_SUBJECTS;
         // A vector that grows by doubling would leave holes of this size in the heap.
         let fitting = match window.terms {
@@ -86,7 +87,9 @@ impl History {
             Some(_) => limits::HISTORY_WINDOW.min(most / limits::HISTORY_ENTRY_BYTES),
         };
         let expected = of_log.len().saturating_sub(log.since(window.until).len()).min(fitting);
-        let (mut messages, mut retained, mut count) = (Vec::<Entry>::with_capacity(expected), Vec::new(), 0);
+        let mut messages = Vec::<Entry>::with_capacity(expected);
+        let mut retained = Vec::new();
+        let mut count = 0;
         window.bytes = 0;
         loop {
             let [message, value] = [&of_log, &of_last].map(|rest| rest.clone().next().map(Entry::place));
@@ -109,7 +112,8 @@ impl History {
                     is_whole = false;
                     break;
                 }
-                (count, window.bytes) = (count + 1, window.bytes + size(entry));
+                count = count + 1;
+                window.bytes = window.bytes + size(entry);
             }
             if is_last { &mut retained } else { &mut messages }.push(entry.clone());
         }

@@ -64,8 +64,10 @@ impl History {
     /// Keeps the message if it [beats](rivals) the last value of its subject.
     pub(crate) fn retain(&mut self, room: &Room, mut entry: Entry) -> bool {
         let log = self.retained.get_or_insert(room.clone(), Log::default());
-        let (subject, time) = (entry.subject, entry.time);
-        (entry.serial, entry.first_serial) = (self.serial, self.serial);
+        let subject = entry.subject;
+        let time = entry.time;
+        entry.serial = self.serial;
+        entry.first_serial = self.serial;
         let held = log.subjects.get(&subject).and_then(|time| log.find_subject(subject, *time));
         if let Some(at) = held {
             if !rivals::replaces(&mut entry, &mut log.entries[at], self.now) {

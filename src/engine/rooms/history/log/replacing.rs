@@ -7,7 +7,8 @@ impl History {
     /// Takes another version of a line. Nothing changes if the log does not have that line.
     pub(crate) fn replace(&mut self, room: &Room, mut entry: Entry) {
         let Some(log) = self.logs.get_mut(room) else { return };
-        let (mut current, mut count) = (None::<(usize, &Entry)>, 0);
+        let mut current = None::<(usize, &Entry)>;
+        let mut count = 0;
         for (at, other) in (log.count_before(entry.time)..).zip(log.since(entry.time)) {
             if other.time != entry.time {
                 break;
@@ -18,7 +19,8 @@ impl History {
             }
         }
         let Some((at, current)) = current else { return };
-        (entry.said, entry.arrived) = (current.said, current.arrived);
+        entry.said = current.said;
+        entry.arrived = current.arrived;
         if entry.replaces(current) {
             entry.offset = log.entries[at].offset.take();
             log.drop_data(at);

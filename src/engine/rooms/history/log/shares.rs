@@ -86,7 +86,9 @@ impl Log {
                 && (measure != Measure::Deletions || entry.author & 0b11 == Class::Deletion as Author)
             {
                 let cost = measure.of(1, size(entry));
-                (cutoff.kept, cutoff.time, total) = (cutoff.kept - cost, entry.time, total - cost);
+                cutoff.kept = cutoff.kept - cost;
+                cutoff.time = entry.time;
+                total = total - cost;
             }
         }
         Cutoffs { authors, measure }
@@ -97,7 +99,8 @@ impl Log {
     /// Timestamps start lower again when a clock that was days ahead is corrected. A numbered line is therefore spared if it
     /// was said after its author's highest timestamp had arrived. Another call may then be needed.
     pub(super) fn evict(&mut self, measure: Measure, most: usize) {
-        let (mut cutoffs, mut evicted) = (self.cutoffs(measure, most).authors, self.evicted);
+        let mut cutoffs = self.cutoffs(measure, most).authors;
+        let mut evicted = self.evicted;
         for entry in &self.entries {
             if let Some(cutoff) = cutoffs.get_mut(&entry.author) {
                 cutoff.highest_arrived = entry.arrived.max(entry.said.at);
@@ -111,7 +114,8 @@ impl Log {
             let is_spared = has_lines && entry.place.run != 0 && entry.said.at > highest_arrived;
             let goes = !is_spared && (entry.time <= cutoff || measure.of(share.entries, share.bytes) > kept);
             if goes {
-                (share.removed, evicted) = (share.removed.max(cutoff), evicted.max(cutoff));
+                share.removed = share.removed.max(cutoff);
+                evicted = evicted.max(cutoff);
             }
             goes
         });
@@ -126,8 +130,9 @@ impl Log {
             let Some(share) = authors.get_mut(&entry.author) else { return true };
             let goes = goes(entry, share);
             if goes {
-                (share.entries, share.bytes, *bytes) =
-                    (share.entries - 1, share.bytes - entry.size(), *bytes - entry.size());
+                share.entries = share.entries - 1;
+                share.bytes = share.bytes - entry.size();
+                *bytes = *bytes - entry.size();
             }
             !goes
         });

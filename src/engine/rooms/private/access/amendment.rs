@@ -75,7 +75,8 @@ impl Access {
         nick_of: &dyn Fn(&PeerId) -> Option<Nick>,
     ) -> Result<Amendment<'a>, Denied> {
         let keys = self.member().ok_or(FrameError::Keeper)?;
-        let (state, lineage) = (keys.roster().clone(), self.lineage.clone());
+        let state = keys.roster().clone();
+        let lineage = self.lineage.clone();
         let latest = state
             .members
             .iter()
@@ -130,7 +131,8 @@ impl Access {
         for invited in &mut state.invitations {
             invited.expires = new_end(invited).unwrap_or(invited.expires);
         }
-        let (epoch, time) = (self.revision.epoch, self.after_revision(time));
+        let epoch = self.revision.epoch;
+        let time = self.after_revision(time);
         Draft { room: &self.id, epoch, time, secret: keys.ring.present().secret(), owner, state }.issue().ok()
     }
 
@@ -206,7 +208,8 @@ impl Amendment<'_> {
             return;
         };
         member.remove(self.time.bits());
-        let (via, name) = (member.via, member.name.parse::<RosterName>());
+        let via = member.via;
+        let name = member.name.parse::<RosterName>();
         self.close(&|invited| {
             let person = invited.name.split('/').next().unwrap_or_default();
             invited.number() == via || name.as_ref().is_ok_and(|name| name.is_of(person))
@@ -215,7 +218,8 @@ impl Amendment<'_> {
 
     /// Names a device. If the name is only a person's, or is taken, the nickname or the end of the peer ID tells the device apart.
     pub(crate) fn name(&mut self, peer: &PeerId, name: &RosterName, nick: Option<Nick>) {
-        let (bytes, id) = (peer.to_bytes(), peer.to_base58());
+        let bytes = peer.to_bytes();
+        let id = peer.to_base58();
         let nick = nick.as_ref().map(Nick::as_str).filter(|nick| !name.is_of(nick));
         let devices = [name.device(), nick, id.get(id.len().saturating_sub(PEER_ID_END)..)];
         let others = || self.state.all_present().filter(|other| other.peer != bytes);
@@ -224,7 +228,8 @@ impl Amendment<'_> {
             others().all(|other| !name.looks_like(&other.name)).then_some(name)
         });
         if let (Some(name), Some(member)) = (free, self.state.entry_mut(&bytes)) {
-            (member.name, member.named) = (name.to_string(), self.time.bits());
+            member.name = name.to_string();
+            member.named = self.time.bits();
         }
     }
 
@@ -261,13 +266,15 @@ impl Amendment<'_> {
     ) -> Result<(), Denied> {
         let key = self.change_owners_key(Zeroizing::new(random()?))?;
         self.lineage.recover(&self.access.id, code, &key)?;
-        let (peer, seal) =
-            (self.own.peer.to_bytes(), Party::of_member(self.own, &self.access.id)?.seal_key().into());
+        let peer = self.own.peer.to_bytes();
+        let seal = Party::of_member(self.own, &self.access.id)?.seal_key().into();
         let listed = self.state.entry(&peer).cloned().unwrap_or_default();
         self.state.set_member(Member { peer, seal, is_owner: true, ..listed });
         for peer in pardoned.iter().chain([&self.own.peer]) {
             if let Some(member) = self.state.entry_mut(&peer.to_bytes()) {
-                (member.is_removed, member.via, member.changed) = (false, 0, self.time.bits());
+                member.is_removed = false;
+                member.via = 0;
+                member.changed = self.time.bits();
                 member.pardoned = self.lineage.recovery_number();
             }
         }
@@ -355,7 +362,8 @@ impl Amendment<'_> {
         let epoch = epoch.checked_add(needs_key.into()).ok_or(FrameError::Key)?;
         lineage.endorse(&access.id, &signer(**owner)?);
         let knows_past = lineage.code().is_some() || keys.state.code.is_empty();
-        let (settled, lineage) = (lineage.settled, lineage.shared().encode_to_vec());
+        let settled = lineage.settled;
+        let lineage = lineage.shared().encode_to_vec();
         let issue = |lineage: &[u8]| {
             let state = State { lineage: lineage.into(), ..state.clone() };
             Draft { room: &access.id, epoch, time, secret: &secret, owner, state }.issue()

@@ -95,7 +95,8 @@ impl Access {
         news: News<'_>,
         own: &Identity,
     ) -> Result<Update, Denied> {
-        let (digest, offered) = (self.digest(), Lineage::read(news.lineage));
+        let digest = self.digest();
+        let offered = Lineage::read(news.lineage);
         self.lineage.absorb(&self.id, &offered);
         self.lineage.settled = self.lineage.settled.max(news.settled);
         let updated = self.update(news.notice, own);
@@ -189,7 +190,8 @@ impl Access {
     /// Merges the forks into the roster, and drops those that add nothing.
     pub(in crate::engine::rooms::private) fn review(&mut self) {
         let Keys::Member(keys) = &mut self.keys else { return };
-        let (heads, mut merged) = (self.lineage.heads(), keys.state.clone());
+        let heads = self.lineage.heads();
+        let mut merged = keys.state.clone();
         let mut unseen_heads = heads.clone();
         keys.forks.retain(|fork| {
             // No owner would take this fork: it is of the other side of a dispute over the code.
@@ -296,7 +298,8 @@ impl MemberKeys {
 
     /// A newcomer has the name that its invitation gives, until an owner lists it.
     pub(super) fn index_names(&mut self) {
-        let (roster, mut names) = (self.roster(), FlatMap::default());
+        let roster = self.roster();
+        let mut names = FlatMap::default();
         let newcomers = self.newcomers.values().filter_map(|new| {
             Some((new, &roster.invitations.iter().find(|invited| invited.number() == new.via)?.name))
         });

@@ -43,7 +43,8 @@ impl Access {
             (Party::new(&seed).ok()?.seal_key() == *invited.seal).then_some(seed)
         });
         all.extend(seeds.take(limits::RELATIONS).filter_map(|seed| of_invitation(&seed, With::Guests)));
-        let (own_key, own_id) = (party.seal_key(), own.peer.to_bytes());
+        let own_key = party.seal_key();
+        let own_id = own.peer.to_bytes();
         let mut others: Vec<_> = member.roster().all_present().filter(|other| other.peer != own_id).collect();
         if others.len() >= limits::BOARD_MEMBERS
             && member.hold.is_none()

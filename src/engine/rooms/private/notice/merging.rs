@@ -100,7 +100,8 @@ impl Member {
     /// The removal is dated behind the entry, since owners with 0.2 or 0.3 take the later of the two.
     pub(in crate::engine::rooms::private) fn remove(&mut self, time: u64) {
         if !self.is_removed {
-            (self.is_removed, self.changed) = (true, time.max(self.changed.saturating_add(1)));
+            self.is_removed = true;
+            self.changed = time.max(self.changed.saturating_add(1));
         }
     }
 
@@ -123,7 +124,8 @@ impl Member {
             *self = Member { name: self.name.clone(), named: self.named, is_owner, ..other.clone() };
         }
         if (self.named, &self.name) < (other.named, &other.name) {
-            (self.named, self.name) = (other.named, other.name.clone());
+            self.named = other.named;
+            self.name = other.name.clone();
         }
     }
 }

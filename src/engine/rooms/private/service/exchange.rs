@@ -189,7 +189,8 @@ fn hash(role: &[u8], salt: &[u8], room: &RoomId) -> Vec<u8> {
 
 /// A random choice of forks for a member, together no larger than a notice may be. Later exchanges carry the others.
 fn forks_for(access: &Access, peer: &PeerId) -> Vec<Vec<u8>> {
-    let (mut forks, mut bytes) = (if access.lists(peer) { access.encode_forks() } else { Vec::new() }, 0);
+    let mut forks = if access.lists(peer) { access.encode_forks() } else { Vec::new() };
+    let mut bytes = 0;
     fastrand::shuffle(&mut forks);
     forks.retain(|fork| {
         bytes += fork.len();
@@ -297,7 +298,8 @@ impl Reply {
             answer.notice = access.notice().to_vec();
         }
         if request.differs_from(&answer) {
-            (answer.lineage, answer.forks) = (access.encode_lineage(), forks_for(access, peer));
+            answer.lineage = access.encode_lineage();
+            answer.forks = forks_for(access, peer);
         }
         if let Some(lost) = access.lost()
             && request.release().is_old
@@ -313,7 +315,8 @@ impl Question {
     /// Prepares a question about a room. Returns `None` if the system has no random numbers.
     pub(super) fn new(own: &PeerId, peer: PeerId, name: &Room, known: &Known) -> Option<Self> {
         debug_assert!(known.is_joined, "peers are not asked about a room that this node has left");
-        let (salt, access) = (random::<16>().ok()?, known.access());
+        let salt = random::<16>().ok()?;
+        let access = known.access();
         let proof = access.map(|access| access.pass(own, &peer).proof().to_vec());
         let room_hash = hash(b"ask", &salt, known.id());
         let request = Message {
@@ -323,7 +326,8 @@ impl Question {
             digest: known.last_access().map_or(vec![0], Access::digest),
             ..Message::new(known.revision().clone(), room_hash, proof.unwrap_or_default())
         };
-        let (answer_hash, notice) = (hash(b"answer", &salt, known.id()), known.notice().cloned());
+        let answer_hash = hash(b"answer", &salt, known.id());
+        let notice = known.notice().cloned();
         let lineage = known.last_access().map(Access::encode_lineage).unwrap_or_default();
         let forks = access.map(|access| forks_for(access, &peer)).unwrap_or_default();
         Some(Question { peer, room: name.clone(), request, answer_hash, notice, lineage, forks })
@@ -343,7 +347,8 @@ impl Question {
         }
         let mut push = Message { notice: notice.to_vec(), ..Message::default() };
         if answer.differs_from(&self.request) {
-            (push.lineage, push.forks) = (self.lineage.clone(), self.forks.clone());
+            push.lineage = self.lineage.clone();
+            push.forks = self.forks.clone();
         }
         Ok(Some(push))
     }

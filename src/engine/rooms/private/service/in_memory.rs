@@ -20,7 +20,8 @@ impl PrivateRooms {
     }
 
     fn put_questions(&mut self, other: &mut PrivateRooms, now: Instant) -> bool {
-        let (caller, peer) = (self.own.peer, other.own.peer);
+        let caller = self.own.peer;
+        let peer = other.own.peer;
         let questions = self.exchanges.take_held(&peer);
         for question in &questions {
             let reply =

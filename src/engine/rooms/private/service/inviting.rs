@@ -41,7 +41,8 @@ impl PrivateRooms {
         terms: Terms,
         time: Timestamp,
     ) -> Result<Secret, Refusal> {
-        let (access, own) = (self.owned(name)?, self.own.peer);
+        let access = self.owned(name)?;
+        let own = self.own.peer;
         if !access.may_invite() {
             return Err(Refusal::TooManyInvitations);
         }
@@ -141,7 +142,8 @@ impl PrivateRooms {
     /// Closes the invitations whose chosen lifetime has ended since the last poll. A lifetime may be a few seconds, so that
     /// does not wait for [`Self::tidy`]. A sole owner has the latest notice, and does not wait for a member either.
     pub(super) fn end_lifetimes(&mut self, time: Timestamp) {
-        let (before, now) = (self.seconds, seconds(time));
+        let before = self.seconds;
+        let now = seconds(time);
         if before == now {
             return;
         }

@@ -69,7 +69,8 @@ impl KeyFile {
         let Some(bytes) = self.file.take_returned() else { return false };
         let (rooms, is_whole, truncated) =
             bytes.map_or((KnownRooms::default(), true, None), |bytes| stored::decode(&bytes, own));
-        (self.obstacle, self.truncated) = (None, truncated);
+        self.obstacle = None;
+        self.truncated = truncated;
         if !is_whole {
             self.file.set_damaged();
             self.damage = Some(advice(&"private-rooms"));
@@ -116,7 +117,8 @@ impl KeyFile {
     /// Begins a write if the rooms have changed.
     pub(super) fn store(&mut self, rooms: &KnownRooms) {
         if features::PRIVATE.is_built && std::mem::take(&mut self.is_unsaved) {
-            (self.has_activity, self.activity_due) = (false, None);
+            self.has_activity = false;
+            self.activity_due = None;
             self.file.write(stored::encode(rooms));
         }
     }

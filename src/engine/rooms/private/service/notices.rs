@@ -51,7 +51,8 @@ impl PrivateRooms {
         if is_shut_out && !request.proof.is_empty() && request.revision() != *known.revision() {
             self.questions.ask(peer, name);
         }
-        let (name, access) = (name.clone(), known.access()?);
+        let name = name.clone();
+        let access = known.access()?;
         let reply = Reply::new(&self.own.peer, peer, request, access);
         let asks_back = request.offers_legacy_fork() && access.is_owner();
         self.on_proof(peer, &name, &request.proof, now);
@@ -151,7 +152,8 @@ impl PrivateRooms {
             if let Some(known) = self.rooms.get_mut(&name)
                 && self.questions.settled(&name, known).is_some_and(|at| at <= now)
             {
-                (known.is_confirmed, known.proven) = (true, None);
+                known.is_confirmed = true;
+                known.proven = None;
                 self.is_untidy |= known.access().is_some_and(|access| access.is_untidy(0));
                 self.events.push_back((name, PrivateEvent::Confirmed));
             }

@@ -173,7 +173,9 @@ impl PrivateRooms {
                 "the roster of '{name}' is too large; revoke its invitations"
             )));
         }
-        let (notice, lineage, settled) = (&issued.notice, &issued.lineage, issued.settled);
+        let notice = &issued.notice;
+        let lineage = &issued.lineage;
+        let settled = issued.settled;
         if let Some(event) = self.update(name, News { notice, lineage, settled, ..News::default() }) {
             self.on_update(name, event, None);
         }

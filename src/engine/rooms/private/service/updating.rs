@@ -64,9 +64,11 @@ impl Known {
                     let why = lock.why(name);
                     let open = std::mem::replace(&mut self.entrance, Entrance::Closed(lock));
                     if let (Entrance::Open(access), Entrance::Closed(lock)) = (open, &mut self.entrance) {
-                        (lock.former, lock.notice) = (Some(access), Some(news.notice.into()));
+                        lock.former = Some(access);
+                        lock.notice = Some(news.notice.into());
                     }
-                    (self.is_confirmed, self.proven) = (false, None);
+                    self.is_confirmed = false;
+                    self.proven = None;
                     Some(PrivateEvent::Closed(why))
                 }
             },

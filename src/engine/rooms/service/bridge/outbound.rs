@@ -78,7 +78,9 @@ impl Outbound {
         end: u64,
         shared: &mut Shared,
     ) -> Option<()> {
-        let (post, lost, offset) = (&appended.post, appended.lost_offsets(), appended.offset.unwrap_or(end));
+        let post = &appended.post;
+        let lost = appended.lost_offsets();
+        let offset = appended.offset.unwrap_or(end);
         self.prefixes.on_appended(room, post, shared);
         let index = self.index(room, offset.saturating_sub(lost.into()), shared)?;
         add_value(index, room, post, shared);
@@ -255,7 +257,8 @@ impl Outbound {
         if let Some(last) = found.next.and(found.entries.last()) {
             page.offsets.end = last.offsets().end;
         }
-        (self.page, self.is_asking) = (Some(BridgePage { entries: found.entries, ..page }), false);
+        self.page = Some(BridgePage { entries: found.entries, ..page });
+        self.is_asking = false;
     }
 }
 
@@ -315,7 +318,8 @@ fn note_delay(index: &mut Index, room: &Room, post: &Post, offset: u64, shared: 
 
 /// The lines of an entry that are for the far end. A batch mixes subjects, so each line is checked.
 fn lines_of(far: &FarEnd, entry: &Entry, shared: &Shared) -> Vec<BridgedLine> {
-    let (mut lines, first) = (Vec::new(), entry.offsets().start);
+    let mut lines = Vec::new();
+    let first = entry.offsets().start;
     let message = recall(&far.room, entry, shared)
         .and_then(|post| post.message)
         .filter(|message| !message.content.is_chat());

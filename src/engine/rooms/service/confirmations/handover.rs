@@ -135,7 +135,8 @@ impl Confirmations {
 }
 /// Counts the unacknowledged lines, and asks the receivers if that is due. Returns whether to wait longer.
 fn pursue(handover: &mut Handover, shared: &mut Shared, cx: &mut Context<'_>) -> bool {
-    let (room, now) = (&handover.confirmation.room.clone(), shared.clocks.now());
+    let room = &handover.confirmation.room.clone();
+    let now = shared.clocks.now();
     let Some((state, topic)) = shared.membership.joined().get(room).zip(shared.membership.subscription(room))
     else {
         return false;

@@ -61,7 +61,8 @@ pub(crate) struct Received {
 impl Received {
     /// Sorts the envelopes of an exchange by their timestamps.
     pub(crate) fn new(mut ended: Ended, shared: &Shared) -> Self {
-        let (room, clocks) = (&ended.room, &shared.clocks);
+        let room = &ended.room;
+        let clocks = &shared.clocks;
         let words = ended.by_numbers.iter().flat_map(|outcome| &outcome.datings);
         let mut told = words.map(|word| numbers::decode_dating(*word, clocks.steady()));
         let mut dated: Vec<_> = ended
@@ -141,7 +142,8 @@ impl Intake {
         let Received {
             ended: Ended { peer, room, began, envelopes, .. }, paces, done, datings, lasted, ..
         } = received;
-        let (data, told) = (&envelopes[*done], datings[*done]);
+        let data = &envelopes[*done];
+        let told = datings[*done];
         let id = message_id(data);
         let count = |counter: &mut u32| *counter = counter.wrapping_add(1);
         if shared.membership.privacy().is_kept(room) {
@@ -167,20 +169,17 @@ impl Intake {
             }
         };
         accept_replacements(room, &header, shared, cx);
-        let (author, time) = (&envelope.author, envelope.time);
+        let author = &envelope.author;
+        let time = envelope.time;
         let may_send = *author == shared.membership.local()
             || shared.membership.moderation().take_old(author, (time, envelope.body.lines()), paces, *began);
-        let (is_ignored, mut entry) = (
-            shared.membership.moderation().denies(author) || !may_send,
-            Entry::of(&envelope, &header, id, data),
-        );
+        let is_ignored = shared.membership.moderation().denies(author) || !may_send;
+        let mut entry = Entry::of(&envelope, &header, id, data);
         let shown_ms = entry.shown_ms();
-        (entry.said, entry.arrived) = (
-            told.map_or(shared.clocks.date_by_time(shown_ms), |said| {
-                shared.clocks.date_told(said, shown_ms, *lasted)
-            }),
-            shared.clocks.steady(),
-        );
+        entry.said = told.map_or(shared.clocks.date_by_time(shown_ms), |said| {
+            shared.clocks.date_told(said, shown_ms, *lasted)
+        });
+        entry.arrived = shared.clocks.steady();
         let post = Post { said: entry.said, ..Post::new(envelope, &header, id, Origin::Earlier) };
         if is_last_only || shared.log.is_below_floor(room, &entry) {
             return Ok(!is_ignored && shared.log.append_retained(room, post, entry, &shared.clocks, cx));
@@ -227,9 +226,12 @@ fn open_old(
     shared: &mut Shared,
     cx: &mut Context<'_>,
 ) -> Result<Option<(Envelope, Header, bool)>, OpenError> {
-    let (privacy, history) = (shared.membership.privacy(), shared.log.history());
+    let privacy = shared.membership.privacy();
+    let history = shared.log.history();
     let (message, admission) = privacy.read(room, data, Source::Neighbour)?;
-    let (author, time, header) = (message.author(), message.time(), message.header());
+    let author = message.author();
+    let time = message.time();
+    let header = message.header();
     // A retained value that was dropped may come back.
     let was_here = shared.log.has_had(room, &message, &id);
     if was_here && (!message.is_retained() || history.is_last(room, time, &id)) {
@@ -290,7 +292,8 @@ fn preview(received: &mut Received, shared: &Shared) -> bool {
         |data: &[u8]| Some(shared.membership.privacy().read(&ended.room, data, Source::Memory).ok()?.0);
     let mut count = 0;
     for at in unseen.take(HISTORY_PER_TURN) {
-        (*previewed, count) = (at + 1, count + 1);
+        *previewed = at + 1;
+        count = count + 1;
         let data = &ended.envelopes[at];
         let Some(header) = read(data).map(|message| message.header()) else { continue };
         for data in if header.revision() > 0 { vec![&data[..]] } else { header.replacements() } {
@@ -307,7 +310,8 @@ fn preview(received: &mut Received, shared: &Shared) -> bool {
 
 /// Takes a previewed replacement, if one is due before the next envelope. Returns whether one was.
 fn accept_previewed(received: &mut Received, shared: &mut Shared, cx: &mut Context<'_>) -> bool {
-    let (room, next) = (&received.ended.room, &received.ended.envelopes[received.done]);
+    let room = &received.ended.room;
+    let next = &received.ended.envelopes[received.done];
     let due = received.replacements.pop_if(|((time, _), _)| *time <= time_of(room, next, shared));
     let Some((_, data)) = due else { return false };
     let changes = |log: &RoomLog| log.logged(room).map(|state| state.order.ledger.counts.changes);

@@ -152,7 +152,9 @@ impl Membership {
 
     /// Reports the standing faults of the joined rooms, and of the clock.
     pub(crate) fn review_faults(&self, clocks: &Clocks, faults: &FaultList) {
-        let (mut closed, mut full, mut doubted) = (Vec::new(), Vec::new(), Vec::new());
+        let mut closed = Vec::new();
+        let mut full = Vec::new();
+        let mut doubted = Vec::new();
         for room in self.order() {
             if let Some(access) = self.privacy.keys.get(room).filter(|access| access.doubts_recovery_key()) {
                 doubted.push((room.to_string(), why_doubted(room, access.recovery_key().is_some())));

@@ -169,7 +169,8 @@ impl Membership {
     /// The last connection to a peer is closed. Returns the rooms in which this node is alone from now on.
     pub(crate) fn on_lost(&mut self, peer: &PeerId, was_in_mesh: bool, clocks: &Clocks) -> Vec<Room> {
         self.privacy.keys.on_disconnected(peer);
-        let (mut left, mut alone) = (Vec::new(), Vec::new());
+        let mut left = Vec::new();
+        let mut alone = Vec::new();
         for (room, state) in self.joined.iter_mut() {
             let had_neighbour = state.members.has_neighbour();
             if state.members.is_neighbour(peer) {
@@ -242,7 +243,8 @@ impl Membership {
 
     /// A member sent a message.
     fn on_member(&mut self, room: &Room, peer: PeerId, sign: Sign<'_>, clocks: &Clocks) {
-        let (now, nick) = (clocks.now(), sign.nick.clone());
+        let now = clocks.now();
+        let nick = sign.nick.clone();
         let Some(state) = self.joined.get_mut(room) else { return };
         match state.members.heard(peer, sign, now) {
             MemberChange::Joined => {

@@ -78,7 +78,8 @@ impl Membership {
     /// Handles one event of a private room. Returns whether there was one.
     pub(crate) fn take_private_event(&mut self, now: Instant, clocks: &Clocks, cx: &mut Context<'_>) -> bool {
         let Some((room, event)) = self.privacy.keys.next_event() else { return false };
-        (self.privacy.has_changed, self.privacy.is_unreviewed) = (true, true);
+        self.privacy.has_changed = true;
+        self.privacy.is_unreviewed = true;
         self.introduce_self(&room);
         self.events.push_back(MemberEvent::NewNotice(room.clone()));
         self.review_hold(&room, clocks);

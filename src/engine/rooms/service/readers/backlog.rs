@@ -61,7 +61,8 @@ impl Backlog {
         // `left` has the byte budgets of past chat, future chat, past data and future data. `last` counts how many retained
         // values may still stay beyond those budgets.
         let most = limits::EARLIER_BYTES;
-        let (mut left, mut last) = ([most, most / 2, most, most / 2], RETAINED_SUBJECTS);
+        let mut left = [most, most / 2, most, most / 2];
+        let mut last = RETAINED_SUBJECTS;
         self.messages.reverse();
         self.messages.retain(|message| {
             let data = message.content.data();

@@ -95,7 +95,8 @@ impl Readers {
             shared.log.is_drained(),
             "a reader that catches up must not be offered the same posts afterwards"
         );
-        let (mut pages, mut queries) = (std::mem::take(&mut self.pages), Vec::new());
+        let mut pages = std::mem::take(&mut self.pages);
+        let mut queries = Vec::new();
         pages.retain(|page| page.reader.strong_count() > 0);
         shared.membership.faces().catch_up(&mut |feed, queue| {
             let own = pages.iter().position(|page| page.reader.as_ptr() == Arc::as_ptr(&feed.token));
@@ -146,7 +147,8 @@ impl Readers {
 }
 /// The page at a reader's bookmark, or the query for it if the memory does not have it.
 fn next_page(feed: &Feed, order: &Order, shared: &Shared) -> Next {
-    let (from, end) = (feed.bookmark.unwrap_or_default(), order.ledger.counts.length);
+    let from = feed.bookmark.unwrap_or_default();
+    let end = order.ledger.counts.length;
     let mut found = shared.log.history().answer(&feed.room, &Query::FromOffset(from), Steady::MIN);
     if shared.log.has_disk() && from < end {
         // The memory is only a cache, so use its entries only as far as their offsets are contiguous.
@@ -172,11 +174,13 @@ fn next_page(feed: &Feed, order: &Order, shared: &Shared) -> Next {
 
 /// Gives a reader the entries of a page. Returns what is left of the page, or the query for a detour.
 fn read_page(feed: &mut Feed, queue: &mut Queue, mut page: Page, order: &Order, shared: &Shared) -> Next {
-    let (room, now) = (&feed.room.clone(), shared.clocks.time());
+    let room = &feed.room.clone();
+    let now = shared.clocks.time();
     let mut has_moved = false;
     while let Some(entry) = page.entries.front() {
-        let (line, offsets, bookmark) =
-            (entry.line_info(), entry.offsets(), feed.bookmark.unwrap_or_default());
+        let line = entry.line_info();
+        let offsets = entry.offsets();
+        let bookmark = feed.bookmark.unwrap_or_default();
         if queue.is_fed() {
             return Next::Page(page);
         }
@@ -190,8 +194,8 @@ fn read_page(feed: &mut Feed, queue: &mut Queue, mut page: Page, order: &Order, 
             None => matches!(entry.offset, Some((_, Origin::Earlier))),
         };
         let is_gone = is_optional && shared.log.is_expired(room, entry, &shared.clocks);
-        let (mark, is_wanted) =
-            (if page.is_detour { bookmark } else { offsets.end }, feed.wants(&line) && !is_gone);
+        let mark = if page.is_detour { bookmark } else { offsets.end };
+        let is_wanted = feed.wants(&line) && !is_gone;
         let origin = entry.offset.filter(|_| is_wanted && offsets.end > bookmark).map(|(_, origin)| origin);
         if let Some(mut post) =
             origin.and_then(|origin| recall_post(&shared.membership.privacy().keys, room, entry, origin))
@@ -247,7 +251,8 @@ fn awaits_earlier(feed: &Feed, post: &Post, shared: &Shared) -> bool {
     {
         return false;
     }
-    let (author, schedule) = (author_of(&post.author), &shared.exchanges.schedule);
+    let author = author_of(&post.author);
+    let schedule = &shared.exchanges.schedule;
     // No number tells whether the end of a run is missing, so a node without neighbours does not wait long for that.
     let leaves_run = feed.cursor().latest(author).is_some_and(|read| {
         read.next.run != post.place.run
@@ -362,7 +367,8 @@ fn detour(feed: &Feed, entry: &Entry, ledger: &Ledger) -> Option<Query> {
     }
     let mut wants = Vec::new();
     let is_earlier = |run: &&Run| {
-        let (id, by_age) = (run.id().1, run.said <= entry.said.at);
+        let id = run.id().1;
+        let by_age = run.said <= entry.said.at;
         // If the order of two runs is forgotten, a run counts as earlier only if both its ID and its age say so.
         id == own || ledger.run_order.precedes(author, id, own).unwrap_or(id < own && by_age)
     };
@@ -372,7 +378,8 @@ fn detour(feed: &Feed, entry: &Entry, ledger: &Ledger) -> Option<Query> {
         let end = runs.map(|run| run.end_offset).max();
         end.is_some_and(|end| keeps_positions(feed.cursor(), author, offsets.end..end, ledger))
     };
-    let (own_fits, others_fit) = (fits(true), fits(false));
+    let own_fits = fits(true);
+    let others_fit = fits(false);
     for (_, run) in later_runs().filter(is_earlier).map(Run::id) {
         let fits = if run == own { own_fits } else { others_fit };
         let numbers = next_in(run).unwrap_or(0)..if run == own { entry.place.number } else { u32::MAX };
@@ -389,7 +396,8 @@ fn detour(feed: &Feed, entry: &Entry, ledger: &Ledger) -> Option<Query> {
 /// Whether a client's cursor keeps an author's new positions while the reader passes some offsets. Otherwise a reader that
 /// resumes on the way would get the lines of a detour again where the log has them, so they are left to come late.
 fn keeps_positions(cursor: &Cursor, author: Author, offsets: Range<u64>, ledger: &Ledger) -> bool {
-    let (mut own, mut others) = (0, 0);
+    let mut own = 0;
+    let mut others = 0;
     for run in ledger.runs().filter(|run| run.end_offset > offsets.start) {
         // The gap for a crash takes a position, too.
         let positions = 1 + usize::from(run.end == End::Unknown);

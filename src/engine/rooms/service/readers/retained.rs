@@ -55,7 +55,8 @@ pub(super) fn give_retained(feed: &mut Feed, queue: &mut Queue, shared: &Shared)
 
 /// The next retained values and deletions of a walk. Without a walk, the subjects of all retained values.
 pub(crate) fn list_retained(room: Room, walk: Option<Walk>, shared: &mut Shared) -> Result<Answer, Refusal> {
-    let (room, mut messages) = (shared.membership.named(Some(room))?, Vec::new());
+    let room = shared.membership.named(Some(room))?;
+    let mut messages = Vec::new();
     let Some(walk) = walk else { return Ok(Answer::Subjects(shared.log.history().subjects(&room))) };
     shared.want_history(&room);
     let walk = walk_on(
@@ -73,9 +74,11 @@ pub(crate) fn list_retained(room: Room, walk: Option<Walk>, shared: &mut Shared)
 
 /// Hands `take` some more retained values and deletions, while it returns `true`. Returns how far the walk has come.
 fn walk_on(room: &Room, mut walk: Walk, take: &mut dyn FnMut(Post, &Entry) -> bool, shared: &Shared) -> Walk {
-    let (history, mut work) = (shared.log.history(), 0);
+    let history = shared.log.history();
+    let mut work = 0;
     for entry in history.retained_behind(room, &walk.begin(history.serial)) {
-        (walk.bookmark, work) = (Some((entry.time, entry.id)), work + 1);
+        walk.bookmark = Some((entry.time, entry.id));
+        work = work + 1;
         if walk.has(entry.serial, history.serial)
             && let Some(mut post) =
                 recall_post(&shared.membership.privacy().keys, room, entry, Origin::Earlier)

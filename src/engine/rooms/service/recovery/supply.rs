@@ -58,7 +58,8 @@ impl Recovery {
 /// Queries the log for an errand, or answers it at once. If the room was left or the request is malformed, the errand is
 /// dropped, which ends its exchange.
 pub(crate) fn run_errand(errand: Errand, shared: &mut Shared) -> Option<()> {
-    let (room, now) = (&errand.room.clone(), shared.clocks.steady());
+    let room = &errand.room.clone();
+    let now = shared.clocks.steady();
     let ledger = &shared.log.logged(room)?.order.ledger;
     let end = Checkpoint { id: ledger.id, changes: ledger.counts.changes, ..Checkpoint::default() };
     let has_disk = shared.log.has_disk();
@@ -90,8 +91,8 @@ pub(crate) fn supply(
     end: Checkpoint,
     shared: &mut Shared,
 ) {
-    let (history, mut supply) =
-        (shared.log.history(), Supply { now: shared.clocks.steady(), ..Supply::default() });
+    let history = shared.log.history();
+    let mut supply = Supply { now: shared.clocks.steady(), ..Supply::default() };
     match need {
         Need::Runs(_) => {
             supply.found = found.unwrap_or_default();
@@ -131,7 +132,8 @@ pub(crate) fn supply(
 
 /// Encodes which lines this node wants of the `runs` that a neighbour has listed.
 fn wants(room: &Room, peer: &PeerId, runs: &[u8], shared: &Shared) -> Option<Vec<u8>> {
-    let (order, now) = (&shared.log.logged(room)?.order, shared.clocks.steady());
+    let order = &shared.log.logged(room)?.order;
+    let now = shared.clocks.steady();
     let since = horizon(room, order, shared);
     let mut wants = numbers::wants(&numbers::decode_runs(runs, now), shared.log.budget(room), &|run| {
         let said = Dating { at: run.began, is_exact: true, is_dated: false };

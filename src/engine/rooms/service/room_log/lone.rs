@@ -47,7 +47,8 @@ impl RoomLog {
         clocks: &Clocks,
     ) {
         let (Some((data, id)), Some(state)) = (retained(post), self.rooms.get_mut(room)) else { return };
-        let (lone, subject) = (&mut state.lone, data.subject.hash());
+        let lone = &mut state.lone;
+        let subject = data.subject.hash();
         lone.retain(|other| other.subject != subject);
         // A second copy has no place in a series, which alone carries MQTT's properties.
         if let (true, Origin::Client(client), ..=HEADER_BYTES) = (is_alone, post.origin, data.series.len())
@@ -55,8 +56,8 @@ impl RoomLog {
                 < limits::LONE_BYTES
             && let Some(entry) = self.history.last(room, subject)
         {
-            let (data, written) =
-                (Data { series: Vec::new(), ..data.clone() }, (clocks.now(), entry.said.at));
+            let data = Data { series: Vec::new(), ..data.clone() };
+            let written = (clocks.now(), entry.said.at);
             lone.push(LoneValue {
                 subject,
                 id,
@@ -72,7 +73,8 @@ impl RoomLog {
     /// What has become of a post, if it is a retained value.
     pub(crate) fn standing(&self, room: &Room, post: &Post, clocks: &Clocks) -> Standing {
         let Some((data, id)) = retained(post) else { return Standing::default() };
-        let (history, subject) = (&self.history, data.subject.hash());
+        let history = &self.history;
+        let subject = data.subject.hash();
         let mut lone = self.rooms.get(room).into_iter().flat_map(|state| &state.lone);
         // Readers that have a value which this node wrote alone must not go back to one from before it.
         let is_last = || history.last(room, subject).is_none_or(|last| last.id == id);

@@ -236,7 +236,8 @@ impl RoomLog {
 
     /// Completes the disk's answer with the messages that are only in memory, because writing to the disk has failed.
     fn add_unstored(&self, room: &Room, query: &Query, mut found: Found, store: &Store) -> Found {
-        let (counts, committed) = (store.archive.counts(room), store.archive.committed);
+        let counts = store.archive.counts(room);
+        let committed = store.archive.committed;
         let unstored = match *query {
             Query::FromOffset(from) => {
                 self.find(room, &Query::FromOffset(from.max(counts.length)), Steady::MIN)

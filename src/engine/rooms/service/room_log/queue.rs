@@ -50,7 +50,8 @@ impl Inputs {
 impl Input {
     /// Asks for the first line.
     pub(super) fn query(self, author: Author) -> Query {
-        let (run, numbers) = ((author, self.line.run), self.line.number..self.line.after(1).number);
+        let run = (author, self.line.run);
+        let numbers = self.line.number..self.line.after(1).number;
         let wants = vec![Want { run, numbers, is_chat: false, since: Steady::MIN }];
         Query::Lines { wants, after: Timestamp::default(), most: 0 }
     }

@@ -48,10 +48,13 @@ impl RoomLog {
     fn merge(&mut self, opened: Opened, membership: &Membership, clocks: &Clocks) -> Option<Vec<Room>> {
         self.history.set_age(opened.age);
         let store = self.store_mut()?;
-        (store.bytes, store.missing) = (Some(opened.bytes), None);
+        store.bytes = Some(opened.bytes);
+        store.missing = None;
         let mut merged = Vec::new();
         for stored in opened.rooms {
-            let (store, room, length) = (self.store.get_mut()?.as_mut()?, stored.room.clone(), stored.length);
+            let store = self.store.get_mut()?.as_mut()?;
+            let room = stored.room.clone();
+            let length = stored.length;
             // The members of a private room must not be sent what a public one of its name has left.
             if membership.is_founded(&room) && Ledger::was_public(&stored.state) {
                 store.archive.write(&room, Write::Forget, clocks.now());

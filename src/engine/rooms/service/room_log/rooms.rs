@@ -70,14 +70,16 @@ impl RoomLog {
     /// Forgets where the queue of a leaf began, if the hub has acknowledged all of it.
     pub(crate) fn review_queue(&mut self, room: &Room) {
         if let Some(state) = self.rooms.get_mut(room).filter(|state| state.order.ledger.queued == 0) {
-            (state.inputs, state.order.ledger.queued_since) = (Inputs::default(), None);
+            state.inputs = Inputs::default();
+            state.order.ledger.queued_since = None;
         }
     }
 
     /// This node has joined a room. `has_key`: the node has a key or an invitation for the room.
     pub(crate) fn on_joined(&mut self, room: &Room, is_private: bool, has_key: bool, clocks: &Clocks) {
         debug_assert!(!self.rooms.contains_key(room), "a room is left before it is joined again");
-        let (mut order, now) = (Order::new(clocks.steady(), clocks.now()), clocks.now());
+        let mut order = Order::new(clocks.steady(), clocks.now());
+        let now = clocks.now();
         order.listening.local = Some(self.local);
         // Delete the history of a public room of the same name, so that it is not sent to the private room's members.
         if has_key && self.store().is_some_and(|store| store.has_public(room)) {
@@ -106,7 +108,8 @@ impl RoomLog {
     /// With a disk, makes this node count as listening since it first stayed in a room. Lines that were said while the node was
     /// off are then fetched, or reported as lost.
     pub(crate) fn listen_since_first_stay(&mut self, room: &Room, is_private: bool, clocks: &Clocks) {
-        let (steady, ms) = (clocks.steady(), clocks.time().ms());
+        let steady = clocks.steady();
+        let ms = clocks.time().ms();
         let (Some(Some(store)), Some(state)) = (self.store.get_mut(), self.rooms.get_mut(room)) else {
             return;
         };
@@ -157,7 +160,9 @@ impl RoomLog {
         start: Start,
         clocks: &Clocks,
     ) -> Option<(StartPoint, bool)> {
-        let (time, steady, age) = (clocks.time(), clocks.steady(), millis(self.keep().age));
+        let time = clocks.time();
+        let steady = clocks.steady();
+        let age = millis(self.keep().age);
         let Order { ledger, listening, .. } = &mut self.rooms.get_mut(room)?.order;
         let present = Present { mark: Mark { log: ledger.id, offset: ledger.counts.length }, time, steady };
         let mut start_point = StartPoint::new(start, present, &|id| Some(ledger.counts_of(id)?.length));
@@ -231,7 +236,8 @@ impl RoomLog {
     ) -> bool {
         let is_readable = self.store().is_none_or(|store| !store.archive.was_away);
         let Some(state) = self.rooms.get_mut(&ended.room) else { return false };
-        let (ledger, outcome) = (&mut state.order.ledger, ended.by_numbers.as_ref());
+        let ledger = &mut state.order.ledger;
+        let outcome = ended.by_numbers.as_ref();
         let before = ledger.checkpoint(&ended.peer).unwrap_or_default();
         match outcome {
             // The checkpoints were reset during the exchange, so its checkpoint is outdated.
@@ -257,7 +263,8 @@ impl RoomLog {
             && ended.began >= state.queued
             && std::mem::take(&mut ledger.queued) > 0
         {
-            (state.inputs, ledger.queued_since) = (Inputs::default(), None);
+            state.inputs = Inputs::default();
+            ledger.queued_since = None;
             self.touch(&ended.room, clocks.now());
         }
         has_served

@@ -173,7 +173,9 @@ impl Store {
         for stored in values {
             match stored.data.as_ref().map(|data| describe(privacy, room, data, &mut |_| {})) {
                 Some(Import::Message(mut entry, author, _)) if !self.denied.contains(&author) => {
-                    (entry.said, entry.arrived, entry.offset) = (stored.said, stored.arrived, stored.offset);
+                    entry.said = stored.said;
+                    entry.arrived = stored.arrived;
+                    entry.offset = stored.offset;
                     history.retain(room, entry);
                 }
                 Some(Import::Later) => self.keyless.get_or_insert(room.clone(), Vec::new()).push(stored),
@@ -449,7 +451,9 @@ impl RoomLog {
 
     /// Commits if a commit is due. `is_last`: the node ends, which makes one due.
     fn commit(&mut self, is_last: bool, clocks: &Clocks) {
-        let (steady, now, history) = (clocks.steady(), clocks.now(), &self.history);
+        let steady = clocks.steady();
+        let now = clocks.now();
+        let history = &self.history;
         let Some(Some(store)) = self.store.get_mut() else { return };
         let archive = &mut store.archive;
         store.replacements.retain(|(_, entry)| entry.arrived >= archive.committed);
@@ -458,7 +462,8 @@ impl RoomLog {
             // Memory may also have messages from the files of 0.3.
             let has_had_data = archive.has_had_data;
             for room in archive.rooms() {
-                let (since, length) = (archive.committed, archive.counts(&room).length);
+                let since = archive.committed;
+                let length = archive.counts(&room).length;
                 let is_new = |entry: &&Entry| {
                     entry.arrived >= since || entry.offset.is_some_and(|offset| offset.0 >= length)
                 };
@@ -540,7 +545,8 @@ fn read_unimported(
 fn describe(privacy: &Privacy, room: &Room, data: &[u8], carried: &mut dyn FnMut(&[u8])) -> Import {
     let id = message_id(data);
     if let Ok((message, _)) = privacy.read(room, data, Source::Memory) {
-        let (header, envelope) = (message.header(), message.trust());
+        let header = message.header();
+        let envelope = message.trust();
         header.replacements().into_iter().for_each(carried);
         return Import::Message(
             Entry::of(&envelope, &header, id, data),

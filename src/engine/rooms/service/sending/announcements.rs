@@ -30,7 +30,8 @@ use crate::{
 
 impl Sending {
     pub(crate) fn on_joined(&mut self, room: &Room, shared: &mut Shared) {
-        let (state, own) = (shared.log.logged(room), author_of(&shared.membership.local()));
+        let state = shared.log.logged(room);
+        let own = author_of(&shared.membership.local());
         self.endings.on_joined(room, &|run| state?.order.ledger.get((own, run)));
         self.endings.tell_of_restore(room, shared.clocks.hybrid().now(), shared.clocks.steady());
         self.note_cuts(room, shared);

@@ -51,7 +51,8 @@ impl Sending {
         if let Err(refusal) = self.check_line(room, &line.content, shared) {
             return reply(&answer, Err(refusal));
         }
-        let (to, id) = (destination(room, shared), line.id);
+        let to = destination(room, shared);
+        let id = line.id;
         let (obstacle, Some(outbox)) = (obstacle(&to, cx.mesh, shared), self.outbox.get_mut()) else {
             return;
         };
@@ -125,7 +126,8 @@ impl Sending {
             .filter(|tray| Some(&tray.to.room) == room.as_ref())
             .flat_map(|tray| &tray.lines)
             .next_back();
-        let (id, current) = (id.or(latest.map(|line| line.id)), outbox.current);
+        let id = id.or(latest.map(|line| line.id));
+        let current = outbox.current;
         let Some((tray, at)) = id.and_then(|id| outbox.find(id)) else {
             return reply(
                 &answer,
@@ -178,7 +180,8 @@ impl Sending {
     }
 
     fn poll_tray(&mut self, at: usize, shared: &mut Shared, cx: &mut Context<'_>) -> Option<()> {
-        let (to, now) = (self.tray(at)?.to.clone(), shared.clocks.now());
+        let to = self.tray(at)?.to.clone();
+        let now = shared.clocks.now();
         let obstacle = obstacle(&to, cx.mesh, shared);
         if matches!(obstacle, None | Some(ALONE)) {
             self.restore_lines(at, shared, cx);
@@ -205,11 +208,13 @@ impl Sending {
         shared: &mut Shared,
         cx: &mut Context<'_>,
     ) -> Option<()> {
-        let (outbox, faces) = (self.outbox.get_mut()?, shared.membership.faces());
+        let outbox = self.outbox.get_mut()?;
+        let faces = shared.membership.faces();
         let is_held = outbox.held.is_some();
         let is_due = |line: &Line| line.envelope().is_none() && !(is_held && line.is_in_file());
         let tray = outbox.trays.get_mut(at).filter(|tray| tray.pause.is_none())?;
-        let (room, first) = (tray.to.room.clone(), tray.lines.iter().position(is_due)?);
+        let room = tray.to.room.clone();
+        let first = tray.lines.iter().position(is_due)?;
         // Without a member, a correction still takes effect here, and a program that listens here still gets its line.
         let is_wanted = !is_alone
             || tray.lines.last()?.client.is_some_and(|client| faces.has_other_program(client, &room));
@@ -225,7 +230,8 @@ impl Sending {
         {
             None => line.reply.map(Draft::Reply),
             Some((of, Ok((read, _)))) => {
-                let (header, text) = (read.header(), edited_text(line.content.text().0).map(String::from));
+                let header = read.header();
+                let text = edited_text(line.content.text().0).map(String::from);
                 Some(Draft::Correction(Box::new(Change { line: of, header, envelope: read.trust(), text })))
             }
             // The node no longer has the key of the line to correct.
@@ -291,7 +297,8 @@ impl Sending {
         loop {
             let Tray { to, lines, .. } = self.outbox.get_mut()?.trays.get_mut(at)?;
             let index = lines.iter().position(is_earlier)?;
-            let (room, data) = (to.room.clone(), lines[index].envelope()?.to_vec());
+            let room = to.room.clone();
+            let data = lines[index].envelope()?.to_vec();
             let sent = self.restore(&room, &data, shared, cx);
             let line = &mut self.tray(at)?.lines[index];
             if sent.is_none() {
@@ -310,7 +317,9 @@ impl Sending {
         cx: &mut Context<'_>,
     ) -> Option<Sent> {
         let (message, _) = shared.membership.privacy().read(room, data, Source::Memory).ok()?;
-        let (id, header, envelope) = (message_id(data), message.header(), message.trust());
+        let id = message_id(data);
+        let header = message.header();
+        let envelope = message.trust();
         let entry = Entry::of(&envelope, &header, id, data);
         let sent = Sent { at: shared.clocks.now(), place: header.place, time: envelope.time, misses: 0 };
         // A neighbour tells of a run once, and the crash may have come just after that.
@@ -337,7 +346,8 @@ fn destination(room: &Room, shared: &Shared) -> Destination {
 
 /// Why no line can leave for a room now.
 fn obstacle(to: &Destination, mesh: &Router, shared: &Shared) -> Option<&'static str> {
-    let (room, keys) = (&to.room, &shared.membership.privacy().keys);
+    let room = &to.room;
+    let keys = &shared.membership.privacy().keys;
     let Some(state) = shared.membership.joined().get(room) else {
         return Some("this node is not in the room");
     };

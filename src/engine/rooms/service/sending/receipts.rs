@@ -67,7 +67,8 @@ impl Sending {
         runs: &[u8],
         shared: &Shared,
     ) -> Option<()> {
-        let (own, steady) = (author_of(&shared.membership.local()), shared.clocks.steady());
+        let own = author_of(&shared.membership.local());
+        let steady = shared.clocks.steady();
         let outbox = self.outbox.get_mut().filter(|outbox| !outbox.trays.is_empty())?;
         shared.membership.joined().get(room).filter(|state| !state.senders.contains(peer))?;
         let runs = numbers::decode_receipts(runs, own, steady);
@@ -82,9 +83,12 @@ impl Sending {
     /// Works out from an ended exchange which outbox lines are delivered or lost. `is_level`: the neighbour was sent all that
     /// it wants.
     pub(crate) fn note_exchanged(&mut self, ended: &Ended, is_level: bool, shared: &Shared) -> Option<()> {
-        let (outbox, room, terms) = (self.outbox.get_mut()?, &ended.room, ended.window.terms);
+        let outbox = self.outbox.get_mut()?;
+        let room = &ended.room;
+        let terms = ended.window.terms;
         let tray = outbox.trays.iter_mut().find(|tray| tray.to.room == *room && tray.contact.is_some())?;
-        let (contact, oldest) = (tray.contact?, tray.lines.iter().find_map(|line| line.sent)?);
+        let contact = tray.contact?;
+        let oldest = tray.lines.iter().find_map(|line| line.sent)?;
         if ended.result.is_ok() && oldest.misses == 0 {
             // A neighbour answers at last, and may have just got the lines.
             tray.ask_soon(shared.clocks.now());
@@ -101,7 +105,8 @@ impl Sending {
         if !(has_no_history || ended.result.is_ok() && is_level && stays) {
             return None;
         }
-        let (history, time) = (shared.log.history(), shared.clocks.time());
+        let history = shared.log.history();
+        let time = shared.clocks.time();
         let since = history.since(time).max(terms.map_or(time.back(HISTORY_AGE), |terms| terms.since));
         review(outbox, room, shared.membership.faces(), &|sent, envelope| {
             if sent.at > ended.began {
@@ -132,17 +137,20 @@ fn review(outbox: &mut Outbox, room: &Room, faces: &EventBus, examine: &dyn Fn(&
             let finding = sent.as_mut().zip(line.envelope()).map(|(sent, envelope)| examine(sent, envelope));
             match finding.unwrap_or(Finding::Nothing) {
                 Finding::Nothing => {
-                    (line.sent, at) = (sent, at + 1);
+                    line.sent = sent;
+                    at = at + 1;
                     continue;
                 }
                 Finding::Received => drop(finish(tray, at, LineState::Delivered, faces)),
                 Finding::Lost if line.can_be_repeated() => line.set_envelope(&[]),
                 Finding::Lost => drop(finish(tray, at, LineState::Dropped, faces)),
             }
-            (has_changed, tray.asked) = (true, 0);
+            has_changed = true;
+            tray.asked = 0;
         }
         if tray.lines.iter().all(|line| line.sent.is_none()) {
-            (tray.question, tray.pause) = (None, None);
+            tray.question = None;
+            tray.pause = None;
         }
     }
     if has_changed {

@@ -70,7 +70,8 @@ impl Sending {
         self.drop_correction(found.line(), shared);
         if mode.is_kept && self.outbox.get().is_some() && shared.check_queue(&found.room).is_ok() {
             let mut line = Line::new(Some(client), shared.clocks.time().ms(), Content::Action(words));
-            (line.corrects, line.corrected) = (Some(found.line()), found.data.to_vec());
+            line.corrects = Some(found.line());
+            line.corrected = found.data.to_vec();
             return self.keep_line(&found.room, line, answer, shared, cx);
         }
         // The correction is queued, so that the old text is removed from this node even if no member is online.
@@ -137,11 +138,13 @@ impl Sending {
         answer: &Sender<Result<Answer, Refusal>>,
         shared: &mut Shared,
     ) -> Option<()> {
-        let (room, outbox) = (shared.membership.named(wish.room.clone()).ok()?, self.outbox.get()?);
+        let room = shared.membership.named(wish.room.clone()).ok()?;
+        let outbox = self.outbox.get()?;
         let fits = |line: &Line| wish.name.fits_text(line.content.text().0);
         let mut lines = outbox.trays.iter().filter(|tray| tray.to.room == room).flat_map(|tray| &tray.lines);
         let line = lines.rfind(|line| line.envelope().is_none() && line.corrects.is_none() && fits(line))?;
-        let (id, before) = (line.id, line.content.text().0.to_owned());
+        let id = line.id;
+        let before = line.content.text().0.to_owned();
         let content = match (&wish.deed, &line.content) {
             (Deed::Reply(_), _) => return None,
             (Deed::Delete, _) => {

@@ -91,8 +91,8 @@ impl Sending {
         };
         ledger.crossings.staged = envelopes.iter().map(|(_, sealed)| sealed.data.clone()).collect();
         swap_marks(room, &mut marks, shared);
-        let (topic, stored) =
-            (shared.membership.wire_name(room), shared.log.store_ledger(room, shared.clocks.now()));
+        let topic = shared.membership.wire_name(room);
+        let stored = shared.log.store_ledger(room, shared.clocks.now());
         self.staging.with(|staging| {
             staging.staged = Some(Staged { room: room.clone(), envelopes, topic, marks, stored })
         });
@@ -129,8 +129,8 @@ impl Sending {
                     sealed.header.version
                 });
             let (publisher, mut target) = self.target(room, shared)?;
-            (target.seen, target.taken_ms) =
-                (seen, lines[..count].iter().map(|(_, taken_ms)| *taken_ms).collect());
+            target.seen = seen;
+            target.taken_ms = lines[..count].iter().map(|(_, taken_ms)| *taken_ms).collect();
             let Ok(Some(sealed)) = publisher.seal(&mut target, &body, None) else { break };
             target.run.place = sealed.header.place.after(count as u32);
             envelopes.push((body, sealed));
@@ -156,7 +156,8 @@ impl Sending {
             // A disk that hangs may still store the envelopes, so no other line may get their numbers.
             let run = self.runs.get_mut(room)?;
             self.endings.end(run.place, shared.clocks.steady());
-            (run.place, run.sealed) = (Place::default(), Timestamp::default());
+            run.place = Place::default();
+            run.sealed = Timestamp::default();
             return None;
         }
         let is_current = topic == shared.membership.wire_name(room);
@@ -213,7 +214,8 @@ fn swap_marks(room: &Room, marks: &mut [Progress], shared: &mut Shared) {
 /// The data of an envelope with the first of some lines, and their number.
 fn pack(lines: &[Arrival]) -> Option<(Data, usize)> {
     let (first, _) = lines.first()?;
-    let (mut records, mut count) = (Vec::new(), 0);
+    let mut records = Vec::new();
+    let mut count = 0;
     for (line, _) in lines.iter().take_while(|(line, _)| !line.is_single()) {
         let most = if count == 0 { limits::BRIDGED_RECORD_BYTES } else { limits::BRIDGED_BATCH_BYTES };
         if records.len() + line.value().size() + count * limits::TAKEN_BYTES > most {

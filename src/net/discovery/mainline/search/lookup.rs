@@ -20,7 +20,9 @@ impl Search {
         self.near
             .iter_mut()
             .for_each(|near| (near.is_alive, near.is_probed, near.has_value) = (false, false, false));
-        (self.found, self.wider, self.tries) = (None, None, self.tries + 1);
+        self.found = None;
+        self.wider = None;
+        self.tries = self.tries + 1;
         contacts.for_each_seed(now, &mut |id, addr| {
             if !contacts.hosts.contains(&addr) {
                 self.add(Some(id), addr, limits::MAINLINE_SEEDS);
@@ -37,7 +39,8 @@ impl Search {
         if self.stage != Stage::Lookup || is_chosen || self.near.iter().any(|near| near.addr == addr) {
             return;
         }
-        let (state, is_guide) = (State::Due, id.is_none());
+        let state = State::Due;
+        let is_guide = id.is_none();
         let near = Near {
             distance: FARTHEST,
             addr,
@@ -143,12 +146,16 @@ impl Search {
     /// has heard of names a further one, and its closest holders are not much further away than those.
     pub(super) fn is_near(&self) -> bool {
         [false, true].into_iter().all(|is_ipv6| {
-            let (mut named, mut edge, mut holders, mut has_arrived) = (0, 0, 0, false);
+            let mut named = 0;
+            let mut edge = 0;
+            let mut holders = 0;
+            let mut has_arrived = false;
             for near in self.near.iter().filter(|near| near.addr.is_ipv6() == is_ipv6) {
                 let bits = node_id::shared_bits(&near.distance);
                 named += 1;
                 if named <= limits::MAINLINE_CLOSEST {
-                    (edge, has_arrived) = (bits, has_arrived || near.is_alive && near.is_neighbour);
+                    edge = bits;
+                    has_arrived = has_arrived || near.is_alive && near.is_neighbour;
                 } else if near.is_alive && (!has_arrived || bits + limits::MAINLINE_SLACK_BITS < edge) {
                     return false;
                 }

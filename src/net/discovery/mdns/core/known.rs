@@ -178,7 +178,8 @@ impl LanPeer {
             } else {
                 continue;
             }
-            let (expires, ask) = (now + ttl, Some(now + ttl.mul_f64(0.9)));
+            let expires = now + ttl;
+            let ask = Some(now + ttl.mul_f64(0.9));
             self.addrs.push(CachedAddress { addr, segment: update.segment, expires, ask });
         }
         found.then(|| Event::Found {

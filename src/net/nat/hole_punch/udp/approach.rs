@@ -274,8 +274,8 @@ impl Schedule {
             _ if self.is_met => {}
             // An opener that is due stays so, however often this comes.
             Stage::Open => {
-                (self.open, self.is_caller) =
-                    (limits::APPROACH_OPEN + self.open % limits::APPROACH_REOPEN, true);
+                self.open = limits::APPROACH_OPEN + self.open % limits::APPROACH_REOPEN;
+                self.is_caller = true;
             }
             Stage::Go if self.go.is_some_and(|ticks| ticks < limits::APPROACH_GO) => {}
             // If the dials fail, only silence lets both gateways forget a port that was given away.

@@ -108,7 +108,8 @@ impl UdpPunch {
 
     /// Returns what opens this node's NAT towards those of a peer's addresses that QUIC may dial.
     pub(crate) fn opener(&self, view: &View<'_>) -> impl Fn(&[Multiaddr]) + Send + Sync + use<> {
-        let (openers, networks) = (self.openers.clone(), view.networks.clone());
+        let openers = self.openers.clone();
+        let networks = view.networks.clone();
         move |addrs| {
             for addr in addrs.iter().filter(|addr| networks.may_dial_peer(addr)).take(limits::DCUTR_ADDRESSES)
             {
@@ -131,7 +132,8 @@ impl UdpPunch {
     pub fn propose(&mut self, peer: PeerId, view: &View<'_>) -> bool {
         let (Some(nat), Some(token)) = (self.nat, token()) else { return false };
         let Some(datagrams) = self.take_datagrams(peer, view.now) else { return false };
-        let (stream, attested) = (self.protocol.open(peer), self.attestation_of(peer, view));
+        let stream = self.protocol.open(peer);
+        let attested = self.attestation_of(peer, view);
         let allowance = self.budget.allowance(self.nat, view.now);
         self.punch(peer, datagrams, view.now, async move {
             initiate(stream.await?, nat, token, |other| allowance.admits(other), attested).await
@@ -237,7 +239,8 @@ impl UdpPunch {
     ) -> impl FnOnce(Ipv4Addr) -> BoxFuture<'static, bool> + Send + use<> {
         let relay = view.connections.relayed_at(&peer).and_then(scope::relay_of);
         let relay = relay.filter(|relay| (view.is_named)(relay));
-        let (streams, networks) = (self.streams.clone(), view.networks.clone());
+        let streams = self.streams.clone();
+        let networks = view.networks.clone();
         move |ip| {
             // No packets go into this node's own network, either.
             let may_send = networks.may_dial(&Multiaddr::from(ip).with(Part::Tcp(1)));
@@ -265,12 +268,16 @@ impl UdpPunch {
     ) {
         let Allowance { search, other: mut spare, .. } = self.budget.allowance(self.nat, now);
         self.protocol.spawn(async move {
-            let (mut kind, mut searched, mut left) = (None, None, spare);
+            let mut kind = None;
+            let mut searched = None;
+            let mut left = spare;
             let path = async {
                 let agreement = agree.await?;
                 kind = Some(agreement.plan.kind);
                 if let super::Part::Search { ip, .. } = agreement.plan.part {
-                    (searched, spare, left) = (Some(ip), search, search);
+                    searched = Some(ip);
+                    spare = search;
+                    left = search;
                 }
                 logs::debug!("punching a path to {peer}");
                 execute(agreement, &datagrams, &mut left).await

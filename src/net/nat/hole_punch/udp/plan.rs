@@ -120,7 +120,8 @@ pub fn plan(own: Nat, other: Nat, seed: u64) -> Option<Plan> {
             Part::Open { sockets: limits::PUNCH_PREDICTED_SOCKETS, to: addr.into() }
         }
         (Nat::Sequential { last: own_last, .. }, Nat::Sequential { last, step }) => {
-            let (ip, is_probe) = (*last.ip(), own_last < last);
+            let ip = *last.ip();
+            let is_probe = own_last < last;
             let ports = sweep(last.port(), step, is_probe);
             if is_probe { Part::Probe { ip, ports } } else { Part::Sweep { ip, ports } }
         }
@@ -185,7 +186,8 @@ fn predictions(last: u16, step: i16) -> Vec<u16> {
     let step = i32::from(if step == 0 { 1 } else { step });
     let count = limits::PUNCH_PREDICTIONS as i32;
     let at = |n: i32| u16::try_from(i32::from(last) + n * step).ok().filter(|port| *port >= PUNCH_LEAST_PORT);
-    let (next, before) = ((1..=count).filter_map(at), (1..=count / 2).filter_map(|n| at(-n)));
+    let next = (1..=count).filter_map(at);
+    let before = (1..=count / 2).filter_map(|n| at(-n));
     let next: Vec<u16> = next.collect();
     next.iter().copied().chain(next.iter().copied()).chain(before).chain(next.iter().copied()).collect()
 }

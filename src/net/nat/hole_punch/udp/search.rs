@@ -31,12 +31,14 @@ pub(super) async fn search(
     spare: &mut usize,
     uplinks: &UplinkTable,
 ) -> Result<PunchedPath, Error> {
-    let (mut sockets, mut sent) = (Vec::new(), 0);
+    let mut sockets = Vec::new();
+    let mut sent = 0;
     let probe = packet(PacketType::Probe, token);
     let most = PUNCH_SEARCH.min(*spare).min(ports.len() * PUNCH_SEARCH_SOCKETS);
     for _ in 0..PUNCH_SEARCH / limits::PUNCH_BURST + PUNCH_SEARCH_LINGER {
         for _ in 0..limits::PUNCH_BURST.min(most - sent) {
-            let (socket, port) = (sent / ports.len(), ports[sent % ports.len()]);
+            let socket = sent / ports.len();
+            let port = ports[sent % ports.len()];
             if socket == sockets.len() {
                 sockets.push(survey::socket_by(ip.into(), uplinks)?);
             }

@@ -43,7 +43,8 @@ impl Nat {
     /// `None`: these bytes are no NAT, as nine zeros are.
     pub(crate) fn from_bytes([kind, a, b, c, d, p0, p1, s0, s1]: [u8; 9]) -> Option<Self> {
         let ip = Ipv4Addr::new(a, b, c, d);
-        let (port, step) = (u16::from_be_bytes([p0, p1]), i16::from_be_bytes([s0, s1]));
+        let port = u16::from_be_bytes([p0, p1]);
+        let step = i16::from_be_bytes([s0, s1]);
         let addr = SocketAddrV4::new(ip, port);
         Some(match kind {
             1 if port != 0 => Nat::EndpointIndependent { addr, knows_blocks: step & 1 == 1 },

@@ -23,7 +23,8 @@ impl GatewayCore {
             if response.code == pcp::NOT_AUTHORIZED && self.own.is_ipv6() {
                 // miniupnpd 2.3.1 refuses to delete a pinhole that it has renewed, but shortens its lease.
                 let (Mapping { nonce, requested, .. }, client) = (&self.mappings[index], self.own);
-                let (protocol, internal) = (requested.protocol, requested.internal);
+                let protocol = requested.protocol;
+                let internal = requested.internal;
                 let external = (client, internal).into();
                 self.send(
                     pcp::Map { nonce: *nonce, protocol, internal, external, lifetime: 1, client }.encode(),
@@ -51,7 +52,8 @@ impl GatewayCore {
                 if self.address.tries == 0 {
                     return;
                 }
-                (self.address.due, self.address.tries) = (None, 0);
+                self.address.due = None;
+                self.address.tries = 0;
                 self.on_epoch(epoch, None, now);
                 self.set_address(ip.into(), now);
             }
@@ -89,7 +91,8 @@ impl GatewayCore {
                 return self.next_method(Support::Refused(why.into()), now);
             }
             *self.report.support(Method::NatPmp) = Support::Refused(why.into());
-            (self.address.tries, self.address.due) = (0, Some(now + limits::PORTMAP_ERROR[0]));
+            self.address.tries = 0;
+            self.address.due = Some(now + limits::PORTMAP_ERROR[0]);
         }
         let requested = |m: &Mapping| natpmp::opcode(m.requested.protocol) == opcode && m.tries > 0;
         match self.mappings.iter().position(requested) {
@@ -127,7 +130,8 @@ impl GatewayCore {
         if self.address.known.replace(ip).is_some_and(|previous| previous != ip) {
             for index in 0..self.mappings.len() {
                 if let Some(grant) = &self.mappings[index].grant {
-                    let (port, left) = (grant.external.port(), grant.until.saturating_duration_since(now));
+                    let port = grant.external.port();
+                    let left = grant.until.saturating_duration_since(now);
                     self.set_grant(index, (ip, port).into(), left, now);
                 }
             }

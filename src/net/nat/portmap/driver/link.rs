@@ -99,7 +99,8 @@ impl GatewayLink {
         if let Some(job) = &mut self.job
             && let Poll::Ready((service, result)) = job.poll_unpin(cx)
         {
-            (self.job, self.service) = (None, service);
+            self.job = None;
+            self.service = service;
             self.network.is_slow |= matches!(result, Err(upnp::Failure::NoResponse));
             if result.is_ok() && self.notifications.is_none() {
                 self.notifications = subscribe(self.network.group(), &self.network);

@@ -63,7 +63,8 @@ impl Url {
             if let Some(after) = rest.strip_prefix("./") {
                 rest = after;
             } else if let Some(after) = rest.strip_prefix("../") {
-                (rest, dir) = (after, dir.rsplit_once('/').map_or("", |(dir, _)| dir));
+                rest = after;
+                dir = dir.rsplit_once('/').map_or("", |(dir, _)| dir);
             } else {
                 return Self::new(self.own, self.host, &format!("{dir}/{rest}"));
             }
@@ -123,7 +124,9 @@ pub(super) async fn fetch(url: &Url) -> Result<String, Error> {
 
 /// Calls a SOAP action. Returns the response with any status.
 pub(super) async fn post(url: &Url, action: &str, body: &str) -> Result<Response, Error> {
-    let (path, fields, len) = (&url.path, fields(url), body.len());
+    let path = &url.path;
+    let fields = fields(url);
+    let len = body.len();
     let request = format!(
         "POST {path} HTTP/1.1\r\n{fields}SOAPAction: {action}\r\nContent-Type: text/xml; charset=\"utf-8\"\r\n\
          Content-Length: {len}\r\n\r\n{body}"
@@ -145,7 +148,8 @@ async fn exchange(url: &Url, request: &str) -> Result<Response, Error> {
         Ok::<_, io::Error>(stream)
     };
     let mut stream = timeout(limits::UPNP_HTTP, begin).await.ok_or(Error::Timeout)??;
-    let (mut bytes, mut buffer) = (Vec::new(), [0; 2048]);
+    let mut bytes = Vec::new();
+    let mut buffer = [0; 2048];
     let mut progress = Progress::Incomplete;
     while progress != Progress::Complete && bytes.len() < limits::UPNP_HTTP_BYTES {
         let rest = end.saturating_duration_since(Instant::now());

@@ -59,7 +59,8 @@ impl Search {
             // Two hops are the default of section 1.3.3; the gateway is one away.
             options.set_multicast_ttl_v4(1)?;
         }
-        let (found, queue) = (Vec::new(), VecDeque::new());
+        let found = Vec::new();
+        let queue = VecDeque::new();
         Ok(Self { network, socket, sent: 0, due: Instant::now(), received: 0, found, queue })
     }
 
@@ -87,7 +88,8 @@ impl Search {
                 _ => return Ok(None),
             };
             self.send(targets).await;
-            (self.sent, self.due) = (self.sent + 1, now + wait);
+            self.sent = self.sent + 1;
+            self.due = now + wait;
         }
     }
 

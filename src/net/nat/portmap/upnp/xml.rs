@@ -18,8 +18,11 @@ struct Tag {
 fn tags(document: &str) -> impl Iterator<Item = Tag> {
     let mut reader = Reader::from_str(document);
     let config = reader.config_mut();
-    (config.allow_dangling_amp, config.allow_unmatched_ends, config.check_end_names) = (true, true, false);
-    let (mut last, mut text) = (None, String::new());
+    config.allow_dangling_amp = true;
+    config.allow_unmatched_ends = true;
+    config.check_end_names = false;
+    let mut last = None;
+    let mut text = String::new();
     std::iter::from_fn(move || {
         loop {
             let next = match reader.read_event().unwrap_or(Event::Eof) {

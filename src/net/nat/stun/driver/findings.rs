@@ -153,7 +153,9 @@ impl Findings {
         let found = std::task::ready!(surveying.poll_unpin(cx));
         self.surveying = None;
         if let (Some(survey), Some(verdict)) = (found, &mut self.latest) {
-            (self.survey, self.attempted, self.is_unreported) = (found, None, true);
+            self.survey = found;
+            self.attempted = None;
+            self.is_unreported = true;
             if self.withheld.is_some() {
                 self.evidence.observe(survey.last);
                 self.conclude(false, true, Instant::now());

@@ -107,7 +107,8 @@ impl Losses {
     /// `aim` is the wait that congestion control aims at, in seconds.
     pub(super) fn on_sample(&mut self, now: Instant, round_trip: f32, aim: f32) {
         if now > self.period + FLOOR_PERIOD {
-            (self.floors, self.period) = ([f32::MAX, self.floors[0]], now);
+            self.floors = [f32::MAX, self.floors[0]];
+            self.period = now;
         }
         self.floors[0] = self.floors[0].min(round_trip.max(self.previous));
         self.previous = round_trip;
@@ -117,7 +118,8 @@ impl Losses {
             self.queued_until = now;
         }
         if wait > aim * 0.75 {
-            (self.buffered_until, self.overrun) = (now + BUFFER_MEMORY, None);
+            self.buffered_until = now + BUFFER_MEMORY;
+            self.overrun = None;
         }
         // On a long path, CoDel allows higher peaks before its drops take effect.
         if wait > DEEP_QUEUE.max(1.5 * aim).max(0.75 * floor) {
@@ -144,7 +146,8 @@ impl Losses {
             if sent >= self.buffered_until && sent > *self.overrun.get_or_insert(now) {
                 self.policed_until = now + POLICER_MEMORY;
             }
-            (self.excess, self.chances) = (0.0, 0);
+            self.excess = 0.0;
+            self.chances = 0;
             return Cause::Overrun;
         }
         let rounds = u8::from(sent > self.counted);
@@ -153,7 +156,8 @@ impl Losses {
         }
         if lost > 0.0 && sent >= self.policed_until {
             if sent >= self.queued_until {
-                (self.chances, self.doubts) = (self.chances.saturating_add(rounds), 0);
+                self.chances = self.chances.saturating_add(rounds);
+                self.doubts = 0;
                 return if self.chances < LOSSY_ROUNDS { Cause::Chance } else { Cause::LossyLink };
             }
             if self.chances >= LOSSY_ROUNDS && self.doubts < UNCLEAR_ROUNDS {

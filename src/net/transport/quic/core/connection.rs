@@ -391,7 +391,8 @@ impl ConnectionState {
 
     /// An event of a datagram of so many bytes.
     pub(super) fn handle_datagram(&mut self, now: Instant, event: ConnectionEvent, bytes: usize) {
-        (self.received, self.datagram) = (now, bytes);
+        self.received = now;
+        self.datagram = bytes;
         self.quic.handle_event(event);
         self.listen(now);
         if let Some(watch) = &mut self.watch {

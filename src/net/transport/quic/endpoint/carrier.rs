@@ -71,7 +71,8 @@ impl Carriers {
     ) -> Arc<ConnectionRef> {
         let carriers = self.clone();
         connection.with(|state| state.set_receiver(Box::new(move |bytes| _ = carriers.deliver(peer, bytes))));
-        let (connection, mut table) = (Arc::new(connection), self.table());
+        let connection = Arc::new(connection);
+        let mut table = self.table();
         table.connections.retain(|(_, other)| other.strong_count() > 0);
         table.connections.push((peer, Arc::downgrade(&connection)));
         connection
@@ -136,7 +137,8 @@ impl Carrier {
 
     /// By the connection on which the peer was last heard. `None`: there is none by QUIC.
     pub(crate) fn route(&mut self, tag: u32, cx: &Context<'_>) -> Option<Route<'_>> {
-        let (mut all, mut best) = (Vec::new(), None);
+        let mut all = Vec::new();
+        let mut best = None;
         // A socket's lock is never taken under that of the table.
         for (_, connection) in
             self.carriers.table().connections.iter().filter(|(peer, _)| *peer == self.owner.0)

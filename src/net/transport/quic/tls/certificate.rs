@@ -117,7 +117,8 @@ impl<'a> Certificate<'a> {
     fn verify_validity(&self, now: UnixTime) -> Result<(), CertificateError> {
         let now = now.as_secs();
         let instant = i64::try_from(now).unwrap_or(i64::MAX);
-        let (from, until) = (*self.valid.start(), *self.valid.end());
+        let from = *self.valid.start();
+        let until = *self.valid.end();
         if instant > until {
             return Err(CertificateError::Expired { until, now });
         }
@@ -246,7 +247,11 @@ fn date(dates: &mut Reader<'_>) -> Option<i64> {
     };
     let fields: &[u8; 10] = rest.strip_suffix(b"Z")?.try_into().ok()?;
     let [month, day, hour, minute, second] = [0, 2, 4, 6, 8].map(|at| number(&fields[at..at + 2]));
-    let (month, day, hour, minute, second) = (month?, day?, hour?, minute?, second?);
+    let month = month?;
+    let day = day?;
+    let hour = hour?;
+    let minute = minute?;
+    let second = second?;
     if !(1..=12).contains(&month) || !(1..=31).contains(&day) || hour > 23 || minute > 59 || second > 59 {
         return None;
     }

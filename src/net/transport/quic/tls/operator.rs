@@ -28,7 +28,8 @@ pub(crate) struct Chain {
 
 impl Chain {
     pub(crate) fn read(pem: &str) -> Option<Self> {
-        let (mut rest, mut certificates) = (pem, Vec::new());
+        let mut rest = pem;
+        let mut certificates = Vec::new();
         while rest.contains("-----BEGIN CERTIFICATE") {
             certificates.push(CertificateDer::from(block(&mut rest, "CERTIFICATE-----")?));
         }

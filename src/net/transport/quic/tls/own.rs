@@ -49,7 +49,8 @@ pub(super) struct P256(Arc<EcdsaKeyPair>);
 
 impl P256 {
     pub(super) fn from_parts(secret: &[u8], public: &[u8]) -> Option<Self> {
-        let (algorithm, random) = (&ECDSA_P256_SHA256_ASN1_SIGNING, SystemRandom::new());
+        let algorithm = &ECDSA_P256_SHA256_ASN1_SIGNING;
+        let random = SystemRandom::new();
         let key = EcdsaKeyPair::from_private_key_and_public_key(algorithm, secret, public, &random).ok()?;
         Some(P256(Arc::new(key)))
     }

@@ -150,7 +150,9 @@ impl StreamState {
 
     /// The user drops the stream: what was written is still sent, and then the peer learns of the end.
     pub(super) fn abandon(&mut self) {
-        (self.is_dropped, self.reader, self.writer) = (true, None, None);
+        self.is_dropped = true;
+        self.reader = None;
+        self.writer = None;
         self.unread = Pieces::default();
         if self.sending == Sending::Open {
             self.sending = match self.receiving {

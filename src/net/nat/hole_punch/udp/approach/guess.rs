@@ -26,7 +26,10 @@ impl UdpPunch {
         hops: u8,
         now: Instant,
     ) -> Option<async_channel::Sender<()>> {
-        let (peer, token, own, other) = (approach.peer, approach.token, approach.own?, approach.other?);
+        let peer = approach.peer;
+        let token = approach.token;
+        let own = approach.own?;
+        let other = approach.other?;
         let draw = move || plan(own, other, fastrand::u64(..));
         let Plan { kind, part } = draw().filter(|plan| !matches!(plan.part, Part::Search { .. }))?;
         let Some(datagrams) = self.take_datagrams(peer, now) else {

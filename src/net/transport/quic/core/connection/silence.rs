@@ -55,7 +55,8 @@ impl ConnectionState {
     pub(super) fn begin_keep_alive(&mut self) {
         let theirs = self.offered_idle_ms().map_or(Rhythm::Usual, Rhythm::of_offer);
         let has_nat = !self.quic.local_ip().is_some_and(|ip| ip.is_ipv4() && scope::is_public(ip));
-        let (rhythm, is_dialler) = (self.silence.offer.agree(theirs), self.quic.side().is_client());
+        let rhythm = self.silence.offer.agree(theirs);
+        let is_dialler = self.quic.side().is_client();
         self.silence.has_door = theirs != Rhythm::Usual;
         self.silence.keep_alive = Some(KeepAlive::new(rhythm, is_dialler, has_nat, self.received));
     }
@@ -67,7 +68,8 @@ impl ConnectionState {
         let number = |bytes: &mut &[u8]| VarInt::decode(bytes).ok().map(VarInt::into_inner);
         let mut rest = &bytes[..];
         loop {
-            let (id, length) = (number(&mut rest)?, number(&mut rest)?);
+            let id = number(&mut rest)?;
+            let length = number(&mut rest)?;
             if id == MAX_IDLE_TIMEOUT {
                 return number(&mut rest);
             }

@@ -91,7 +91,8 @@ impl ConnectionState {
             && let backlog = self.backlog()
             && backlog > least
         {
-            (self.bulk.backlog, self.is_dirty) = (backlog, true);
+            self.bulk.backlog = backlog;
+            self.is_dirty = true;
             self.set_extra(self.bulk.extra);
         }
     }
@@ -135,7 +136,8 @@ impl ConnectionState {
         if count > 0 && self.bulk.streams.contains(&stream) {
             self.bulk.demand.on_read(count, self.quic.rtt(), self.received);
             let room = self.share.as_ref().map_or(0, Share::bulk_room);
-            let (extra, usual) = (self.bulk.extra, self.usual_window());
+            let extra = self.bulk.extra;
+            let usual = self.usual_window();
             let wanted = self.bulk.demand.window().min(room).saturating_sub(usual);
             // Each growth costs a frame.
             if wanted < extra || wanted > extra + usual / 4 {
@@ -156,8 +158,10 @@ impl ConnectionState {
         if self.bulk.streams.is_empty() {
             return;
         }
-        let (stats, bulk) = (self.quic.stats(), &mut self.bulk);
-        let (window, sent) = (stats.path.cwnd, stats.udp_tx.bytes);
+        let stats = self.quic.stats();
+        let bulk = &mut self.bulk;
+        let window = stats.path.cwnd;
+        let sent = stats.udp_tx.bytes;
         if std::mem::replace(&mut bulk.lost, stats.path.lost_bytes) != bulk.lost {
             bulk.repaired_at = sent + 2 * window;
         }
