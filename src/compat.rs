@@ -5,6 +5,7 @@
 //! - `paths`: the released tree of modules, as re-exports. When an item moves, change its line there.
 //! - `v0_2`: the types and functions that the program has outgrown or no longer needs.
 
+mod crate_limits;
 pub(crate) mod paths;
 // The unit tests are built without it, which proves that no other module depends on it.
 #[cfg(not(test))]

@@ -147,12 +147,12 @@ mod tests;
 #[cfg(any(test, feature = "fuzzing"))]
 #[doc(hidden)]
 pub use self::app::fuzzing;
-pub use self::net::transport;
 #[doc(hidden)]
 pub use self::{app::entry, compat::paths::*};
 
 #[doc(no_inline)]
 pub use libp2p::{Multiaddr, PeerId, identity::Keypair};
+pub use warren_net::transport;
 
 pub use self::embed::{
     Allow, Builder, Cursor, Device, DirectMessage, Error, ErrorKind, Event, Events, Gap, Inbox, Invitation,

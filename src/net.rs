@@ -1,68 +1,32 @@
-//! How peers find and reach each other: transports, relays, NAT traversal, discovery, connections and gossip.
+//! How peers find and reach each other. The code is in the crates `warren-net` and `warren-gossip`.
 //!
-//! It may use `base`. It knows peers, addresses and topics, but nothing of rooms or commands: `engine/peering.rs` decides
-//! which peers a node wants.
+//! Those know peers, addresses and topics, but nothing of rooms or commands: `engine/peering.rs` decides which peers a node
+//! wants. This module gives the engine one path to both, and checks the limits that have to agree between them.
 
-pub(crate) mod address;
-mod circuit_limit;
-pub(crate) mod connections;
-pub(crate) mod discovery;
-#[cfg(any(feature = "dns", feature = "mdns"))]
-pub(crate) mod dns;
-pub(crate) mod external_names;
-#[cfg(any(test, feature = "fuzzing"))]
-pub(crate) mod fuzzing;
-pub(crate) mod gossip;
-pub(crate) mod introduction;
-pub(crate) mod limits;
-pub(crate) mod named_hosts;
-pub(crate) mod nat;
-pub(crate) mod outward;
-pub(crate) mod own_addresses;
-pub(crate) mod protocols;
-pub(crate) mod relay;
-pub(crate) mod resolved;
-pub(crate) mod scope;
-pub(crate) mod server_name;
-pub(crate) mod shares;
-pub mod transport;
-pub(crate) mod unread;
+pub(crate) use warren_gossip::internal as gossip;
+pub(crate) use warren_net::internal::*;
 
-use std::{
-    io,
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
+use self::{
+    connections::limits::ROOM_LINKS,
+    discovery::kademlia::limits::DHT_KEYS_PER_PROVIDER,
+    gossip::limits::{DEAD_LINK, GOSSIP_RPC_BYTES, MESH, STALLED_IF_SLOW, TOPICS, TRANSPORT_WINDOW, served},
+    limits::YAMUX_WINDOW,
+    transport::limits::{
+        QUIC_IDLE, QUIC_KEEP_ALIVE_ACCEPTED, QUIC_STREAM_WINDOW, TCP_KEEP_INTERVAL, TCP_UNACKED,
+    },
 };
+use crate::base::model::limits::ROOMS;
 
-pub(crate) use self::circuit_limit::CircuitLimit;
+const _: () = assert!(TOPICS == ROOMS && DHT_KEYS_PER_PROVIDER == ROOMS);
 
-/// The unspecified address of the same family.
-pub(crate) fn unspecified(like: IpAddr) -> IpAddr {
-    match like {
-        IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
-        IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
-    }
-}
+const _: () = assert!(served(MESH[0]) == ROOM_LINKS);
 
-/// The address in 4 or 16 bytes.
-pub(crate) fn ip_from_bytes(bytes: &[u8]) -> Option<IpAddr> {
-    let v4 = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
-    v4.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from)).ok()
-}
+const _: () = assert!(TRANSPORT_WINDOW == YAMUX_WINDOW as usize);
 
-/// A UDP socket on a free port, connected to an address. This sends nothing, but fails without a route.
-pub(crate) fn connect_udp(to: SocketAddr) -> io::Result<UdpSocket> {
-    let socket = UdpSocket::bind((unspecified(to.ip()), 0))?;
-    socket.connect(to).map(|()| socket)
-}
+const _: () = assert!(STALLED_IF_SLOW.as_secs() == TCP_UNACKED.as_secs());
 
-/// Gives an error one text for both forms. libp2p and rustls print some of the errors that they wrap with `{:?}`.
-macro_rules! debug_as_display {
-    ($error:ty) => {
-        impl std::fmt::Debug for $error {
-            fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-                std::fmt::Display::fmt(self, f)
-            }
-        }
-    };
-}
-use debug_as_display;
+const _: () = assert!(2 * TCP_UNACKED.as_secs() + TCP_KEEP_INTERVAL.as_secs() <= DEAD_LINK.as_secs());
+
+const _: () = assert!(QUIC_STREAM_WINDOW as usize > 2 * GOSSIP_RPC_BYTES);
+
+const _: () = assert!(QUIC_KEEP_ALIVE_ACCEPTED.as_millis() + QUIC_IDLE.as_millis() < DEAD_LINK.as_millis());

@@ -1,45 +1,8 @@
-//! Values, streams and swarms that the unit tests of several modules need.
+//! Values that the unit tests of several modules need.
 
-use std::{
-    io,
-    net::{IpAddr, SocketAddr},
-    os::unix::net::UnixStream,
-    pin::Pin,
-    task::{Context, Poll},
-    time::Duration,
-};
+pub(crate) use warren_base::testing::*;
 
-use async_io::Async;
-use futures::{AsyncRead, AsyncWrite, io::Cursor};
-use libp2p::{
-    Multiaddr, PeerId, Swarm, Transport,
-    core::upgrade::Version,
-    identity::Keypair,
-    noise,
-    swarm::{self, NetworkBehaviour},
-    yamux,
-};
-
-use crate::{
-    base::model::{Nick, Room},
-    net::shares::Origin,
-};
-
-pub(crate) fn addr(text: &str) -> Multiaddr {
-    text.parse().expect("a multiaddr")
-}
-
-pub(crate) fn socket_addr(text: &str) -> SocketAddr {
-    text.parse().expect("an address with a port")
-}
-
-pub(crate) fn ip(text: &str) -> IpAddr {
-    text.parse().expect("an IP address")
-}
-
-pub(crate) fn origin(text: &str) -> Origin {
-    Some(ip(text))
-}
+use crate::base::model::{Nick, Room};
 
 pub(crate) fn nick(word: &str) -> Nick {
     word.parse().expect("a nickname")
@@ -47,75 +10,4 @@ pub(crate) fn nick(word: &str) -> Nick {
 
 pub(crate) fn room(name: &str) -> Room {
     name.parse().expect("the name of a room")
-}
-
-/// A peer without a key. Peers are in the order of their numbers.
-pub(crate) fn peer(number: usize) -> PeerId {
-    let mut bytes = vec![0x12, 0x20];
-    bytes.extend([0; 24]);
-    bytes.extend((number as u64).to_be_bytes());
-    PeerId::from_bytes(&bytes).expect("a SHA-256 multihash")
-}
-
-pub(crate) fn peers<const N: usize>() -> [PeerId; N] {
-    std::array::from_fn(|_| PeerId::random())
-}
-
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-/// White space between the digits is skipped.
-pub(crate) fn from_hex(text: &str) -> Vec<u8> {
-    let digits: String = text.split_whitespace().collect();
-    let byte = |at| u8::from_str_radix(&digits[at..at + 2], 16).expect("hexadecimal");
-    (0..digits.len()).step_by(2).map(byte).collect()
-}
-
-/// A swarm with upstream's Noise and yamux, which closes unused connections after `idle`.
-pub(crate) fn swarm_on<T, B: NetworkBehaviour>(
-    transport: T,
-    version: Version,
-    key: &Keypair,
-    behaviour: B,
-    idle: Duration,
-) -> Swarm<B>
-where
-    T: Transport<Error: Send + Sync, Dial: Send, ListenerUpgrade: Send> + Send + Unpin + 'static,
-    T::Output: AsyncRead + AsyncWrite + Send + Unpin,
-{
-    let transport = transport
-        .upgrade(version)
-        .authenticate(noise::Config::new(key).expect("a key"))
-        .multiplex(yamux::Config::default());
-    let config =
-        swarm::Config::with_executor(|task| smol::spawn(task).detach()).with_idle_connection_timeout(idle);
-    Swarm::new(transport.boxed(), behaviour, key.public().to_peer_id(), config)
-}
-
-/// Reads from its cursor, and discards what is written.
-pub(crate) struct Loop(pub(crate) Cursor<Vec<u8>>);
-
-impl AsyncRead for Loop {
-    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut [u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.0).poll_read(cx, buf)
-    }
-}
-
-impl AsyncWrite for Loop {
-    fn poll_write(self: Pin<&mut Self>, _: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
-        Poll::Ready(Ok(buf.len()))
-    }
-
-    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn poll_close(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(Ok(()))
-    }
-}
-
-pub(crate) fn duplex() -> (Async<UnixStream>, Async<UnixStream>) {
-    Async::<UnixStream>::pair().expect("a pair of sockets")
 }

@@ -161,7 +161,7 @@ pub(crate) fn check_and_run(args: NodeOptions, trim: Option<fn()>) -> Result<(),
 /// The configuration of a node that a user starts.
 fn configure(mut args: NodeOptions) -> Result<Config, Fault> {
     let file = args.config.as_ref().map(os_text::decode).or_else(settings::user_file_path);
-    let _watch = file.map(|file| Watch::printing(&file));
+    let _watch = file.map(|file| Watch::printing(&file, print_error));
     let found = (args.config.is_none() && args.mode == cli::Mode::Run).then(settings::user_file).flatten();
     if found.is_some() {
         args.config.clone_from(&found);

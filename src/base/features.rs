@@ -3,9 +3,7 @@
 //! Only a Cargo feature that brings a crate has `#[cfg]`, on the lines that declare its modules. A file named `inert` then
 //! stands in for each module that other code calls.
 
-mod optional;
-
-pub(crate) use self::optional::{Optional, next_if, run_if};
+pub(crate) use warren_base::optional::{Optional, next_if, run_if};
 
 /// A part of warren that a build can leave out.
 #[derive(Clone, Copy, Debug)]
@@ -93,3 +91,6 @@ pub const HAS_TUNNELS: bool = CONTROL.is_built;
 /// Whether a part of this build needs connections to single peers.
 pub const HAS_LEASES: bool =
     HAS_TUNNELS || HAS_LARGE || MAIL.is_built || PAIRING.is_built || TRANSFERS.is_built;
+
+const _: () =
+    assert!(!HAS_LEASES || warren_base::memory::IS_BUILT, "Cargo.toml has to forward `memory-budget`");

@@ -14,6 +14,7 @@ use std::{
 use libp2p::identity::{KeyType, Keypair, PublicKey, ed25519, secp256k1};
 use prost::Message;
 use sha2::{Digest, Sha256};
+pub(crate) use warren_base::keys::public_ed25519;
 use zeroize::{Zeroize, Zeroizing};
 
 use crate::base::{
@@ -118,11 +119,6 @@ pub(crate) fn load_for(path: &Path, faults: &FaultList) -> Result<Keypair, Ident
         return Err(IdentityError::Kind(path.into(), "later warren's"));
     }
     decode(&bytes, path)
-}
-
-/// The 32 bytes of an Ed25519 public key. `None`: the key is of another type.
-pub(crate) fn public_ed25519(key: &Keypair) -> Option<[u8; 32]> {
-    key.public().try_into_ed25519().ok().map(|key| key.to_bytes())
 }
 
 /// Decodes the public key that a message names. The latest ones are remembered, since finding the point of a key takes a

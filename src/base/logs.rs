@@ -1,11 +1,8 @@
 //! The log on standard error. Each record is one line, whatever it quotes.
 
-pub(crate) mod targets;
-
 use std::{
-    env, fmt, io,
+    env, io,
     os::fd::AsFd,
-    panic::Location,
     sync::{
         PoisonError, RwLock,
         atomic::{AtomicUsize, Ordering},
@@ -16,51 +13,12 @@ use std::{
 use async_channel::Sender;
 use env_logger::{Builder, Logger};
 use log::{Level, LevelFilter, Log, Metadata, Record};
+pub(crate) use warren_base::{calendar::date, logs::*};
 
 use crate::base::{
     error_stream,
     model::{Invitation, unprintable},
 };
-
-/// The macros of the crate `log`, with the caller's [target](targets).
-macro_rules! at {
-    ($level:expr, $($text:tt)+) => {
-        if $crate::base::logs::is_enabled($level) {
-            $crate::base::logs::write($level, &$crate::base::logs::targets::target!(), format_args!($($text)+))
-        }
-    };
-}
-macro_rules! warning {
-    ($($text:tt)+) => { $crate::base::logs::at!(::log::Level::Warn, $($text)+) };
-}
-macro_rules! info {
-    ($($text:tt)+) => { $crate::base::logs::at!(::log::Level::Info, $($text)+) };
-}
-macro_rules! debug {
-    ($($text:tt)+) => { $crate::base::logs::at!(::log::Level::Debug, $($text)+) };
-}
-macro_rules! trace {
-    ($($text:tt)+) => { $crate::base::logs::at!(::log::Level::Trace, $($text)+) };
-}
-pub(crate) use {at, debug, info, trace, warning as warn};
-
-pub(crate) fn is_enabled(level: Level) -> bool {
-    level <= log::STATIC_MAX_LEVEL && level <= log::max_level()
-}
-
-/// Builds the record in one place, which the macros of `log` would do at each of several hundred.
-#[track_caller]
-pub(crate) fn write(level: Level, target: &&str, text: fmt::Arguments<'_>) {
-    let mut record = Record::builder();
-    let caller = Location::caller();
-    record
-        .level(level)
-        .target(target)
-        .module_path(Some(target))
-        .file(Some(caller.file()))
-        .line(Some(caller.line()));
-    log::logger().log(&record.args(text).build());
-}
 
 /// Log level and format.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -233,20 +191,6 @@ fn utc(now: SystemTime) -> String {
     let minute = second / 60 % 60;
     let second = second % 60;
     format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{:03}Z", since.subsec_millis())
-}
-
-/// The Gregorian date of a day since 1970. Years begin in March here, so that a leap day is the last day of its year.
-pub(crate) fn date(days: u64) -> (u64, u64, u64) {
-    const ERA: u64 = 146_097; // days of 400 years
-    let days = days + 719_468; // from the first of March of the year 0
-    let era = days / ERA;
-    let day = days % ERA;
-    let year = (day - day / 1460 + day / 36_524 - day / 146_096) / 365;
-    let day = day - (365 * year + year / 4 - year / 100);
-    let month = (5 * day + 2) / 153;
-    let day = day - (153 * month + 2) / 5 + 1;
-    let month = (month + 2) % 12 + 1;
-    (era * 400 + year + u64::from(month <= 2), month, day)
 }
 
 #[cfg(test)]

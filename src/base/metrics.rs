@@ -5,6 +5,9 @@ mod bodies;
 #[cfg_attr(not(feature = "metrics"), path = "metrics/inert.rs")]
 mod counts;
 
+use warren_net::internal::outcomes::PunchCounter;
+pub use warren_net::internal::outcomes::{DialOutcome, PunchMethod, PunchOutcome};
+
 pub(crate) use self::bodies::BodyLoss;
 pub use self::counts::*;
 
@@ -25,61 +28,6 @@ pub enum Validation {
     Ignored,
 }
 
-/// How a dial ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DialOutcome {
-    Connected,
-    NoAnswer,
-    Refused,
-    Unreachable,
-    WrongPeer,
-    /// The name in the address does not resolve.
-    UnknownName,
-    /// Refused by one of this node's own limits.
-    Denied,
-    Failed,
-}
-
-impl DialOutcome {
-    /// The words for programs, in the order of the variants.
-    pub const WORDS: [&str; 8] = [
-        "connected",
-        "no_answer",
-        "refused",
-        "unreachable",
-        "wrong_peer",
-        "unknown_name",
-        "denied",
-        "failed",
-    ];
-
-    pub fn word(self) -> &'static str {
-        Self::WORDS[self as usize]
-    }
-}
-
-/// How a relayed connection is to be replaced by a direct one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PunchMethod {
-    Dcutr,
-    Prediction,
-    Guessing,
-    Walk,
-    /// The peers did not agree on a plan.
-    Unplanned,
-}
-
-/// The result of one attempt at a direct connection.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PunchOutcome {
-    /// There is a direct connection, or a punched path for one.
-    Opened,
-    /// Both peers did as agreed, and no packet passed.
-    Missed,
-    /// The peers did not agree.
-    Failed,
-}
-
 /// What comparing histories with peers comes to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Recall {
@@ -89,4 +37,10 @@ pub enum Recall {
     Answered,
     /// Delivered a message that gossip had missed.
     Recovered,
+}
+
+impl PunchCounter for Metrics {
+    fn punched(&mut self, method: PunchMethod, outcome: PunchOutcome) {
+        Metrics::punched(self, method, outcome);
+    }
 }

@@ -18,12 +18,14 @@ pub(crate) mod recovery_code;
 pub(crate) mod relation;
 mod role;
 pub(crate) mod roster_name;
-pub(crate) mod spans;
 pub(crate) mod spelling;
 pub(crate) mod timestamp;
 pub(crate) mod words;
 
 use std::{fmt, str::FromStr, sync::Arc};
+
+pub use warren_base::spelling::{is_invisible, unprintable};
+pub(crate) use warren_gossip::internal::spans;
 
 pub(crate) use self::offline_after::OfflineAfter;
 pub use self::{
@@ -33,7 +35,6 @@ pub use self::{
     message::MessageId,
     names::{MuteError, PeerName, PeerNameError},
     role::Role,
-    spelling::is_invisible,
     timestamp::Timestamp,
 };
 pub(crate) use self::{
@@ -147,13 +148,6 @@ impl fmt::Display for NameError {
 }
 
 impl std::error::Error for NameError {}
-
-/// Characters that could move a terminal's cursor, hide text or reverse it: control characters, and the bidirectional
-/// and invisible formatting characters.
-pub fn unprintable(c: char) -> bool {
-    c.is_control()
-        || matches!(c, '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}')
-}
 
 fn check(what: &'static str, word: &str, most: usize, bad: impl Fn(char) -> bool) -> Result<(), NameError> {
     if word.is_empty() {

@@ -15,12 +15,12 @@ pub mod api {
             MailCommand, MailEvent, MailState, OpenChannel, PeerInfo, Picture, Requests, RoomInfo,
             SnapshotRequest, Stats, Transfer, TransferState, TunnelCommand, WhoAmI, next_snapshot_request,
         },
-        net::{
-            named_hosts::{Health, HostError, HostKind, HostState, NamedHost},
-            nat::{
-                report::{NatInfo, NatSummary, Reachability, RouterReport, StunCounts, Support, quic_addr},
-                uplink_report::{UplinkInfo, UplinkState},
-            },
+    };
+    pub use warren_net::internal::{
+        named_hosts::{Health, HostError, HostKind, HostState, NamedHost},
+        nat::{
+            report::{NatInfo, NatSummary, Reachability, RouterReport, StunCounts, Support, quic_addr},
+            uplink_report::{UplinkInfo, UplinkState},
         },
     };
 }
@@ -51,45 +51,46 @@ pub mod config {
             IdentitySource, Kept, MailConfig, MqttConfig, MqttUser, OptionChanges, Port, Service,
             TunnelConfig, control_dirs, dialable,
         },
-        net::{
-            discovery::dht_query::DhtNetwork,
-            relay::settings::RelayLimits,
-            server_name::{NameError as ServerNameError, ServerName},
-        },
+    };
+    pub use warren_net::internal::{
+        discovery::dht_query::DhtNetwork,
+        relay::settings::RelayLimits,
+        server_name::{NameError as ServerNameError, ServerName},
     };
 }
 
 pub mod connections {
-    pub use crate::{engine::peering::Connections, net::scope::peer_of};
+    pub use crate::engine::peering::Connections;
+    pub use warren_net::internal::scope::peer_of;
 
     pub mod access {
-        pub use crate::net::connections::access::AccessLists;
+        pub use warren_net::internal::connections::access::AccessLists;
     }
 
     pub mod address_book {
-        pub use crate::net::connections::address_book::{Book, Count, Source};
+        pub use warren_net::internal::connections::address_book::{Book, Count, Source};
 
         pub mod file {
-            pub use crate::net::connections::address_book::file::{
+            pub use warren_net::internal::connections::address_book::file::{
                 Contents, SaveSchedule, SavedPeer, from_text, load, save, to_text,
             };
         }
 
         pub mod store {
-            pub use crate::net::connections::address_book::store::Store;
+            pub use warren_net::internal::connections::address_book::store::Store;
         }
     }
 
     pub mod admission {
-        pub use crate::net::connections::admission::{Admission, Denied};
+        pub use warren_net::internal::connections::admission::{Admission, Denied};
     }
 
     pub mod bootstrap {
-        pub use crate::net::connections::bootstrap::BootstrapPeers;
+        pub use warren_net::internal::connections::bootstrap::BootstrapPeers;
     }
 
     pub mod browsers {
-        pub use crate::net::{connections::browsers::BrowserAddresses, scope::is_for_browsers};
+        pub use warren_net::internal::{connections::browsers::BrowserAddresses, scope::is_for_browsers};
     }
 
     pub mod candidates {
@@ -97,11 +98,11 @@ pub mod connections {
     }
 
     pub mod checks {
-        pub use crate::net::connections::checks::{Checked, Checks, NetworkWatch};
+        pub use warren_net::internal::connections::checks::{Checked, Checks, NetworkWatch};
     }
 
     pub mod dial_error {
-        pub use crate::net::connections::dial_error::{
+        pub use warren_net::internal::connections::dial_error::{
             describe, detail, host_error, is_missing_family, is_permanent, outcome,
         };
     }
@@ -123,24 +124,26 @@ pub mod connections {
     pub mod pruning {
         #[cfg(not(test))]
         pub use crate::compat::v0_2::subsystems::spare;
-        pub use crate::net::connections::pruning::{Link, PeerValue, PruneVerdict, displaced, verdict};
+        pub use warren_net::internal::connections::pruning::{
+            Link, PeerValue, PruneVerdict, displaced, verdict,
+        };
     }
 
     pub mod same_key {
-        pub use crate::net::connections::same_key::{Event, SameKey};
+        pub use warren_net::internal::connections::same_key::{Event, SameKey};
     }
 
     pub mod table {
-        pub use crate::net::connections::table::ConnectionTable;
+        pub use warren_net::internal::connections::table::ConnectionTable;
     }
 }
 
 pub mod discovery {
     #[cfg(all(feature = "mainline", any(test, feature = "fuzzing")))]
-    pub use crate::net::discovery::mainline_answers;
+    pub use warren_net::internal::discovery::mainline_answers;
 
     pub mod hearsay {
-        pub use crate::net::discovery::hearsay::Hearsay;
+        pub use warren_net::internal::discovery::hearsay::Hearsay;
     }
 
     #[cfg(feature = "kad")]
@@ -151,22 +154,20 @@ pub mod discovery {
 
     #[cfg(feature = "mdns")]
     pub mod mdns {
-        pub use crate::net::discovery::mdns::{Behaviour, Event};
+        pub use warren_net::internal::discovery::mdns::{Behaviour, Event};
     }
 
     pub mod own_addresses {
-        pub use crate::net::own_addresses::{OwnAddresses, rank};
+        pub use warren_net::internal::own_addresses::{OwnAddresses, rank};
     }
 
     pub mod rendezvous {
-        pub use crate::{
-            engine::rendezvous::Rendezvous,
-            net::discovery::dht_query::{DhtQuery, RoomKey},
-        };
+        pub use crate::engine::rendezvous::Rendezvous;
+        pub use warren_net::internal::discovery::dht_query::{DhtQuery, RoomKey};
     }
 
     pub mod scope {
-        pub use crate::net::scope::{
+        pub use warren_net::internal::scope::{
             Networks, Prefix, PrefixError, ip_of, is_circuit, is_local, is_public, is_quic,
             is_transport_address, next_hop, relay_of,
         };
@@ -256,7 +257,7 @@ pub mod features {
 }
 
 pub mod files {
-    pub use crate::base::files::{make_private_dir, open, read_any, remove_leftovers, write_atomically};
+    pub use warren_base::files::{make_private_dir, open, read_any, remove_leftovers, write_atomically};
 }
 
 pub mod identity {
@@ -284,16 +285,9 @@ pub mod limits {
             transfers::limits::*,
             tunnels::limits::*,
         },
-        net::{
-            connections::limits::*,
-            discovery::{kademlia::limits::*, limits::*},
-            gossip::limits::*,
-            limits::*,
-            nat::{autonat::limits::*, hole_punch::limits::*, limits::*},
-            relay::limits::*,
-            transport::limits::*,
-        },
     };
+
+    pub use crate::compat::crate_limits::*;
 }
 
 pub mod logs {
@@ -308,7 +302,7 @@ pub mod mail {
 }
 
 pub mod mesh {
-    pub use crate::net::gossip::{
+    pub use warren_gossip::{
         Action, Behaviour, Event, Message, MessageId, PublishError, RawMessage, Received, Router, TopicId,
         message_id,
     };
@@ -321,111 +315,117 @@ pub mod metrics {
 }
 
 pub mod nat {
-    pub use crate::net::nat::{Action, Event, Traversal, View};
+    pub use warren_net::internal::nat::{Action, Event, Traversal, View};
 
     pub mod autonat {
-        pub use crate::net::nat::autonat::{AutoNat, DIAL_BACK, DIAL_REQUEST, Event};
+        pub use warren_net::internal::nat::autonat::{AutoNat, DIAL_BACK, DIAL_REQUEST, Event};
 
         pub mod client {
-            pub use crate::net::nat::autonat::client::{Client, Test, TestOutcome};
+            pub use warren_net::internal::nat::autonat::client::{Client, Test, TestOutcome};
         }
 
         pub mod exchange {
-            pub use crate::net::nat::autonat::exchange::{
+            pub use warren_net::internal::nat::autonat::exchange::{
                 PendingRequest, confirm_nonce, read_nonce, reject, request_dial,
             };
         }
 
         pub mod server {
-            pub use crate::net::nat::autonat::server::{DialPolicy, DialTarget, Server};
+            pub use warren_net::internal::nat::autonat::server::{DialPolicy, DialTarget, Server};
         }
     }
 
     pub mod hole_punch {
-        pub use crate::net::nat::hole_punch::{Agreement, Event, HolePunch};
+        pub use warren_net::internal::nat::hole_punch::{Agreement, Event, HolePunch};
 
         pub mod dcutr {
-            pub use crate::net::nat::hole_punch::dcutr::{Error, PROTOCOL, initiate, respond, retry};
+            pub use warren_net::internal::nat::hole_punch::dcutr::{
+                Error, PROTOCOL, initiate, respond, retry,
+            };
         }
 
         pub mod udp {
             #[cfg(feature = "stun")]
-            pub use crate::net::nat::hole_punch::udp::{
+            pub use warren_net::internal::nat::hole_punch::udp::{
                 Agreement, Error, Nat, PROTOCOL, Part, Plan, PlanKind, PunchToken, PunchedPath, execute,
                 initiate, respond,
             };
-            pub use crate::net::nat::hole_punch::udp::{IS_BUILT, Punched, UdpPunch};
+            pub use warren_net::internal::nat::hole_punch::udp::{IS_BUILT, Punched, UdpPunch};
 
             #[cfg(feature = "stun")]
             pub mod plan {
-                pub use crate::net::nat::hole_punch::udp::plan::{Nat, Part, Plan, PlanKind, plan};
+                pub use warren_net::internal::nat::hole_punch::udp::plan::{Nat, Part, Plan, PlanKind, plan};
             }
         }
     }
 
     pub mod portmap {
         #[cfg(feature = "portmap")]
-        pub use crate::net::nat::portmap::{Config, Method, PortMapper, Protocol, RequestedMapping};
-        pub use crate::net::nat::portmap::{Event, PortMapping, probe};
+        pub use warren_net::internal::nat::portmap::{
+            Config, Method, PortMapper, Protocol, RequestedMapping,
+        };
+        pub use warren_net::internal::nat::portmap::{Event, PortMapping, probe};
     }
 
     pub mod stun {
         #[cfg(any(test, feature = "fuzzing"))]
         #[cfg(feature = "stun")]
-        pub use crate::net::nat::stun::framed;
+        pub use warren_net::internal::nat::stun::framed;
         #[cfg(feature = "stun")]
-        pub use crate::net::nat::stun::{ChangeRequest, Family, ServerName};
-        pub use crate::net::nat::stun::{Event, StunService};
+        pub use warren_net::internal::nat::stun::{ChangeRequest, Family, ServerName};
+        pub use warren_net::internal::nat::stun::{Event, StunService};
 
         #[cfg(feature = "stun")]
         pub mod block {
-            pub use crate::net::nat::stun::block::Block;
+            pub use warren_net::internal::nat::stun::block::Block;
         }
 
         #[cfg(feature = "stun")]
         pub mod client {
-            pub use crate::net::nat::stun::client::{
+            pub use warren_net::internal::nat::stun::client::{
                 Client, ClientCounters, Depth, Event, ServerFailure, Target, Transmit,
             };
         }
 
         #[cfg(feature = "stun")]
         pub mod driver {
-            pub use crate::net::nat::stun::driver::{
+            pub use warren_net::internal::nat::stun::driver::{
                 Config, Counters, Error, Event, Handle, NamedServers, Serve, new,
             };
         }
 
         #[cfg(feature = "stun")]
         pub mod schedule {
-            pub use crate::net::nat::stun::schedule::Schedule;
+            pub use warren_net::internal::nat::stun::schedule::Schedule;
         }
 
         #[cfg(feature = "stun")]
         pub mod server {
-            pub use crate::net::nat::stun::server::{OutboundResponse, Server, ServerCounters, ServerSocket};
+            pub use warren_net::internal::nat::stun::server::{
+                OutboundResponse, Server, ServerCounters, ServerSocket,
+            };
         }
 
         #[cfg(feature = "stun")]
         pub mod service {
-            pub use crate::net::nat::stun::service::{Event, StunService};
+            pub use warren_net::internal::nat::stun::service::{Event, StunService};
         }
 
         #[cfg(feature = "stun")]
         pub mod survey {
-            pub use crate::net::nat::stun::survey::socket;
+            pub use warren_net::internal::nat::stun::survey::socket;
         }
 
         #[cfg(feature = "stun")]
         pub mod verdict {
-            pub use crate::net::nat::stun::verdict::{
+            pub use warren_net::internal::nat::stun::verdict::{
                 Allocation, Evidence, FilterTest, Filtering, Mapping, Observation, UnknownReason, Verdict,
             };
         }
     }
 
     pub mod uplinks {
-        pub use crate::net::nat::uplinks::{UplinkChange, Uplinks};
+        pub use warren_net::internal::nat::uplinks::{UplinkChange, Uplinks};
     }
 }
 
@@ -451,22 +451,22 @@ pub mod program {
 }
 
 pub mod relay {
-    pub use crate::net::relay::{Attestor, HOP, STOP};
+    pub use warren_net::internal::relay::{Attestor, HOP, STOP};
 
     pub mod attestation {
-        pub use crate::net::relay::attestation::{Attestor, PROTOCOL, request, respond};
+        pub use warren_net::internal::relay::attestation::{Attestor, PROTOCOL, request, respond};
     }
 
     pub mod client {
-        pub use crate::net::relay::client::{Behaviour, Error, Event, Transport, new};
+        pub use warren_net::internal::relay::client::{Behaviour, Error, Event, Transport, new};
     }
 
     pub mod reservations {
-        pub use crate::net::relay::reservations::{ReservationAction, Reservations};
+        pub use warren_net::internal::relay::reservations::{ReservationAction, Reservations};
     }
 
     pub mod server {
-        pub use crate::net::relay::server::{Behaviour, Event, Standing};
+        pub use warren_net::internal::relay::server::{Behaviour, Event, Standing};
     }
 }
 

@@ -138,7 +138,7 @@ impl Handle {
                 stop,
                 snapshots,
                 event_bus,
-                faults: FaultList::default(),
+                faults: crate::base::fault_list(),
                 is_operator: false,
                 may_grant: false,
                 is_limited: false,

@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use heapless::LinearMap;
 use sha2::{Digest, Sha256};
+use warren_net::internal::released::KeyOf;
 
 use crate::{
     base::{
@@ -308,9 +309,8 @@ impl Rendezvous {
     }
 }
 
-impl RoomKey {
-    /// SHA-256 of `warren-room:` and the room's name.
-    pub fn new(room: &Room) -> Self {
+impl KeyOf<Room> for RoomKey {
+    fn key_of(room: &Room) -> RoomKey {
         RoomKey(Sha256::new_with_prefix(b"warren-room:").chain_update(room.as_str()).finalize().into())
     }
 }

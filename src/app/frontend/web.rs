@@ -123,7 +123,7 @@ impl WebServer {
     /// # Errors
     /// The address is in use or not of this machine, or there are no random numbers for a token.
     pub fn open(addr: SocketAddr, token: Option<&Path>) -> io::Result<Self> {
-        let faults = FaultList::default();
+        let faults = crate::base::fault_list();
         Self::open_for(addr, token, &faults).map(|server| Self { own_faults: Some(faults), ..server })
     }
 

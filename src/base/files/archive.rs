@@ -12,14 +12,13 @@
 //! of 128, it takes back the file before it. warren 0.3 refuses an archive that has either.
 
 use std::{
-    fs::{self, File},
+    fs,
     io::{self, BufRead},
-    os::{fd::AsFd, unix::ffi::OsStrExt},
+    os::unix::ffi::OsStrExt,
     path::Path,
 };
 
-use rustix::fs::{Mode, OFlags};
-
+pub(crate) use super::open_in;
 use super::{exceptions::Reason, os_text, traits::Traits};
 
 /// Bytes of an entry before its path.
@@ -79,12 +78,6 @@ impl Head {
             path,
         }))
     }
-}
-
-/// Opens one name in a folder, unless it is a link. A path that is opened in such steps does not lead out of its folder.
-pub(crate) fn open_in(folder: impl AsFd, name: &[u8], flags: OFlags) -> rustix::io::Result<File> {
-    let flags = flags | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
-    rustix::fs::openat(folder, name, flags, Mode::RUSR | Mode::WUSR).map(File::from)
 }
 
 /// The last name of a path, also of one that ends with `.` or `..`. Empty for the root. A byte that is not UTF-8 becomes `%E9`.

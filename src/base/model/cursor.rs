@@ -18,6 +18,7 @@ mod skipped;
 use std::{fmt, str::FromStr};
 
 use libp2p::PeerId;
+pub(crate) use warren_gossip::internal::spans::Place;
 
 use self::floors::Floors;
 pub(crate) use self::skipped::{Skipped, SkippedRange};
@@ -25,15 +26,6 @@ use super::{Timestamp, dating::Steady, limits};
 
 /// 62 bits of a peer ID, too many to find a second key with them. The lowest two are 0, for users to tell classes apart.
 pub(crate) type Author = u64;
-
-/// Where a line stands in what its author has said in a room.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Place {
-    /// The timestamp at which the author began to count, anew when it joins and at its first line. 0: the author does not count.
-    pub(crate) run: u64,
-    /// Of lines, from 0.
-    pub(crate) number: u32,
-}
 
 /// The point behind a line.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -103,42 +95,6 @@ pub(crate) struct CursorError(String);
 /// The last bytes, which are random in each kind of peer ID.
 pub(crate) fn author_of(peer: &PeerId) -> Author {
     peer.as_ref().digest().last_chunk().map_or(0, |bytes| u64::from_le_bytes(*bytes) << 2)
-}
-
-impl Place {
-    /// A time just before the first line of its run.
-    pub(crate) fn began(self) -> Timestamp {
-        Timestamp::from_ms(self.run >> 16).previous()
-    }
-
-    /// The place so many lines later.
-    pub(crate) fn after(self, lines: u32) -> Place {
-        Place { number: self.number.saturating_add(lines), ..self }
-    }
-
-    /// The place so many lines earlier.
-    pub(crate) fn before(self, lines: u32) -> Place {
-        Place { number: self.number.saturating_sub(lines), ..self }
-    }
-
-    /// Whether both have numbers of one run.
-    pub(crate) fn shares_run(self, other: Place) -> bool {
-        self.run != 0 && self.run == other.run
-    }
-
-    pub(crate) fn encode(self) -> Vec<u8> {
-        [&self.run.to_be_bytes()[..], &self.number.to_be_bytes()].concat()
-    }
-
-    /// Any other length than 12 bytes stands for no place.
-    pub(crate) fn decode(bytes: &[u8]) -> Place {
-        match bytes.split_first_chunk() {
-            Some((run, &[a, b, c, d])) if *run != [0; 8] => {
-                Place { run: u64::from_be_bytes(*run), number: u32::from_be_bytes([a, b, c, d]) }
-            }
-            _ => Place::default(),
-        }
-    }
 }
 
 impl Position {

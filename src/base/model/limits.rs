@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+pub use warren_base::limits::COMMAND_WORD_BYTES;
+pub(crate) use warren_gossip::internal::limits::SPANS;
+
 /// Rooms a node may be in at once. Each costs a mesh, so a heartbeat's work grows with it.
 pub const ROOMS: usize = 64;
 
@@ -19,12 +22,6 @@ pub const SUBJECT_BYTES: usize = 256;
 
 /// Members remembered per room.
 pub const MEMBERS: usize = 512;
-
-/// Bytes of a room, a nickname, a peer ID or an address in a JSON command. An address through a relay has some 300.
-pub const COMMAND_WORD_BYTES: usize = 1024;
-
-/// Bytes of a DNS name, RFC 1035, section 2.3.4.
-pub(crate) const HOST_NAME_BYTES: usize = 253;
 
 /// Addresses in an invitation: the best ones.
 pub const INVITATION_ADDRESSES: usize = 4;
@@ -59,14 +56,6 @@ pub(crate) const CURSOR_AUTHORS: usize = MEMBERS;
 
 /// Characters of a position as text, with the space before it.
 pub(crate) const CURSOR_WORD_CHARS: usize = 60;
-
-/// Separate ranges of one author's lines that are noted for acknowledgements, at 8 bytes each. Each lost connection can add one,
-/// until the history fills the hole.
-pub(crate) const SPANS: usize = 16;
-
-/// The same for lines that wait for their turn. A peer that compares by time sends the messages of one millisecond in any
-/// order, so every second one of the 5,000 that it compares may be missing for a moment.
-pub(crate) const WAITING_SPANS: usize = 2500 + SPANS;
 
 /// Retained values may take `--keep-bytes` less a quarter, or less these bytes. A router then has 3 MB for them, of which an MQTT
 /// server holds a copy. A machine with 512 MB has 12 MB or more: 2,800 values that a private room pads to 4 kB.

@@ -1,17 +1,12 @@
 //! Values as people type and paste them. Options, files, UCI, the terminal and JSON share the one reader of each kind
 //! that is here. The wire and state files have one form, and do not come here. Pure.
 
-use std::{
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
-    time::Duration,
-};
+use std::{net::SocketAddr, time::Duration};
 
-use libp2p::{Multiaddr, PeerId};
+use libp2p::PeerId;
+pub(crate) use warren_base::spelling::*;
 
-use super::{limits, unprintable};
-
-/// The port of a peer whose address has none.
-pub(crate) const PEER_PORT: u16 = 4001;
+use super::limits;
 
 /// The names of each unit, without the `s` of a plural, and its bytes or milliseconds.
 const SIZES: &[(&str, u64)] = &[
@@ -30,32 +25,6 @@ const TIMES: &[(&str, u64)] = &[
     ("w wk week", 7 * 86_400_000),
     ("y yr year", 365 * 86_400_000),
 ];
-
-pub(crate) fn is_quote(c: char) -> bool {
-    matches!(c, '"' | '\'' | '`' | '«' | '»' | '‘'..='‟' | '‹' | '›' | '「' | '」')
-}
-
-/// A value without invisible characters, and without the blanks, quotes, brackets, Markdown and full stop around it.
-pub(crate) fn bare(text: &str) -> String {
-    let mut visible = String::new();
-    text.chars().filter(|c| c.is_control() || !is_invisible(*c)).for_each(|c| visible.push(c));
-    let mut text = visible.as_str();
-    let is_edge = |c: char| c.is_whitespace() || is_quote(c);
-    loop {
-        text = text.trim_start_matches(is_edge).trim_end_matches(|c| is_edge(c) || ".,;".contains(c));
-        let inside = text.get(1..text.len().max(1) - 1).unwrap_or_default();
-        text = match text.as_bytes() {
-            [b'<', .., b'>'] | [b'(', .., b')'] | [b'*', .., b'*'] | [b'_', .., b'_'] => inside,
-            [b'[', .., b']'] if inside.parse::<Ipv6Addr>().is_err() => inside,
-            _ => return text.into(),
-        };
-    }
-}
-
-/// A [`bare`] word in small letters.
-pub(crate) fn keyword(text: &str) -> String {
-    bare(text).to_ascii_lowercase()
-}
 
 /// What an error quotes of a value. The beginning of an oversized one is too short to give a secret away.
 pub(crate) fn shortened(text: &str) -> String {
@@ -158,40 +127,6 @@ pub(crate) fn peer(text: &str) -> Option<PeerId> {
     (is_one && id.len() <= limits::PEER_ID_CHARS).then(|| id.parse().ok())?
 }
 
-/// `HOST`, `HOST:PORT`, `[IPv6]:PORT`, `:PORT` with an empty host, or a URL without TLS. The port is not read yet.
-pub(crate) fn host_and_port(text: &str) -> Option<(String, Option<String>)> {
-    let text = bare(text);
-    let text = match text.split_once("://") {
-        Some((scheme, rest)) => {
-            let is_known = ["http", "ws", "tcp", "udp", "quic", "mqtt", "stun"].contains(&&*keyword(scheme));
-            rest.split(['/', '#']).next().filter(|_| is_known)?
-        }
-        None => text.trim_end_matches('/'),
-    };
-    let is_ipv6 = |host: &str| host.split('%').next().is_some_and(|ip| ip.parse::<Ipv6Addr>().is_ok());
-    let (host, port) = match text.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
-        Some((host, "")) if is_ipv6(host) => (host, None),
-        Some((host, port)) if is_ipv6(host) => (host, Some(port.strip_prefix(':')?)),
-        _ if is_ipv6(text) => (text, None),
-        _ => text.split_once(':').map_or((text, None), |(host, port)| (host.trim(), Some(port))),
-    };
-    let is_name = host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
-    let is_host = host.len() <= limits::HOST_NAME_BYTES && (is_name || host == "*" || is_ipv6(host));
-    is_host.then(|| (host.into(), port.map(|port| port.trim().into())))
-}
-
-/// Decodes `%20`.
-pub(crate) fn decode_percent(word: &str) -> Option<String> {
-    let mut parts = word.split('%');
-    let mut bytes = parts.next()?.as_bytes().to_vec();
-    for part in parts {
-        let byte = part.get(..2).filter(|hex| hex.bytes().all(|digit| digit.is_ascii_hexdigit()))?;
-        bytes.push(u8::from_str_radix(byte, 16).ok()?);
-        bytes.extend_from_slice(&part.as_bytes()[2..]);
-    }
-    String::from_utf8(bytes).ok()
-}
-
 /// An IP address and a port. Without a host it is on loopback, so that nothing is opened by mistake.
 pub(crate) fn socket(text: &str) -> Option<SocketAddr> {
     // Only this form has the number of a zone.
@@ -200,73 +135,6 @@ pub(crate) fn socket(text: &str) -> Option<SocketAddr> {
         let (host, port) = port.as_ref().map_or(("", &host), |port| (&host, port));
         Some(SocketAddr::new(ip(if host.is_empty() { "localhost" } else { host })?, port.parse().ok()?))
     })
-}
-
-fn ip(host: &str) -> Option<IpAddr> {
-    match &*keyword(host) {
-        "localhost" => Some(Ipv4Addr::LOCALHOST.into()),
-        "" | "*" => Some(Ipv4Addr::UNSPECIFIED.into()),
-        _ => host.parse().ok(),
-    }
-}
-
-/// A multiaddr in any letter case, or what [`host_and_port`] takes, perhaps with `/p2p/PEER` behind it. The latter is
-/// TCP unless its scheme says otherwise, and a port alone is on all interfaces.
-///
-/// # Errors
-/// The cause, without the value.
-pub(crate) fn multiaddr(text: &str) -> Result<Multiaddr, String> {
-    if text.len() > limits::COMMAND_WORD_BYTES {
-        return Err(format!("it has more than {} bytes", limits::COMMAND_WORD_BYTES));
-    }
-    let mut text = bare(text);
-    if let Ok(addr) = text.parse() {
-        return Ok(addr);
-    }
-    let (host, peer) = text.split_at(text.to_ascii_lowercase().find("/p2p/").unwrap_or(text.len()));
-    if let Some(host) = spelled_out(host)? {
-        text = host + peer;
-    }
-    let mut addr = String::new();
-    let mut has_case = false;
-    for part in text.split('/').map(str::trim).filter(|part| !part.is_empty()) {
-        let part = if has_case { part.into() } else { part.to_ascii_lowercase() };
-        has_case = ["p2p", "ipfs", "certhash", "ip6zone"].contains(&part.as_str());
-        addr = addr + "/" + &part;
-    }
-    if addr.is_empty() { "/" } else { &addr }.parse().map_err(|e| format!("{e}"))
-}
-
-/// The multiaddr of a host and a port. `None`: the text is something else.
-fn spelled_out(text: &str) -> Result<Option<String>, &'static str> {
-    let Some((host, port)) = host_and_port(text).filter(|_| !text.is_empty()) else { return Ok(None) };
-    let is_number = |word: &str| word.parse::<u16>().is_ok();
-    let (host, port) = match (port, host.rsplit_once(':')) {
-        (Some(port), _) => (host.as_str(), port),
-        (None, _) if is_number(&host) => ("", host.clone()),
-        (None, Some((ip, end)))
-            if !text.contains('[') && is_number(end) && ip.parse::<Ipv6Addr>().is_ok() =>
-        {
-            return Err("its last number may be a port; put the IPv6 address in [ ]");
-        }
-        (None, _) if host.contains(['.', ':']) || ip(&host).is_some() => {
-            (host.as_str(), PEER_PORT.to_string())
-        }
-        // More likely the name of a room or a peer.
-        (None, _) => return Err("a name without a dot needs its port"),
-    };
-    let (host, zone) = host.split_once('%').unwrap_or((host, ""));
-    let host = match ip(host) {
-        Some(ip) => Multiaddr::from(ip).to_string(),
-        None if host.rsplit('.').next().is_some_and(is_number) => return Err("it has no valid IP address"),
-        None => ["/dns/", host].concat(),
-    };
-    let [before, after] = match keyword(text).split_once("://") {
-        Some(("udp" | "quic", _)) => ["/udp/", "/quic-v1"],
-        Some(("ws", _)) => ["/tcp/", "/ws"],
-        _ => ["/tcp/", ""],
-    };
-    Ok(Some([if zone.is_empty() { "" } else { "/ip6zone/" }, zone, &host, before, &port, after].concat()))
 }
 
 /// A warning if a name looks like another one, which may be meant. Somebody may be in a room of either name, so it stays.
@@ -311,17 +179,6 @@ fn composed(letter: char, accent: char) -> Option<char> {
     };
     let small = small.chars().nth(letters.find(letter.to_ascii_lowercase())?)?;
     Some(char::from(small as u8 - if letter.is_ascii_uppercase() { 0x20 } else { 0 }))
-}
-
-/// Unicode's `Default_Ignorable_Code_Point`, control characters, and the empty Braille pattern.
-pub fn is_invisible(c: char) -> bool {
-    let is_ignorable = matches!(
-        c,
-        '\u{ad}' | '\u{34f}' | '\u{61c}' | '\u{115f}' | '\u{1160}' | '\u{17b4}' | '\u{17b5}' | '\u{180b}'..='\u{180f}'
-            | '\u{3164}' | '\u{fe00}'..='\u{fe0f}' | '\u{ffa0}' | '\u{fff0}'..='\u{fffb}' | '\u{1bca0}'..='\u{1bca3}'
-            | '\u{1d173}'..='\u{1d17a}' | '\u{e0000}'..='\u{e0fff}'
-    );
-    is_ignorable || unprintable(c) || c == '\u{2800}'
 }
 
 #[cfg(test)]

@@ -18,6 +18,11 @@ const PLAUSIBLE_MS: u64 = 1_793_491_200_000;
 pub(crate) const LAST_PLAUSIBLE_MS: u64 = 4_102_444_800_000;
 
 impl Timestamp {
+    /// Returns a time just before the first message of a run, whose ID is the timestamp at which it began.
+    pub(crate) fn before_run(run: u64) -> Self {
+        Timestamp::from_ms(run >> 16).previous()
+    }
+
     /// Later than all others.
     pub(crate) const END: Self = Self(u64::MAX);
 

@@ -1,6 +1,6 @@
 //! The methods of a node's subsystems that had a frozen type in their signature.
 
-use std::{collections::BTreeSet, time::Instant};
+use std::{collections::BTreeSet, path::PathBuf, time::Instant};
 
 use async_channel::Sender;
 use libp2p::{Multiaddr, PeerId, identify, identity::Keypair, swarm::ConnectionId};
@@ -26,35 +26,25 @@ use crate::{
     net::{
         connections::{
             access::AccessLists,
-            address_book::{Book, store::Store},
             pruning::{self, Link, PruneVerdict},
-            table::ConnectionTable,
         },
-        introduction::Introduction,
-        nat::{
-            Action, Traversal, View,
-            autonat::AutoNat,
-            hole_punch::HolePunch,
-            portmap::PortMapping,
-            stun::{self, StunService},
-            uplinks::Uplinks,
-        },
+        nat,
         protocols::Streams,
-        transport::{Datagrams, Side},
+        released::NodeConfig,
     },
 };
 
-impl AccessLists {
-    /// As the configuration says.
-    pub fn new(config: &Config) -> Self {
-        settings::access(&config.to_live())
+impl NodeConfig for Config {
+    fn access_lists(&self) -> AccessLists {
+        settings::access(&self.to_live())
     }
-}
 
-impl Store {
-    /// Fills the book from its file, and returns the peers to dial.
-    pub fn open(config: &Config, book: &mut Book, now: Instant) -> (Self, Vec<PeerId>) {
-        Self::load(settings::connections(&config.to_live()).book_file, book, now, &Default::default())
+    fn book_file(&self) -> Option<PathBuf> {
+        settings::connections(&self.to_live()).book_file.map(PathBuf::from)
+    }
+
+    fn with_nat_settings<T>(&self, call: impl FnOnce(&nat::Settings<'_>) -> T) -> T {
+        call(&settings::nat(&self.to_live()))
     }
 }
 
@@ -79,14 +69,7 @@ impl Connections {
 
     /// Identify has received information from a peer, over this connection.
     pub fn on_identified(&mut self, peer: PeerId, id: ConnectionId, info: &identify::Info, now: Instant) {
-        self.on_introduced(peer, id, &introduction(info), now);
-    }
-}
-
-impl ConnectionTable {
-    /// The relays through which peers are connected.
-    pub fn relays(&self) -> BTreeSet<PeerId> {
-        self.relays_in_use().iter().copied().collect()
+        self.on_introduced(peer, id, &info.into(), now);
     }
 }
 
@@ -94,73 +77,6 @@ impl ConnectionTable {
 pub fn spare(links: &[Link], rooms: &[BTreeSet<PeerId>], now: Instant) -> PruneVerdict {
     let rooms: Vec<_> = rooms.iter().map(|room| room.iter().copied().collect()).collect();
     pruning::surplus(links, &rooms, now)
-}
-
-impl Traversal {
-    /// As the configuration says.
-    pub fn new(config: &Config, key: &Keypair, side: Option<Side>, streams: &Streams) -> Self {
-        Self::from_settings(&settings::nat(&config.to_live()), key, side, streams, &Default::default())
-    }
-}
-
-impl AutoNat {
-    /// As the configuration says.
-    pub fn new(config: &Config, key: &Keypair, streams: &Streams) -> Self {
-        Self::from_settings(&settings::nat(&config.to_live()), key, streams, &Default::default())
-    }
-
-    /// A peer may be a server.
-    pub fn on_identified(&mut self, peer: PeerId, info: &identify::Info, view: &View<'_>) {
-        self.on_introduced(peer, &introduction(info), view);
-    }
-}
-
-fn introduction(info: &identify::Info) -> Introduction {
-    let identify::Info { agent_version, listen_addrs, protocols, .. } = info.clone();
-    Introduction { agent_version, listen_addrs, protocols, is_metered: false }
-}
-
-impl PortMapping {
-    /// As the configuration says.
-    pub fn new(config: &Config, streams: &Streams) -> Self {
-        Self::from_settings(&settings::nat(&config.to_live()), None, streams)
-    }
-}
-
-impl StunService {
-    /// As the configuration says.
-    pub fn new(config: &Config, datagrams: Option<Datagrams>, streams: &Streams) -> Self {
-        Self::from_settings(&settings::nat(&config.to_live()), datagrams, streams)
-    }
-
-    /// Handles an event of [`Self::next`].
-    pub fn on_event(
-        &mut self,
-        event: stun::Event,
-        hole_punch: &mut HolePunch,
-        view: &View<'_>,
-        actions: &mut Vec<Action>,
-    ) {
-        hole_punch.on_stun(&event, view);
-        self.record(event, actions);
-    }
-
-    /// Applies a configuration that was read again.
-    pub fn set_named_servers(&mut self, config: &Config) {
-        self.reconfigure(&settings::nat(&config.to_live()));
-    }
-}
-
-impl Uplinks {
-    /// As the configuration says.
-    pub fn of_node(config: &Config) -> Option<Self> {
-        Self::from_settings(&settings::nat(&config.to_live()), &Default::default())
-    }
-
-    /// Applies a configuration that was read again.
-    pub fn set_named(&mut self, config: &Config) {
-        self.reconfigure(&settings::nat(&config.to_live()));
-    }
 }
 
 impl PersistentClock {

@@ -367,7 +367,7 @@ impl Feed {
 
             let first = Position::new(
                 line.end.author,
-                post.place.began(),
+                Timestamp::before_run(post.place.run),
                 Place { number: number.unwrap_or(post.place.number), ..post.place },
             );
             self.enter_run(first);
@@ -444,8 +444,10 @@ impl Feed {
         let author = first.end.author;
         let mark = Mark { log: start_point.mark().log, offset };
         let read = self.cursor.position(author, post.place.run).copied();
-        let mut position =
-            Position { mark, ..read.unwrap_or(Position::new(author, post.place.began(), post.place)) };
+        let mut position = Position {
+            mark,
+            ..read.unwrap_or(Position::new(author, Timestamp::before_run(post.place.run), post.place))
+        };
         position.next.number = position.next.number.max(post.place.number);
         // A position just behind the run says that the reader was told of the crash. So does a later run at another node,
         // if the cursor may have lost that position.

@@ -10,6 +10,7 @@ use crate::{
         connections::table::{ConnectedPeer, ConnectionTable},
         named_hosts::NamedHost,
         nat::{report::Reachability, uplink_report::UplinkInfo},
+        released::DescribePeer,
     },
 };
 
@@ -123,20 +124,16 @@ pub struct Stats {
     pub uptime: Duration,
 }
 
-impl ConnectionTable {
-    /// All connected peers, for frontends. `nick`: the nickname that a peer uses.
-    pub fn infos(&self, nick: impl Fn(&PeerId) -> Option<Nick>) -> Vec<PeerInfo> {
-        let info = |(peer, entry): (&PeerId, &ConnectedPeer)| PeerInfo {
-            peer: *peer,
-            nick: nick(peer),
+impl DescribePeer<Nick, PeerInfo> for ConnectionTable {
+    fn describe(peer: PeerId, entry: &ConnectedPeer, nick: Option<Nick>) -> PeerInfo {
+        PeerInfo {
+            peer,
+            nick,
             addrs: entry.connections.values().map(|connection| connection.given_addr().clone()).collect(),
             inbound: entry.inbound,
             is_relayed: entry.is_relayed(),
             rtt: entry.rtt,
             agent: entry.agent.clone(),
-        };
-        let mut infos: Vec<_> = self.peers.iter().map(info).collect();
-        infos.sort_by_key(|info| info.peer);
-        infos
+        }
     }
 }

@@ -85,7 +85,7 @@ impl Settings<'_> {
             mqtt_room: None,
             publish: &[],
             batch_texts: &[],
-            faults: FaultList::default(),
+            faults: crate::base::fault_list(),
         }
     }
 }

@@ -108,7 +108,7 @@ impl CommonSettings {
             private_rooms: None,
             name_notes: Default::default(),
             proxy: Default::default(),
-            faults: Default::default(),
+            faults: crate::base::fault_list(),
             identity: IdentitySource::Temporary,
             needs_key_file: false,
             identity_out: None,

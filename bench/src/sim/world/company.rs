@@ -346,7 +346,7 @@ impl World {
         self.close(node, self.plan.links.low, |link| link.outbound);
     }
 
-    /// As `src/net/connections/pruning.rs` of warren does it: those in the mesh and the young stay, then what this node dialled, then the old.
+    /// As `crates/net/src/connections/pruning.rs` of warren does it: those in the mesh and the young stay, then what this node dialled, then the old.
     fn thin_out(&mut self, node: NodeId) {
         let most = self.plan.links.high * limits::CONNECTIONS_LOW / limits::CONNECTIONS_HIGH;
         self.close(node, most, |_| true);

@@ -48,7 +48,7 @@ impl CursorFile {
         room: &Room,
     ) -> Result<(Self, Option<Cursor>), CtlError> {
         let path = os_text::decode(path);
-        let _watch = Watch::printing(&path);
+        let _watch = Watch::printing(&path, print_error);
         let was_there = store::exists(&path);
         let file = check_disk(&path).and_then(|()| open_locked(&path)).map_err(|e| failure(&path, &e))?;
         if !was_there {

@@ -1,4 +1,7 @@
+use std::net::{Ipv4Addr, Ipv6Addr};
+
 use fastrand::Rng;
+use libp2p::Multiaddr;
 
 use super::*;
 use crate::base::model::{PeerName, Room};

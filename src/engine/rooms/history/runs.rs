@@ -109,7 +109,9 @@ impl Run {
     pub(crate) fn head(&self) -> Post {
         // The age counts lines that are still held, and the time does not. The run must not seem to begin earlier.
         let run_age = self.said - self.began;
-        let time = self.time.max(self.place().began().ahead(Duration::from_millis(run_age.unsigned_abs())));
+        let time = self.time.max(
+            Timestamp::before_run(self.place().run).ahead(Duration::from_millis(run_age.unsigned_abs())),
+        );
         Post {
             said: Dating { at: self.said, is_exact: true, is_dated: false },
             run_age,

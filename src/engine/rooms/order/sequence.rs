@@ -295,7 +295,7 @@ impl Sequence {
         let from = match self.next {
             // A message that waited for a slow peer is older than an announcement that overtook it.
             Some(_) => self.latest.min(first.post.time).back(PUBLISH_PATIENCE),
-            None if is_settled => first.place.began(),
+            None if is_settled => Timestamp::before_run(first.place.run),
             None => Timestamp::default(),
         };
         is_urgent.then_some((from, is_gap))

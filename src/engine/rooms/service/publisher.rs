@@ -333,7 +333,7 @@ impl Publisher {
             header.version = seen.next(header.shown(time));
         }
         let run_age = now.saturating_duration_since(run.began);
-        if !run.place.began().ahead(run_age).is_near(time, limits::RUN_AGE_ERROR) {
+        if !Timestamp::before_run(run.place.run).ahead(run_age).is_near(time, limits::RUN_AGE_ERROR) {
             header.run_age = millis(run_age).max(1).cast_unsigned();
         }
         if body.is_said() {

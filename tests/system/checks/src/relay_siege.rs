@@ -53,7 +53,7 @@ const MOST_CIRCUITS: u64 = 64;
 const MOST_CONNECTIONS: u64 = 100 + RESERVATIONS + MOST_CIRCUITS;
 
 /// The most that the relay may grow by. Unit: kB. Half of what the limits allow a network, circuits full of what nobody
-/// reads (`RELAY_CIRCUITS` in `src/net/relay/limits.rs`), and its connections.
+/// reads (`RELAY_CIRCUITS` in `crates/net/src/relay/limits.rs`), and its connections.
 const GROWTH_KB: u64 = 48 * 1024;
 
 /// The part of its messages that the honest crowd should still get through. The machine is busy with the siege as well.
@@ -155,7 +155,7 @@ impl<'a> Siege<'a> {
             ("refused", &loot("refused")),
         ]);
         ensure!(now("connections") <= MOST_CONNECTIONS, "{name}: {} connections", now("connections"));
-        // One network gets half of what others left, see `src/net/relay/server/quota.rs`.
+        // One network gets half of what others left, see `crates/net/src/relay/server/quota.rs`.
         let most = |all: u64, honest: usize| honest as u64 + (all - honest as u64).div_ceil(2);
         let honest = HONEST + HOSTILE_PARTS * NEWCOMERS;
         ensure!(

@@ -1,7 +1,7 @@
 //! Confirms the lines of a node that is in a room only to send. Nobody can fetch lines from such a node after it has left, so
 //! its client waits until a *receiver* has them: a member that stays or reads. That wait is a *handover*.
 //!
-//! A receiver acknowledges lines as they arrive (`net/gossip/router/senders.rs`). Older versions, browsers and keepers do not,
+//! A receiver acknowledges lines as they arrive (`crates/gossip/src/router/senders.rs`). Older versions, browsers and keepers do not,
 //! so the sender compares histories with them. A comparison also resends the lines that were lost with a connection.
 
 use std::{io::ErrorKind, time::Instant};

@@ -1,0 +1,168 @@
+//! Which subsystem holds how much of the heap.
+//!
+//! The thread notes for whom it works, and the program's allocator charges each block to that account until the block is
+//! freed. So a block that changes hands stays with the subsystem that allocated it. A build without the feature `metrics`
+//! counts nothing, and neither does a program that embeds a node.
+
+use std::{
+    cell::Cell,
+    pin::Pin,
+    sync::atomic::{AtomicUsize, Ordering},
+    task::{Context, Poll},
+};
+
+/// Whether this build counts at all.
+pub(crate) const IS_BUILT: bool = cfg!(feature = "accounts");
+
+/// A subsystem, as far as the heap is concerned.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Account {
+    /// Terminal, JSON, pages and metrics; the configuration; what other threads allocate.
+    Faces,
+    Mqtt,
+    /// The loop, commands and contacts.
+    Node,
+    /// Open connections with their buffers, and the circuits of a relay.
+    Transport,
+    /// The address book, and what is known of each connected peer.
+    Connections,
+    /// Kademlia and the mainline DHT.
+    Discovery,
+    Nat,
+    Mesh,
+    /// Members, keys, and messages that wait for their turn.
+    Rooms,
+    /// Remembered messages and retained values, with their indexes.
+    History,
+    /// Large values.
+    Bodies,
+    Mail,
+    Transfers,
+    Tunnels,
+}
+
+/// In the order of [`Account`].
+const NAMES: [&str; Account::Tunnels as usize + 1] = [
+    "faces",
+    "mqtt",
+    "node",
+    "transport",
+    "connections",
+    "discovery",
+    "nat",
+    "mesh",
+    "rooms",
+    "history",
+    "bodies",
+    "mail",
+    "transfers",
+    "tunnels",
+];
+
+static BYTES: [AtomicUsize; NAMES.len()] = [const { AtomicUsize::new(0) }; _];
+
+thread_local! {
+    /// The account cannot be passed, since the global allocator takes no argument from the code that allocates. This
+    /// variable has no destructor and no lazy start, since either would allocate.
+    static CURRENT: Cell<Account> = const { Cell::new(Account::Faces) };
+}
+
+/// Makes an account the current one again when it is dropped. It must not be kept across an `await`.
+#[must_use]
+pub struct Entered(Account);
+
+/// A future that works for an account.
+pub struct Charged<F>(Account, F);
+
+impl Account {
+    /// For whom this thread works.
+    pub(crate) fn current() -> Self {
+        if IS_BUILT { CURRENT.get() } else { Account::Faces }
+    }
+
+    /// This thread works for the account while the result lives.
+    pub fn enter(self) -> Entered {
+        let before = Entered(Account::current());
+        self.switch();
+        before
+    }
+
+    /// This thread works for the account until the nearest [`Entered`] is dropped.
+    pub fn switch(self) {
+        if IS_BUILT {
+            CURRENT.set(self);
+        }
+    }
+
+    /// What a future allocates, and the tasks that it spawns, are charged to this account.
+    pub fn charging<F: Future + Unpin>(self, future: F) -> Charged<F> {
+        Charged(self, future)
+    }
+}
+
+impl Drop for Entered {
+    fn drop(&mut self) {
+        self.0.switch();
+    }
+}
+
+impl<F: Future + Unpin> Future for Charged<F> {
+    type Output = F::Output;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
+        let _entered = self.0.enter();
+        Pin::new(&mut self.1).poll(cx)
+    }
+}
+
+/// Adds to the account with a number, or to the current one, and returns its number. Less than nothing wraps around.
+pub fn charge(number: Option<u8>, bytes: usize) -> u8 {
+    let number = number.unwrap_or_else(|| Account::current() as u8);
+    if let Some(total) = BYTES.get(usize::from(number)) {
+        total.fetch_add(bytes, Ordering::Relaxed);
+    }
+    number
+}
+
+/// The bytes that each account has asked the allocator for, and not given back.
+pub fn totals() -> impl Iterator<Item = (&'static str, usize)> {
+    NAMES.into_iter().zip(&BYTES).map(|(name, bytes)| (name, bytes.load(Ordering::Relaxed)))
+}
+
+#[cfg(feature = "accounts")]
+#[cfg(test)]
+mod tests {
+    use smol::{Executor, block_on};
+
+    use super::*;
+    use crate::task;
+
+    #[test]
+    fn a_task_works_for_the_account_that_spawned_it() {
+        let (executor, (sender, seen)) = (Executor::new(), async_channel::unbounded());
+        let task = {
+            let _entered = Account::Mail.enter();
+            task::spawn(&executor, async move {
+                sender.try_send(Account::current()).expect("open");
+                Account::Nat.switch();
+                smol::future::yield_now().await;
+                sender.try_send(Account::current()).expect("open");
+            })
+        };
+        block_on(executor.run(task));
+        assert_eq!([seen.try_recv(), seen.try_recv()], [Ok(Account::Mail); 2]);
+        assert_eq!(Account::current(), Account::Faces);
+    }
+
+    #[test]
+    fn a_block_goes_back_to_the_account_that_paid() {
+        let mail = || totals().find(|(name, _)| *name == "mail").map(|(_, bytes)| bytes);
+        let number = {
+            let _entered = Account::Mail.enter();
+            charge(None, 700)
+        };
+        assert_eq!(mail(), Some(700));
+        charge(Some(number), 200_usize.wrapping_neg());
+        assert_eq!(mail(), Some(500));
+    }
+}

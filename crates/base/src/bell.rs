@@ -1,0 +1,114 @@
+//! Wake-ups that say whom they are for.
+
+use std::{
+    panic::RefUnwindSafe,
+    pin::Pin,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    task::{Context, Poll, Wake, Waker, ready},
+};
+
+use futures::task::AtomicWaker;
+
+/// A future that is polled only when it has been woken itself, and not for the futures beside it in its task. An executor
+/// polls its main future whenever any task is woken, so each packet would make the node ask all of its subsystems for events.
+pub struct WhenWoken<'a, T> {
+    future: Pin<&'a mut dyn Future<Output = T>>,
+    bell: Bell,
+}
+
+impl<'a, T> WhenWoken<'a, T> {
+    pub fn new(future: Pin<&'a mut dyn Future<Output = T>>) -> Self {
+        WhenWoken { future, bell: Bell::new() }
+    }
+
+    /// Whether a poll would reach the future. If not, the task is woken when that changes.
+    pub fn is_woken(&self, cx: &Context<'_>) -> bool {
+        self.bell.event.task.register(cx.waker());
+        self.bell.event.happened.load(Ordering::Acquire)
+    }
+}
+
+impl<T> Future for WhenWoken<'_, T> {
+    type Output = T;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<T> {
+        let WhenWoken { future, bell } = &mut *self;
+        ready!(bell.poll(cx));
+        future.as_mut().poll(&mut Context::from_waker(&bell.waker))
+    }
+}
+
+/// Tells a task that there is something to look at. Unlike a channel, it allocates nothing while the task waits.
+#[derive(Debug)]
+pub struct Bell {
+    event: Arc<Event>,
+    /// Rings it.
+    pub waker: Waker,
+}
+
+#[derive(Debug)]
+struct Event {
+    happened: AtomicBool,
+    task: AtomicWaker,
+}
+
+// A panic leaves neither field half changed. Public types that hold a bell depend on this.
+impl RefUnwindSafe for Event {}
+
+impl Bell {
+    /// One that has just rung.
+    pub fn new() -> Self {
+        let event = Arc::new(Event { happened: AtomicBool::new(true), task: AtomicWaker::new() });
+        Bell { waker: Waker::from(event.clone()), event }
+    }
+
+    /// Makes the next poll ready, and wakes no task.
+    pub fn keep_ready(&self) {
+        self.event.happened.store(true, Ordering::Release);
+    }
+
+    /// Ready if it has rung since it was last ready.
+    pub fn poll(&self, cx: &mut Context<'_>) -> Poll<()> {
+        // Registered first, or an event in between would wake no task.
+        self.event.task.register(cx.waker());
+        if self.event.happened.swap(false, Ordering::AcqRel) { Poll::Ready(()) } else { Poll::Pending }
+    }
+}
+
+impl Wake for Event {
+    fn wake(self: Arc<Self>) {
+        self.wake_by_ref();
+    }
+
+    fn wake_by_ref(self: &Arc<Self>) {
+        self.happened.store(true, Ordering::Release);
+        self.task.wake();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{cell::RefCell, future::poll_fn, pin::pin};
+
+    use super::*;
+
+    #[test]
+    fn a_future_is_polled_once_for_each_wake_up() {
+        let wakers = RefCell::new(Vec::new());
+        let counted = pin!(poll_fn(|cx| {
+            wakers.borrow_mut().push(cx.waker().clone());
+            Poll::<()>::Pending
+        }));
+        let mut future = WhenWoken::new(counted);
+        for polls in 1..=3 {
+            for _ in 0..5 {
+                assert!(Pin::new(&mut future).poll(&mut Context::from_waker(Waker::noop())).is_pending());
+            }
+            assert_eq!(wakers.borrow().len(), polls);
+            wakers.borrow()[0].wake_by_ref();
+        }
+    }
+}

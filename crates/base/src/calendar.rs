@@ -1,0 +1,15 @@
+//! The Gregorian calendar, for the dates in logs and certificates.
+
+/// The Gregorian date of a day since 1970. Years begin in March here, so that a leap day is the last day of its year.
+pub fn date(days: u64) -> (u64, u64, u64) {
+    const ERA: u64 = 146_097; // days of 400 years
+    let days = days + 719_468; // from the first of March of the year 0
+    let era = days / ERA;
+    let day = days % ERA;
+    let year = (day - day / 1460 + day / 36_524 - day / 146_096) / 365;
+    let day = day - (365 * year + year / 4 - year / 100);
+    let month = (5 * day + 2) / 153;
+    let day = day - (153 * month + 2) / 5 + 1;
+    let month = (month + 2) % 12 + 1;
+    (era * 400 + year + u64::from(month <= 2), month, day)
+}

@@ -1,0 +1,141 @@
+//! Work that is quick as a rule, and hangs when a disk or the reader of the log does.
+//!
+//! One thread does the errands in their order. The caller waits for each, so on a sound machine an errand is like a call. Once an
+//! errand has outlasted the patience, no caller waits until the thread has caught up.
+
+use std::{
+    collections::VecDeque,
+    sync::{Arc, Condvar, PoisonError},
+    time::Duration,
+};
+
+use futures::channel::oneshot;
+
+use crate::{limits, mutex::Mutex, on_thread};
+
+type Errand = Box<dyn FnOnce() + Send>;
+
+pub struct Errands {
+    /// `None`: callers never block.
+    patience: Option<Duration>,
+    queue: Mutex<Queue>,
+    /// Wakes the thread for an errand, and the callers when none is left.
+    changed: Condvar,
+}
+
+#[derive(Default)]
+struct Queue {
+    waiting: VecDeque<Errand>,
+    /// The waiting errands, and the one that is under way.
+    unfinished: usize,
+    is_behind: bool,
+    has_thread: bool,
+}
+
+/// Runs work that may hang with a disk. Returns `None` if it has outlasted the patience; it then ends on its own thread.
+pub fn within<T: Send + 'static>(patience: Duration, work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+    Errands::new(patience).fetch(work).try_recv().ok().flatten()
+}
+
+impl Errands {
+    pub fn new(patience: Duration) -> Arc<Self> {
+        Arc::new(Errands { patience: Some(patience), queue: Mutex::default(), changed: Condvar::new() })
+    }
+
+    /// For tasks that await their results. Their number bounds the queue, so no errand is dropped.
+    pub(crate) fn for_tasks() -> Arc<Self> {
+        Arc::new(Errands { patience: None, queue: Mutex::default(), changed: Condvar::new() })
+    }
+
+    /// Returns `false` if the errand is dropped, because [`limits::ERRANDS`] are unfinished.
+    pub fn run(self: &Arc<Self>, errand: Errand) -> bool {
+        let mut queue = self.queue.lock();
+        if queue.unfinished >= limits::ERRANDS && self.patience.is_some() {
+            return false;
+        }
+        let shared = self.clone();
+        if !queue.has_thread && on_thread::detach(move || shared.work()).is_err() {
+            drop(queue);
+            // If the system refuses a thread, a node that may stand still is better than one that forgets.
+            errand();
+            return true;
+        }
+        queue.waiting.push_back(errand);
+        queue.unfinished = queue.unfinished + 1;
+        queue.has_thread = true;
+        let is_behind = queue.is_behind;
+        drop(queue);
+        self.changed.notify_all();
+        if !is_behind {
+            self.wait();
+        }
+        true
+    }
+
+    /// The same with a result, which is there at once unless the thread is behind.
+    pub fn fetch<T: Send + 'static>(
+        self: &Arc<Self>,
+        errand: impl FnOnce() -> T + Send + 'static,
+    ) -> oneshot::Receiver<T> {
+        let (sender, receiver) = oneshot::channel();
+        // The receiver may be gone.
+        self.run(Box::new(move || drop(sender.send(errand()))));
+        receiver
+    }
+
+    /// Waits until all errands are done, or for the time of the patience.
+    pub fn wait(&self) {
+        let Some(patience) = self.patience else { return };
+        let waited =
+            self.changed.wait_timeout_while(self.queue.lock(), patience, |queue| queue.unfinished > 0);
+        let mut queue = waited.unwrap_or_else(PoisonError::into_inner).0;
+        queue.is_behind = queue.unfinished > 0;
+    }
+
+    pub fn is_behind(&self) -> bool {
+        self.queue.lock().is_behind
+    }
+
+    fn work(&self) {
+        loop {
+            let is_idle = |queue: &mut Queue| queue.waiting.is_empty();
+            let waited = self.changed.wait_timeout_while(self.queue.lock(), limits::ERRAND_LINGER, is_idle);
+            let mut queue = waited.unwrap_or_else(PoisonError::into_inner).0;
+            let Some(errand) = queue.waiting.pop_front() else {
+                queue.has_thread = false;
+                return;
+            };
+            drop(queue);
+            errand();
+            let mut queue = self.queue.lock();
+            queue.unfinished -= 1;
+            queue.is_behind &= queue.unfinished > 0;
+            drop(queue);
+            self.changed.notify_all();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_quick_errand_is_like_a_call() {
+        assert_eq!(Errands::new(Duration::from_secs(60)).fetch(|| 7).try_recv(), Ok(Some(7)));
+    }
+
+    #[test]
+    fn errands_behind_one_that_hangs_are_bounded_and_keep_their_order() {
+        let errands = Errands::new(Duration::from_millis(1));
+        let ((release, hang), (done, order)) = (async_channel::bounded::<()>(1), std::sync::mpsc::channel());
+        assert!(errands.fetch(move || hang.recv_blocking()).try_recv() == Ok(None) && errands.is_behind());
+        for number in 1..2 * limits::ERRANDS {
+            let done = done.clone();
+            let is_taken = errands.run(Box::new(move || done.send(number).expect("a receiver")));
+            assert_eq!(is_taken, number < limits::ERRANDS);
+        }
+        drop((release, done));
+        assert!(order.iter().eq(1..limits::ERRANDS));
+    }
+}

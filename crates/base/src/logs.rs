@@ -1,0 +1,59 @@
+//! The macros with which all of warren logs. They give each line the target that its module had in earlier releases.
+
+pub mod targets;
+
+use std::{fmt, panic::Location};
+
+use log::{Level, Record};
+
+/// The macros of the crate `log`, with the caller's [target](targets).
+#[doc(hidden)]
+#[macro_export]
+macro_rules! __log_at {
+    ($level:expr, $($text:tt)+) => {
+        if $crate::logs::is_enabled($level) {
+            $crate::logs::write($level, &$crate::logs::targets::target!(), format_args!($($text)+))
+        }
+    };
+}
+#[doc(hidden)]
+#[macro_export]
+macro_rules! __log_warn {
+    ($($text:tt)+) => { $crate::logs::at!(::log::Level::Warn, $($text)+) };
+}
+#[doc(hidden)]
+#[macro_export]
+macro_rules! __log_info {
+    ($($text:tt)+) => { $crate::logs::at!(::log::Level::Info, $($text)+) };
+}
+#[doc(hidden)]
+#[macro_export]
+macro_rules! __log_debug {
+    ($($text:tt)+) => { $crate::logs::at!(::log::Level::Debug, $($text)+) };
+}
+#[doc(hidden)]
+#[macro_export]
+macro_rules! __log_trace {
+    ($($text:tt)+) => { $crate::logs::at!(::log::Level::Trace, $($text)+) };
+}
+pub use {
+    __log_at as at, __log_debug as debug, __log_info as info, __log_trace as trace, __log_warn as warn,
+};
+
+pub fn is_enabled(level: Level) -> bool {
+    level <= log::STATIC_MAX_LEVEL && level <= log::max_level()
+}
+
+/// Builds the record in one place, which the macros of `log` would do at each of several hundred.
+#[track_caller]
+pub fn write(level: Level, target: &&str, text: fmt::Arguments<'_>) {
+    let mut record = Record::builder();
+    let caller = Location::caller();
+    record
+        .level(level)
+        .target(target)
+        .module_path(Some(target))
+        .file(Some(caller.file()))
+        .line(Some(caller.line()));
+    log::logger().log(&record.args(text).build());
+}

@@ -1,0 +1,191 @@
+//! The targets of log lines. Filters and scripts name them, so a module keeps the target that it had in 0.3. Pure.
+
+const CRATE: &str = "warren::";
+
+/// Released targets, and the modules that have them. A submodule stands below its parent, since the last match counts.
+const MOVED: &[(&str, &str)] = &[
+    ("bodies", "engine::blobs"),
+    ("config", "engine::settings"),
+    ("connections", "net::connections"),
+    ("connections::manager", "engine::peering"),
+    ("connections::manager::cards", "engine::peering::peer_records"),
+    ("discovery", "net::discovery"),
+    ("face", "app::frontend"),
+    ("files", "base::files"),
+    ("identity", "base::identity"),
+    ("logs", "base::logs"),
+    ("mail", "engine::direct"),
+    ("meeting", "engine::meeting"),
+    ("mesh", "net::gossip"),
+    ("nat", "net::nat"),
+    ("nat_report", "app::nat_report"),
+    ("node", "engine::node"),
+    ("program", "app::program"),
+    ("protocols", "net::protocols"),
+    ("relay", "net::relay"),
+    ("rooms", "engine::rooms"),
+    ("state_dir", "engine::state_dir"),
+    ("store", "base::store"),
+    ("transfers", "engine::transfers"),
+    ("transport", "net::transport"),
+    ("transport::quic::demux", "net::transport::quic::endpoint::demux"),
+    ("tunnels", "engine::tunnels"),
+    ("v0_2", "compat::v0_2"),
+];
+
+/// Each crate beside the main one, and the module path that its code has in `MOVED` and in filters.
+const CRATES: [(&str, &str); 3] =
+    [("warren_base", "base"), ("warren_gossip", "net::gossip"), ("warren_net", "net")];
+
+/// The target of the module that calls this. It is computed at compile time, so that it also reaches the logger of a program
+/// that uses the library.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! __log_target {
+    () => {{
+        const PARTS: [&str; 3] = $crate::logs::targets::parts(module_path!());
+        const BYTES: [u8; PARTS[0].len() + PARTS[1].len() + PARTS[2].len()] =
+            $crate::logs::targets::join(&PARTS);
+        const { if let Ok(text) = str::from_utf8(&BYTES) { text } else { module_path!() } }
+    }};
+}
+pub use __log_target as target;
+
+/// The parts of a module's target.
+pub const fn parts(module: &'static str) -> [&'static str; 3] {
+    let (folder, path) = locate(module);
+    let mut row = MOVED.len();
+    while row > 0 {
+        row -= 1;
+        let (old, new) = MOVED[row];
+        if let Some(within_folder) = strip_prefix(new, folder)
+            && let Some(rest) = strip_prefix(path, within_folder)
+            && matches!(rest.as_bytes(), [] | [b':', ..])
+        {
+            return [CRATE, old, rest];
+        }
+    }
+    [CRATE, folder, path]
+}
+
+/// Splits a module's path into its crate's entry in `CRATES`, which is empty for the main crate, and the rest.
+const fn locate(module: &'static str) -> (&'static str, &'static str) {
+    let mut row = 0;
+    while row < CRATES.len() {
+        let (name, folder) = CRATES[row];
+        if let Some(path) = strip_prefix(module, name) {
+            return (folder, path);
+        }
+        row += 1;
+    }
+    ("", module.split_at(CRATE.len()).1)
+}
+
+/// `str::strip_prefix` and `==` are not available at compile time.
+const fn strip_prefix<'a>(text: &'a str, prefix: &str) -> Option<&'a str> {
+    match text.split_at_checked(prefix.len()) {
+        Some((start, rest)) if start.eq_ignore_ascii_case(prefix) => Some(rest),
+        _ => None,
+    }
+}
+
+pub const fn join<const N: usize>(mut parts: &[&str]) -> [u8; N] {
+    let mut bytes = [0; N];
+    let mut free = bytes.as_mut_slice();
+    while let [part, later @ ..] = parts {
+        let (place, rest) = free.split_at_mut(part.len());
+        place.copy_from_slice(part.as_bytes());
+        free = rest;
+        parts = later;
+    }
+    bytes
+}
+
+/// Adds rules to a filter, so that it may also name modules by their paths.
+pub fn translate(filter: &str) -> String {
+    // A text to search for follows the slash.
+    let rules = filter.split('/').next().unwrap_or_default().split(',').map(str::trim);
+    let mut added: Vec<(usize, String)> = Vec::new();
+    for rule in rules.filter_map(|rule| rule.strip_prefix(CRATE)) {
+        let (target, level) = rule.split_at(rule.find('=').unwrap_or(rule.len()));
+        // In 0.3 `net` was the module of addresses alone. `net::` names the whole folder.
+        if "net".starts_with(target) {
+            continue;
+        }
+        for (old, new) in MOVED {
+            // A target matches every path that begins with it.
+            if let Some(rest) = target.strip_prefix(new).or(new.starts_with(target).then_some("")) {
+                added.push((target.len(), format!("{CRATE}{old}{rest}{level},")));
+            }
+        }
+    }
+    // The longest target has to win, and of two rules for one module the later one does.
+    added.sort_by_key(|(length, _)| *length);
+    added.into_iter().map(|(_, rule)| rule).collect::<String>() + filter
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use log::{Level, Log, Metadata};
+
+    use super::*;
+
+    fn shows(filter: &str, target: &str) -> bool {
+        let logger = env_logger::Builder::new().parse_filters(&translate(filter)).build();
+        logger.enabled(&Metadata::builder().target(target).level(Level::Debug).build())
+    }
+
+    #[test]
+    fn a_module_has_its_released_target() {
+        assert_eq!(target!(), "warren::logs::targets::tests");
+        assert_eq!(
+            parts("warren::engine::peering::peer_records").concat(),
+            "warren::connections::manager::cards"
+        );
+        assert_eq!(parts("warren::engine::directory").concat(), "warren::engine::directory");
+        for (module, target) in [
+            ("warren_gossip", "warren::mesh"),
+            ("warren_gossip::router", "warren::mesh::router"),
+            ("warren_net::nat::stun", "warren::nat::stun"),
+            ("warren_net::named_hosts", "warren::net::named_hosts"),
+            ("warren_net::transport::quic::endpoint::demux", "warren::transport::quic::demux"),
+            ("warren_base::store::file", "warren::store::file"),
+            ("warren_base::faults", "warren::base::faults"),
+        ] {
+            assert_eq!(parts(module).concat(), target);
+        }
+    }
+
+    #[test]
+    fn a_filter_takes_targets_and_paths() {
+        for (filter, shown, hidden) in [
+            ("warren::net=debug", "net::address", "nat"),
+            ("warren::n=debug", "node", "relay"),
+            ("warren::mesh=debug", "mesh::router", "nat"),
+            ("warn, warren::engine::node::dht", "node::dht", "node"),
+            ("warren::net::=debug/text", "nat::stun", "node"),
+            ("warren::net::nat=debug,warren::net::=off", "nat", "relay"),
+            ("warren::nat=off,warren::net::=debug", "relay", "nat"),
+        ] {
+            assert!(shows(filter, &format!("warren::{shown}")), "{filter}");
+            assert!(!shows(filter, &format!("warren::{hidden}")), "{filter}");
+        }
+    }
+
+    #[test]
+    fn each_module_of_the_table_exists() {
+        for (_, new) in MOVED {
+            let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+            let path = new.replace("::", "/");
+            let in_crate = match path.split_once('/') {
+                Some(("net", "gossip")) => "crates/gossip/src/lib.rs".into(),
+                Some((name, rest)) => format!("crates/{name}/src/{rest}.rs"),
+                None => unreachable!("each module is in a folder"),
+            };
+            let exists = root.join(format!("src/{path}.rs")).exists() || root.join(in_crate).exists();
+            assert!(exists, "{new} has moved");
+        }
+    }
+}

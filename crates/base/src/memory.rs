@@ -1,0 +1,113 @@
+//! One budget for the memory of the process and the kernel's buffers of its sockets.
+//!
+//! Each subsystem has a limit of its own, and together these exceed a small machine. So the program measures what it takes, which
+//! includes libraries and the allocator's waste, and the subsystems adapt: see [`Usage::window`] and [`Share`]. None of them goes
+//! below a floor, so a node that stays over its budget still works.
+//!
+//! A node inside another program has no budget, since the memory of that process is not its own.
+
+pub mod limits;
+pub mod machine;
+pub mod sockets;
+mod usage;
+
+use std::{
+    fs::File,
+    sync::atomic::{AtomicUsize, Ordering},
+    task::Waker,
+    time::Instant,
+};
+
+pub use self::usage::{Pressure, Share, Usage};
+use crate::mutex::Mutex;
+
+/// Whether this build has subsystems whose limits add up to more than the least budget.
+pub const IS_BUILT: bool = cfg!(feature = "memory-budget");
+
+static METER: Mutex<Meter> = Mutex::new(Meter { socket_bytes: || 0, latest: None, waker: None });
+
+/// [`Usage::window`] of the latest measurement, for code that runs for each packet.
+static WINDOW: AtomicUsize = AtomicUsize::new(usize::MAX);
+
+struct Meter {
+    socket_bytes: fn() -> usize,
+    latest: Option<Measurement>,
+    /// See [`wake_when_full`].
+    waker: Option<Waker>,
+}
+
+struct Measurement {
+    usage: Usage,
+    /// When the process is measured again, and when its sockets are.
+    due: Instant,
+    sockets_due: Instant,
+}
+
+/// Names the function that returns the kernel's memory for all sockets of the process. It needs `unsafe`.
+pub fn set_socket_meter(socket_bytes: fn() -> usize) {
+    if IS_BUILT {
+        METER.lock().socket_bytes = socket_bytes;
+    }
+}
+
+/// Gives the process a budget that suits the machine and `--keep-bytes`.
+pub fn begin(keep_bytes: usize, now: Instant) {
+    if IS_BUILT {
+        let usage = Usage { budget: machine::Machine::this().budget(keep_bytes), ..Usage::default() };
+        METER.lock().latest = Some(Measurement { usage, due: now, sockets_due: now });
+    }
+}
+
+/// What the process takes, if it has a budget. Only a call measures, so an idle node is never woken for that.
+pub fn usage(now: Instant) -> Option<Usage> {
+    let mut meter = IS_BUILT.then(|| METER.lock())?;
+    let Meter { socket_bytes, latest, waker } = &mut *meter;
+    let Measurement { usage, due, sockets_due } = latest.as_mut()?;
+    if now >= *due {
+        if now >= *sockets_due {
+            let began = Instant::now();
+            usage.sockets = socket_bytes();
+            *sockets_due = now + (began.elapsed() * limits::SOCKETS_PAUSE).min(limits::INTERVAL[1]);
+        }
+        usage.process = machine::process_bytes();
+        usage.serial = usage.serial.wrapping_add(1);
+        *due = now + usage.interval();
+        WINDOW.store(usage.window(), Ordering::Relaxed);
+        if let Some(waker) = waker.take_if(|_| usage.pressure() == Pressure::Full) {
+            waker.wake();
+        }
+    }
+    Some(*usage)
+}
+
+/// The same, but measured now.
+pub fn measure() -> Option<Usage> {
+    let now = IS_BUILT.then(Instant::now)?;
+    METER.lock().latest.as_mut()?.due = now;
+    usage(now)
+}
+
+/// The budget in bytes. Without one, any size is below it.
+pub fn budget() -> usize {
+    IS_BUILT.then(|| Some(METER.lock().latest.as_ref()?.usage.budget)).flatten().unwrap_or(usize::MAX)
+}
+
+/// See [`Usage::window`].
+pub fn window() -> usize {
+    if IS_BUILT { WINDOW.load(Ordering::Relaxed) } else { usize::MAX }
+}
+
+/// On a small machine, has the kernel drop a synced file from its cache. It would otherwise drop code, which a router
+/// has to decompress again.
+pub fn drop_cached(file: &File) {
+    if budget() < limits::AMPLE_BYTES {
+        // It is only advice.
+        let _ = rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed);
+    }
+}
+
+/// Wakes a task that has a [`Share`] and may sleep while others fill the memory. There is one such task.
+#[allow(dead_code, reason = "only the MQTT server uses it")]
+pub fn wake_when_full(waker: &Waker) {
+    METER.lock().waker = Some(waker.clone());
+}

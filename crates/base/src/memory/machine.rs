@@ -1,0 +1,82 @@
+//! What the kernel tells of the memory of this machine and this process.
+
+use super::limits;
+use crate::files;
+
+/// The memory that a process can have, in bytes.
+pub struct Machine {
+    /// Of the whole machine. 0: unknown.
+    pub total: u64,
+    /// The lowest limit of this process and its control groups.
+    pub limit: u64,
+}
+
+impl Machine {
+    pub fn this() -> Self {
+        Self::read(&files::system_text)
+    }
+
+    /// `read` returns a file of the system, or nothing.
+    pub fn read(read: &dyn Fn(&str) -> String) -> Self {
+        // OpenWrt's service is limited in this way.
+        let data = number(files::system_field(&read("/proc/self/limits"), "Max data size"));
+        let mut limit = data.unwrap_or(u64::MAX);
+        for line in read("/proc/self/cgroup").lines() {
+            // Version 2 names no controller.
+            let (root, name, group) = match (line.split_once("::"), line.split_once(":memory:")) {
+                (Some((_, group)), _) => ("", "max", group),
+                (_, Some((_, group))) => ("/memory", "limit_in_bytes", group),
+                _ => continue,
+            };
+            // The limits of the groups above hold, too, and a container may see its own group as the topmost one.
+            let mut group = Some(group);
+            while let Some(path) = group {
+                let text = read(&format!("/sys/fs/cgroup{root}{path}/memory.{name}"));
+                limit = limit.min(number(Some(&text)).unwrap_or(limit));
+                group = path.rsplit_once('/').map(|(above, _)| above);
+            }
+        }
+        Machine { total: bytes_of(&read("/proc/meminfo"), "MemTotal:"), limit }
+    }
+
+    pub fn budget(&self, keep_bytes: usize) -> usize {
+        let share = (self.total / limits::MACHINE_PART).min(self.limit / limits::LIMIT_PART);
+        let least = keep_bytes.saturating_mul(limits::KEEP_TIMES).max(limits::LEAST_BYTES);
+        usize::try_from(share).unwrap_or(usize::MAX).max(least)
+    }
+}
+
+/// The memory of this process that the kernel cannot drop and read again. 0 without `/proc`, or before Linux 4.5.
+pub(super) fn process_bytes() -> usize {
+    let status = files::system_text("/proc/self/status");
+    (bytes_of(&status, "RssAnon:") + bytes_of(&status, "VmSwap:")) as usize
+}
+
+/// Of a field in kB.
+fn bytes_of(text: &str, field: &str) -> u64 {
+    number(files::system_field(text, field)).unwrap_or(0).saturating_mul(1024)
+}
+
+fn number(word: Option<&str>) -> Option<u64> {
+    word?.trim().parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_budget_follows_the_machine_the_service_and_keep_bytes() {
+        for (total, limit, keep, expected) in [
+            (58, 24, 4, 12),
+            (58, 999, 0, 12),
+            (480, 999, 15, 80),
+            (4096, 64, 4, 32),
+            (58, 24, 8, 24),
+            (0, 999, 4, 12),
+        ] {
+            let machine = Machine { total: total << 20, limit: limit << 20 };
+            assert_eq!(machine.budget(keep << 20), expected << 20, "{total} {limit} {keep}");
+        }
+    }
+}

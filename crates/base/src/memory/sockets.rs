@@ -1,0 +1,21 @@
+//! Keeps the kernel's buffers small for the sockets of forwarded ports and MQTT. Their other ends are near, and need little.
+//! The sockets of peers are bounded by the windows of their streams.
+
+use std::time::Instant;
+
+use socket2::Socket;
+
+use super::{Pressure, limits};
+
+/// For a TCP socket before it connects or listens. An accepted socket inherits the sizes.
+pub fn bound(socket: &Socket) {
+    let Some(usage) = super::usage(Instant::now()).filter(|usage| usage.budget < limits::AMPLE_BYTES) else {
+        return;
+    };
+    let bytes =
+        if usage.pressure() == Pressure::None { limits::SOCKET_BYTES } else { limits::SOCKET_LEAST_BYTES };
+    // A kernel that refuses these only buffers more, and the measurement shows that.
+    let _ = socket.set_tcp_mss(limits::SEGMENT_BYTES);
+    let _ = socket.set_recv_buffer_size(bytes);
+    let _ = socket.set_tcp_notsent_lowat(limits::SOCKET_LEAST_BYTES as u32);
+}

@@ -1,0 +1,171 @@
+//! What a measurement of the memory allows. Pure.
+
+use std::time::Duration;
+
+use super::limits::{self, Terms};
+
+/// One measurement. All sizes are bytes.
+#[derive(Clone, Copy, Default)]
+pub struct Usage {
+    pub budget: usize,
+    /// The heap and the stacks, as far as they were ever written.
+    pub process: usize,
+    /// What the kernel holds for the sockets.
+    pub sockets: usize,
+    /// Counts the measurements from 1.
+    pub(super) serial: u32,
+}
+
+/// How much the budget restrains the node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Pressure {
+    None,
+    /// Windows and caches are small.
+    Tight,
+    /// Stores stop growing, or shrink.
+    Full,
+}
+
+/// The part of the budget for a store that can drop what it holds.
+#[derive(Default)]
+pub struct Share {
+    /// Of the measurement that it has followed.
+    serial: u32,
+}
+
+impl Usage {
+    pub fn used(&self) -> usize {
+        self.process.saturating_add(self.sockets)
+    }
+
+    pub fn pressure(&self) -> Pressure {
+        match (self.left(limits::TIGHT_MARK), self.left(limits::FULL_MARK)) {
+            (_, 0) => Pressure::Full,
+            (0, _) => Pressure::Tight,
+            _ => Pressure::None,
+        }
+    }
+
+    /// Returns the bytes that a store may hold under any pressure but the last.
+    pub fn floor(&self, terms: Terms) -> usize {
+        self.budget / terms.floor_part
+    }
+
+    /// Whether what can wait is to wait.
+    pub fn is_exhausted(&self) -> bool {
+        self.left(limits::EXHAUSTED_MARK) == 0
+    }
+
+    /// The most for one cache, or for one window of data that is under way. A smaller window makes its sender wait.
+    pub fn window(&self) -> usize {
+        (self.left(limits::FULL_MARK) / limits::WINDOW_PART).max(limits::WINDOW_LEAST_BYTES)
+    }
+
+    /// For how long this measurement is good enough.
+    pub(super) fn interval(&self) -> Duration {
+        let [least, most] = limits::INTERVAL;
+        Duration::from_millis((self.left(limits::FULL_MARK) / limits::GROWTH_RATE) as u64).clamp(least, most)
+    }
+
+    fn mark(&self, parts: usize) -> usize {
+        self.budget / limits::PARTS * parts
+    }
+
+    fn left(&self, parts: usize) -> usize {
+        self.mark(parts).saturating_sub(self.used())
+    }
+}
+
+impl Pressure {
+    /// The word for programs.
+    pub fn word(self) -> &'static str {
+        match self {
+            Pressure::None => "none",
+            Pressure::Tight => "tight",
+            Pressure::Full => "full",
+        }
+    }
+}
+
+impl Share {
+    /// Returns how many bytes the store may hold, once for each measurement. `held` returns how many it holds.
+    pub fn follow(&mut self, usage: &Usage, terms: Terms, held: &dyn Fn() -> usize) -> Option<usize> {
+        (std::mem::replace(&mut self.serial, usage.serial) != usage.serial).then(|| {
+            let held = held();
+            let excess = usage.used().saturating_sub(usage.mark(terms.shrinks));
+            let kept = held - excess.min(held / limits::SHRINK_PART);
+            let floor = usage.floor(terms);
+            let floor = if usage.left(limits::LAST_MARK) == 0 { floor / 2 } else { floor };
+            kept.saturating_add(usage.left(terms.stops)).max(floor)
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{
+        limits::{LARGE_VALUES, MESSAGES, SESSIONS},
+        *,
+    };
+
+    const MIB: usize = 1024 * 1024;
+
+    fn router(process: usize, serial: u32) -> Usage {
+        Usage { budget: 12 * MIB, process, sockets: 0, serial }
+    }
+
+    /// What three stores hold in the end, each of which tries to grow to its wish, beside memory that cannot shrink.
+    fn settled(mut held: [usize; 3], wishes: [usize; 3], fixed: usize) -> [usize; 3] {
+        let mut shares: [Share; 3] = Default::default();
+        for serial in 1..200 {
+            let usage = router(fixed + held.iter().sum::<usize>(), serial);
+            for (at, terms) in [MESSAGES, LARGE_VALUES, SESSIONS].into_iter().enumerate() {
+                let allowed = shares[at].follow(&usage, terms, &|| held[at]).expect("a new measurement");
+                held[at] = (held[at] + MIB / 8).min(allowed).min(wishes[at]);
+            }
+        }
+        held
+    }
+
+    #[test]
+    fn a_store_alone_reaches_its_own_limit() {
+        for wishes in [[5 * MIB, 0, 0], [0, 4 * MIB, 0], [0, 0, 8 * MIB]] {
+            assert_eq!(settled([0; 3], wishes, 3 * MIB / 2), wishes);
+        }
+    }
+
+    #[test]
+    fn together_they_fit_whichever_came_first() {
+        let mut rng = fastrand::Rng::with_seed(1);
+        for _ in 0..200 {
+            let (first, fixed) = ([(); 3].map(|()| rng.usize(..8 * MIB)), rng.usize(..8 * MIB));
+            let sum: usize = settled(first, [8 * MIB; 3], fixed).iter().sum();
+            assert!((9 * MIB..=21 * MIB / 2).contains(&(fixed + sum)), "{first:?} beside {fixed}: {sum}");
+        }
+    }
+
+    #[test]
+    fn old_messages_make_way_for_what_sessions_wait_for() {
+        assert_eq!(settled([4 * MIB, 0, 0], [4 * MIB, 0, 6 * MIB], 2 * MIB), [MIB, 0, 6 * MIB]);
+    }
+
+    #[test]
+    fn nothing_starves_over_the_budget() {
+        assert_eq!(settled([4 * MIB; 3], [4 * MIB; 3], 20 * MIB), [MIB / 4, MIB / 2, MIB / 4]);
+        assert_eq!(settled([4 * MIB; 3], [4 * MIB; 3], 9 * MIB), [MIB / 2, MIB, MIB / 2]);
+        assert_eq!(router(20 * MIB, 1).window(), MIB / 8);
+    }
+
+    #[test]
+    fn a_store_shrinks_once_for_each_measurement() {
+        let (mut share, usage) = (Share::default(), router(20 * MIB, 1));
+        assert_eq!(share.follow(&usage, MESSAGES, &|| 8 * MIB), Some(7 * MIB));
+        assert_eq!(share.follow(&usage, MESSAGES, &|| 7 * MIB), None);
+    }
+
+    #[test]
+    fn sockets_count() {
+        let pressures = [0, 5, 7].map(|mib| Usage { sockets: mib * MIB, ..router(2 * MIB, 1) }.pressure());
+        assert_eq!(pressures, [Pressure::None, Pressure::Tight, Pressure::Full]);
+    }
+}

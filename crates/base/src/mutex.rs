@@ -1,0 +1,27 @@
+//! A mutex that a panic does not poison.
+//!
+//! A panic ends the program. Where the library's user unwinds instead, destructors still have to get at the data. The mutex
+//! of `parking_lot` would take `UnwindSafe` from the public types that hold one.
+
+use std::sync::{self, MutexGuard, PoisonError};
+
+#[derive(Debug, Default)]
+pub struct Mutex<T>(sync::Mutex<T>);
+
+impl<T> Mutex<T> {
+    pub const fn new(value: T) -> Self {
+        Mutex(sync::Mutex::new(value))
+    }
+
+    pub fn lock(&self) -> MutexGuard<'_, T> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub fn into_inner(self) -> T {
+        self.0.into_inner().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub fn get_mut(&mut self) -> &mut T {
+        self.0.get_mut().unwrap_or_else(PoisonError::into_inner)
+    }
+}

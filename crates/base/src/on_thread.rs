@@ -1,0 +1,93 @@
+//! Runs blocking work, such as disk I/O, on a thread of its own.
+//!
+//! smol's crate for that, `blocking`, keeps its last thread for ever and wakes it twice a second: more than everything
+//! else that an idle node does.
+
+use std::{io, sync::Once, thread, time::Duration};
+
+use async_channel::{Receiver, bounded};
+use async_io::Async;
+use futures::channel::oneshot;
+
+use crate::limits;
+
+/// Runs `work` on a new thread. The receiver gets the result once. Fails if the system refuses another thread.
+pub fn on_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> io::Result<Receiver<T>> {
+    let (sender, receiver) = bounded(1);
+    let work = move || {
+        // The receiver may be gone.
+        let _ = sender.try_send(work());
+    };
+    detach(work)?;
+    Ok(receiver)
+}
+
+/// The same with a future of the result.
+pub fn begin<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> io::Result<oneshot::Receiver<T>> {
+    let (sender, receiver) = oneshot::channel();
+    // The receiver may be gone.
+    detach(move || drop(sender.send(work()))).map(|()| receiver)
+}
+
+/// The same for a task, which waits for the result.
+pub async fn run<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
+    begin(work)?.await.map_err(io::Error::other)
+}
+
+/// The same for work without a result.
+pub fn detach(work: impl FnOnce() + Send + 'static) -> io::Result<()> {
+    start(Box::new(work), limits::THREAD_STACK_BYTES).map(drop)
+}
+
+/// The same with a stack of any size, for a thread that is to be joined.
+pub fn start(work: Box<dyn FnOnce() + Send>, stack_bytes: usize) -> io::Result<thread::JoinHandle<()>> {
+    thread::Builder::new().name("on_thread".into()).stack_size(stack_bytes).spawn(work)
+}
+
+/// Starts the threads of async-io and futures-timer. These crates start them at their first use, and panic if the system
+/// refuses, so three threads are tried before: those two, and one for [`on_thread`].
+///
+/// # Errors
+/// The system refuses threads or descriptors: a limit of the user, the container or the memory is reached.
+pub fn start_reactor() -> io::Result<()> {
+    static STARTED: Once = Once::new();
+    if STARTED.is_completed() {
+        return Ok(());
+    }
+    let (end, ended) = bounded::<()>(1);
+    let attempt = |stack_bytes| {
+        let ended = ended.clone();
+        // It returns when the channel is closed.
+        start(Box::new(move || _ = ended.recv_blocking()), stack_bytes)
+    };
+    let attempts = [
+        attempt(limits::REACTOR_STACK_BYTES)?,
+        attempt(limits::REACTOR_STACK_BYTES)?,
+        attempt(limits::THREAD_STACK_BYTES)?,
+    ];
+    drop(end);
+    for thread in attempts {
+        // It cannot panic.
+        let _ = thread.join();
+    }
+    // async-io also panics if it cannot have its three descriptors.
+    let (file, _) = io::pipe()?;
+    drop([file.try_clone()?, file.try_clone()?, file.try_clone()?]);
+    Async::new_nonblocking(file)?;
+    STARTED.call_once(|| drop(futures_timer::Delay::new(Duration::ZERO)));
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_result_is_received_once() {
+        let receiver = on_thread(|| 6 * 7).expect("a thread");
+        assert_eq!(smol::block_on(receiver.recv()), Ok(42));
+        assert!(smol::block_on(receiver.recv()).is_err(), "the thread has ended");
+    }
+}

@@ -1,0 +1,179 @@
+//! The store for a node's state: one policy for all files beside the key.
+//!
+//! - A write is atomic, and runs on a thread. Whoever waits for it learns the result. One that fails is a standing fault, and is
+//!   tried again until it works or a later write replaces it.
+//! - A write that the disk does not answer counts as failed until it ends.
+//! - A write fails while the directory is missing or on another mount. The next start would not find the file.
+//! - A damaged file is never overwritten: the write that replaces it first renames it to `NAME.damaged`.
+//! - A file of a later version, or one that cannot be read, is left alone. Every write to it is refused. When it can be
+//!   read again, its owner takes the bytes and merges them with what has changed in memory.
+//!
+//! A format names its version in its first line, as `warren private rooms 1` or `# warren clock 1`. The formats without such a
+//! line are of version 1, and gain the line with version 2.
+
+mod disk;
+mod drive;
+mod file;
+mod mount_note;
+mod retry;
+mod silence;
+
+use std::{
+    fs,
+    io::{self, Read, Write},
+    os::fd::AsFd,
+    path::{Path, PathBuf},
+    thread,
+    time::{Duration, Instant},
+};
+
+use rustix::{fs::FlockOperation, io::Errno};
+
+pub use self::{
+    disk::Disk,
+    drive::{Drive, DriveFile},
+    file::{StateFile, Written},
+    mount_note::MountNote,
+    retry::Retry,
+    silence::Watch,
+};
+use crate::{
+    faults::{FaultList, Kind, Reporter, faults},
+    files, limits, text_input,
+};
+
+/// Bytes in which the first line of a file has ended if it names a version, even in UTF-16.
+const VERSION_LINE_BYTES: usize = 256;
+
+/// Another process holds a lock.
+pub struct InUse;
+
+/// Locks a file or a directory until the result is dropped. A file system without locks is not an error.
+pub fn lock(path: &Path, patience: Duration) -> Result<Option<fs::File>, InUse> {
+    let Ok(file) = fs::File::open(path) else { return Ok(None) };
+    if try_lock(&file, FlockOperation::NonBlockingLockExclusive, patience) {
+        Ok(Some(file))
+    } else {
+        Err(InUse)
+    }
+}
+
+/// Returns `false` if another process has held the lock for all that time.
+fn try_lock(file: &fs::File, operation: FlockOperation, patience: Duration) -> bool {
+    let began = Instant::now();
+    while rustix::fs::flock(file.as_fd(), operation) == Err(Errno::WOULDBLOCK) {
+        if began.elapsed() >= patience {
+            return false;
+        }
+        thread::sleep(limits::CONTROL_LOCK);
+    }
+    true
+}
+
+/// Reads at most `most` bytes of a regular file.
+pub fn read(path: &Path, most: u64) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    files::open(path)?.take(most).read_to_end(&mut bytes)?;
+    Ok(bytes)
+}
+
+/// Adds bytes to a file. After a failure, its end is in doubt.
+pub fn append(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let mut file = fs::OpenOptions::new().append(true).open(path)?;
+    wait_for_lock(&file, FlockOperation::LockExclusive);
+    let written = file.write_all(bytes);
+    wait_for_lock(&file, FlockOperation::Unlock);
+    written.and_then(|()| files::durable::sync(&file))
+}
+
+/// Examines a file while no [`append`] is under way, so that its length is not in the middle of a record.
+pub fn between_appends(file: &fs::File) -> io::Result<fs::Metadata> {
+    // A lock that lasts is of another kind, as that of a key or of a cursor's file.
+    try_lock(file, FlockOperation::NonBlockingLockShared, limits::APPEND_PATIENCE);
+    let about = file.metadata();
+    wait_for_lock(file, FlockOperation::Unlock);
+    about
+}
+
+/// Changes the lock of an open file.
+pub fn wait_for_lock(file: &fs::File, operation: FlockOperation) {
+    // A file system without locks is not an error.
+    let _ = rustix::io::retry_on_intr(|| rustix::fs::flock(file, operation));
+}
+
+/// Whether anything has this name, even a broken link.
+pub fn exists(path: &Path) -> bool {
+    fs::symlink_metadata(path).is_ok()
+}
+
+/// Whether a path or one of its directories is a link that leads nowhere, as to a disk that is not mounted.
+pub fn has_broken_link(path: &Path) -> bool {
+    path.ancestors().any(|path| matches!(path.try_exists(), Ok(false)) && exists(path))
+}
+
+/// Whether the first line of a file names a version after 1.
+pub fn is_later(bytes: &[u8]) -> bool {
+    let start = text_input::decode(&bytes[..bytes.len().min(VERSION_LINE_BYTES)]);
+    let line = start.as_bytes().split(|byte| *byte == b'\n').next().unwrap_or_default();
+    let version = line.rsplit(|byte| *byte == b' ').next().unwrap_or_default();
+    line.strip_prefix(b"# ").unwrap_or(line).starts_with(b"warren ")
+        && version.iter().all(u8::is_ascii_digit)
+        && version > b"1".as_slice()
+}
+
+/// The path with something behind its name.
+pub fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
+    let mut name = path.as_os_str().to_owned();
+    name.push(suffix);
+    name.into()
+}
+
+/// Renames a damaged file to `NAME.damaged`, or to `NAME.damaged-2` and so on. It replaces no other file.
+pub fn set_aside(path: &Path) -> io::Result<()> {
+    set_aside_as(path, path)
+}
+
+/// The same under the name of another path on its disk.
+pub fn set_aside_as(path: &Path, name: &Path) -> io::Result<()> {
+    match find_aside(name, false) {
+        _ if !exists(path) => Ok(()),
+        Some(aside) => files::durable::rename(path, &aside),
+        None => Err(io::Error::other("too many of its damaged copies are beside it; remove them")),
+    }
+}
+
+/// A file that [`set_aside`] has made of this one, and that the user has not removed yet.
+pub fn damaged_copy(path: &Path) -> Option<PathBuf> {
+    find_aside(path, true)
+}
+
+/// Reports a damaged file. The fault stands until the file has changed and the user has removed its damaged copies.
+pub fn report_damage(reporter: &Reporter, path: &Path, message: String) {
+    let stamp = |path: &Path| fs::metadata(path).ok().map(|file| (file.len(), file.modified().ok()));
+    let file = path.to_owned();
+    let damaged = stamp(path);
+    let stands = move || damaged.is_some() && stamp(&file) == damaged || damaged_copy(&file).is_some();
+    reporter.begin_while(&path.display(), message, stands);
+}
+
+/// Reports what an earlier run has set aside of a file, until the user removes it.
+pub fn report_damaged_copy(path: &Path, faults: &FaultList) {
+    if let Some(copy) = damaged_copy(path) {
+        let name = path.display();
+        let copy = copy.display();
+        let file = path.to_owned();
+        let message = format!("'{name}' was damaged; restore what is missing, and remove '{copy}'");
+        faults!(faults, Kind::Damaged).begin_while(&name, message, move || damaged_copy(&file).is_some());
+    }
+}
+
+fn find_aside(path: &Path, is_taken: bool) -> Option<PathBuf> {
+    let aside = |number| match number {
+        1 => with_suffix(path, ".damaged"),
+        _ => with_suffix(path, &format!(".damaged-{number}")),
+    };
+    (1..limits::DAMAGED_COPIES + 1).map(aside).find(|aside| exists(aside) == is_taken)
+}
+
+#[cfg(test)]
+mod tests;

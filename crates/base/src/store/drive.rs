@@ -1,0 +1,131 @@
+//! Calls to a disk that tasks wait for. A thread makes them in their order, so a disk that hangs holds only that thread.
+
+use std::{
+    fs::File,
+    io,
+    os::unix::fs::FileExt,
+    path::PathBuf,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use futures::future::BoxFuture;
+
+use crate::{errands::Errands, files::durable, memory, timeout::timeout};
+
+/// A clone has the same thread.
+#[derive(Clone)]
+pub struct Drive {
+    errands: Arc<Errands>,
+    patience: Duration,
+    /// A call has outlasted the patience, and none has returned since.
+    is_silent: Arc<AtomicBool>,
+}
+
+/// The part of an open file from an offset on. The drive also closes it, since that can hang, too.
+pub struct DriveFile {
+    drive: Drive,
+    /// `None` only during the drop.
+    file: Option<Arc<File>>,
+    start: u64,
+}
+
+impl Drive {
+    pub fn new(patience: Duration) -> Self {
+        Drive { errands: Errands::for_tasks(), patience, is_silent: Arc::default() }
+    }
+
+    /// Begins the work at once. It fails with [`io::ErrorKind::TimedOut`] if the disk is silent, and may then still be done later.
+    pub fn call<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> io::Result<T> + Send + 'static,
+    ) -> BoxFuture<'static, io::Result<T>> {
+        let result = (!self.is_silent.load(Ordering::Relaxed)).then(|| self.errands.fetch(work));
+        let drive = self.clone();
+        Box::pin(async move {
+            let result = result.ok_or_else(silence)?;
+            match timeout(drive.patience, result).await {
+                Some(result) => result.map_err(io::Error::other)?,
+                None => Err(drive.give_up()),
+            }
+        })
+    }
+
+    /// Begins work that nobody waits for. A silent disk gets it later.
+    pub fn detach(&self, work: impl FnOnce() + Send + 'static) {
+        self.errands.run(Box::new(work));
+    }
+
+    pub fn adopt(&self, file: File, start: u64) -> DriveFile {
+        DriveFile { drive: self.clone(), file: Some(Arc::new(file)), start }
+    }
+
+    /// Refuses further calls until the thread has caught up.
+    fn give_up(&self) -> io::Error {
+        let is_silent = self.is_silent.clone();
+        if !self.is_silent.swap(true, Ordering::Relaxed) {
+            self.detach(move || is_silent.store(false, Ordering::Relaxed));
+        }
+        silence()
+    }
+}
+
+fn silence() -> io::Error {
+    io::Error::new(io::ErrorKind::TimedOut, "the disk does not answer; check that disk")
+}
+
+impl DriveFile {
+    pub fn read(&self, offset: usize, length: usize) -> BoxFuture<'static, io::Result<Vec<u8>>> {
+        let offset = self.start + offset as u64;
+        let mut bytes = vec![0; length];
+        self.call(move |file| file.read_exact_at(&mut bytes, offset).map(|()| bytes))
+    }
+
+    pub fn write(&self, offset: usize, bytes: Vec<u8>) -> BoxFuture<'static, io::Result<()>> {
+        let offset = self.start + offset as u64;
+        self.call(move |file| file.write_all_at(&bytes, offset))
+    }
+
+    /// Syncs the file, which has that path, and frees its cache.
+    pub fn settle(&self, path: PathBuf) -> BoxFuture<'static, io::Result<()>> {
+        self.call(move |file| durable::settle(file, &path).map(|()| memory::drop_cached(file)))
+    }
+
+    fn call<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&File) -> io::Result<T> + Send + 'static,
+    ) -> BoxFuture<'static, io::Result<T>> {
+        let file = self.file.clone();
+        self.drive.call(move || work(file.as_ref().ok_or(io::ErrorKind::NotFound)?))
+    }
+}
+
+impl Drop for DriveFile {
+    fn drop(&mut self) {
+        let file = self.file.take();
+        self.drive.detach(move || drop(file));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use smol::block_on;
+
+    use super::*;
+
+    #[test]
+    fn a_silent_disk_gets_no_calls_until_it_answers() {
+        let (drive, (release, hang)) =
+            (Drive::new(Duration::from_millis(1)), async_channel::bounded::<()>(1));
+        let hanging = block_on(drive.call(move || Ok(hang.recv_blocking())));
+        assert_eq!(hanging.expect_err("it hangs").kind(), io::ErrorKind::TimedOut);
+        let drive = Drive { patience: Duration::from_secs(60), ..drive };
+        block_on(drive.call::<()>(|| panic!("a call to a silent disk"))).expect_err("it is refused");
+        drop(release);
+        block_on(drive.errands.fetch(|| ())).expect("the thread catches up");
+        assert_eq!(block_on(drive.call(|| Ok(7))).ok(), Some(7));
+    }
+}

@@ -1,0 +1,432 @@
+//! One file of the store, and the thread that writes it.
+
+use std::{
+    io,
+    path::{Path, PathBuf},
+    sync::{Arc, Condvar, MutexGuard, PoisonError},
+    time::Instant,
+};
+
+use futures::channel::oneshot;
+use smol::future;
+
+use super::{Retry, Watch, disk::mount_point};
+use crate::{
+    faults::{FaultList, Kind, faults},
+    files::{self, durable::dir_of},
+    mutex::Mutex,
+    on_thread,
+};
+
+const IS_LATER: &str = "is of a later warren, and is left alone; upgrade this one";
+
+/// Receives why a file lacks the latest write, if it does. It must not block.
+type Waiter = Box<dyn FnOnce(Option<&str>) + Send>;
+
+/// The result of the writes that had begun when it was asked for.
+pub type Written = oneshot::Receiver<io::Result<()>>;
+
+/// A file that only this node writes. The default is no file: the state of a temporary identity, whose writes do nothing.
+#[derive(Default)]
+pub struct StateFile {
+    writer: Option<Arc<Writer>>,
+    blockage: Arc<Mutex<Blockage>>,
+}
+
+#[derive(Default)]
+struct Blockage {
+    /// Why nothing may be written.
+    obstacle: Option<String>,
+    /// See [`StateFile::take_returned`].
+    returned: Option<Option<Vec<u8>>>,
+}
+
+/// What the node shares with the thread, which runs only while there is something to write.
+struct Writer {
+    path: PathBuf,
+    /// The mount point of the directory, if that existed when the file was read.
+    mount: Option<PathBuf>,
+    /// See [`StateFile::follow_later_mounts`].
+    follows_mounts: bool,
+    faults: FaultList,
+    /// The fault that a failed write is.
+    unwritten: Kind,
+    queue: Mutex<Queue>,
+    /// Ends the thread's pause after a failure.
+    wake: Condvar,
+}
+
+#[derive(Default)]
+struct Queue {
+    /// The next write. A later one replaces or extends it, so a slow disk costs no memory.
+    bytes: Option<Vec<u8>>,
+    is_appended: bool,
+    /// They are told when all writes before them have ended.
+    waiters: Vec<Waiter>,
+    /// Those who wait only for the write that is under way.
+    served: Vec<Waiter>,
+    /// Why the latest write failed.
+    failure: Option<String>,
+    /// The next write sets the present file aside.
+    is_damaged: bool,
+    has_thread: bool,
+    /// The node has ended, and another one may own the file: nothing is tried again.
+    is_closed: bool,
+}
+
+impl Queue {
+    /// Whether a write has waited behind one that hung or failed. The fault stands until that write is stored, too.
+    fn has_backlog(&self) -> bool {
+        self.failure.is_some() && self.bytes.is_some()
+    }
+}
+
+impl StateFile {
+    /// Reads a file of at most `most` bytes. Returns no bytes if it is missing, unreadable or of a later version; the last two
+    /// are a standing fault, and an [obstacle](Self::obstacle).
+    pub fn open(path: Option<&Path>, most: u64, faults: &FaultList) -> (Self, Option<Vec<u8>>) {
+        Self::open_as(Kind::NotStored, path, most, faults)
+    }
+
+    /// The same for a file that the next start can do without: a node that could not write it still stops with success.
+    pub fn open_cache(path: Option<&Path>, most: u64, faults: &FaultList) -> (Self, Option<Vec<u8>>) {
+        Self::open_as(Kind::NotCached, path, most, faults)
+    }
+
+    /// `unwritten`: the fault that a failed write is.
+    fn open_as(
+        unwritten: Kind,
+        path: Option<&Path>,
+        most: u64,
+        faults: &FaultList,
+    ) -> (Self, Option<Vec<u8>>) {
+        let Some(path) = path else { return (Self::default(), None) };
+        let _watch = Watch::new(path, faults!(faults, Kind::Unavailable));
+        super::report_damaged_copy(path, faults);
+        let faults = faults.clone();
+        let writer = Writer {
+            path: path.into(),
+            mount: mount_point(dir_of(path)),
+            follows_mounts: false,
+            faults,
+            unwritten,
+            queue: Mutex::default(),
+            wake: Condvar::new(),
+        };
+        let file = StateFile { writer: Some(Arc::new(writer)), blockage: Arc::default() };
+        let bytes = read(path, most).map_err(|why| file.block(why, most)).unwrap_or_default();
+        if bytes.as_ref().is_some_and(|bytes| bytes.len() as u64 > most) {
+            file.set_damaged();
+        }
+        (file, bytes)
+    }
+
+    /// A file that the node should have, and cannot.
+    pub fn refusing(why: String) -> Self {
+        StateFile {
+            writer: None,
+            blockage: Arc::new(Mutex::new(Blockage { obstacle: Some(why), returned: None })),
+        }
+    }
+
+    /// Refuses writes, and reports a fault whose probe reads the file again.
+    fn block(&self, why: String, most: u64) {
+        let Some(writer) = &self.writer else { return };
+        self.blockage.lock().obstacle = Some(why.clone());
+        let path = writer.path.clone();
+        let blockage = self.blockage.clone();
+        let is_cache = writer.unwritten == Kind::NotCached;
+        let stands = move || {
+            let Ok(bytes) = read(&path, most) else { return true };
+            let mut blockage = blockage.lock();
+            blockage.returned = Some(bytes);
+            // The owner of a cache may have no use for its old contents.
+            if is_cache {
+                blockage.obstacle = None;
+            }
+            false
+        };
+        faults!(writer.faults, Kind::Unreadable).begin_while(&writer.path.display(), why, stands);
+    }
+
+    /// If the file has become readable since it was opened, returns once what [`Self::open`] would have. Writes work from then
+    /// on, and the owner has to repeat the refused ones.
+    pub fn take_returned(&self) -> Option<Option<Vec<u8>>> {
+        let mut blockage = self.blockage.lock();
+        let bytes = blockage.returned.take()?;
+        blockage.obstacle = None;
+        Some(bytes)
+    }
+
+    /// Lets writes go to a disk that is mounted over the directory later, and replace the unread file there. To be called before
+    /// the first write.
+    pub fn follow_later_mounts(&mut self) {
+        if let Some(writer) = self.writer.as_mut().and_then(Arc::get_mut) {
+            writer.follows_mounts = true;
+        }
+    }
+
+    /// Why every write is refused, in a sentence.
+    pub fn obstacle(&self) -> Option<String> {
+        self.blockage.lock().obstacle.clone()
+    }
+
+    /// Whether the obstacle is one that can pass, unlike a later version.
+    pub fn is_unreadable(&self) -> bool {
+        self.obstacle().is_some_and(|why| !why.ends_with(IS_LATER))
+    }
+
+    /// Whether writes go to a disk.
+    pub fn is_on_disk(&self) -> bool {
+        self.writer.is_some() && self.blockage.lock().obstacle.is_none()
+    }
+
+    /// Whether the latest write has failed.
+    pub fn is_failing(&self) -> bool {
+        self.writer.as_ref().is_some_and(|writer| writer.queue.lock().failure.is_some())
+    }
+
+    /// The owner could not read all of the file. It stays in its place until its successor is complete, so that what is left of
+    /// it can be read again after a start with a full disk.
+    pub fn set_damaged(&self) {
+        if let Some(writer) = &self.writer
+            && !std::mem::replace(&mut writer.queue.lock().is_damaged, true)
+        {
+            let name = writer.path.display();
+            let message = format!(
+                "'{name}' is damaged; the node reads what it can, and keeps it as '{name}.damaged' until you remove that"
+            );
+            super::report_damage(&faults!(writer.faults, Kind::Damaged), &writer.path, message);
+        }
+    }
+
+    /// Begins to replace the file.
+    pub fn write(&self, bytes: Vec<u8>) {
+        self.enqueue(Some((bytes, false)), None);
+    }
+
+    /// Begins to add to the file. If that fails, it is not tried again, and the owner has to [write](Self::write) all.
+    pub fn append(&self, bytes: Vec<u8>) {
+        self.enqueue(Some((bytes, true)), None);
+    }
+
+    /// Calls `waiter`, perhaps on another thread, when all writes so far have ended. A failed one is tried again first.
+    pub fn when_written(&self, waiter: Waiter) {
+        match self.obstacle() {
+            None if self.writer.is_some() => self.enqueue(None, Some(waiter)),
+            obstacle => waiter(obstacle.as_deref()),
+        }
+    }
+
+    /// The same for a loop or a task.
+    pub fn written(&self) -> Written {
+        let (sender, receiver) = oneshot::channel();
+        self.when_written(Box::new(move |failure| {
+            // The receiver may be gone.
+            let _ = sender.send(failure.map_or(Ok(()), |why| Err(io::Error::other(why))));
+        }));
+        receiver
+    }
+
+    /// Waits until all writes have ended, as a node does before it ends.
+    pub async fn flush(&self) {
+        // A failure is a standing fault.
+        let _ = self.written().await;
+    }
+
+    /// Replaces the file, and blocks until that has ended: only for the start and the end of a node.
+    pub fn write_now(&self, bytes: Vec<u8>) {
+        self.write(bytes);
+        // A failure is a standing fault.
+        let _ = future::block_on(self.written());
+    }
+
+    fn enqueue(&self, write: Option<(Vec<u8>, bool)>, waiter: Option<Waiter>) {
+        let (Some(writer), true) = (&self.writer, self.is_on_disk()) else { return };
+        let mut queue = writer.queue.lock();
+        match (write, &mut queue.bytes) {
+            (Some((more, true)), Some(bytes)) => bytes.extend_from_slice(&more),
+            (Some((bytes, is_appended)), _) => (queue.bytes, queue.is_appended) = (Some(bytes), is_appended),
+            (None, _) => {}
+        }
+        if let Some(waiter) = waiter {
+            queue.waiters.push(waiter);
+        }
+        writer.wake.notify_all();
+        if !std::mem::replace(&mut queue.has_thread, true) {
+            drop(queue);
+            let shared = writer.clone();
+            // If the system refuses a thread, a node that stands still for a write is better than one that forgets.
+            if on_thread::detach(move || shared.work(true)).is_err() {
+                writer.work(false);
+            }
+        }
+    }
+}
+
+/// Reads one byte more than `most`, so that a longer file shows. Fails with the reason why the file has to be left alone.
+fn read(path: &Path, most: u64) -> Result<Option<Vec<u8>>, String> {
+    let name = path.display();
+    match super::read(path, most + 1) {
+        Ok(bytes) if super::is_later(&bytes) => Err(format!("'{name}' {IS_LATER}")),
+        Ok(bytes) => Ok(Some(bytes)),
+        Err(e) if is_missing(path, &e) => Ok(None),
+        Err(e) => Err(format!("'{name}' cannot be read, and is left alone until it can: {e}")),
+    }
+}
+
+/// Whether an error means that there is no file. A directory that cannot be searched may have one. If even the directory
+/// cannot be seen, as in another user's home, it is not this user's.
+pub(super) fn is_missing(path: &Path, error: &io::Error) -> bool {
+    let is_absent = matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory);
+    !super::exists(path) && (is_absent || !path.parent().is_some_and(super::exists))
+}
+
+impl Drop for StateFile {
+    fn drop(&mut self) {
+        if let Some(writer) = &self.writer {
+            writer.queue.lock().is_closed = true;
+            writer.wake.notify_all();
+        }
+    }
+}
+
+impl Writer {
+    /// Writes until the queue is empty. `may_pause`: after a failure it waits, and tries again.
+    fn work(self: &Arc<Self>, may_pause: bool) {
+        let mut queue = self.queue.lock();
+        let mut retry = None;
+        while queue.bytes.is_some() || !queue.waiters.is_empty() {
+            queue.served = std::mem::take(&mut queue.waiters);
+            let mut is_repeated = false;
+            if let Some(bytes) = queue.bytes.take() {
+                let is_appended = queue.is_appended;
+                let is_damaged = queue.is_damaged;
+                // After a failure, appended bytes could land behind a torn record.
+                let earlier = queue.failure.clone().filter(|_| is_appended);
+                drop(queue);
+                let failure = earlier.or_else(|| self.write(&bytes, is_appended, is_damaged));
+                if failure.is_some() || !self.queue.lock().has_backlog() {
+                    faults!(self.faults, self.unwritten).set(&self.path.display(), failure.clone());
+                }
+                queue = self.queue.lock();
+                queue.is_damaged &= failure.is_some();
+                is_repeated = failure.is_some() && !is_appended && queue.bytes.is_none();
+                if is_repeated {
+                    queue.bytes = Some(bytes);
+                    queue.is_appended = false;
+                }
+                queue.failure = failure;
+            }
+            for waiter in std::mem::take(&mut queue.served) {
+                waiter(queue.failure.as_deref());
+            }
+            if is_repeated && queue.waiters.is_empty() {
+                if may_pause && !queue.is_closed {
+                    let next = Retry::after(retry.take(), Instant::now());
+                    queue = self.pause(queue, retry.insert(next));
+                }
+                if !may_pause || queue.is_closed {
+                    break;
+                }
+            }
+        }
+        queue.has_thread = false;
+    }
+
+    /// Waits until the next attempt is due, somebody waits for it, or the node has ended.
+    fn pause<'a>(
+        self: &'a Arc<Self>,
+        mut queue: MutexGuard<'a, Queue>,
+        retry: &mut Retry,
+    ) -> MutexGuard<'a, Queue> {
+        while queue.waiters.is_empty() && !queue.is_closed {
+            let rest = retry.next.saturating_duration_since(Instant::now());
+            queue = self.wake.wait_timeout(queue, rest).unwrap_or_else(PoisonError::into_inner).0;
+            let bytes = queue.bytes.as_ref().map_or(0, Vec::len);
+            // The disk may be slow to answer, and the node must not wait for that.
+            drop(queue);
+            let watch = self.watch();
+            let is_due = retry.is_due(&self.path, bytes, Instant::now());
+            drop(watch);
+            queue = self.queue.lock();
+            if is_due {
+                break;
+            }
+        }
+        queue
+    }
+
+    /// While the disk is silent, nobody waits for it. The next write that ends replaces the fault.
+    fn watch(self: &Arc<Self>) -> Watch {
+        let writer = self.clone();
+        let on_silent = move |why: String| {
+            faults!(writer.faults, writer.unwritten).begin(&writer.path.display(), why.clone());
+            let Queue { served, waiters, failure, .. } = &mut *writer.queue.lock();
+            *failure = Some(why.clone());
+            served.drain(..).chain(waiters.drain(..)).for_each(|waiter| waiter(Some(&why)));
+        };
+        Watch::calling(&self.path, Box::new(on_silent))
+    }
+
+    fn is_in_place(&self) -> bool {
+        let Some(then) = &self.mount else { return true };
+        mount_point(dir_of(&self.path))
+            .is_some_and(|now| now == *then || self.follows_mounts && now.starts_with(then))
+    }
+
+    /// Returns why it failed.
+    fn write(self: &Arc<Self>, bytes: &[u8], is_appended: bool, is_damaged: bool) -> Option<String> {
+        let _watch = self.watch();
+        let result = match is_appended {
+            _ if !self.is_in_place() => Err(io::Error::other(
+                "its directory is gone or on another disk now; bring that back, since a restart loses what waits",
+            )),
+            true => super::append(&self.path, bytes),
+            false => files::replace(&self.path, bytes, is_damaged.then_some(super::set_aside)),
+        };
+        result.err().map(|e| format!("'{}' cannot be written: {e}", self.path.display()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::TestDir;
+
+    #[test]
+    fn a_directory_that_cannot_be_searched_may_have_the_file() {
+        let (dir, denied) = (TestDir::new(), io::ErrorKind::PermissionDenied.into());
+        assert!(is_missing(&dir.0.join("keys"), &io::ErrorKind::NotFound.into()));
+        assert!(!is_missing(&dir.0.join("keys"), &denied));
+        assert!(is_missing(&dir.0.join("unseen/keys"), &denied));
+    }
+
+    #[test]
+    fn a_fault_stands_until_the_write_behind_a_hanging_one_is_stored() {
+        let (dir, faults) = (TestDir::new(), FaultList::default());
+        let path = dir.0.join("state");
+        let holder = std::fs::File::create(&path).expect("a file");
+        let (file, _) = StateFile::open(Some(&path), 100, &faults);
+        let writer = file.writer.clone().expect("a writer");
+
+        // The lock makes the first write hang. Its waiter counts the faults before the second write begins.
+        holder.lock().expect("a lock");
+        let (sender, between) = std::sync::mpsc::channel();
+        let list = faults.clone();
+        let count =
+            move |_: Option<&str>| sender.send(list.standing(Instant::now()).len()).expect("the test");
+        file.enqueue(Some((vec![1], true)), Some(Box::new(count)));
+        while writer.queue.lock().bytes.is_some() {
+            std::thread::yield_now();
+        }
+        faults!(faults, Kind::NotStored).begin(&path.display(), "silent".into());
+        writer.queue.lock().failure = Some("silent".into());
+        file.append(vec![2]);
+        holder.unlock().expect("a lock");
+
+        future::block_on(file.flush());
+        assert_eq!((between.recv(), faults.standing(Instant::now()).len()), (Ok(1), 0));
+        assert_eq!(std::fs::read(&path).expect("a file"), [1, 2]);
+    }
+}

@@ -1,0 +1,265 @@
+//! Notes where the disks of directories are mounted. What a node stores below a mount point without its disk vanishes when the
+//! disk comes. A directory on the note's own disk has no entry, or one with an empty mount point.
+//!
+//! ```text
+//! note = "warren disks 1\n", (directory, NUL, mount point, NUL, ["disk:", directory, NUL, mount point, NUL])*
+//! ```
+//!
+//! The second pair confirms that a disk was mounted at the point. Version 0.5 also noted directories that were only bound onto
+//! themselves. It takes the second pair for the entry of a directory that it never uses.
+
+use std::{
+    ffi::OsStr,
+    io,
+    os::unix::ffi::OsStrExt,
+    path::{self, Path, PathBuf},
+};
+
+use super::file::is_missing;
+use crate::{
+    faults::{FaultList, Kind, faults},
+    files::{
+        self,
+        mounts::{Mount, MountTable, nearest_existing},
+    },
+    flat::FlatMap,
+    limits, logs,
+};
+
+const FIRST_LINE: &str = "warren disks 1\n";
+
+/// Begins the first word of a pair that confirms an entry. No absolute path begins like this.
+const CONFIRMATION: &str = "disk:";
+
+/// All methods block.
+#[derive(Clone)]
+pub struct MountNote {
+    /// `None`: the note is in memory only.
+    path: Option<PathBuf>,
+    entries: FlatMap<String, Entry>,
+    /// The file could be read, or there is none. Until then it is not written.
+    is_read: bool,
+    /// The file had no valid beginning. The next update reports that, and the next change replaces it.
+    pub is_damaged: bool,
+}
+
+#[derive(Clone, PartialEq)]
+struct Entry {
+    point: PathBuf,
+    /// The point is known to have had a disk, and not only a directory that was bound onto itself.
+    is_confirmed: bool,
+}
+
+impl MountNote {
+    pub fn read(path: Option<PathBuf>) -> Self {
+        let mut note = MountNote { path, entries: FlatMap::default(), is_read: false, is_damaged: false };
+        // `check_readable` is called again where a failure matters.
+        let _ = note.check_readable();
+        note
+    }
+
+    /// Fails while the file cannot be read. Nothing tells a missing disk from a new directory then.
+    fn check_readable(&mut self) -> io::Result<()> {
+        let (Some(path), false) = (&self.path, self.is_read) else { return Ok(()) };
+        let name = path.display();
+        let bytes = match super::read(path, limits::MOUNT_NOTE_BYTES) {
+            Err(e) if is_missing(path, &e) => FIRST_LINE.into(),
+            Err(e) => {
+                let why = format!(
+                    "'{name}' says whether a disk is missing, and cannot be read: {e}; make it readable, or remove it"
+                );
+                return Err(io::Error::new(io::ErrorKind::NotFound, why));
+            }
+            Ok(bytes) => bytes,
+        };
+        let pairs = bytes.strip_prefix(FIRST_LINE.as_bytes()).unwrap_or_else(|| {
+            self.is_damaged = true;
+            logs::warn!("'{name}' is damaged, so a disk that is missing now is taken for a new one");
+            &[]
+        });
+        self.entries = parse(pairs);
+        self.is_read = true;
+        Ok(())
+    }
+
+    /// Returns the mount point that a directory has had, if no disk is mounted there now. For a caller that misses a file.
+    pub fn missing_disk(&mut self, dir: &Path) -> io::Result<Option<&Path>> {
+        let entry = self.entry(dir)?.filter(|entry| entry.lacks_disk(&MountTable::read()));
+        Ok(entry.map(|entry| &*entry.point))
+    }
+
+    /// Like [`Self::missing_disk`], for a directory that may well be empty. Any mount satisfies an entry of 0.5, which may never
+    /// have had a disk.
+    pub fn surely_missing_disk(&mut self, dir: &Path) -> io::Result<Option<&Path>> {
+        let entry = self.entry(dir)?.filter(|entry| entry.surely_lacks_disk(&MountTable::read()));
+        Ok(entry.map(|entry| &*entry.point))
+    }
+
+    /// Returns the entry of a directory that has been on another disk than the note.
+    fn entry(&mut self, dir: &Path) -> io::Result<Option<&Entry>> {
+        self.check_readable()?;
+        let by_link = || self.entries.get(&name_of(&resolved(dir)?));
+        let entry = self.entries.get(&name_of(dir)).or_else(by_link);
+        Ok(entry.filter(|entry| !entry.point.as_os_str().is_empty()))
+    }
+
+    pub fn has(&self, dir: &Path) -> bool {
+        self.entries.contains_key(&name_of(dir))
+    }
+
+    /// The directory is on its disk now.
+    pub fn update(&mut self, dir: &Path, faults: &FaultList) {
+        self.set(dir, self.other_disk(dir), faults);
+    }
+
+    /// The same, but a directory on the note's own disk gets an entry, too.
+    pub fn enter(&mut self, dir: &Path, faults: &FaultList) {
+        self.set(dir, Some(self.other_disk(dir).unwrap_or_default()), faults);
+    }
+
+    fn other_disk(&self, dir: &Path) -> Option<PathBuf> {
+        let own = self.path.as_deref().and_then(mount_point);
+        mount_point(dir).filter(|point| Some(point) != own.as_ref())
+    }
+
+    fn set(&mut self, dir: &Path, point: Option<PathBuf>, faults: &FaultList) {
+        if self.check_readable().is_err() {
+            return;
+        }
+        if let Some(path) = &self.path
+            && std::mem::take(&mut self.is_damaged)
+        {
+            let name = path.display();
+            let message = format!(
+                "'{name}' is damaged; check that the disk of '{}' is mounted, and remove that file",
+                dir.display()
+            );
+            faults!(faults, Kind::Damaged).occur(&name, message);
+        }
+
+        // Scripts may use a new directory each time.
+        if encode(&self.entries).len() as u64 > limits::MOUNT_NOTE_BYTES / 2 {
+            self.entries.retain(|dir, _| Path::new(dir).exists());
+        }
+        let entry = point.map(|point| Entry { is_confirmed: !point.as_os_str().is_empty(), point });
+        let earlier = self.entries.remove(&name_of(dir));
+        if let Some(entry) = &entry {
+            self.entries.insert(name_of(dir), entry.clone());
+        }
+        if earlier != entry
+            && let Some(path) = &self.path
+            && let Err(e) = files::write_atomically(path, &encode(&self.entries))
+        {
+            let name = path.display();
+            faults!(faults, Kind::NotCached).occur(&name, format!("'{name}' cannot be written: {e}"));
+        }
+    }
+}
+
+impl Entry {
+    fn lacks_disk(&self, mounts: &MountTable) -> bool {
+        self.is_elsewhere(nearest_existing(&self.point).and_then(|path| mounts.disk(&path)))
+    }
+
+    fn surely_lacks_disk(&self, mounts: &MountTable) -> bool {
+        if self.is_confirmed {
+            return self.lacks_disk(mounts);
+        }
+        self.is_elsewhere(nearest_existing(&self.point).and_then(|path| mounts.top(&path)))
+    }
+
+    /// Whether a mount has another point than this entry. Without `/proc` there is no mount, and nothing is known.
+    fn is_elsewhere(&self, mount: Option<&Mount>) -> bool {
+        mount.is_some_and(|mount| mount.point != self.point)
+    }
+}
+
+/// Reads the pairs behind the first line. A confirmation counts only for the point that it repeats, since 0.5 may have changed
+/// the entry after a downgrade.
+fn parse(pairs: &[u8]) -> FlatMap<String, Entry> {
+    let mut entries = FlatMap::default();
+    let mut confirmations = Vec::new();
+    let mut words = pairs.split(|byte| *byte == 0);
+    while let Some((dir, point)) = words.next().zip(words.next()) {
+        let dir = String::from_utf8_lossy(dir);
+        let point = Path::new(OsStr::from_bytes(point));
+        match dir.strip_prefix(CONFIRMATION) {
+            Some(dir) => confirmations.push((dir.to_owned(), point)),
+            None => entries.insert(dir.into_owned(), Entry { point: point.into(), is_confirmed: false }),
+        }
+    }
+    for (dir, point) in confirmations {
+        if let Some(entry) = entries.get_mut(&dir) {
+            entry.is_confirmed = entry.point == point;
+        }
+    }
+    entries
+}
+
+fn encode(entries: &FlatMap<String, Entry>) -> Vec<u8> {
+    let mut bytes = Vec::from(FIRST_LINE);
+    for (dir, entry) in entries.iter() {
+        let pair = [dir.as_bytes(), b"\0", entry.point.as_os_str().as_bytes(), b"\0"].concat();
+        bytes.extend_from_slice(&pair);
+        if entry.is_confirmed {
+            bytes.extend_from_slice(CONFIRMATION.as_bytes());
+            bytes.extend_from_slice(&pair);
+        }
+    }
+    bytes
+}
+
+fn name_of(dir: &Path) -> String {
+    path::absolute(dir).unwrap_or_default().components().collect::<PathBuf>().display().to_string()
+}
+
+/// The path without links, as far as it exists.
+fn resolved(dir: &Path) -> Option<PathBuf> {
+    let dir = path::absolute(dir).ok()?;
+    dir.ancestors().find_map(|part| Some(part.canonicalize().ok()?.join(dir.strip_prefix(part).ok()?)))
+}
+
+fn mount_point(path: &Path) -> Option<PathBuf> {
+    Mount::of(path).map(|mount| mount.point)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::TestDir;
+
+    #[test]
+    fn a_directory_that_is_bound_onto_itself_satisfies_only_an_inbox_of_0_5() {
+        let dir = TestDir::new();
+        let point = dir.0.canonicalize().expect("a directory");
+        let name = point.display();
+        let of_0_5 = format!("/inbox\0{name}\0");
+        let confirmed = format!("{of_0_5}disk:{of_0_5}");
+        let changed_by_0_5 = format!("{of_0_5}disk:/inbox\0/other\0");
+        let bound = format!("2 1 8:1 {name} {name} rw - ext4 a rw");
+        let disk = format!("2 1 8:33 / {name} rw - ext4 b rw");
+        for (note, mount, expected) in [
+            (&of_0_5, "", [true, true]),
+            (&of_0_5, &bound, [true, false]),
+            (&of_0_5, &disk, [false, false]),
+            (&confirmed, &bound, [true, true]),
+            (&confirmed, &disk, [false, false]),
+            (&changed_by_0_5, &bound, [true, false]),
+        ] {
+            let mounts = MountTable::parse(&format!("1 0 8:1 / / rw - ext4 a rw\n{mount}"));
+            let entries = parse(note.as_bytes());
+            let entry = entries.get(&"/inbox".to_owned()).expect("an entry");
+            assert_eq!(
+                [entry.lacks_disk(&mounts), entry.surely_lacks_disk(&mounts)],
+                expected,
+                "{note} {mount}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_note_keeps_its_confirmations_and_the_bytes_of_its_points() {
+        let pairs = b"/a\0/caf\xE9\0disk:/a\0/caf\xE9\0/b\0\0/c\0/srv\0";
+        assert_eq!(encode(&parse(pairs)), [FIRST_LINE.as_bytes(), pairs].concat());
+    }
+}

@@ -1,0 +1,92 @@
+//! Notices a disk that does not answer. A thread that waits for a disk cannot be interrupted, so one more thread watches all of
+//! them, for as long as any waits.
+
+use std::{
+    path::{Path, PathBuf},
+    sync::{Arc, Once},
+    thread,
+    time::Duration,
+};
+
+use crate::{faults::Reporter, files::durable::dir_of, limits, mutex::Mutex, on_thread};
+
+/// `None`: no thread watches.
+static CALLS: Mutex<Option<Vec<Call>>> = Mutex::new(None);
+
+/// A call to a disk that has not returned yet.
+struct Call {
+    path: Arc<PathBuf>,
+    /// It is counted in looks, so a time for which the process was stopped is no part of it.
+    lasted: Duration,
+    on_silent: Box<dyn Fn(String) + Send>,
+}
+
+/// A call is watched until this is dropped.
+pub struct Watch {
+    path: Arc<PathBuf>,
+    /// Has the fault that ends with the call.
+    faults: Option<Reporter>,
+}
+
+impl Watch {
+    /// Silence is a standing fault of the path.
+    pub fn new(path: &Path, faults: Reporter) -> Self {
+        let reporter = faults.clone();
+        let subject = path.to_owned();
+        let mut watch = Self::calling(path, Box::new(move |why| reporter.begin(&subject.display(), why)));
+        watch.faults = Some(faults);
+        watch
+    }
+
+    /// Silence is printed, for a process that has no log yet.
+    pub fn printing(path: &Path, print: fn(&str)) -> Self {
+        let once = Once::new();
+        Self::calling(path, Box::new(move |why| once.call_once(|| print(&why))))
+    }
+
+    /// `on_silent` gets a sentence at each look that finds the disk silent, and never after the drop.
+    pub(super) fn calling(path: &Path, on_silent: Box<dyn Fn(String) + Send>) -> Self {
+        let path = Arc::new(path.to_owned());
+        let mut calls = CALLS.lock();
+        // If the system refuses a thread, the call goes unwatched.
+        if calls.is_some() || on_thread::detach(keep_watching).is_ok() {
+            calls.get_or_insert_default().push(Call {
+                path: path.clone(),
+                lasted: Duration::ZERO,
+                on_silent,
+            });
+        }
+        Watch { path, faults: None }
+    }
+}
+
+impl Drop for Watch {
+    fn drop(&mut self) {
+        if let Some(calls) = &mut *CALLS.lock() {
+            calls.retain(|call| !Arc::ptr_eq(&call.path, &self.path));
+        }
+        self.faults.iter().for_each(|faults| faults.end(&self.path.display()));
+    }
+}
+
+fn keep_watching() {
+    loop {
+        thread::park_timeout(limits::DISK_LOOK);
+        let mut calls = CALLS.lock();
+        calls.take_if(|calls| calls.is_empty());
+        let Some(calls) = &mut *calls else { return };
+        calls.iter_mut().for_each(|call| call.lasted += limits::DISK_LOOK);
+        for call in &*calls {
+            // The files of a directory fail together, so a node that stops waits for their disk only once.
+            let is_silent = |other: &Call| {
+                other.lasted >= limits::DISK_SILENCE && dir_of(&other.path) == dir_of(&call.path)
+            };
+            if calls.iter().any(is_silent) {
+                (call.on_silent)(format!(
+                    "the disk of '{}' does not answer; check that disk",
+                    call.path.display()
+                ));
+            }
+        }
+    }
+}

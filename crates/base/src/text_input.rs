@@ -1,0 +1,91 @@
+//! The one reader of text, for files and streams as editors, shells and spreadsheets write them.
+//!
+//! Text is UTF-8 or UTF-16, with or without a byte-order mark, and its lines end with LF, CRLF or CR. Any other encoding is
+//! refused, since its letters would have to be guessed. In a file, blanks around a line, empty lines and comments mean nothing.
+//! The lines of a stream may be messages, and keep all of that.
+
+mod encoding;
+mod stream;
+
+use std::{borrow::Cow, path::Path};
+
+pub use self::{
+    encoding::{continuation, is_utf16, to_utf8},
+    stream::Splitter,
+};
+use crate::files;
+
+/// Why bytes are no text, and what to do. It follows "is" or "it is".
+pub const NOT_TEXT: &str =
+    "not UTF-8, but perhaps Windows-1252 (ANSI), a mix with UTF-16, or binary; save it as UTF-8";
+
+/// Reads a file or a pipe of at most `most` bytes, as [`decode`] does.
+///
+/// # Errors
+/// A sentence without the name of the file: it is unreadable or too large, or a line is no text.
+pub fn read(path: &Path, most: u64) -> Result<String, String> {
+    let bytes = files::read_any(path, most).map_err(|e| e.to_string())?;
+    if bytes.len() as u64 > most {
+        return Err(format!("it has more than {most} bytes"));
+    }
+    let (text, is_whole) = tidy(&bytes);
+    // The letters of a comment do not matter.
+    let is_bad = |line: &str| line.contains('\0') || !is_whole && without_comment(line).contains('\u{fffd}');
+    if let Some((number, _)) = entries(&text).find(|(_, line)| is_bad(line)) {
+        return Err(format!("line {number} is {NOT_TEXT}"));
+    }
+    Ok(text)
+}
+
+/// The text of a file with LF as its line end, and without blanks around its lines. What is no text becomes U+FFFD.
+pub fn decode(bytes: &[u8]) -> String {
+    tidy(bytes).0
+}
+
+/// Gives each line of a state file to `read`, except its header and empty ones. Returns whether all of the file was understood.
+pub fn read_lines(bytes: &[u8], header: &str, read: &mut dyn FnMut(&str) -> Option<()>) -> bool {
+    let text = decode(bytes);
+    let mut is_whole = text.starts_with(header);
+    for line in text.lines().filter(|line| *line != header && !line.is_empty()) {
+        is_whole &= read(line).is_some();
+    }
+    is_whole
+}
+
+/// The lines of a decoded text that are neither empty nor comments, each with its number from 1.
+pub fn entries(text: &str) -> impl Iterator<Item = (usize, &str)> {
+    (1..).zip(text.split('\n')).filter(|(_, line)| !line.is_empty() && !line.starts_with('#'))
+}
+
+/// What stands before the first `#` that follows a blank.
+pub fn without_comment(value: &str) -> &str {
+    cut_comment(value, |before, _| before.ends_with(is_blank)).trim_end_matches(is_blank)
+}
+
+/// What stands before the first `#` that begins a comment. `is_comment` gets the texts on both sides of each `#`.
+pub fn cut_comment(value: &str, is_comment: impl Fn(&str, &str) -> bool) -> &str {
+    let mut sides = value.match_indices('#').map(|(at, _)| (&value[..at], &value[at + 1..]));
+    sides.find(|(before, after)| is_comment(before, after)).map_or(value, |(before, _)| before)
+}
+
+/// White space, the no-break space among it, and what is invisible at the edge of a line: the byte-order mark of a file that
+/// was appended to another, a zero-width space from a web page, and the end mark of DOS.
+pub(crate) fn is_blank(c: char) -> bool {
+    c.is_whitespace() || matches!(c, '\u{feff}' | '\u{200b}' | '\x1a')
+}
+
+/// Also returns whether all was text.
+fn tidy(bytes: &[u8]) -> (String, bool) {
+    let bytes = to_utf8(bytes);
+    let text = String::from_utf8_lossy(&bytes);
+    let mut tidy = String::with_capacity(bytes.len());
+    for line in text.replace("\r\n", "\n").split(['\n', '\r']) {
+        tidy += line.trim_matches(is_blank);
+        tidy.push('\n');
+    }
+    tidy.pop();
+    (tidy, matches!(text, Cow::Borrowed(_)))
+}
+
+#[cfg(test)]
+mod tests;

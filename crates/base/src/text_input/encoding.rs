@@ -1,0 +1,94 @@
+//! Tells UTF-16 from UTF-8, and converts it. Pure.
+
+use std::mem;
+
+/// The byte-order mark in UTF-8.
+pub(super) const MARK: &[u8] = "\u{feff}".as_bytes();
+
+/// Reads a unit of UTF-16 in one of the two byte orders.
+pub(super) type Order = fn([u8; 2]) -> u16;
+
+/// A whole text as UTF-8, without its byte-order mark. Bytes that are no text remain none.
+pub fn to_utf8(bytes: &[u8]) -> Vec<u8> {
+    let mut text = Vec::new();
+    match order(bytes, true) {
+        Some(order) => _ = convert(bytes, order, true, &mut text),
+        None => text.extend_from_slice(bytes),
+    }
+    if text.starts_with(MARK) {
+        text.drain(..MARK.len());
+    }
+    text
+}
+
+/// The bytes that add lines to a file, in its own encoding.
+pub fn continuation(file: &[u8], lines: &str) -> Vec<u8> {
+    let is_open = to_utf8(file).last().is_some_and(|last| *last != b'\n');
+    let text = [if is_open { "\n" } else { "" }, lines].concat();
+    match order(file, true) {
+        Some(order) => text.encode_utf16().flat_map(|unit| order(unit.to_le_bytes()).to_le_bytes()).collect(),
+        None => text.into(),
+    }
+}
+
+/// The byte order of a text that begins so, if it is UTF-16. `may_guess`: it needs no mark, if it has digits, blanks or Latin
+/// letters, each with a zero byte, and no line end of UTF-8.
+pub(super) fn order(start: &[u8], may_guess: bool) -> Option<Order> {
+    let orders: [Order; 2] = [u16::from_le_bytes, u16::from_be_bytes];
+    let units = start.as_chunks().0;
+    orders.into_iter().find(|order| {
+        let mut ascii = 0;
+        let mut ends = 0;
+        match units {
+            // The mark of UTF-32 begins like that of UTF-16.
+            [first, rest @ ..] if order(*first) == 0xfeff => return rest.first() != Some(&[0, 0]),
+            _ if !may_guess || !start.contains(&0) => return false,
+            _ => {}
+        }
+        for unit in units {
+            match order(*unit) {
+                0 => return false,
+                0x0a | 0x0d => ends += 1,
+                1..0x80 => ascii += 1,
+                _ if unit.contains(&b'\n') => return false,
+                _ => {}
+            }
+        }
+        ascii + ends > 1 && (ends > 0 || 2 * ascii > units.len())
+    })
+}
+
+/// Whether a line is UTF-16 that PowerShell has appended to UTF-8.
+pub fn is_utf16(line: &[u8]) -> bool {
+    line.contains(&0) && order(line, true).is_some()
+}
+
+/// Whether two characters are the end of a line in ASCII, which a shell has appended to the UTF-16 of Windows. As UTF-16 they
+/// would be Chinese with a letter of Gurmukhi right behind it.
+fn is_appended(before: char, last: char) -> bool {
+    let [before, last] = [before, last].map(|c| u32::from(c).to_le_bytes());
+    matches!((before, last), ([b' '..=b'~', b' '..=b'~', 0, 0], [b'\r' | b' '..=b'~', b'\n', 0, 0]))
+}
+
+/// Adds UTF-16 to a text in UTF-8, and returns how many bytes it took: a character that is cut waits for its rest, unless the
+/// input has ended. For what is no character it adds a byte that is no UTF-8.
+pub(super) fn convert(bytes: &[u8], order: Order, is_last: bool, text: &mut Vec<u8>) -> usize {
+    let mut units = bytes.as_chunks().0;
+    if let [whole @ .., last] = units
+        && order(*last) & 0xfc00 == 0xd800
+    {
+        units = whole;
+    }
+    let mut before = '\0';
+    for c in char::decode_utf16(units.iter().map(|unit| order(*unit))) {
+        match c {
+            Ok(c) if is_appended(mem::replace(&mut before, c), c) => text.extend_from_slice(b"\xff\n"),
+            Ok(c) => text.extend_from_slice(c.encode_utf8(&mut [0; 4]).as_bytes()),
+            Err(_) => text.push(0xff),
+        }
+    }
+    if is_last && 2 * units.len() < bytes.len() {
+        text.push(0xff);
+    }
+    2 * units.len()
+}

@@ -1,0 +1,161 @@
+//! Splits a stream into lines, in bounded memory and without an allocation for each.
+
+use std::{
+    io::{self, BufRead},
+    mem::{self, MaybeUninit},
+    ops::Range,
+    os::fd::BorrowedFd,
+};
+
+use super::encoding::{self, MARK, Order};
+use crate::limits;
+
+/// Takes the bytes of a stream as they come, and gives its lines in UTF-8 if they are text.
+///
+/// A lone CR ends lines only in a stream that has no LF up to its end, or up to the limit of a line. In any other stream it is a
+/// part of its line, as in the output of a progress bar.
+#[derive(Default)]
+pub struct Splitter {
+    /// Bytes of the longest line.
+    most: usize,
+    /// The lines are for programs: nothing is guessed from zero bytes or a lone CR.
+    pub is_data: bool,
+    /// A line with a backslash may be four times as long, as `\x00` is.
+    pub is_escaped: bool,
+    /// `None` until enough has come to tell; then the byte order if it is UTF-16.
+    encoding: Option<Option<Order>>,
+    /// Bytes that wait for that, or for the rest of their character.
+    held: Vec<u8>,
+    buffer: Vec<u8>,
+    /// The length of the lines at the start of `buffer` that were returned already.
+    taken: usize,
+    /// The length of the part of `buffer` that was searched for the end of a line.
+    searched: usize,
+    /// Bytes that were dropped of a line that is too long, while its end has not come.
+    skipped: usize,
+    /// Whether a lone CR ends a line; `None` until the first line has ended.
+    ends_with_cr: Option<bool>,
+    has_ended: bool,
+}
+
+/// A line has more bytes than it may. This is said as soon as it is known, and the rest of the line is dropped.
+#[derive(Debug, PartialEq)]
+pub struct TooLong;
+
+impl Splitter {
+    /// For lines of at most `most` bytes.
+    pub fn new(most: usize) -> Self {
+        Splitter { most, ..Splitter::default() }
+    }
+
+    /// Reads once, at most `most` bytes, when [`next`](Self::next) has no line. Returns how many came, and whether all were blank.
+    ///
+    /// # Errors
+    /// Those of the read; or a line has no end within [`limits::LINE_SKIP_BYTES`].
+    pub fn read(&mut self, input: BorrowedFd<'_>, most: usize) -> io::Result<(usize, bool)> {
+        if self.skipped > limits::LINE_SKIP_BYTES {
+            let why = format!("a line has no end after {} bytes", limits::LINE_SKIP_BYTES);
+            return Err(io::Error::other(why));
+        }
+        let mut space = [MaybeUninit::uninit(); limits::LINES_READ_BYTES];
+        match rustix::io::read(input, &mut space[..most]) {
+            Ok((bytes, _)) => self.feed(bytes).map(|()| (bytes.len(), bytes.trim_ascii().is_empty())),
+            Err(rustix::io::Errno::AGAIN | rustix::io::Errno::INTR) => Ok((0, true)),
+            Err(e) => Err(e.into()),
+        }
+    }
+
+    /// Takes the next bytes, or none at the end. Lines that were returned before are gone.
+    pub(super) fn feed(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.has_ended = bytes.is_empty();
+        self.buffer.drain(..self.taken);
+        self.searched -= mem::take(&mut self.taken);
+        let length = self.buffer.len();
+        let mut held = mem::take(&mut self.held);
+        let mut bytes = bytes;
+        if !matches!(self.encoding, Some(None)) {
+            held.extend_from_slice(bytes);
+            bytes = &held;
+        }
+        // A short first line is not held back.
+        let is_line = bytes.ends_with(b"\n") && !bytes.contains(&0);
+        if self.encoding.is_none() && (bytes.len() >= 4 || is_line || self.has_ended) {
+            self.encoding = Some(encoding::order(bytes, !self.is_data));
+        }
+        // To double the space would take 32 MB for a line of 16.
+        self.buffer.try_reserve_exact(bytes.len() * 3 / 2).map_err(|_| io::ErrorKind::OutOfMemory)?;
+        let used = match self.encoding {
+            None => 0,
+            Some(Some(order)) => encoding::convert(bytes, order, self.has_ended, &mut self.buffer),
+            Some(None) => {
+                self.buffer.extend_from_slice(bytes);
+                bytes.len()
+            }
+        };
+        self.held = bytes[used..].to_vec();
+        self.mend_ends(length);
+        Ok(())
+    }
+
+    /// The place of the next line without its end, for [`line`](Self::line). `None`: more has to be read, unless the stream has
+    /// ended.
+    pub fn next(&mut self) -> Option<Result<Range<usize>, TooLong>> {
+        loop {
+            // That is `memchr`, and cannot fail.
+            self.searched += (&self.buffer[self.searched..]).skip_until(b'\n').unwrap_or_default();
+            let whole = &self.buffer[self.taken..self.searched];
+            let is_complete = whole.ends_with(b"\n");
+            // Files that were joined have a mark each.
+            let rest = whole.strip_prefix(MARK).unwrap_or(whole);
+            let line = &rest[..rest.len() - usize::from(is_complete)];
+            let length = line.len() - usize::from(line.ends_with(b"\r"));
+            let is_long =
+                length > self.most && !(self.is_escaped && length <= 4 * self.most && line.contains(&b'\\'));
+            let was_skipping = self.skipped > 0;
+            if whole.is_empty() || !(is_complete || is_long || was_skipping || self.has_ended) {
+                return None;
+            }
+            let start = self.searched - rest.len();
+            if self.ends_with_cr.is_none() {
+                // A long first line is judged by its beginning, however much of it has been read.
+                let first = &line[..length.min(self.most + 1)];
+                let ends_with_cr = !self.is_data && (is_long || !is_complete) && first.contains(&b'\r');
+                self.ends_with_cr = Some(ends_with_cr);
+                self.searched = 0;
+                self.mend_ends(0);
+                continue;
+            }
+            self.skipped = if is_complete { 0 } else { self.skipped + whole.len() };
+            self.taken = self.searched;
+            if !was_skipping {
+                return Some(if is_long { Err(TooLong) } else { Ok(start..start + length) });
+            }
+        }
+    }
+
+    /// Whether the end of another line has been read.
+    pub fn has_line(&self) -> bool {
+        self.buffer[self.searched..].contains(&b'\n')
+    }
+
+    /// The bytes of a line, until the next read.
+    pub fn line(&self, place: Range<usize>) -> &[u8] {
+        &self.buffer[place]
+    }
+
+    /// Whether the stream has ended. Its last lines may not be taken yet.
+    pub fn has_ended(&self) -> bool {
+        self.has_ended
+    }
+
+    /// Whether the rest of a line that is too long is being dropped.
+    pub fn is_skipping(&self) -> bool {
+        self.skipped > 0
+    }
+
+    fn mend_ends(&mut self, from: usize) {
+        if self.ends_with_cr == Some(true) {
+            self.buffer[from..].iter_mut().filter(|byte| **byte == b'\r').for_each(|byte| *byte = b'\n');
+        }
+    }
+}

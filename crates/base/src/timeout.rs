@@ -1,0 +1,53 @@
+//! Timeouts for futures.
+//!
+//! None of these is an `async fn`: each call would add a state machine to the binary, and hold the future twice.
+
+use std::{
+    io,
+    task::{Context, Poll},
+    time::Duration,
+};
+
+use futures::FutureExt as _;
+use smol::future;
+
+use crate::delay::Delay;
+
+/// The result of `future`, or `None` if it takes longer than `time`.
+pub fn timeout<T>(time: Duration, future: impl Future<Output = T>) -> impl Future<Output = Option<T>> {
+    timeout_or(time, future.map(Some), || None)
+}
+
+/// The same for I/O.
+///
+/// # Errors
+/// [`io::ErrorKind::TimedOut`]; otherwise those of `part`.
+pub fn io_timeout<T>(
+    time: Duration,
+    part: impl Future<Output = io::Result<T>>,
+) -> impl Future<Output = io::Result<T>> {
+    timeout_or(time, part, || Err(io::ErrorKind::TimedOut.into()))
+}
+
+/// The result of `future`, or that of `late` if it takes longer than `time`.
+pub fn timeout_or<T>(
+    time: Duration,
+    future: impl Future<Output = T>,
+    late: impl Fn() -> T,
+) -> impl Future<Output = T> {
+    let mut patience = Patience { time, delay: None };
+    future::or(future, future::poll_fn(move |cx| patience.poll(cx).map(|()| late())))
+}
+
+/// A timer that starts when it is first polled: a future that is ready at once costs none.
+struct Patience {
+    time: Duration,
+    delay: Option<Delay>,
+}
+
+impl Patience {
+    #[inline(never)]
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        self.delay.get_or_insert_with(|| Delay::new(self.time)).poll_unpin(cx)
+    }
+}

@@ -1,0 +1,222 @@
+//! The router in libp2p's swarm.
+
+use std::{
+    net::IpAddr,
+    ops::{Deref, DerefMut},
+    task::{Context, Poll},
+    time::Instant,
+};
+
+use futures::FutureExt;
+use libp2p::{
+    Multiaddr, PeerId,
+    core::{Endpoint, transport::PortUse},
+    multiaddr::Protocol,
+    swarm::{
+        CloseConnection, ConnectionClosed, ConnectionDenied, ConnectionId, FromSwarm, NetworkBehaviour,
+        NotifyHandler, ToSwarm, behaviour::ConnectionEstablished,
+    },
+};
+use warren_base::{accounts::Account, delay::Delay, logs};
+
+use super::{
+    Action, Event, Router,
+    handler::{Handler, HandlerCommand, HandlerEvent},
+    link::{self, Abridgers, Link},
+};
+
+pub struct Behaviour {
+    router: Router,
+    timer: Delay,
+    /// Peers that this node may not hear. With a connection: its stream cannot be read. Without: the peer had several
+    /// connections a moment ago, and has one now.
+    unheard: Vec<(PeerId, Option<ConnectionId>)>,
+    /// This node and its abridgers. `None`: connections carry ordinary gossipsub only.
+    abridging: Option<(PeerId, Abridgers)>,
+    /// Peers that are yet to be asked for a sign of life, and those that have given none since [`Self::ask`].
+    unasked: Vec<PeerId>,
+    silent: Vec<PeerId>,
+}
+
+impl Behaviour {
+    /// `is_signed`: see [`Router::with_signatures`].
+    pub fn new(is_signed: bool) -> Self {
+        let router = Router::new(fastrand::u64(..), Instant::now()).with_signatures(is_signed);
+        let (unheard, unasked, silent) = Default::default();
+        Behaviour { router, timer: Delay::never(), unheard, abridging: None, unasked, silent }
+    }
+
+    pub fn with_mesh_sizes(self, mesh_sizes: [usize; 3]) -> Self {
+        Behaviour { router: self.router.with_mesh_sizes(mesh_sizes), ..self }
+    }
+
+    /// Lets later connections abridge messages.
+    pub fn abridge(&mut self, local: PeerId, abridgers: Abridgers) {
+        self.abridging = link::IS_BUILT.then_some((local, abridgers));
+    }
+
+    /// Asks a peer for a sign of life, behind the messages that wait for it. A peer that reads no records is only listened to.
+    pub fn ask(&mut self, peer: PeerId) {
+        self.unasked.push(peer);
+        self.silent.push(peer);
+    }
+
+    /// The peers that have sent nothing since they were asked.
+    pub fn take_silent(&mut self) -> Vec<PeerId> {
+        std::mem::take(&mut self.silent)
+    }
+
+    fn handler(&self, peer: PeerId) -> Handler {
+        Handler::new(self.abridging.clone().map(|(local, abridgers)| Link::new(local, peer, abridgers)))
+    }
+}
+
+/// The swarm polls its behaviours after each event, so it learns what a call of the router has changed.
+impl Deref for Behaviour {
+    type Target = Router;
+
+    fn deref(&self) -> &Router {
+        &self.router
+    }
+}
+
+impl DerefMut for Behaviour {
+    fn deref_mut(&mut self) -> &mut Router {
+        &mut self.router
+    }
+}
+
+impl NetworkBehaviour for Behaviour {
+    type ConnectionHandler = Handler;
+    type ToSwarm = Event;
+
+    fn handle_established_inbound_connection(
+        &mut self,
+        _: ConnectionId,
+        peer: PeerId,
+        _: &Multiaddr,
+        _: &Multiaddr,
+    ) -> Result<Handler, ConnectionDenied> {
+        Ok(self.handler(peer))
+    }
+
+    fn handle_established_outbound_connection(
+        &mut self,
+        _: ConnectionId,
+        peer: PeerId,
+        _: &Multiaddr,
+        _: Endpoint,
+        _: PortUse,
+    ) -> Result<Handler, ConnectionDenied> {
+        Ok(self.handler(peer))
+    }
+
+    fn on_swarm_event(&mut self, event: FromSwarm<'_>) {
+        let now = Instant::now();
+        let _entered = Account::Mesh.enter();
+        match event {
+            FromSwarm::ConnectionEstablished(ConnectionEstablished {
+                peer_id,
+                connection_id,
+                endpoint,
+                other_established,
+                ..
+            }) => {
+                self.router.on_connected(peer_id, connection_id, endpoint.is_dialer(), now);
+                self.router.set_on_trial(&peer_id, connection_id, other_established > 0);
+                if let Some(ip) = next_hop(endpoint.get_remote_address()) {
+                    self.router.on_address(&peer_id, ip);
+                }
+            }
+            FromSwarm::ConnectionClosed(ConnectionClosed {
+                peer_id,
+                connection_id,
+                remaining_established,
+                ..
+            }) => {
+                self.router.on_disconnected(&peer_id, connection_id, now);
+                if remaining_established == 1 {
+                    self.unheard.push((peer_id, None));
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn on_connection_handler_event(&mut self, peer: PeerId, connection: ConnectionId, event: HandlerEvent) {
+        let _entered = Account::Mesh.enter();
+        match event {
+            HandlerEvent::Received(bytes) => {
+                self.silent.retain(|other| *other != peer);
+                self.router.on_bytes(&peer, &bytes, Instant::now());
+            }
+            HandlerEvent::Sent(bytes) => self.router.on_sent(&peer, connection, bytes, Instant::now()),
+            HandlerEvent::Open { knows_idontwant } => {
+                self.router.on_open(&peer, knows_idontwant);
+                self.router.set_on_trial(&peer, connection, false);
+            }
+            HandlerEvent::Accepted => self.router.on_accepted(&peer),
+            HandlerEvent::Lost => self.router.on_stream_lost(&peer, connection, false),
+            HandlerEvent::Unsupported => {
+                logs::debug!("{peer} does not support gossipsub on connection {connection}");
+                self.router.on_stream_lost(&peer, connection, true);
+            }
+            HandlerEvent::Deaf => {
+                logs::debug!("{peer} sends no readable gossipsub on connection {connection}");
+                self.unheard.push((peer, Some(connection)));
+            }
+        }
+    }
+
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<ToSwarm<Event, HandlerCommand>> {
+        let _entered = Account::Mesh.enter();
+        if let Some((peer_id, connection)) = self.unheard.pop() {
+            let handler = NotifyHandler::Any;
+            let event = HandlerCommand::ExpectStream;
+            return Poll::Ready(match connection {
+                Some(id) => ToSwarm::CloseConnection { peer_id, connection: CloseConnection::One(id) },
+                None => ToSwarm::NotifyHandler { peer_id, handler, event },
+            });
+        }
+        loop {
+            let (peer_id, connection, event) = match self.router.poll(Instant::now()) {
+                Some(Action::Send { peer, connection, bytes }) => {
+                    (peer, connection, HandlerCommand::Send(bytes))
+                }
+                Some(Action::Read { peer, connection, is_on }) => {
+                    (peer, connection, HandlerCommand::Read(is_on))
+                }
+                Some(Action::Report(event)) => return Poll::Ready(ToSwarm::GenerateEvent(event)),
+                None => {
+                    if let Some(peer_id) = self.unasked.pop() {
+                        let handler = NotifyHandler::Any;
+                        let event = HandlerCommand::Ask;
+                        return Poll::Ready(ToSwarm::NotifyHandler { peer_id, handler, event });
+                    }
+                    self.timer.set(self.router.next_timeout());
+                    if self.timer.poll_unpin(cx).is_pending() {
+                        return Poll::Pending;
+                    }
+                    continue;
+                }
+            };
+            return Poll::Ready(ToSwarm::NotifyHandler {
+                peer_id,
+                handler: NotifyHandler::One(connection),
+                event,
+            });
+        }
+    }
+}
+
+/// Returns the IP address at the start of an address: the peer's own, or that of its relay.
+fn next_hop(addr: &Multiaddr) -> Option<IpAddr> {
+    match addr.iter().find(|part| !matches!(part, Protocol::Ip6zone(_)))? {
+        Protocol::Ip4(ip) => Some(ip.into()),
+        Protocol::Ip6(ip) => Some(ip.to_canonical()),
+        _ => None,
+    }
+}
+
+#[cfg(all(test, feature = "abridging"))]
+mod tests;

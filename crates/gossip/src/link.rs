@@ -1,0 +1,242 @@
+//! Between two warrens, a stream does not repeat what it has carried before. Pure.
+//!
+//! A [`Link`] sits between the router and the two streams of a connection. It replaces short RPCs by *records*, and the other
+//! end restores the RPCs byte for byte. So routers, message IDs and signatures know nothing of records. Only bytes that have
+//! left the router's queues are abridged, and a new stream begins without memory, so both ends always remember the same.
+//!
+//! `docs/design/gossip.md` has the format.
+
+mod abridger;
+#[cfg(any(test, feature = "fuzzing"))]
+pub mod fuzzing;
+mod limits;
+mod slots;
+
+use std::time::Instant;
+
+use libp2p::PeerId;
+use warren_base::{
+    protobuf::{Fields, Value, varint, write_bytes},
+    rate_limit::Bucket,
+};
+
+pub use self::abridger::{Abridger, Abridgers, Parts, Proof};
+use self::slots::Slots;
+use super::{
+    message::{message_id, short},
+    wire::{self, RawMessage},
+};
+use crate::limits::TOPICS;
+
+/// The smallest build has no room for records, and never offers to read them.
+pub const IS_BUILT: bool = cfg!(feature = "abridging");
+
+/// The field of an RPC that offers to read records: one for each subscription in that RPC, with a [`Proof`] or empty.
+const OFFER: u64 = 0x77_7280;
+
+/// The first bytes of RPCs that have only a message, or only control entries.
+const PUBLISH: u8 = 0x12;
+const CONTROL: u8 = 0x1a;
+
+/// The first bytes of records. No protobuf begins with them, since there is no wire type 6.
+const MESSAGE_RECORD: u8 = 0x06;
+const CONTROL_RECORD: u8 = 0x0e;
+const QUESTION_RECORD: u8 = 0x16;
+
+/// Asks the peer for a sign of life.
+pub(super) const QUESTION: &[u8] = &[1, QUESTION_RECORD];
+/// The shortest sign of life: an empty RPC.
+pub(super) const ANSWER: &[u8] = &[0];
+
+/// One end of a connection.
+pub(super) struct Link {
+    local: PeerId,
+    peer: PeerId,
+    abridgers: Abridgers,
+    /// Hashes of the topics in which the peer reads records. The proofs are checked at each use: the key may come later.
+    offers: Vec<(u64, Proof)>,
+    outbound: Slots,
+    inbound: Slots,
+    /// See [`limits::ABRIDGED`].
+    bucket: Option<Bucket>,
+    /// The peer waits for a sign of life.
+    pub(super) is_asked: bool,
+}
+
+impl Link {
+    pub(super) fn new(local: PeerId, peer: PeerId, abridgers: Abridgers) -> Self {
+        let (offers, outbound, inbound) = Default::default();
+        Link { local, peer, abridgers, offers, outbound, inbound, bucket: None, is_asked: false }
+    }
+
+    /// Whether the peer has offered to read records in any topic.
+    pub(super) fn reads_records(&self) -> bool {
+        !self.offers.is_empty()
+    }
+
+    /// The outbound stream has ended, perhaps before it had carried all that [`Self::abridge`] has returned.
+    pub(super) fn restart_outbound(&mut self) {
+        self.outbound = Slots::default();
+    }
+
+    pub(super) fn restart_inbound(&mut self) {
+        self.inbound = Slots::default();
+    }
+
+    /// The bytes to write for whole RPCs of the router. They have to reach the peer in the order of the calls.
+    pub(super) fn abridge(&mut self, rpcs: Vec<u8>, now: Instant) -> Vec<u8> {
+        rewrite(rpcs, &mut |rpc| match *rpc.first()? {
+            PUBLISH | CONTROL if !self.may_abridge(rpc, now) => None,
+            PUBLISH => self.abridge_message(rpc),
+            CONTROL => self.abridge_control(rpc),
+            _ => self.add_offers(rpc),
+        })
+    }
+
+    /// The bytes for the router, of whole RPCs and records. A record that cannot be restored stays as it is, so the router
+    /// counts it as useless and slows its sender down.
+    pub(super) fn restore(&mut self, rpcs: Vec<u8>) -> Vec<u8> {
+        rewrite(rpcs, &mut |rpc| {
+            match rpc.split_first()? {
+                (&kind @ (MESSAGE_RECORD | CONTROL_RECORD), record) => return self.read_record(kind, record),
+                (&QUESTION_RECORD, _) => self.is_asked = true,
+                (&(PUBLISH | CONTROL), _) => {}
+                _ => self.note_offers(Fields(rpc)),
+            }
+            None
+        })
+    }
+
+    fn add_offers(&self, rpc: &[u8]) -> Option<Vec<u8>> {
+        let mut longer = rpc.to_vec();
+        let mut has_offer = false;
+        for (is_subscribed, topic) in wire::subscriptions(Fields(rpc)) {
+            let abridger = self.abridgers.find(topic).filter(|_| is_subscribed);
+            let proof = abridger.and_then(|abridger| abridger.proof(&self.local, &self.peer));
+            write_bytes(&mut longer, OFFER, proof.as_ref().map_or(&[], |proof| proof));
+            has_offer |= proof.is_some();
+        }
+        has_offer.then_some(longer)
+    }
+
+    /// Each mention of a topic replaces the earlier offer.
+    fn note_offers(&mut self, rpc: Fields<'_>) {
+        let mut offers = rpc.filter(|(tag, _)| *tag == OFFER);
+        for (_, topic) in wire::subscriptions(rpc) {
+            let hash = short(&message_id(topic));
+            self.offers.retain(|(other, _)| *other != hash);
+            if let Some((_, Value::Bytes(proof))) = offers.next()
+                && let Ok(proof) = proof.try_into()
+            {
+                self.offers.insert(0, (hash, proof));
+                self.offers.truncate(TOPICS);
+            }
+        }
+    }
+
+    fn may_abridge(&mut self, rpc: &[u8], now: Instant) -> bool {
+        rpc.len() <= limits::RPC_BYTES
+            && self.reads_records()
+            && limits::ABRIDGED.admit(&mut self.bucket, now)
+    }
+
+    fn abridge_message(&mut self, rpc: &[u8]) -> Option<Vec<u8>> {
+        let RawMessage { topic, data, .. } = wire::messages(Fields(rpc)).next()?;
+        self.write_record(MESSAGE_RECORD, rpc, topic, &|abridger| abridger.split(data))
+    }
+
+    /// Leaves out the topic of the first entry, such as a note or an acknowledgement.
+    fn abridge_control(&mut self, rpc: &[u8]) -> Option<Vec<u8>> {
+        let mut rest = rpc;
+        let mut length = 0;
+        // The keys and lengths of the control message, of the entry and of the topic.
+        for _ in 0..6 {
+            length = varint(&mut rest)?;
+        }
+        let head = &rpc[..rpc.len() - rest.len()];
+        let (topic, rest) = rest.split_at_checked(length as usize)?;
+        let parts = || Parts { names: Vec::new(), counters: head.to_vec(), rest: rest.to_vec() };
+        self.write_record(CONTROL_RECORD, rpc, topic, &|_| Some(parts()))
+    }
+
+    /// `None`: the peer may not have the record, or would not restore this very RPC from it.
+    fn write_record(
+        &mut self,
+        kind: u8,
+        rpc: &[u8],
+        topic: &[u8],
+        split: &dyn Fn(&dyn Abridger) -> Option<Parts>,
+    ) -> Option<Vec<u8>> {
+        let hash = short(&message_id(topic));
+        let (_, offer) = self.offers.iter().find(|(other, _)| *other == hash)?;
+        let abridger = self.abridgers.find(topic).filter(|abridger| self.is_proved(&**abridger, offer))?;
+        let parts = split(&*abridger)?;
+        if join(kind, topic, &*abridger, &parts)? != rpc {
+            return None;
+        }
+        let proof = abridger.proof(&self.local, &self.peer)?;
+        let label = [&proof[..], &[topic.len().try_into().ok()?], topic, &parts.names].concat();
+        let mut record = vec![kind];
+        self.outbound.write(&label, &parts.counters, &mut record)?;
+        record.extend_from_slice(&parts.rest);
+        Some(record)
+    }
+
+    fn read_record(&mut self, kind: u8, mut record: &[u8]) -> Option<Vec<u8>> {
+        // This comes first: the slots must follow the stream even in a topic that this node has left.
+        let (label, counters) = self.inbound.read(&mut record)?;
+        let (proof, label) = label.split_first_chunk()?;
+        let (length, label) = label.split_first()?;
+        let (topic, names) = label.split_at_checked((*length).into())?;
+        let abridger = self.abridgers.find(topic)?;
+        if record.len() > limits::RPC_BYTES || !self.is_proved(&*abridger, proof) {
+            return None;
+        }
+        join(kind, topic, &*abridger, &Parts { names: names.to_vec(), counters, rest: record.to_vec() })
+    }
+
+    /// Compares hashes, so that its time says nothing about the right proof.
+    fn is_proved(&self, abridger: &dyn Abridger, proof: &Proof) -> bool {
+        abridger.proof(&self.peer, &self.local).is_some_and(|right| message_id(&right) == message_id(proof))
+    }
+}
+
+/// The RPC that a record stands for.
+fn join(kind: u8, topic: &[u8], abridger: &dyn Abridger, parts: &Parts) -> Option<Vec<u8>> {
+    if kind == CONTROL_RECORD {
+        return Some([&parts.counters, topic, &parts.rest].concat());
+    }
+    let mut message = Vec::new();
+    let mut rpc = Vec::new();
+    RawMessage { data: &abridger.join(parts)?, topic, ..RawMessage::default() }.encode(&mut message);
+    write_bytes(&mut rpc, 2, &message);
+    Some(rpc)
+}
+
+/// Gives an RPC's replacement, both without their lengths. `None`: the RPC stays.
+type Replace<'a> = &'a mut dyn FnMut(&[u8]) -> Option<Vec<u8>>;
+
+/// Replaces some of whole RPCs. If none is replaced, as in a bulk stream, nothing is copied.
+fn rewrite(rpcs: Vec<u8>, replace: Replace<'_>) -> Vec<u8> {
+    let mut rewritten = Vec::new();
+    let mut rest = &rpcs[..];
+    let mut copied = 0;
+    let mut start = 0;
+    while let Ok(Some(rpc)) = wire::next_rpc(&mut rest, usize::MAX) {
+        let end = rpcs.len() - rest.len();
+        if let Some(other) = replace(rpc) {
+            rewritten.extend_from_slice(&rpcs[copied..start]);
+            wire::write_rpc(&mut rewritten, &other, &[]);
+            copied = end;
+        }
+        start = end;
+    }
+    if copied == 0 {
+        return rpcs;
+    }
+    rewritten.extend_from_slice(&rpcs[copied..]);
+    rewritten
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,60 @@
+//! A message: stored once, and shared by everything that needs it.
+
+use std::ops::Range;
+
+use warren_base::hash::sha256;
+
+use super::wire::RawMessage;
+
+/// A message's ID: the SHA-256 of its data, the same on every peer.
+pub type MessageId = [u8; 32];
+
+/// A message of a joined topic, as the bytes that go to each peer.
+#[derive(Debug)]
+pub struct Message {
+    id: MessageId,
+    /// An RPC with only this message, behind its length.
+    frame: Box<[u8]>,
+    /// Where the frame has the data.
+    data: Range<usize>,
+}
+
+impl Message {
+    pub(crate) fn new(raw: &RawMessage<'_>, id: MessageId) -> Self {
+        let (frame, data) = raw.frame();
+        Message { id, frame, data }
+    }
+
+    pub fn id(&self) -> &MessageId {
+        &self.id
+    }
+
+    pub fn data(&self) -> &[u8] {
+        self.frame.get(self.data.clone()).unwrap_or_default()
+    }
+
+    /// All fields, as they travel.
+    pub fn raw(&self) -> RawMessage<'_> {
+        RawMessage::in_frame(&self.frame)
+    }
+
+    pub(super) fn frame(&self) -> &[u8] {
+        &self.frame
+    }
+
+    /// Bytes of memory: the frame, and about what surrounds it.
+    pub(super) fn size(&self) -> usize {
+        self.frame.len() + 128
+    }
+}
+
+/// The ID of a message with this data.
+pub fn message_id(data: &[u8]) -> MessageId {
+    sha256(data)
+}
+
+/// The first bytes of an ID, which tables use: two of a million messages share them once in 37 million cases.
+pub(super) fn short(id: &MessageId) -> u64 {
+    let [a, b, c, d, e, f, g, h, ..] = *id;
+    u64::from_be_bytes([a, b, c, d, e, f, g, h])
+}

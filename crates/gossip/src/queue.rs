@@ -1,0 +1,203 @@
+//! The messages that wait for one peer. They share memory with all other queues, and no peer's flood delays the others:
+//! the sources take turns, and so do the authors within a source.
+
+use std::{collections::VecDeque, sync::Arc};
+
+use super::{Message, limits, message::short, topics::TopicId};
+
+/// Where a message comes from: another peer, by its number, or this node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Origin {
+    /// This node publishes it.
+    Own,
+    /// The peer asked for it.
+    Answer,
+    Peer(u32),
+}
+
+#[derive(Default)]
+pub(super) struct Queue {
+    lanes: Vec<Lane>,
+    /// The lane whose turn it is.
+    turn: usize,
+    /// Bytes that wait, by source.
+    bytes: Vec<(Origin, usize)>,
+}
+
+/// The messages of one source, in the order of arrival. An author whose messages wait in another lane stays there, so that
+/// they keep their order.
+struct Lane {
+    source: Origin,
+    messages: VecDeque<Item>,
+    /// The author of the last message taken.
+    last: Author,
+}
+
+struct Item {
+    source: Origin,
+    author: Author,
+    topic: TopicId,
+    message: Arc<Message>,
+}
+
+/// A short hash of an author. 0: no author, whose messages need no order.
+pub(super) type Author = u32;
+
+/// How many messages of one author another one can overtake.
+const OVERTAKEN: usize = 64;
+
+impl Queue {
+    pub(super) fn is_empty(&self) -> bool {
+        self.lanes.is_empty()
+    }
+
+    /// Bytes that wait of one source.
+    pub(super) fn bytes(&self, source: Origin) -> usize {
+        self.bytes.iter().find(|(other, _)| *other == source).map_or(0, |(_, bytes)| *bytes)
+    }
+
+    /// The numbers of the peers that are not read until some of their messages have left this queue.
+    pub(super) fn full_sources(&self) -> Vec<u32> {
+        let mut numbers = Vec::new();
+        for (source, bytes) in &self.bytes {
+            if let Origin::Peer(number) = source
+                && *bytes >= limits::FORWARD_BYTES
+            {
+                numbers.push(*number);
+            }
+        }
+        numbers
+    }
+
+    /// Whether more bytes wait than an honest mesh can cause.
+    pub(super) fn is_overfull(&self) -> bool {
+        self.bytes.iter().map(|(_, bytes)| bytes).sum::<usize>() >= limits::QUEUE_BYTES
+    }
+
+    pub(super) fn push(&mut self, source: Origin, author: Author, topic: TopicId, message: Arc<Message>) {
+        let has_author = |lane: &Lane| author != 0 && lane.messages.iter().any(|item| item.author == author);
+        let lane = self.lanes.iter().position(has_author);
+        let lane = lane.or_else(|| self.lanes.iter().position(|lane| lane.source == source));
+        let lane = lane.unwrap_or_else(|| {
+            self.lanes.push(Lane { source, messages: VecDeque::new(), last: 0 });
+            self.lanes.len() - 1
+        });
+        match self.bytes.iter_mut().find(|(other, _)| *other == source) {
+            Some((_, bytes)) => *bytes += message.size(),
+            None => self.bytes.push((source, message.size())),
+        }
+        self.lanes[lane].messages.push_back(Item { source, author, topic, message });
+    }
+
+    /// Takes the next message. Those of one author keep their order.
+    pub(super) fn pop(&mut self) -> Option<(TopicId, Arc<Message>)> {
+        if self.turn >= self.lanes.len() {
+            self.turn = 0;
+        }
+        let lane = self.lanes.get_mut(self.turn)?;
+        let item = lane.pop()?;
+        if lane.messages.is_empty() {
+            self.lanes.remove(self.turn);
+        } else {
+            self.turn += 1;
+        }
+        self.forget(&item);
+        Some((item.topic, item.message))
+    }
+
+    /// Drops a message that the peer has. `id`: the beginning of its ID, with or without the topic.
+    pub(super) fn remove(&mut self, id: u64) {
+        let is_meant = |item: &Item| {
+            let short = short(item.message.id());
+            id == short || id == item.topic.key(short)
+        };
+        for lane in 0..self.lanes.len() {
+            let messages = &mut self.lanes[lane].messages;
+            if let Some(item) = messages.iter().position(is_meant).and_then(|at| messages.remove(at)) {
+                self.forget(&item);
+            }
+        }
+        self.lanes.retain(|lane| !lane.messages.is_empty());
+    }
+
+    fn forget(&mut self, item: &Item) {
+        if let Some((_, bytes)) = self.bytes.iter_mut().find(|(source, _)| *source == item.source) {
+            *bytes -= item.message.size();
+        }
+        self.bytes.retain(|(_, bytes)| *bytes > 0);
+    }
+
+    /// Drops everything. Returns the number of messages.
+    pub(super) fn clear(&mut self) -> usize {
+        let lanes = std::mem::take(self).lanes;
+        lanes.iter().map(|lane| lane.messages.len()).sum()
+    }
+}
+
+impl Lane {
+    fn pop(&mut self) -> Option<Item> {
+        let other = self.messages.iter().take(OVERTAKEN).position(|item| item.author != self.last);
+        let item = self.messages.remove(other.unwrap_or(0))?;
+        self.last = item.author;
+        Some(item)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{message_id, wire::RawMessage};
+
+    fn message(data: &str) -> Arc<Message> {
+        let data = data.as_bytes();
+        Arc::new(Message::new(&RawMessage { data, topic: b"den", ..RawMessage::default() }, message_id(data)))
+    }
+
+    fn texts(queue: &mut Queue) -> Vec<String> {
+        let messages = std::iter::from_fn(|| queue.pop());
+        messages.map(|(_, message)| String::from_utf8_lossy(message.data()).into_owned()).collect()
+    }
+
+    #[test]
+    fn sources_take_turns_and_so_do_authors() {
+        let mut queue = Queue::default();
+        for (source, author, text) in [
+            (Origin::Peer(1), 7, "a1"),
+            (Origin::Peer(1), 7, "a2"),
+            (Origin::Peer(1), 7, "a3"),
+            (Origin::Peer(1), 8, "b1"),
+            (Origin::Own, 9, "own"),
+        ] {
+            queue.push(source, author, TopicId::FIRST, message(text));
+        }
+        assert_eq!(queue.bytes(Origin::Own), message("own").size());
+        assert_eq!(texts(&mut queue), ["a1", "own", "b1", "a2", "a3"]);
+        assert!(queue.is_empty() && queue.bytes(Origin::Peer(1)) == 0);
+    }
+
+    #[test]
+    fn an_author_keeps_its_order_whichever_way_its_messages_come() {
+        let mut queue = Queue::default();
+        for (source, author, text) in [(1, 9, "x"), (1, 7, "a1"), (2, 7, "a2"), (2, 8, "b"), (1, 7, "a3")] {
+            queue.push(Origin::Peer(source), author, TopicId::FIRST, message(text));
+        }
+        assert_eq!(queue.bytes(Origin::Peer(2)), message("a2").size() + message("b").size());
+        assert_eq!(texts(&mut queue), ["x", "b", "a1", "a2", "a3"]);
+        assert!(queue.bytes.is_empty());
+    }
+
+    #[test]
+    fn what_the_peer_has_is_dropped() {
+        let mut queue = Queue::default();
+        for text in ["1", "2", "3"] {
+            queue.push(Origin::Peer(1), 7, TopicId::FIRST, message(text));
+        }
+        queue.remove(short(&message_id(b"2")));
+        assert_eq!(texts(&mut queue), ["1", "3"]);
+        queue.push(Origin::Own, 7, TopicId::FIRST, message("4"));
+        assert_eq!((queue.clear(), queue.pop().is_none()), (1, true));
+        queue.push(Origin::Own, 7, TopicId::FIRST, message("5"));
+        queue.remove(short(&message_id(b"5")));
+        assert!(queue.is_empty());
+    }
+}

@@ -1,0 +1,596 @@
+//! The router: decides which peer gets which message. Pure: bytes go in and out, and `now` is an argument.
+//!
+//! What a caller does: [`Router::on_connected`], [`Router::on_bytes`], [`Router::on_sent`] and [`Router::on_disconnected`]
+//! report what connections do; [`Router::poll`] returns what to do next, until it returns `None`, and again at
+//! [`Router::next_timeout`] and after each call that changes something.
+
+mod cadence;
+mod connections;
+mod control;
+mod heartbeat;
+mod pace;
+mod senders;
+mod spares;
+mod tree;
+
+use std::{collections::VecDeque, sync::Arc, time::Instant};
+
+use fastrand::Rng;
+use libp2p::{PeerId, swarm::ConnectionId};
+use warren_base::{flat::FlatMap, protobuf::Fields};
+
+use self::{spares::Allowance, tree::Route};
+use super::{
+    Message, MessageId, limits,
+    message::{message_id, short},
+    peer::{Connection, Peer},
+    queue::Origin,
+    score::Score,
+    seen::Seen,
+    store::{MessageCache, StoredMessage},
+    topics::{TopicId, Topics},
+    wire::{self, Note, RawMessage},
+};
+
+/// The gossipsub of one node.
+pub struct Router {
+    topics: Topics,
+    peers: FlatMap<PeerId, Peer>,
+    /// Peers that disconnected a short time ago, with their subscriptions and scores. A peer of an older version sends its
+    /// subscriptions on the first connection only, and may not have noticed the end of that one.
+    former: Vec<(PeerId, Instant, Peer)>,
+    store: MessageCache,
+    seen: Seen,
+    /// Valid messages that a history has brought before gossip did: see [`Self::on_overtaken`].
+    overtaken: Seen,
+    /// Messages that are not validated yet.
+    inbox: VecDeque<Received>,
+    /// Messages that were asked for since the last heartbeat.
+    wanted: Vec<u64>,
+    /// The parents of this node in the authors' trees, the one that was chosen last at the end.
+    routes: Vec<Route>,
+    allowance: Allowance,
+    /// When to send the notes that wait.
+    noting: Option<Instant>,
+    /// Until then the messages of this node go to its mesh only: its uplink is too narrow for more.
+    narrow: Instant,
+    /// Hashes of topics that this node left, and until when it must not graft there.
+    left: Vec<(u64, Instant)>,
+    actions: VecDeque<Action>,
+    /// A peer may have something to send.
+    is_dirty: bool,
+    /// See [`Self::set_busy`].
+    is_busy: bool,
+    /// A publisher was refused and waits for [`Event::Writable`].
+    is_awaited: bool,
+    heartbeat: Option<Instant>,
+    /// See [`limits::MESH`].
+    mesh_sizes: [usize; 3],
+    /// Messages have authors and signatures (StrictSign). Otherwise they have neither (StrictNoSign).
+    is_signed: bool,
+    /// When to compare the state of the mesh with its peers again.
+    greeting: Instant,
+    due: Option<Instant>,
+    rng: Rng,
+    /// The number of peers so far.
+    count: u32,
+}
+
+/// A message that a peer sent, for [`Router::accept`].
+#[derive(Debug)]
+pub struct Received {
+    pub from: PeerId,
+    pub topic: TopicId,
+    pub message: Arc<Message>,
+}
+
+/// What the caller has to do.
+#[derive(Debug)]
+pub enum Action {
+    /// Write these bytes to the stream of a connection, and report them by [`Router::on_sent`].
+    Send {
+        peer: PeerId,
+        connection: ConnectionId,
+        bytes: Vec<u8>,
+    },
+    /// Read from the peer's stream, or stop reading until further notice.
+    Read {
+        peer: PeerId,
+        connection: ConnectionId,
+        is_on: bool,
+    },
+    Report(Event),
+}
+
+/// What happened.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Event {
+    /// There are messages to validate: see [`Router::next_received`].
+    Received,
+    /// A connected peer subscribed to a topic of this node, or has begun or ceased to only send there.
+    Subscribed {
+        peer: PeerId,
+        topic: TopicId,
+    },
+    Unsubscribed {
+        peer: PeerId,
+        topic: TopicId,
+    },
+    /// After [`PublishError::Busy`]: a message may be published again.
+    Writable,
+    /// A peer stood still for [`limits::STALLED`], or took less than 4 KiB a second for long. Its queue was dropped.
+    Stalled {
+        peer: PeerId,
+        messages: usize,
+    },
+}
+
+/// Why a message was not published.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PublishError {
+    /// No connected peer is subscribed to the topic.
+    NoPeers,
+    /// The same, but one that was a moment ago lost its connection or restarted, and may be back soon: [`Event::Subscribed`] follows then.
+    Away,
+    /// A peer has to take earlier messages first: [`Event::Writable`] follows.
+    Busy,
+    /// A message with the same data was published or received a moment ago.
+    Duplicate,
+}
+
+impl Router {
+    /// `seed`: for the choice of peers.
+    pub fn new(seed: u64, now: Instant) -> Self {
+        Router {
+            topics: Topics::default(),
+            peers: FlatMap::default(),
+            former: Vec::new(),
+            store: MessageCache::default(),
+            seen: Seen::new(now),
+            overtaken: Seen::new(now),
+            inbox: VecDeque::new(),
+            wanted: Vec::new(),
+            routes: Vec::new(),
+            allowance: Allowance::new(now),
+            noting: None,
+            narrow: now,
+            left: Vec::new(),
+            actions: VecDeque::new(),
+            is_dirty: false,
+            is_busy: false,
+            is_awaited: false,
+            heartbeat: None,
+            mesh_sizes: limits::MESH,
+            is_signed: false,
+            greeting: now + limits::GREETING,
+            due: None,
+            rng: Rng::with_seed(seed),
+            count: 0,
+        }
+    }
+
+    /// The same with other meshes than [`limits::MESH`], of D, D_low and D_high peers.
+    pub fn with_mesh_sizes(self, mesh_sizes: [usize; 3]) -> Self {
+        Router { mesh_sizes, ..self }
+    }
+
+    /// The same for messages with authors and signatures.
+    pub fn with_signatures(self, is_signed: bool) -> Self {
+        Router { is_signed, ..self }
+    }
+
+    /// Publishes a message to the mesh of its topic, and to some further subscribers.
+    ///
+    /// # Errors
+    /// See [`PublishError`]. Nothing was sent then.
+    pub fn publish(
+        &mut self,
+        topic: TopicId,
+        raw: &RawMessage<'_>,
+        now: Instant,
+    ) -> Result<MessageId, PublishError> {
+        let targets = self.targets(topic, now);
+        // This comes before the hash, since a publisher that has to wait offers the same message again.
+        if self.peers.iter().any(|(id, peer)| targets.contains(id) && peer.is_full()) {
+            self.is_awaited = true;
+            return Err(PublishError::Busy);
+        }
+        let id = message_id(raw.data);
+        if self.seen.contains(topic.key(short(&id))) {
+            return Err(PublishError::Duplicate);
+        }
+        if targets.is_empty() {
+            return Err(self.why_no_receiver(topic, now));
+        }
+        let entry = StoredMessage::new(topic, Arc::new(Message::new(raw, id)), now);
+        self.seen.insert(entry.key(), now);
+        let mut is_noted = false;
+        for (id, peer) in self.peers.iter_mut() {
+            let is_target = targets.contains(id);
+            is_noted |= peer.pass(&entry, is_target, &self.topics);
+            peer.waited *= u8::from(!is_target);
+            peer.is_heard = false;
+        }
+        self.keep(entry, is_noted);
+        Ok(id)
+    }
+
+    /// Why a message cannot be published, if no receiver takes it now.
+    fn why_no_receiver(&mut self, topic: TopicId, now: Instant) -> PublishError {
+        let topics = &self.topics;
+        let is_busy = self.peers.values().any(|peer| peer.receives(topic, topics) && peer.is_stalled);
+        // A publisher in another topic may be waiting.
+        self.is_awaited |= is_busy;
+        let is_away = |(_, left, peer): &(PeerId, Instant, Peer)| {
+            now < *left + limits::PUBLISH_PATIENCE && peer.receives(topic, topics)
+        };
+        let is_starting = |peer: &Peer| {
+            peer.before.contains(topic)
+                && !peer.is_sender(topic, topics)
+                && now < peer.latest + limits::PUBLISH_PATIENCE
+        };
+        let is_expected = self.former.iter().any(is_away) || self.peers.values().any(is_starting);
+        match is_busy {
+            true => PublishError::Busy,
+            false if is_expected => PublishError::Away,
+            false => PublishError::NoPeers,
+        }
+    }
+
+    /// The peers that a message of this node goes to. Those that only send take the place of no receiver.
+    fn targets(&mut self, topic: TopicId, now: Instant) -> Vec<PeerId> {
+        let mut targets = Vec::new();
+        let mut others = Vec::new();
+        let mut is_narrow = true;
+        let mut senders = Vec::new();
+        for (id, peer) in self.peers.iter_mut() {
+            if !peer.subscribed.contains(topic)
+                || !peer.takes_messages()
+                || peer.score.value(now) < Score::PUBLISH
+            {
+                continue;
+            }
+            if peer.is_sender(topic, &self.topics) {
+                senders.push(*id);
+            } else if peer.is_in_mesh(topic) {
+                is_narrow &= peer.is_slow();
+                targets.push(*id);
+            } else {
+                // Those that know notes rely on it, and so are always the same ones: the oldest.
+                let rank = if peer.branch.is_known { peer.number } else { self.rng.u32(ANY_RANK..) };
+                others.insert(others.partition_point(|(other, _)| *other < rank), (rank, *id));
+            }
+        }
+        if is_narrow && targets.len() > 1 {
+            self.narrow = now + limits::NARROW;
+        }
+        let [wanted, ..] = self.mesh_sizes;
+        for (rank, id) in others {
+            let is_served = rank < ANY_RANK && now >= self.narrow;
+            if targets.len() < if is_served { limits::served(wanted) } else { wanted } {
+                targets.push(id);
+            }
+        }
+        targets.extend(senders.into_iter().take(limits::served(wanted)));
+        targets
+    }
+
+    /// The next message to validate. To be called until there is none after [`Event::Received`]; the event is repeated if
+    /// some are left. A valid and new message goes to [`Self::accept`]; one that no honest peer sends to
+    /// [`Self::reject`].
+    pub fn next_received(&mut self) -> Option<Received> {
+        let received = self.inbox.pop_front();
+        if self.inbox.is_empty() {
+            self.inbox = VecDeque::new();
+        }
+        received
+    }
+
+    /// Forwards a message. `author`: the peer that wrote it, which needs no copy.
+    pub fn accept(&mut self, received: Received, author: Option<&PeerId>, now: Instant) {
+        let Received { from, topic, message } = received;
+        if self.is_signed && message.raw().data.len() >= limits::IDONTWANT_BYTES {
+            self.refuse_copies(&from, topic, message.id());
+        }
+        let number = self.peers.get(&from).map_or(0, |peer| peer.number);
+        let tag = author.map_or(0, tag_of);
+        let source = Origin::Peer(number);
+        let mut entry =
+            StoredMessage { author: tag, from: source, ..StoredMessage::new(topic, message, now) };
+        self.plan_spare(&from, &mut entry, now);
+        let is_parent = self.choose_parent(&from, author == Some(&from), &entry, now);
+        // A message that the parent has not brought shows a broken tree, which announcements have to repair.
+        let previous = self.previous_burst(&entry).filter(|_| is_parent);
+        if previous.is_some() {
+            self.wake_at(now + limits::NOTE_DEFERRED);
+        }
+        let mut is_congested = false;
+        let mut is_overfull = false;
+        let mut is_noted = false;
+        let mut is_idle = false;
+        for (peer_id, peer) in self.peers.iter_mut() {
+            if *peer_id == from {
+                peer.score.on_forwarded();
+            } else if Some(peer_id) != author {
+                let is_target = peer.is_in_mesh(topic) && peer.lacks(topic, &entry.message);
+                // Its copy has come while this one was validated.
+                if is_parent && !is_target && !entry.wants_copy && peer.is_in_mesh(topic) {
+                    peer.note(Note::Choke, topic, tag, entry.message.size(), &self.topics);
+                }
+                // The peer defers its announcement of a periodic message, too, so its silence means nothing.
+                is_idle |= is_target && previous.is_none() && peer.score.on_silence();
+                let is_choked = || peer.branch.is_known && peer.branch.choked.contains(topic.key(tag));
+                if previous.is_some_and(|time| peer.is_supplied_since(time)) && (!is_target || is_choked()) {
+                    peer.defer(&entry, &self.topics);
+                    continue;
+                }
+                let is_pushed = is_target && (!is_choked() || self.rng.u32(..limits::PROBED) == 0);
+                is_noted |= peer.pass(&entry, is_pushed, &self.topics);
+                is_congested |= is_pushed && peer.queue.bytes(source) >= limits::FORWARD_BYTES;
+                is_overfull |= is_pushed && peer.queue.is_overfull();
+            }
+        }
+        if is_idle {
+            self.expect_heartbeat(now);
+        }
+        if is_congested && let Some(peer) = self.peers.get_mut(&from) {
+            peer.is_congesting = true;
+        }
+        if is_overfull {
+            self.wake_at(now);
+        }
+        self.keep(entry, is_noted);
+    }
+
+    /// A peer forwarded a message that is provably invalid.
+    pub fn reject(&mut self, received: &Received, now: Instant) {
+        if self.is_signed {
+            // The ID does not depend on the signature: this copy must not suppress the true message.
+            self.seen.remove(received.topic.key(short(received.message.id())));
+        }
+        self.on_invalid(&received.from, now);
+    }
+
+    fn on_invalid(&mut self, from: &PeerId, now: Instant) {
+        if let Some(peer) = self.peers.get_mut(from) {
+            peer.score.on_invalid(now);
+        }
+        self.expect_heartbeat(now);
+    }
+
+    /// `is_noted`: the message waits to be announced.
+    fn keep(&mut self, entry: StoredMessage, is_noted: bool) {
+        if is_noted {
+            self.expect_notes(entry.at);
+        }
+        if self.peers.values().any(|peer| peer.is_offered(entry.topic)) {
+            self.expect_heartbeat(entry.at);
+        }
+        self.wake_at(entry.at + limits::STORE_TIME);
+        self.store.insert(entry);
+        self.is_dirty = true;
+    }
+
+    /// Bytes of a peer's stream: whole RPCs, each behind its length.
+    pub fn on_bytes(&mut self, from: &PeerId, mut bytes: &[u8], now: Instant) {
+        while let Ok(Some(rpc)) = wire::next_rpc(&mut bytes, limits::GOSSIP_RPC_BYTES) {
+            let Some(peer) = self.peers.get_mut(from) else { return };
+            let is_ignored = peer.score.value(now) < Score::IGNORED;
+            let fields = Fields::read(rpc).filter(|_| !is_ignored);
+            let useful = fields.map_or(0, |fields| self.on_rpc(from, fields, now));
+            if let Some(fields) = fields {
+                self.on_read(from, useful, wire::receipt(fields), now);
+            }
+            let Some(peer) = self.peers.get_mut(from) else { return };
+            let budget = peer.budget(now);
+            budget.useless += (RPC_COST + rpc.len()).saturating_sub(useful);
+            if budget.useless > limits::USELESS_BYTES {
+                let until = now + limits::GOSSIP_HEARTBEAT;
+                peer.paused = Some(until);
+                self.is_dirty = true;
+                self.wake_at(until);
+            }
+        }
+    }
+
+    /// Returns how many bytes of the RPC served a topic of this node.
+    fn on_rpc(&mut self, from: &PeerId, rpc: Fields<'_>, now: Instant) -> usize {
+        let mut useful = 0;
+        let knows_notes = wire::knows_notes(rpc);
+        let acknowledges = wire::acknowledges(rpc);
+        for ((is_subscribed, topic), sends_only) in wire::subscriptions(rpc).zip(wire::sends_only(rpc)) {
+            // It may be another program by now.
+            if is_subscribed && let Some(peer) = self.peers.get_mut(from) {
+                peer.branch.is_known = knows_notes;
+                peer.acknowledges = acknowledges;
+                self.on_role(from, topic, sends_only, now);
+            }
+            useful += self.on_subscription(from, is_subscribed, topic, now);
+        }
+        for message in wire::messages(rpc) {
+            useful += self.on_message(from, &message, now);
+        }
+        for control in wire::controls(rpc) {
+            useful += self.on_control(from, control, now);
+        }
+        useful
+    }
+
+    fn on_message(&mut self, from: &PeerId, raw: &RawMessage<'_>, now: Instant) -> usize {
+        let Some(topic) = self.topics.find(raw.topic) else { return 0 };
+        // The ID does not depend on these fields, so this copy would suppress the true message.
+        if !self.is_signed && !raw.is_bare() {
+            self.on_invalid(from, now);
+            return 0;
+        }
+        if let Some(topic) = self.topics.get_mut(topic) {
+            topic.copies += 1;
+            topic.bytes += raw.data.len() as u64;
+        }
+        let id = message_id(raw.data);
+        let key = topic.key(short(&id));
+        if let Some(peer) = self.peers.get_mut(from) {
+            if peer.on_has(key) && self.seen.contains(key) {
+                peer.score.on_forwarded();
+            }
+            peer.promise = None;
+        }
+        // The topic belongs to the key: a copy under another topic must not suppress the message.
+        if self.seen.insert(key, now) {
+            // With signatures, this copy may be a forged one: others are still wanted.
+            if raw.data.len() >= limits::IDONTWANT_BYTES && !self.is_signed {
+                self.refuse_copies(from, topic, &id);
+            }
+            let message = Arc::new(Message::new(raw, id));
+            self.inbox.push_back(Received { from: *from, topic, message });
+        } else {
+            self.on_duplicate(from, key, now);
+        }
+        // With the field around it.
+        raw.length() + 2 * RPC_COST
+    }
+
+    /// Tells the peers of a mesh that they need not send a message.
+    fn refuse_copies(&mut self, from: &PeerId, topic: TopicId, id: &MessageId) {
+        for (peer_id, peer) in self.peers.iter_mut() {
+            // A choke does that for all messages of the author.
+            if peer_id != from && peer.is_in_mesh(topic) && peer.knows_idontwant && !peer.branch.is_known {
+                peer.outbox.control(|control| wire::write_idontwant(control, id));
+                self.is_dirty = true;
+            }
+        }
+    }
+
+    /// A recent message is no longer offered to peers, nor sent to those that ask.
+    pub fn withdraw(&mut self, id: &MessageId) {
+        self.store.remove(id);
+        self.overtaken.remove(short(id));
+    }
+
+    /// The cache of recent messages is to take no more than so many bytes.
+    pub fn limit_cache(&mut self, bytes: usize) {
+        self.store.withheld = limits::STORE_BYTES.saturating_sub(bytes);
+    }
+
+    /// While the node is busy, no peer is read, so senders wait as they do for a slow link.
+    pub fn set_busy(&mut self, is_busy: bool) {
+        self.is_dirty |= std::mem::replace(&mut self.is_busy, is_busy) != is_busy;
+    }
+
+    /// What to do next. `None`: nothing, until something changes or the time of [`Self::next_timeout`].
+    pub fn poll(&mut self, now: Instant) -> Option<Action> {
+        if self.due.is_some_and(|due| due <= now) {
+            self.on_timeout(now);
+        }
+        if !self.inbox.is_empty() {
+            return Some(Action::Report(Event::Received));
+        }
+        if self.is_dirty && self.actions.is_empty() {
+            self.set_reading(now);
+        }
+        if let Some(action) = self.actions.pop_front() {
+            return Some(action);
+        }
+        if !self.is_dirty {
+            return None;
+        }
+        if let Some(action) = self.next_send(now) {
+            return Some(action);
+        }
+        self.is_dirty = false;
+        self.report_writable()
+    }
+
+    /// When to call [`Self::poll`] next.
+    pub fn next_timeout(&self) -> Option<Instant> {
+        self.due
+    }
+
+    fn next_send(&mut self, now: Instant) -> Option<Action> {
+        for at in 0..self.peers.len() {
+            let (id, peer) = self.peers.iter_mut().nth(at)?;
+            let id = *id;
+            let Some(connection) = peer.connection() else {
+                // There is no peer to send it to.
+                peer.queue.clear();
+                peer.outbox.clear();
+                continue;
+            };
+            let lacks_since = peer.lacks_since.take_if(|_| !peer.is_stalled);
+            if !peer.is_greeted {
+                self.greet(&id);
+            }
+            if let Some(since) = lacks_since {
+                self.reoffer(&id, since, now);
+            }
+            let peer = self.peers.get_mut(&id)?;
+            peer.attach_notes(&self.topics);
+            while peer.is_ready() {
+                let own = peer.queue.bytes(Origin::Own);
+                let bytes = peer.next_bytes();
+                if bytes.is_empty() {
+                    continue;
+                }
+                peer.in_flight += bytes.len();
+                peer.branch.written = Some(now);
+                if peer.queue.bytes(Origin::Own) < own {
+                    peer.own_in_flight = peer.in_flight;
+                }
+                if peer.is_blocked() {
+                    peer.progress = now;
+                    peer.taken = 0;
+                    self.expect_heartbeat(now);
+                }
+                return Some(Action::Send { peer: id, connection, bytes });
+            }
+        }
+        None
+    }
+
+    fn report_writable(&mut self) -> Option<Action> {
+        if !self.is_awaited || self.peers.values().any(Peer::is_full) {
+            return None;
+        }
+        self.is_awaited = false;
+        Some(Action::Report(Event::Writable))
+    }
+
+    /// Stops reading from peers whose messages cannot be forwarded as fast as they come, and from those that send what is
+    /// of no use. Their own queues fill up then, and slow their publishers down.
+    fn set_reading(&mut self, now: Instant) {
+        let is_full = |number: u32| {
+            let source = Origin::Peer(number);
+            self.peers.values().any(|peer| peer.queue.bytes(source) >= limits::FORWARD_BYTES)
+        };
+        let is_slow = |peer: &&Peer| peer.is_congesting && is_full(peer.number);
+        let slow: Vec<u32> = self.peers.values().filter(is_slow).map(|peer| peer.number).collect();
+        for (id, peer) in self.peers.iter_mut() {
+            peer.is_congesting &= slow.contains(&peer.number);
+            peer.paused = peer.paused.filter(|until| *until > now);
+            let is_on = !self.is_busy && !peer.is_congesting && peer.paused.is_none();
+            if peer.is_read != is_on {
+                peer.is_read = is_on;
+                let read = |other: &Connection| Action::Read { peer: *id, connection: other.id, is_on };
+                self.actions.extend(peer.connections.iter().map(read));
+            }
+        }
+    }
+
+    fn wake_at(&mut self, at: Instant) {
+        self.due = Some(self.due.map_or(at, |due| due.min(at)));
+    }
+}
+
+/// An RPC counts for this many bytes more than it has: an empty one takes time, too.
+const RPC_COST: usize = 4;
+
+/// Above the numbers of peers.
+const ANY_RANK: u32 = 1 << 31;
+
+/// What stands for an author in notes: the end of its peer ID, which is that of a key or of its hash. Never 0.
+fn tag_of(author: &PeerId) -> u64 {
+    author.as_ref().digest().iter().fold(0, |tag, byte| tag << 8 | u64::from(*byte)) | 1 << 63
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,209 @@
+//! Connections and their streams: which one carries the messages for a peer, and what may have been lost with an older one.
+
+use std::{net::IpAddr, time::Instant};
+
+use libp2p::{PeerId, swarm::ConnectionId};
+use warren_base::prefix::Prefix;
+
+use super::{Action, Event, Router};
+use crate::{
+    limits,
+    message::{message_id, short},
+    peer::{Connection, Peer},
+    seen::Latest,
+    topics::{TopicId, TopicSet},
+};
+
+impl Router {
+    /// A connection is established. It is used from now on, since an older one may have died unnoticed.
+    pub fn on_connected(&mut self, id: PeerId, connection: ConnectionId, is_outbound: bool, now: Instant) {
+        if !self.peers.contains_key(&id) {
+            self.former.retain(|(_, left, _)| now < *left + limits::FORMER_TIME);
+            let peer = match self.former.iter().position(|(other, ..)| *other == id) {
+                Some(at) => self.resume(at),
+                None => {
+                    self.count = self.count.wrapping_add(1);
+                    Peer::new(self.count, now)
+                }
+            };
+            self.peers.insert(id, peer);
+        }
+        let Some(peer) = self.peers.get_mut(&id) else { return };
+        // Large rooms make and prune connections outside of the meshes all the time, and each offer would name all recent
+        // messages. Such a peer has its own mesh, and where messages are envelopes it has histories to compare.
+        let relies = !peer.branch.is_known || !peer.mesh.is_empty() || self.is_signed;
+        peer.is_back = relies && (!peer.connections.is_empty() || peer.program.is_some());
+        if peer.connections.is_empty() {
+            peer.mesh = TopicSet::default();
+        }
+        let is_behind = peer.lacks_since.is_some() || !peer.queue.is_empty() || peer.is_stalled;
+        let lately = now.checked_sub(limits::AWAITED).filter(|_| !is_behind && !peer.connections.is_empty());
+        let since = lately.unwrap_or(peer.since);
+        peer.restart(None);
+        peer.latest = now;
+        peer.connections.push(Connection {
+            id: connection,
+            since,
+            is_unsupported: false,
+            is_on_trial: false,
+        });
+        peer.confirmed = TopicSet::default();
+        peer.is_outbound |= is_outbound;
+        if !peer.is_read {
+            self.actions.push_back(Action::Read { peer: id, connection, is_on: false });
+        }
+        // A peer that is back is grafted at once: what is forwarded before a graft is not offered after it.
+        for topic in peer.subscribed.iter() {
+            self.graft_missing(topic, now);
+        }
+        self.expect_heartbeat(now);
+        self.is_dirty = true;
+    }
+
+    /// Begins or ends the trial of a connection. A further one may be AutoNAT's, which has no gossipsub: messages that were
+    /// written to it would be lost, and reach the peer behind later ones.
+    pub(crate) fn set_on_trial(&mut self, id: &PeerId, connection: ConnectionId, is_on_trial: bool) {
+        let connections = self.peers.get_mut(id).into_iter().flat_map(|peer| &mut peer.connections);
+        connections.filter(|other| other.id == connection).for_each(|other| other.is_on_trial = is_on_trial);
+        self.is_dirty = true;
+    }
+
+    /// The latest connection of a peer comes from this address.
+    pub(crate) fn on_address(&mut self, id: &PeerId, ip: IpAddr) {
+        if let Some(peer) = self.peers.get_mut(id) {
+            peer.network = Some(Prefix::of_owner(ip));
+        }
+    }
+
+    /// A peer is back.
+    fn resume(&mut self, at: usize) -> Peer {
+        let (id, _, peer) = self.former.remove(at);
+        for topic in peer.subscribed.iter() {
+            self.actions.push_back(Action::Report(Event::Subscribed { peer: id, topic }));
+        }
+        peer
+    }
+
+    pub fn on_disconnected(&mut self, id: &PeerId, connection: ConnectionId, now: Instant) {
+        let Some(peer) = self.peers.get_mut(id) else { return };
+        peer.on_lost(connection);
+        peer.connections.retain(|other| other.id != connection);
+        if peer.connections.is_empty()
+            && let Some(mut peer) = self.peers.remove(id)
+        {
+            peer.disconnect();
+            if self.former.len() >= limits::FORMER_PEERS {
+                self.former.remove(0);
+            }
+            self.former.push((*id, now, peer));
+            self.replace_parents();
+        }
+        self.is_dirty = true;
+        self.expect_heartbeat(now);
+    }
+
+    /// Whether a peer that has just disconnected was in a mesh.
+    pub fn was_in_mesh(&self, id: &PeerId) -> bool {
+        self.former.iter().any(|(other, _, peer)| other == id && !peer.mesh.is_empty())
+    }
+
+    /// Whether the only connection of a peer has worked since the latest message of this node.
+    pub fn is_heard(&self, id: &PeerId) -> bool {
+        self.peers.get(id).is_some_and(|peer| peer.is_heard && peer.connections.len() == 1)
+    }
+
+    /// A peer says which program it is, with a number that changes at each start. The same one as before may lack what was
+    /// sent into a connection that died. Another one is in no topic that it has not named itself. What arrives late over an
+    /// older connection says nothing about the program at the end of the one in use.
+    pub fn on_program(&mut self, id: &PeerId, connection: ConnectionId, program: &str) {
+        let used = |peer: &&mut Peer| peer.connection() == Some(connection);
+        let Some(peer) = self.peers.get_mut(id).filter(used) else { return };
+        let program = short(&message_id(program.as_bytes()));
+        match peer.program.replace(program) {
+            Some(before) if before != program => {
+                for topic in peer.subscribed.iter().filter(|topic| !peer.confirmed.contains(*topic)) {
+                    self.actions.push_back(Action::Report(Event::Unsubscribed { peer: *id, topic }));
+                }
+                peer.before = peer.subscribed;
+                peer.subscribed = peer.confirmed;
+                peer.mesh = peer.mesh.and(peer.confirmed);
+                peer.since = peer.latest;
+                self.replace_parents();
+            }
+            Some(_) if std::mem::take(&mut peer.is_back) => peer.lacks_since = Some(peer.since),
+            _ => {}
+        }
+        self.is_dirty = true;
+    }
+
+    /// Whether a peer was still in a topic when it restarted. [`Event::Unsubscribed`] then means that its previous process has
+    /// ended without a goodbye.
+    pub fn has_restarted_without_leaving(&self, id: &PeerId, topic: TopicId) -> bool {
+        self.peers.get(id).is_some_and(|peer| peer.before.contains(topic))
+    }
+
+    /// A stream for sending is open. `knows_idontwant`: over version 1.2 or a later one.
+    pub fn on_open(&mut self, id: &PeerId, knows_idontwant: bool) {
+        if let Some(peer) = self.peers.get_mut(id) {
+            peer.knows_idontwant = knows_idontwant;
+            // It may have lost its parents. A connection without gossipsub, as AutoNAT's, says nothing about that.
+            peer.branch.choked = Latest::default();
+        }
+    }
+
+    /// A peer has opened a stream. If that replaces one, it is greeted again: go-libp2p forgets the subscriptions of a peer
+    /// when its own stream to that peer ends, as with the second of two connections.
+    pub(crate) fn on_accepted(&mut self, id: &PeerId) {
+        if let Some(peer) = self.peers.get_mut(id) {
+            peer.is_greeted &= !std::mem::replace(&mut peer.has_opened, true);
+            self.is_dirty = true;
+        }
+    }
+
+    /// The stream of a connection has ended, with what it had not sent yet. `is_unsupported`: the connection has no
+    /// gossipsub, or keeps losing its streams; otherwise the next bytes open another one.
+    pub fn on_stream_lost(&mut self, id: &PeerId, connection: ConnectionId, is_unsupported: bool) {
+        let Some(peer) = self.peers.get_mut(id) else { return };
+        peer.on_lost(connection);
+        for other in peer.connections.iter_mut().filter(|other| other.id == connection) {
+            other.is_unsupported = is_unsupported;
+        }
+        self.is_dirty = true;
+    }
+
+    /// The stream of a connection has taken so many of the bytes of [`Action::Send`].
+    pub fn on_sent(&mut self, id: &PeerId, connection: ConnectionId, bytes: usize, now: Instant) {
+        let Some(peer) = self.peers.get_mut(id) else { return };
+        if peer.connection() != Some(connection) {
+            return;
+        }
+        peer.in_flight = peer.in_flight.saturating_sub(bytes);
+        peer.own_in_flight = peer.own_in_flight.saturating_sub(bytes);
+        peer.taken += bytes;
+        peer.moved = peer.moved.saturating_add(bytes);
+        peer.credit = (peer.credit + bytes).min(limits::CREDIT_BYTES);
+        let has_moved = peer.taken >= limits::STALLED_BYTES;
+        if has_moved {
+            peer.progress = now;
+            peer.taken = 0;
+        }
+        if !peer.is_blocked() && std::mem::take(&mut peer.is_stalled) {
+            peer.is_greeted = false;
+            peer.lacks_since = Some(peer.since);
+            self.expect_heartbeat(now);
+        }
+        if has_moved {
+            self.pass_receipt(id, limits::FORWARDED_RECEIPTS, now);
+        }
+        self.is_dirty = true;
+    }
+}
+
+impl Peer {
+    /// A connection or its stream has ended.
+    fn on_lost(&mut self, connection: ConnectionId) {
+        if let Some(used) = self.used().filter(|used| used.id == connection) {
+            self.restart(Some(self.lacks_since.map_or(used.since, |since| since.min(used.since))));
+        }
+    }
+}

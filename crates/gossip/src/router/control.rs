@@ -1,0 +1,427 @@
+//! Subscriptions and control messages: GRAFT, PRUNE, IHAVE, IWANT and IDONTWANT.
+
+use std::time::{Duration, Instant};
+
+use libp2p::{PeerId, swarm::ConnectionId};
+
+use super::{Action, Event, Router, tag_of};
+use crate::{
+    MessageId,
+    limits::{self, TOPICS},
+    message::{message_id, short},
+    peer::Peer,
+    queue::Origin,
+    score::Score,
+    topics::{TopicId, TopicSet},
+    wire::{self, ControlMessage, Ids},
+};
+
+impl Router {
+    /// Joins a topic. Returns `None` if there are [`TOPICS`] topics. [`Self::subscribers`] has the peers that are in
+    /// it already; those that come later are reported.
+    pub fn subscribe(&mut self, name: &str, now: Instant) -> Option<TopicId> {
+        if let Some(topic) = self.topics.find(name.as_bytes()) {
+            return Some(topic);
+        }
+        let topic = self.topics.insert(name)?;
+        let hash = hash(name.as_bytes());
+        self.left.retain(|(_, until)| *until > now);
+        let left = self.left.iter().find(|(other, _)| *other == hash).map(|(_, until)| *until);
+        for peer in self.peers.values_mut() {
+            peer.outbox.subscribe(true, name);
+            if peer.elsewhere.remove(hash) {
+                peer.subscribed.insert(topic);
+            }
+            // They would take a GRAFT for a breach.
+            if let Some(until) = left {
+                peer.back_off(topic, until);
+            }
+        }
+        self.graft_missing(topic, now);
+        self.is_dirty = true;
+        Some(topic)
+    }
+
+    pub fn unsubscribe(&mut self, topic: TopicId, now: Instant) {
+        let Some(left) = self.topics.remove(topic) else { return };
+        let hash = hash(left.name.as_bytes());
+        self.left.push((hash, now + limits::LEAVE_BACKOFF + limits::BACKOFF_SLACK));
+        for (_, _, peer) in &mut self.former {
+            peer.give_up(topic);
+        }
+        for peer in self.peers.values_mut() {
+            if peer.mesh.contains(topic) {
+                peer.outbox.control(|control| wire::write_prune(control, &left.name, limits::LEAVE_BACKOFF));
+            }
+            peer.outbox.subscribe(false, &left.name);
+            if peer.give_up(topic) {
+                peer.elsewhere.insert(hash);
+            }
+        }
+        self.store.forget(topic);
+        self.routes.retain(|route| route.topic != topic);
+        self.inbox.retain(|received| received.topic != topic);
+        // The next topic may get the same number.
+        self.actions.retain(|action| match action {
+            Action::Report(
+                Event::Subscribed { topic: other, .. } | Event::Unsubscribed { topic: other, .. },
+            ) => *other != topic,
+            _ => true,
+        });
+        self.is_dirty = true;
+    }
+
+    /// The name of a topic that this node is in.
+    pub fn name(&self, topic: TopicId) -> Option<&str> {
+        self.topics.get(topic).map(|topic| &*topic.name)
+    }
+
+    #[cfg(test)]
+    pub fn find(&self, name: &str) -> Option<TopicId> {
+        self.topics.find(name.as_bytes())
+    }
+
+    /// The copies of messages that peers sent in a topic, with duplicates, and the bytes of their data.
+    pub fn received(&self, topic: TopicId) -> (u64, u64) {
+        self.topics.get(topic).map_or((0, 0), |topic| (topic.copies, topic.bytes))
+    }
+
+    /// The connected peers that are subscribed to a topic.
+    pub fn subscribers(&self, topic: TopicId) -> impl Iterator<Item = &PeerId> {
+        self.peers.iter().filter(move |(_, peer)| peer.subscribed.contains(topic)).map(|(id, _)| id)
+    }
+
+    /// Whether no receiver of a topic takes messages.
+    pub fn is_stalled(&self, topic: TopicId) -> bool {
+        !self.peers.values().any(|peer| peer.receives(topic, &self.topics) && peer.takes_messages())
+    }
+
+    /// The peers to which the messages of a topic go at once.
+    pub fn mesh(&self, topic: TopicId) -> impl Iterator<Item = &PeerId> {
+        self.peers.iter().filter(move |(_, peer)| peer.is_in_mesh(topic)).map(|(id, _)| id)
+    }
+
+    /// Whether messages wait for a connected peer, or it has to ask for some that were dropped. The handler reports the last
+    /// half of a write with the next one.
+    pub fn has_unsent(&self) -> bool {
+        let waits = |peer: &Peer| !peer.queue.is_empty() || peer.in_flight >= limits::STREAM_WRITE / 2;
+        self.peers.values().any(|peer| peer.connection().is_some() && (peer.is_stalled || waits(peer)))
+    }
+
+    /// Whether messages of this node wait for some peer, in its queue or for its stream. No event follows when that ends.
+    pub fn has_own_unsent(&self) -> bool {
+        let waits = |peer: &Peer| {
+            peer.queue.bytes(Origin::Own) > 0
+                || peer.own_in_flight > 0 && peer.in_flight >= limits::STREAM_WRITE / 2
+        };
+        self.peers.values().any(|peer| peer.takes_messages() && waits(peer))
+    }
+
+    /// Whether a peer is left behind: from [`Event::Stalled`] until it takes data again.
+    pub fn is_peer_stalled(&self, peer: &PeerId) -> bool {
+        self.peers.get(peer).is_some_and(|peer| peer.is_stalled)
+    }
+
+    /// Whether much has moved lately over this connection, in either direction: a ping or its answer may wait behind more. A
+    /// peer whose stream is full may send no receipts, and has the time that a window of yamux takes at 256 kbit/s.
+    pub fn is_taking(&self, id: &PeerId, connection: ConnectionId, now: Instant) -> bool {
+        let has_taken = |peer: &Peer| {
+            let is_full = peer.is_stalled || peer.is_blocked();
+            peer.receipts > 0 || now < peer.progress + peer.patience() + limits::STALLED * u32::from(is_full)
+        };
+        self.peers.get(id).is_some_and(|peer| peer.connection() == Some(connection) && has_taken(peer))
+    }
+
+    /// The peers that are in the mesh of any topic.
+    pub fn all_mesh(&self) -> impl Iterator<Item = &PeerId> {
+        self.peers.iter().filter(|(_, peer)| !peer.mesh.is_empty()).map(|(id, _)| id)
+    }
+
+    /// A peer says in a message of the application that it leaves a topic. If it disconnects now, and connects again, it is
+    /// not in the topic any more.
+    pub fn on_goodbye(&mut self, id: &PeerId, topic: TopicId) {
+        if let Some(peer) = self.peers.get_mut(id) {
+            peer.forget(topic);
+        }
+        self.replace_parents();
+    }
+
+    pub(super) fn on_subscription(
+        &mut self,
+        from: &PeerId,
+        is_subscribed: bool,
+        name: &[u8],
+        now: Instant,
+    ) -> usize {
+        let found = self.topics.find(name);
+        let Some(peer) = self.peers.get_mut(from) else { return 0 };
+        let Some(topic) = found else {
+            let hash = hash(name);
+            match is_subscribed {
+                true => peer.elsewhere.insert(hash),
+                false => peer.elsewhere.remove(hash),
+            };
+            return 0;
+        };
+        if is_subscribed {
+            self.on_subscriber(from, topic, now);
+        } else if peer.forget(topic) {
+            peer.budget(now).left += 1;
+            self.actions.push_back(Action::Report(Event::Unsubscribed { peer: *from, topic }));
+            self.replace_parents();
+            self.expect_heartbeat(now);
+        }
+        name.len()
+    }
+
+    /// A peer is in a topic: it says so, or it behaves so.
+    fn on_subscriber(&mut self, id: &PeerId, topic: TopicId, now: Instant) {
+        let in_mesh = self.mesh(topic).count();
+        let Some(peer) = self.peers.get_mut(id) else { return };
+        // Users receive an event each time, and no peer leaves more topics than there are.
+        if peer.budget(now).left > TOPICS {
+            return;
+        }
+        peer.confirmed.insert(topic);
+        if !peer.subscribed.insert(topic) {
+            return;
+        }
+        self.actions.push_back(Action::Report(Event::Subscribed { peer: *id, topic }));
+        let [_, low, _] = self.mesh_sizes;
+        if in_mesh < low && peer.is_candidate(topic, now) {
+            self.graft(id, topic);
+        } else {
+            self.expect_heartbeat(now);
+        }
+    }
+
+    /// Returns how many bytes served a topic of this node.
+    pub(super) fn on_control(&mut self, from: &PeerId, control: ControlMessage<'_>, now: Instant) -> usize {
+        match control {
+            ControlMessage::IHave(name, ids) => match self.topics.find(name) {
+                Some(topic) => self.on_offer(from, topic, ids, now),
+                None => 0,
+            },
+            ControlMessage::Notes(note, name, ids) => {
+                let Some(topic) = self.topics.find(name) else { return 0 };
+                self.on_notes(from, note, topic, ids, now);
+                name.len() + ids.len()
+            }
+            ControlMessage::Acknowledgement(name, span) => self.on_acknowledgement(name, span),
+            ControlMessage::IWant(ids) => self.on_request(from, ids, now),
+            ControlMessage::IDontWant(ids) => {
+                let Some(peer) = self.peers.get_mut(from) else { return 0 };
+                let ids = peer.admit(ids, now).filter_map(|id| id.try_into().ok());
+                ids.map(|id| peer.on_has(short(id))).count() * ID_BYTES
+            }
+            ControlMessage::Graft(name) => {
+                let Some(topic) = self.topics.find(name) else { return 0 };
+                self.on_graft(from, topic, now);
+                name.len()
+            }
+            ControlMessage::Prune(name, backoff) => {
+                let Some(topic) = self.topics.find(name) else { return 0 };
+                let Some(peer) = self.peers.get_mut(from) else { return 0 };
+                let backoff = backoff.unwrap_or(limits::PRUNE_BACKOFF).min(limits::MOST_BACKOFF);
+                let was_in_mesh = peer.mesh.contains(topic);
+                peer.leave_mesh(topic);
+                peer.back_off(topic, now + backoff + limits::BACKOFF_SLACK);
+                if was_in_mesh {
+                    self.replace_parents();
+                }
+                self.expect_heartbeat(now);
+                name.len()
+            }
+        }
+    }
+
+    /// A peer has these messages. Asks for those that this node lacks.
+    fn on_offer(&mut self, from: &PeerId, topic: TopicId, ids: Ids<'_>, now: Instant) -> usize {
+        self.on_subscriber(from, topic, now);
+        let Some(peer) = self.peers.get_mut(from) else { return 0 };
+        if peer.score.value(now) < Score::GOSSIP {
+            return 0;
+        }
+        let mut useful = 0;
+        let mut missing = Vec::new();
+        for id in peer.admit(ids, now) {
+            useful += id.len();
+            let own = <&MessageId>::try_from(id);
+            let key = topic.key(own.map_or_else(|_| hash(id), short));
+            peer.on_has(key);
+            if self.seen.contains(key) || self.wanted.contains(&key) {
+                continue;
+            }
+            let budget = peer.budget(now);
+            if self.wanted.len() >= limits::WANTED || budget.wanted >= limits::WANTED_OF_PEER {
+                break;
+            }
+            budget.wanted += 1;
+            self.wanted.push(key);
+            missing.push(id);
+            // Other implementations have other IDs by default. Whether this node has the message shows when it comes, and
+            // one request for it is enough.
+            if own.is_err() {
+                self.seen.insert(key, now);
+            }
+        }
+        if !missing.is_empty() {
+            for ids in missing.chunks(limits::IDS_PER_REQUEST) {
+                peer.outbox.control(|control| wire::write_iwant(control, ids.iter().copied()));
+            }
+            peer.promise.get_or_insert(now);
+            self.is_dirty = true;
+            self.expect_heartbeat(now);
+        }
+        useful
+    }
+
+    /// A peer asks for messages.
+    fn on_request(&mut self, from: &PeerId, ids: Ids<'_>, now: Instant) -> usize {
+        let Some(peer) = self.peers.get_mut(from) else { return 0 };
+        let mut count = 0;
+        for id in peer.admit(ids, now).filter_map(|id| id.try_into().ok()) {
+            if peer.queue.bytes(Origin::Answer) >= limits::ANSWER_BYTES {
+                break;
+            }
+            count += usize::from(self.store.get(id).is_some_and(|entry| peer.answer(entry)));
+        }
+        self.is_dirty |= count > 0;
+        count * ID_BYTES
+    }
+
+    fn on_graft(&mut self, from: &PeerId, topic: TopicId, now: Instant) {
+        self.on_subscriber(from, topic, now);
+        let (in_mesh, [_, _, high]) = (self.mesh(topic).count(), self.mesh_sizes);
+        let sources = self.sources(topic);
+        let Some(peer) = self.peers.get_mut(from) else { return };
+        if peer.mesh.contains(topic) {
+            return;
+        }
+        let is_welcome = peer.is_outbound || in_mesh == high && sources.would_gain(peer);
+        let backoff = peer.backoff_of(topic, now);
+        if backoff.is_some() {
+            peer.score.on_breach(now);
+        }
+        if backoff.is_some() || peer.score.value(now) < 0.0 || in_mesh >= high && !is_welcome {
+            self.prune(from, topic, now);
+        } else {
+            peer.mesh.insert(topic);
+            // It may be too large now.
+            self.expect_heartbeat(now);
+        }
+    }
+
+    /// Takes a peer into the mesh, and tells it.
+    pub(super) fn graft(&mut self, id: &PeerId, topic: TopicId) {
+        let Some(name) = self.topics.get(topic).map(|topic| &topic.name) else { return };
+        if let Some(peer) = self.peers.get_mut(id) {
+            peer.mesh.insert(topic);
+            peer.score.on_grafted();
+            peer.outbox.control(|control| wire::write_graft(control, name));
+            self.is_dirty = true;
+        }
+    }
+
+    /// Leaves a peer out of the mesh, and tells it.
+    pub(super) fn prune(&mut self, id: &PeerId, topic: TopicId, now: Instant) {
+        let Some(name) = self.topics.get(topic).map(|topic| &topic.name) else { return };
+        if let Some(peer) = self.peers.get_mut(id) {
+            peer.leave_mesh(topic);
+            peer.back_off(topic, now + limits::PRUNE_BACKOFF);
+            peer.outbox.control(|control| wire::write_prune(control, name, limits::PRUNE_BACKOFF));
+            self.is_dirty = true;
+        }
+    }
+
+    /// Tells a peer the whole state that both must agree on. On a new connection, since the peer may not have noticed that
+    /// an older one died; and now and then.
+    pub(super) fn greet(&mut self, id: &PeerId) {
+        let Some(peer) = self.peers.get_mut(id) else { return };
+        peer.is_greeted = true;
+        for (topic, state) in self.topics.iter() {
+            peer.outbox.resubscribe(state);
+            if peer.mesh.contains(topic) {
+                peer.outbox.control(|control| wire::write_graft(control, &state.name));
+            }
+        }
+    }
+
+    /// Offers a peer what it may have lost with a connection. Another implementation gets the latest messages themselves.
+    /// rust-libp2p asks only once, perhaps over the dead connection, and then counts each message as a broken promise.
+    pub(super) fn reoffer(&mut self, id: &PeerId, since: Instant, now: Instant) {
+        let Some(peer) = self.peers.get_mut(id) else { return };
+        let topics = peer.subscribed;
+        let age = now.duration_since(since.max(peer.since)).min(limits::OFFER_AGAIN);
+        if peer.branch.is_known {
+            return self.offer(id, topics, age, now);
+        }
+        let tag = tag_of(id);
+        let mut latest = Vec::new();
+        let mut bytes = peer.queue.bytes(Origin::Answer);
+        for entry in self.store.since(age, now) {
+            // It would take its own message for a forgery.
+            let is_its_own = entry.author == tag || entry.from == Origin::Peer(peer.number);
+            if topics.contains(entry.topic) && !is_its_own && peer.lacks(entry.topic, &entry.message) {
+                bytes += entry.message.size();
+                if bytes > limits::ANSWER_BYTES {
+                    break;
+                }
+                latest.push(entry);
+            }
+        }
+        while let Some(entry) = latest.pop() {
+            peer.answer(entry);
+        }
+    }
+
+    /// Offers a peer the messages of these topics that it may lack.
+    pub(super) fn offer(&mut self, id: &PeerId, topics: TopicSet, age: Duration, now: Instant) {
+        let Some(peer) = self.peers.get_mut(id) else { return };
+        for (topic, state) in self.topics.iter().filter(|(topic, _)| topics.contains(*topic)) {
+            let recent = self.store.since(age, now).filter(|entry| entry.topic == topic);
+            let missing = recent.filter(|entry| peer.lacks(topic, &entry.message));
+            let mut ids: Vec<&MessageId> =
+                missing.take(limits::OFFERED).map(|entry| entry.message.id()).collect();
+            // The peer asks for them in this order, and gets them in it.
+            ids.reverse();
+            for ids in ids.chunks(limits::IDS_PER_RPC) {
+                peer.outbox.control(|control| wire::write_ihave(control, &state.name, ids.iter().copied()));
+                self.is_dirty = true;
+            }
+        }
+    }
+}
+
+/// Bytes of an encoded ID.
+const ID_BYTES: usize = 34;
+
+pub(super) fn hash(bytes: &[u8]) -> u64 {
+    short(&message_id(bytes))
+}
+
+impl Peer {
+    /// The peer is not in a topic any more. It may be back before its PRUNE allows a GRAFT. Returns whether it was subscribed.
+    fn forget(&mut self, topic: TopicId) -> bool {
+        self.leave_mesh(topic);
+        self.confirmed.remove(topic);
+        self.before.remove(topic);
+        self.subscribed.remove(topic)
+    }
+
+    /// This node has left the topic, whose number the next one may get. Returns whether the peer was subscribed.
+    fn give_up(&mut self, topic: TopicId) -> bool {
+        self.backoff.retain(|(other, _)| *other != topic);
+        self.branch.give_up(topic);
+        self.forget(topic)
+    }
+
+    /// The message IDs among these, as far as the peer may still name some within this heartbeat.
+    fn admit<'a>(&mut self, ids: Ids<'a>, now: Instant) -> impl Iterator<Item = &'a [u8]> + use<'a> {
+        let ids = ids.filter(|id| id.len() <= limits::ID_BYTES);
+        let budget = self.budget(now);
+        let admitted = ids.clone().count().min(limits::PEER_ID_BUDGET.saturating_sub(budget.ids));
+        budget.ids += admitted;
+        ids.take(admitted)
+    }
+}

@@ -1,0 +1,123 @@
+//! Subscribers that only send, as the node of a `warren pub` does.
+//!
+//! Such a *sender* forwards messages like any peer, but shows them to nobody and takes them along when it leaves. So it says in
+//! its subscription what it is, and only the other subscribers, the *receivers*, are worth a user's message. They acknowledge
+//! the lines of a sender that is their neighbour, which tells it when it may leave.
+
+use std::time::Instant;
+
+use libp2p::PeerId;
+
+use super::{Action, Event, PublishError, Router, control::hash};
+use crate::{
+    limits,
+    peer::Peer,
+    score::Score,
+    spans::{Span, Spans},
+    topics::{TopicId, Topics},
+    wire,
+};
+
+impl Router {
+    /// Tells the peers whether this node only sends in a topic, if that has changed.
+    pub fn set_sends_only(&mut self, topic: TopicId, sends_only: bool) {
+        if let Some(topic) = self.topics.get_mut(topic).filter(|topic| topic.sends_only != sends_only) {
+            topic.sends_only = sends_only;
+            self.peers.values_mut().for_each(|peer| peer.outbox.resubscribe(topic));
+            self.is_dirty = true;
+        }
+    }
+
+    /// Whether a connected peer only sends in a topic.
+    pub fn is_sender(&self, peer: &PeerId, topic: TopicId) -> bool {
+        self.peers.get(peer).is_some_and(|peer| peer.is_sender(topic, &self.topics))
+    }
+
+    /// The connected subscribers of a topic that stay or read.
+    pub fn receivers(&self, topic: TopicId) -> impl Iterator<Item = &PeerId> {
+        self.peers.iter().filter(move |(_, peer)| peer.receives(topic, &self.topics)).map(|(id, _)| id)
+    }
+
+    /// Fails as [`Self::publish`] does without peers, unless a message would go to a receiver now.
+    pub fn check_receiver(&mut self, topic: TopicId, now: Instant) -> Result<(), PublishError> {
+        let is_target = |peer: &mut Peer| {
+            peer.receives(topic, &self.topics)
+                && peer.takes_messages()
+                && peer.score.value(now) >= Score::PUBLISH
+        };
+        if self.peers.values_mut().any(is_target) { Ok(()) } else { Err(self.why_no_receiver(topic, now)) }
+    }
+
+    /// Whether a connected peer knows acknowledgements. Browsers and versions up to 0.3 do not.
+    pub fn acknowledges(&self, peer: &PeerId) -> bool {
+        self.peers.get(peer).is_some_and(|peer| peer.acknowledges)
+    }
+
+    /// Tells an author which of its lines this node has, if the author is a connected sender and this node a receiver.
+    pub fn acknowledge(&mut self, author: &PeerId, topic: TopicId, spans: &Spans) {
+        if let Some(peer) = self.peers.get_mut(author).filter(|peer| peer.is_sender(topic, &self.topics))
+            && let Some(topic) = self.topics.get(topic).filter(|topic| !topic.sends_only)
+        {
+            for span in spans.iter() {
+                peer.outbox
+                    .control(|control| wire::write_acknowledgement(control, &topic.name, &span.encode()));
+            }
+            self.is_dirty = true;
+        }
+    }
+
+    /// The lines of this node that a receiver has. The caller sets their run, and adds what it learns in other ways.
+    pub fn acknowledged(&mut self, topic: TopicId) -> Option<&mut Spans> {
+        self.topics.get_mut(topic).map(|topic| &mut topic.acknowledged)
+    }
+
+    /// Returns how many bytes served a topic of this node.
+    pub(super) fn on_acknowledgement(&mut self, name: &[u8], bytes: &[u8]) -> usize {
+        let topic = self.topics.find(name).and_then(|topic| self.topics.get_mut(topic));
+        let (Some(topic), Some(span)) = (topic.filter(|topic| topic.sends_only), Span::decode(bytes)) else {
+            return 0;
+        };
+        topic.acknowledged.insert(span);
+        // The event that follows wakes a publisher that waits for this.
+        self.is_awaited = true;
+        self.is_dirty = true;
+        name.len() + bytes.len() + ACKNOWLEDGEMENT_FRAMING
+    }
+
+    /// A peer subscribes to a topic, or repeats its subscription.
+    pub(super) fn on_role(&mut self, from: &PeerId, name: &[u8], sends_only: bool, now: Instant) {
+        let Some(peer) = self.peers.get_mut(from).filter(|peer| sends_only || !peer.sends_only.is_empty())
+        else {
+            return;
+        };
+        let hash = hash(name);
+        let was_sender = peer.sends_only.contains(&hash);
+        peer.sends_only.retain(|other| *other != hash);
+        peer.sends_only.extend(sends_only.then_some(hash));
+        if peer.sends_only.len() > limits::TOPICS {
+            peer.sends_only.remove(0);
+        }
+        if was_sender != sends_only
+            && let Some(topic) = self.topics.find(name).filter(|topic| peer.subscribed.contains(*topic))
+            && peer.budget(now).roles < limits::TOPICS
+        {
+            peer.budget(now).roles += 1;
+            self.actions.push_back(Action::Report(Event::Subscribed { peer: *from, topic }));
+        }
+    }
+}
+
+/// Bytes of the keys and lengths of an RPC with one acknowledgement, and its cost. A fast stream gets one for each message, and
+/// they must not add up to a peer that sends what is useless.
+const ACKNOWLEDGEMENT_FRAMING: usize = 11 + super::RPC_COST;
+
+impl Peer {
+    pub(super) fn is_sender(&self, topic: TopicId, topics: &Topics) -> bool {
+        !self.sends_only.is_empty()
+            && topics.get(topic).is_some_and(|topic| self.sends_only.contains(&hash(topic.name.as_bytes())))
+    }
+
+    pub(super) fn receives(&self, topic: TopicId, topics: &Topics) -> bool {
+        self.subscribed.contains(topic) && !self.is_sender(topic, topics)
+    }
+}

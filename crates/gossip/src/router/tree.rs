@@ -1,0 +1,363 @@
+//! Trees: between peers that both know notes, a message crosses few links, and is only announced on the others.
+//!
+//! Each author has a tree of its own within the mesh, made of the paths on which its messages came first. A node has one
+//! *parent* for an author, and *chokes* the other peers when their copies come later. The author itself pushes to its neighbours,
+//! in the mesh or not, and is never choked. The idea is that of Plumtree (Leitão, Pereira, Rodrigues, 2007).
+//!
+//! A tree is repaired in three ways:
+//! - A node that loses a parent unchokes its other peers at once.
+//! - A message that is announced and does not come is asked for, which unchokes the peer that is asked. So a parent that is dead,
+//!   slow or hostile delays it by [`limits::NOTE_PACE`], [`limits::NOTE_DELAY`] and [`limits::AWAITED`] at most.
+//!   A periodic message can take longer: see `cadence.rs`.
+//! - Now and then a message is pushed in spite of a choke. If it wins, its sender becomes the parent.
+//!
+//! Where packets get lost, a second peer stays unchoked: see `spares.rs`.
+//!
+//! Pushed messages wait in the same queues as ever, so a slow member holds its parent back, and that one the author.
+
+use std::time::Instant;
+
+use libp2p::PeerId;
+
+use super::{Router, cadence::Cadence, spares::Spare, tag_of};
+use crate::{
+    MessageId,
+    branch::Awaited,
+    limits,
+    message::short,
+    peer::Peer,
+    queue::Origin,
+    score::Score,
+    seen::Seen,
+    store::StoredMessage,
+    topics::{TopicId, Topics},
+    wire::{self, Note},
+};
+
+/// The weight of a note that cannot wait.
+const AT_ONCE: usize = limits::NOTED_BYTES;
+
+/// Where the messages of an author come from.
+pub(super) struct Route {
+    pub(super) topic: TopicId,
+    author: u64,
+    /// The number of the peer.
+    pub(super) parent: u32,
+    /// The parent is the author, which need not be in the mesh.
+    pub(super) is_direct: bool,
+    /// Until then it stays the parent: in a burst, each message may come first on another path.
+    held: Instant,
+    pub(super) spare: Spare,
+    pub(super) cadence: Cadence,
+}
+
+impl Route {
+    pub(super) fn carries(&self, entry: &StoredMessage) -> bool {
+        self.topic == entry.topic && self.author == entry.author
+    }
+}
+
+impl Router {
+    /// A new message has come from a peer, which may become the parent for its author. Returns whether it is the parent.
+    pub(super) fn choose_parent(
+        &mut self,
+        from: &PeerId,
+        is_direct: bool,
+        entry: &StoredMessage,
+        now: Instant,
+    ) -> bool {
+        let StoredMessage { topic, author, from: Origin::Peer(parent), .. } = *entry else { return false };
+        let at = self.routes.iter().position(|route| route.carries(entry));
+        if let Some(route) = at.and_then(|at| self.routes.get(at))
+            && (route.parent == parent || !is_direct && now < route.held)
+        {
+            return route.parent == parent;
+        }
+        // The answer to a request has won no race: the next message shows whether the parent has failed.
+        let has_won = author != 0 && !self.wanted.contains(&entry.key());
+        let is_fit = |peer: &&mut Peer| has_won && (is_direct || peer.mesh.contains(topic));
+        let Some(peer) = self.peers.get_mut(from).filter(is_fit) else { return false };
+        // Parent and spare both push already, and only change places.
+        let is_swap = entry.overdue != 0;
+        if !is_direct && !is_swap && at.is_some() {
+            peer.note(Note::Unchoke, topic, author, AT_ONCE, &self.topics);
+        }
+        let former = at.map(|at| self.routes.remove(at));
+        let (mut spare, cadence) =
+            former.map_or((Spare::NONE, Cadence::new(now)), |route| (route.spare, route.cadence));
+        if is_swap {
+            spare.peer = entry.overdue;
+        }
+        if self.routes.len() >= limits::ROUTES {
+            self.routes.remove(0);
+        }
+        let held = now + limits::PARENT_HELD;
+        self.routes.push(Route { topic, author, parent, is_direct, held, spare, cadence });
+        if is_direct && !is_swap {
+            // This node may now be a better parent than those that its peers have.
+            for peer in self.peers.values_mut() {
+                peer.branch.choked.remove(topic.key(author));
+            }
+        }
+        true
+    }
+
+    /// A peer has pushed a message that another one had brought before. It is choked, unless it is the parent or the spare.
+    pub(super) fn on_duplicate(&mut self, from: &PeerId, key: u64, now: Instant) {
+        let Some(peer) = self.peers.get_mut(from).filter(|peer| peer.branch.is_known) else { return };
+        let Some(entry) = peer.may_name(limits::PEER_ID_BUDGET, now).then(|| self.store.find(key)).flatten()
+        else {
+            return;
+        };
+        let Some(route) = self.routes.iter_mut().find(|route| route.carries(entry)) else { return };
+        let delay = now.duration_since(entry.at);
+        if entry.overdue == peer.number {
+            self.allowance.on_delay(delay, now);
+        }
+        let is_author = entry.author == tag_of(from);
+        let is_fit = is_author || peer.may_be_spare(entry) && delay < limits::CONGESTED;
+        let is_second = is_fit && std::mem::take(&mut entry.wants_copy);
+        if is_second {
+            route.spare.single = 0;
+        }
+        if entry.from != Origin::Peer(route.parent) || route.parent == peer.number {
+            return;
+        }
+        let was_spare = route.spare.peer == peer.number;
+        if is_second != was_spare {
+            route.spare.peer = if is_second { peer.number } else { 0 };
+        }
+        if !(is_author || is_second && was_spare) {
+            // A new spare may have been choked, and have pushed this message as a probe.
+            let (note, weight) =
+                if is_second { (Note::Unchoke, AT_ONCE) } else { (Note::Choke, entry.message.size()) };
+            peer.note(note, entry.topic, entry.author, weight, &self.topics);
+            self.is_dirty = true;
+            self.expect_notes(now);
+        }
+    }
+
+    /// A peer has left a mesh or this node. The others push the messages that came from it, until one of them is the parent.
+    pub(super) fn replace_parents(&mut self) {
+        let Self { routes, peers, topics, .. } = self;
+        routes.retain(|&Route { topic, author, parent, is_direct, .. }| {
+            let is_parent = |peer: &Peer| {
+                peer.number == parent && if is_direct { peer.subscribed } else { peer.mesh }.contains(topic)
+            };
+            let is_whole = peers.values().any(is_parent);
+            for peer in peers.values_mut().filter(|peer| !is_whole && peer.mesh.contains(topic)) {
+                peer.note(Note::Unchoke, topic, author, AT_ONCE, topics);
+            }
+            is_whole
+        });
+        self.is_dirty = true;
+    }
+
+    /// `ids`: of messages or authors, as the kind of note has it.
+    pub(super) fn on_notes(&mut self, from: &PeerId, note: Note, topic: TopicId, ids: &[u8], now: Instant) {
+        let Some(peer) = self.peers.get_mut(from) else { return };
+        peer.branch.is_known = true;
+        // Announcements must not use up what repairs need.
+        let budget = limits::PEER_ID_BUDGET * if note == Note::Have { 1 } else { 2 };
+        for id in ids.as_chunks().0.iter().map(|id| u64::from_be_bytes(*id)) {
+            let key = topic.key(id);
+            if !peer.may_name(budget, now) {
+                break;
+            }
+            match note {
+                Note::Have => {
+                    let is_new = peer.on_has(key);
+                    if !self.seen.contains(key) {
+                        peer.branch.awaited.push(Awaited {
+                            topic,
+                            id,
+                            due: now + limits::AWAITED,
+                            is_postponed: false,
+                        });
+                    } else if is_new {
+                        peer.score.on_forwarded();
+                    }
+                }
+                Note::Want => {
+                    peer.branch.asked = Some(now);
+                    if let Some(entry) = self.store.find(key) {
+                        peer.branch.choked.remove(topic.key(entry.author));
+                        peer.answer(entry);
+                    }
+                }
+                Note::Choke => drop(peer.branch.choked.insert(key)),
+                // It may have missed what is not announced yet.
+                Note::Unchoke if peer.branch.choked.remove(key) => peer.branch.noted_bytes = AT_ONCE,
+                Note::Unchoke => {}
+            }
+        }
+        self.is_dirty |= note != Note::Have;
+        if peer.branch.awaited.len() > limits::AWAITED_IDS {
+            peer.ask(limits::AWAITED_IDS / 2, &self.seen, &mut self.wanted, &self.topics, now);
+            self.is_dirty = true;
+            self.expect_heartbeat(now);
+        }
+        if note == Note::Have && self.peers.get(from).is_some_and(|peer| !peer.branch.awaited.is_empty()) {
+            self.wake_at(now + limits::AWAITED);
+        }
+    }
+
+    /// Asks for the messages that were announced and have not come.
+    pub(super) fn ask(&mut self, now: Instant) {
+        let mut next = None;
+        for peer in self.peers.values_mut().filter(|peer| !peer.branch.awaited.is_empty()) {
+            peer.ask(limits::AWAITED_IDS, &self.seen, &mut self.wanted, &self.topics, now);
+            next = peer.branch.awaited.iter().map(|awaited| awaited.due).chain(next).min();
+        }
+        if let Some(next) = next {
+            // A peer must not make this node look for each ID anew.
+            self.wake_at(next.max(now + limits::AWAITED / 8));
+        }
+        if !self.wanted.is_empty() {
+            self.expect_heartbeat(now);
+        }
+    }
+
+    /// A message has come from the history of a peer, and gossip may never bring it here. Other peers may get it by themselves.
+    pub fn on_recovered(&mut self, from: &PeerId, topic: TopicId, id: &MessageId) {
+        let key = topic.key(short(id));
+        for (_, peer) in
+            self.peers.iter_mut().filter(|(id, peer)| *id != from && peer.subscribed.contains(topic))
+        {
+            let unconfirmed = &mut peer.branch.unconfirmed;
+            // What no peer can confirm stands for all further ones.
+            let entry = (topic, if unconfirmed.len() < limits::UNCONFIRMED { key } else { 0 });
+            if !peer.has.contains(key) && !unconfirmed.contains(&entry) {
+                unconfirmed.push(entry);
+            }
+        }
+    }
+
+    /// Whether a peer may lack such a message, of those since the last call.
+    pub fn take_unconfirmed(&mut self, id: &PeerId, topic: TopicId) -> bool {
+        let Some(peer) = self.peers.get_mut(id) else { return true };
+        let before = peer.branch.unconfirmed.len();
+        peer.branch.unconfirmed.retain(|(other, _)| *other != topic);
+        peer.branch.unconfirmed.len() < before
+    }
+
+    /// A recent message has come from a history, and its copy by gossip may still wait in a queue. That copy is forwarded like
+    /// a new message. Peers behind this node would otherwise get nothing until a whole exchange has crossed their link.
+    pub fn on_overtaken(&mut self, id: &MessageId, now: Instant) {
+        self.overtaken.insert(short(id), now);
+    }
+
+    /// Whether this is the first copy by gossip of such a message.
+    pub fn take_overtaken(&mut self, id: &MessageId) -> bool {
+        self.overtaken.remove(short(id))
+    }
+
+    /// At a random time: of two peers that have a message, the first that says so saves the other one its packet.
+    pub(super) fn expect_notes(&mut self, now: Instant) {
+        let delay = limits::NOTE_DELAY / 64 * self.rng.u32(32..=64);
+        let due = *self.noting.get_or_insert(now + delay);
+        self.wake_at(due);
+    }
+
+    /// Sends the notes that have found nothing to ride along with.
+    pub(super) fn send_notes(&mut self, now: Instant) {
+        let mut is_left = false;
+        let is_due = |peer: &&mut Peer| !peer.branch.notes.is_empty() && peer.branch.deferred.is_none();
+        for peer in self.peers.values_mut().filter(is_due) {
+            let pace = if peer.mesh.is_empty() { limits::GOSSIP_HEARTBEAT } else { limits::NOTE_PACE };
+            match peer.branch.written.is_some_and(|written| now < written + pace) {
+                true => is_left = true,
+                false => peer.write_notes(&self.topics),
+            }
+        }
+        if is_left {
+            self.expect_notes(now);
+        }
+    }
+}
+
+impl Peer {
+    /// Passes a message on: whole if `is_pushed`, otherwise as an announcement. Returns whether a note waits now.
+    pub(super) fn pass(&mut self, entry: &StoredMessage, is_pushed: bool, topics: &Topics) -> bool {
+        let StoredMessage { topic, ref message, author, from, .. } = *entry;
+        if is_pushed {
+            self.queue.push(from, author as u32, topic, message.clone());
+        } else if self.subscribed.contains(topic) && self.takes_messages() {
+            self.note(Note::Have, topic, entry.short, message.size(), topics);
+        }
+        !is_pushed && !self.branch.notes.is_empty()
+    }
+
+    /// Asks for what is due, and for all but the latest `most`. Of the peers that have announced a message, one is asked first, and
+    /// then all others.
+    fn ask(&mut self, most: usize, seen: &Seen, wanted: &mut Vec<u64>, topics: &Topics, now: Instant) {
+        let mut all = std::mem::take(&mut self.branch.awaited);
+        let is_trusted = self.score.value(now) >= Score::GOSSIP;
+        let mut left = all.len();
+        all.retain_mut(|awaited| {
+            left -= 1;
+            let key = awaited.topic.key(awaited.id);
+            if seen.contains(key) || !is_trusted {
+                return false;
+            }
+            if now >= awaited.due
+                && !std::mem::replace(&mut awaited.is_postponed, true)
+                && wanted.contains(&key)
+            {
+                awaited.due += limits::AWAITED_AGAIN - limits::AWAITED;
+            }
+            let waits = now < awaited.due && left < most;
+            if !waits && self.budget(now).wanted < limits::WANTED_OF_PEER {
+                self.budget.wanted += 1;
+                self.note(Note::Want, awaited.topic, awaited.id, AT_ONCE, topics);
+                self.promise.get_or_insert(now);
+                wanted.extend((wanted.len() < limits::WANTED).then_some(key));
+            }
+            waits
+        });
+        all.shrink_to(2 * all.len());
+        self.branch.awaited = all;
+    }
+
+    /// `bytes`: of the message that it is about.
+    pub(super) fn note(&mut self, note: Note, topic: TopicId, id: u64, bytes: usize, topics: &Topics) {
+        if self.branch.is_known {
+            self.branch.notes.push((note, topic, id));
+            self.branch.noted_bytes += bytes;
+            self.branch.deferred = None;
+            if self.branch.notes.len() >= limits::IDS_PER_RPC {
+                self.write_notes(topics);
+            }
+        }
+    }
+
+    /// Adds the notes to what is about to be sent, or sends them alone if they cannot wait.
+    pub(super) fn attach_notes(&mut self, topics: &Topics) {
+        if self.branch.noted_bytes >= limits::NOTED_BYTES || self.is_ready() {
+            self.write_notes(topics);
+        }
+    }
+
+    pub(super) fn write_notes(&mut self, topics: &Topics) {
+        self.branch.noted_bytes = 0;
+        self.branch.deferred = None;
+        let mut notes = std::mem::take(&mut self.branch.notes);
+        notes.retain(|(note, topic, id)| *note != Note::Have || !self.has.contains(topic.key(*id)));
+        // Their order counts: a choke may be taken back.
+        for run in notes.chunk_by(|one, other| (one.0, one.1) == (other.0, other.1)) {
+            let (note, topic, _) = run[0];
+            if let Some(topic) = topics.get(topic) {
+                let ids = run.iter().map(|(.., id)| *id);
+                self.outbox.control(|control| wire::write_notes(control, note, &topic.name, ids));
+            }
+        }
+    }
+
+    /// Whether the peer may name one more ID within this heartbeat.
+    fn may_name(&mut self, most: usize, now: Instant) -> bool {
+        let budget = self.budget(now);
+        let is_admitted = budget.ids < most;
+        budget.ids += usize::from(is_admitted);
+        is_admitted
+    }
+}

@@ -1,0 +1,224 @@
+//! Which lines of an author's run a node has, as ranges of their numbers. Pure.
+
+use std::ops::Range;
+
+use crate::limits;
+
+/// Where a line stands in what its author has said in a room.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Place {
+    /// The timestamp at which the author began to count, anew when it joins and at its first line. 0: the author does not count.
+    pub run: u64,
+    /// Of lines, from 0.
+    pub number: u32,
+}
+
+/// Lines that follow each other in one run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Span {
+    pub first: Place,
+    pub lines: u32,
+}
+
+/// A set of lines of one run. With more than [`limits::SPANS`] ranges it forgets the earliest.
+#[derive(Clone, Debug, Default)]
+pub struct Spans {
+    run: u64,
+    /// In ascending order, with at least one number between two of them.
+    ranges: Vec<Range<u32>>,
+    /// Below this number, the ranges may include lines that never arrived: see [`Self::close_holes`].
+    exact_from: u32,
+}
+
+impl Place {
+    /// The place so many lines later.
+    pub fn after(self, lines: u32) -> Place {
+        Place { number: self.number.saturating_add(lines), ..self }
+    }
+
+    /// The place so many lines earlier.
+    pub fn before(self, lines: u32) -> Place {
+        Place { number: self.number.saturating_sub(lines), ..self }
+    }
+
+    /// Whether both have numbers of one run.
+    pub fn shares_run(self, other: Place) -> bool {
+        self.run != 0 && self.run == other.run
+    }
+
+    pub fn encode(self) -> Vec<u8> {
+        [&self.run.to_be_bytes()[..], &self.number.to_be_bytes()].concat()
+    }
+
+    /// Any other length than 12 bytes stands for no place.
+    pub fn decode(bytes: &[u8]) -> Place {
+        match bytes.split_first_chunk() {
+            Some((run, &[a, b, c, d])) if *run != [0; 8] => {
+                Place { run: u64::from_be_bytes(*run), number: u32::from_be_bytes([a, b, c, d]) }
+            }
+            _ => Place::default(),
+        }
+    }
+}
+
+impl Span {
+    /// The place, and 4 bytes for the lines, big-endian.
+    pub(crate) fn encode(self) -> Vec<u8> {
+        [&self.first.encode()[..], &self.lines.to_be_bytes()].concat()
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> Option<Span> {
+        let (place, lines) = bytes.split_last_chunk()?;
+        Some(Span { first: Place::decode(place), lines: u32::from_be_bytes(*lines) })
+            .filter(|span| span.first.run != 0)
+    }
+
+    pub fn numbers(self) -> Range<u32> {
+        self.first.number..self.first.after(self.lines).number
+    }
+}
+
+impl Spans {
+    pub fn run(&self) -> u64 {
+        self.run
+    }
+
+    /// Empties the set, unless it is of this run already.
+    pub fn set_run(&mut self, run: u64) {
+        if std::mem::replace(&mut self.run, run) != run {
+            self.ranges.clear();
+            self.exact_from = 0;
+        }
+    }
+
+    /// Adds lines, unless they are of another run.
+    pub fn insert(&mut self, span: Span) {
+        self.unite(span);
+        if self.ranges.len() > limits::SPANS {
+            self.ranges.remove(0);
+        }
+    }
+
+    /// The same for a set that must forget no line: see [`Self::close_holes`].
+    pub fn cover(&mut self, span: Span, awaited: u32) {
+        self.unite(span);
+        self.close_holes(awaited);
+    }
+
+    /// With too many ranges, the lines of the earliest holes count as present. That spares the lines from the number `awaited`
+    /// on, up to [`limits::WAITING_SPANS`] ranges.
+    pub fn close_holes(&mut self, awaited: u32) {
+        let given_up = self.ranges.partition_point(|range| range.start <= awaited);
+        let surplus = self.ranges.len().saturating_sub(limits::WAITING_SPANS);
+        let closed = given_up.saturating_sub(limits::SPANS).max(surplus);
+        if closed > 0 {
+            self.doubt_below(self.ranges[closed].start);
+            self.ranges[0].end = self.ranges[closed].end;
+            self.ranges.drain(1..=closed);
+        }
+        if self.ranges.len() <= limits::SPANS {
+            self.ranges.shrink_to(2 * limits::SPANS);
+        }
+    }
+
+    pub fn exact_from(&self) -> u32 {
+        self.exact_from
+    }
+
+    /// Notes that holes may have been closed below a number.
+    pub fn doubt_below(&mut self, number: u32) {
+        self.exact_from = self.exact_from.max(number);
+    }
+
+    /// For ranges that came without [`Self::exact_from`]: if they fill the set, the first may include closed holes.
+    pub fn doubt_if_full(&mut self) {
+        if self.ranges.len() >= limits::SPANS {
+            self.doubt_below(self.ranges[0].end);
+        }
+    }
+
+    /// Leaves only the lines that have surely arrived.
+    pub fn remove_doubtful(&mut self) {
+        self.ranges.retain_mut(|range| {
+            range.start = range.start.max(self.exact_from);
+            range.start < range.end
+        });
+    }
+
+    fn unite(&mut self, span: Span) {
+        if span.first.run != self.run || span.lines == 0 {
+            return;
+        }
+        let mut new = span.numbers();
+        self.ranges.retain(|old| {
+            let is_apart = old.end < new.start || new.end < old.start;
+            if !is_apart {
+                new = new.start.min(old.start)..new.end.max(old.end);
+            }
+            is_apart
+        });
+        self.ranges.insert(self.ranges.partition_point(|old| old.start < new.start), new);
+    }
+
+    /// How many lines of a span are not in the set.
+    pub fn missing(&self, span: Span) -> u32 {
+        let wanted = span.numbers();
+        let shared =
+            |range: &Range<u32>| range.end.min(wanted.end).saturating_sub(range.start.max(wanted.start));
+        span.lines - if span.first.run == self.run { self.ranges.iter().map(shared).sum() } else { 0 }
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = Span> {
+        self.ranges.iter().map(|range| Span {
+            first: Place { run: self.run, number: range.start },
+            lines: range.end - range.start,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn span(run: u64, number: u32, lines: u32) -> Span {
+        Span { first: Place { run, number }, lines }
+    }
+
+    #[test]
+    fn lines_in_any_order_join_and_those_of_another_run_do_not_count() {
+        let mut spans = Spans::default();
+        spans.set_run(7);
+        [span(7, 6, 4), span(7, 0, 2), span(8, 2, 4), span(7, 7, 1)]
+            .into_iter()
+            .for_each(|one| spans.insert(one));
+        assert_eq!([span(7, 0, 10), span(7, 7, 3), span(8, 0, 2)].map(|one| spans.missing(one)), [4, 0, 2]);
+        spans.insert(span(7, 2, 4));
+        assert!(spans.iter().eq([span(7, 0, 10)]));
+    }
+
+    #[test]
+    fn holes_stay_open_while_their_lines_are_awaited() {
+        let mut spans = Spans::default();
+        spans.set_run(7);
+        (0..100).for_each(|number| spans.cover(span(7, 2 * number, 1), 1));
+        assert_eq!(spans.missing(span(7, 0, 200)), 100);
+        spans.close_holes(101);
+        assert_eq!([span(7, 0, 101), span(7, 101, 99)].map(|one| spans.missing(one)), [15, 50]);
+        (100..3000).for_each(|number| spans.cover(span(7, 2 * number, 1), 101));
+        assert_eq!(spans.iter().count(), limits::WAITING_SPANS);
+        spans.close_holes(u32::MAX);
+        assert_eq!(spans.iter().count(), limits::SPANS);
+        assert!((0..3000).all(|number| spans.missing(span(7, 2 * number, 1)) == 0));
+    }
+
+    #[test]
+    fn any_numbers_leave_the_set_bounded() {
+        let mut spans = Spans::default();
+        spans.set_run(7);
+        (0..1000).for_each(|number| spans.insert(span(7, 2 * number, 1)));
+        let last = span(7, u32::MAX - 1, u32::MAX);
+        spans.insert(last);
+        assert_eq!(spans.iter().count(), limits::SPANS);
+        assert_eq!((Span::decode(&last.encode()), Span::decode(&[1; 15])), (Some(last), None));
+    }
+}

@@ -1,0 +1,349 @@
+//! The protobufs of gossipsub, read in place and written by hand: a message is copied once, from the stream's buffer
+//! into the memory that all queues share.
+//!
+//! ```text
+//!   message RPC {                                  each behind its length as a varint
+//!     message SubOpts { bool subscribe = 1; string topic_id = 2; bool sends_only = 0x777278; }
+//!     repeated SubOpts subscriptions   = 1;
+//!     repeated Message publish         = 2;
+//!     ControlMessage   control         = 3;
+//!     uint32           receipt         = 0x777272;   warren's own, see `router/pace.rs`; others skip it
+//!     uint32           knows_notes     = 0x777273;   likewise, beside each subscription; see `router/tree.rs`.
+//!                                                    From 2 on the peer also acknowledges; see `router/senders.rs`
+//!   }
+//!   message Message { bytes from = 1; bytes data = 2; bytes seqno = 3; string topic = 4; bytes signature = 5; bytes key = 6; }
+//!   message ControlMessage {
+//!     repeated IHave ihave = 1;          { string topic_id = 1; repeated bytes message_ids = 2; }
+//!     repeated IWant iwant = 2;          { repeated bytes message_ids = 1; }
+//!     repeated Graft graft = 3;          { string topic_id = 1; }
+//!     repeated Prune prune = 4;          { string topic_id = 1; repeated PeerInfo peers = 2; uint64 backoff = 3; }
+//!     repeated IDontWant idontwant = 5;  { repeated bytes message_ids = 1; }
+//!     repeated Notes have = 0x777274, want = 0x777275, choke = 0x777276, unchoke = 0x777277;
+//!                                        { string topic_id = 1; bytes ids = 2; }   8 bytes each; only after `knows_notes`
+//!     repeated Acknowledgement acknowledgement = 0x777279;   { string topic_id = 1; bytes span = 2; }   see `model/spans.rs`
+//!   }
+//! ```
+//! Source: libp2p/specs, pubsub/README.md and pubsub/gossipsub (1.0, 1.1, 1.2).
+
+mod splitter;
+
+use std::{ops::Range, time::Duration};
+
+pub(super) use self::splitter::Splitter;
+use warren_base::protobuf::{Fields, MOST_VARINT, Value, take, varint, write_bytes, write_key, write_varint};
+
+/// The tag of a receipt: a large one, which the specification will not need.
+const RECEIPT: u64 = 0x77_7272;
+const KNOWS_NOTES: u64 = RECEIPT + 1;
+/// The tag of the first kind of [`Note`].
+const NOTES: u64 = RECEIPT + 2;
+const SENDS_ONLY: u64 = RECEIPT + 6;
+const ACKNOWLEDGEMENT: u64 = RECEIPT + 7;
+
+/// The least value of `knows_notes` of a peer that acknowledges lines.
+const ACKNOWLEDGES: u8 = 2;
+
+/// What warren's nodes tell each other about the trees.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Note {
+    /// IHAVE and IWANT with the beginnings of message IDs. A request also unchokes the message's author.
+    Have,
+    Want,
+    /// Only announce the messages of these authors, or push them again.
+    Choke,
+    Unchoke,
+}
+
+/// A message as it travels. An absent field is empty.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RawMessage<'a> {
+    /// Author, sequence number, signature and key: only under StrictSign.
+    pub from: &'a [u8],
+    pub seqno: &'a [u8],
+    pub signature: &'a [u8],
+    pub key: &'a [u8],
+    pub data: &'a [u8],
+    pub topic: &'a [u8],
+}
+
+/// One entry of a control message.
+#[derive(Clone, Copy)]
+pub(super) enum ControlMessage<'a> {
+    IHave(&'a [u8], Ids<'a>),
+    IWant(Ids<'a>),
+    Graft(&'a [u8]),
+    /// With the time for which not to graft again, if the peer names one.
+    Prune(&'a [u8], Option<Duration>),
+    IDontWant(Ids<'a>),
+    /// With topic and IDs.
+    Notes(Note, &'a [u8], &'a [u8]),
+    /// With topic and span.
+    Acknowledgement(&'a [u8], &'a [u8]),
+}
+
+/// The message IDs of a control entry.
+#[derive(Clone, Copy)]
+pub(super) struct Ids<'a> {
+    fields: Fields<'a>,
+    tag: u64,
+}
+
+impl<'a> Iterator for Ids<'a> {
+    type Item = &'a [u8];
+
+    fn next(&mut self) -> Option<&'a [u8]> {
+        let tag = self.tag;
+        self.fields.find_map(|field| match field {
+            (other, Value::Bytes(id)) if other == tag => Some(id),
+            _ => None,
+        })
+    }
+}
+
+/// The topics that an RPC subscribes to (`true`) or unsubscribes from.
+pub(super) fn subscriptions<'a>(rpc: Fields<'a>) -> impl Iterator<Item = (bool, &'a [u8])> {
+    rpc.messages(1).map(|fields| (fields.number(1).is_some_and(|number| number != 0), fields.bytes(2)))
+}
+
+/// For each of the [`subscriptions`], whether the peer only sends there.
+pub(super) fn sends_only(rpc: Fields<'_>) -> impl Iterator<Item = bool> {
+    rpc.messages(1).map(|fields| fields.number(SENDS_ONLY).is_some_and(|number| number != 0))
+}
+
+/// The messages that an RPC publishes.
+pub(super) fn messages<'a>(rpc: Fields<'a>) -> impl Iterator<Item = RawMessage<'a>> {
+    rpc.messages(2).map(RawMessage::from_fields)
+}
+
+/// The receipt of an RPC: how many more will follow at least.
+pub(super) fn receipt(rpc: Fields<'_>) -> Option<u8> {
+    rpc.number(RECEIPT)?.try_into().ok()
+}
+
+/// Whether the sender of an RPC says that it knows notes.
+pub(super) fn knows_notes(rpc: Fields<'_>) -> bool {
+    rpc.number(KNOWS_NOTES).is_some()
+}
+
+/// Whether the sender of an RPC says that it acknowledges lines.
+pub(super) fn acknowledges(rpc: Fields<'_>) -> bool {
+    rpc.number(KNOWS_NOTES) >= Some(ACKNOWLEDGES.into())
+}
+
+/// The entries of an RPC's control message.
+pub(super) fn controls<'a>(rpc: Fields<'a>) -> impl Iterator<Item = ControlMessage<'a>> {
+    let entries = rpc.messages(3).flatten();
+    entries.filter_map(|(tag, value)| {
+        let Value::Bytes(bytes) = value else { return None };
+        let fields = Fields::read(bytes)?;
+        match tag {
+            1 => Some(ControlMessage::IHave(fields.bytes(1), Ids { fields, tag: 2 })),
+            2 => Some(ControlMessage::IWant(Ids { fields, tag: 1 })),
+            3 => Some(ControlMessage::Graft(fields.bytes(1))),
+            4 => Some(ControlMessage::Prune(fields.bytes(1), fields.number(3).map(Duration::from_secs))),
+            5 => Some(ControlMessage::IDontWant(Ids { fields, tag: 1 })),
+            ACKNOWLEDGEMENT => Some(ControlMessage::Acknowledgement(fields.bytes(1), fields.bytes(2))),
+            _ => {
+                let kind = usize::try_from(tag.checked_sub(NOTES)?).ok()?;
+                let note = *[Note::Have, Note::Want, Note::Choke, Note::Unchoke].get(kind)?;
+                Some(ControlMessage::Notes(note, fields.bytes(1), fields.bytes(2)))
+            }
+        }
+    })
+}
+
+impl<'a> RawMessage<'a> {
+    /// The messages among whole RPCs, such as the bytes of [`super::Action::Send`].
+    pub fn read_all(mut rpcs: &'a [u8]) -> impl Iterator<Item = RawMessage<'a>> {
+        let rpcs = std::iter::from_fn(move || next_rpc(&mut rpcs, usize::MAX).ok().flatten());
+        rpcs.filter_map(Fields::read).flat_map(messages)
+    }
+
+    fn from_fields(fields: Fields<'a>) -> Self {
+        let mut message = RawMessage::default();
+        for (tag, value) in fields {
+            let Value::Bytes(bytes) = value else { continue };
+            match tag {
+                1 => message.from = bytes,
+                2 => message.data = bytes,
+                3 => message.seqno = bytes,
+                4 => message.topic = bytes,
+                5 => message.signature = bytes,
+                6 => message.key = bytes,
+                _ => {}
+            }
+        }
+        message
+    }
+
+    /// Whether there are only data and topic, as the pubsub policy *StrictNoSign* wants.
+    pub(super) fn is_bare(&self) -> bool {
+        [self.from, self.seqno, self.signature, self.key].into_iter().all(<[u8]>::is_empty)
+    }
+
+    /// Reads the message in a frame that [`Self::frame`] wrote.
+    pub(super) fn in_frame(frame: &'a [u8]) -> Self {
+        let mut rest = frame;
+        // Such a frame is well-formed.
+        varint(&mut rest);
+        messages(Fields(rest)).next().unwrap_or_default()
+    }
+
+    /// Bytes of the encoded message.
+    pub(super) fn length(&self) -> usize {
+        let fields = [self.from, self.data, self.seqno, self.topic, self.signature, self.key];
+        fields.into_iter().map(field_length).sum()
+    }
+
+    /// Encodes the message, without fields that are empty.
+    pub fn encode(&self, into: &mut Vec<u8>) {
+        let fields = [
+            (1, self.from),
+            (2, self.data),
+            (3, self.seqno),
+            (4, self.topic),
+            (5, self.signature),
+            (6, self.key),
+        ];
+        for (tag, bytes) in fields {
+            if !bytes.is_empty() {
+                write_bytes(into, tag, bytes);
+            }
+        }
+    }
+
+    /// An RPC with only this message, behind its length: ready for the stream. With the place of the data in it.
+    pub(super) fn frame(&self) -> (Box<[u8]>, Range<usize>) {
+        let length = self.length();
+        let rpc = 1 + varint_length(length) + length;
+        let mut frame = Vec::with_capacity(varint_length(rpc) + rpc);
+        write_varint(&mut frame, rpc as u64);
+        write_key(&mut frame, 2);
+        write_varint(&mut frame, length as u64);
+        let end = frame.len() + field_length(self.from) + field_length(self.data);
+        self.encode(&mut frame);
+        (frame.into_boxed_slice(), end - self.data.len()..end)
+    }
+}
+
+/// Encodes a subscription, or its end, as a field of an RPC.
+pub(super) fn write_subscription(rpc: &mut Vec<u8>, is_subscribed: bool, topic: &str) {
+    let mut entry = vec![1 << 3, is_subscribed.into()];
+    write_bytes(&mut entry, 2, topic.as_bytes());
+    write_bytes(rpc, 1, &entry);
+}
+
+/// The same for the subscription of a node that only sends.
+pub(super) fn write_sender_subscription(rpc: &mut Vec<u8>, topic: &str) {
+    let mut entry = vec![1 << 3, 1];
+    write_bytes(&mut entry, 2, topic.as_bytes());
+    write_varint(&mut entry, SENDS_ONLY << 3);
+    entry.push(1);
+    write_bytes(rpc, 1, &entry);
+}
+
+/// Encodes a receipt as a field of an RPC.
+pub(super) fn write_receipt(rpc: &mut Vec<u8>, count: u8) {
+    write_varint(rpc, RECEIPT << 3);
+    write_varint(rpc, count.into());
+}
+
+/// The same for the word that this node knows notes.
+pub(super) fn write_knows_notes(rpc: &mut Vec<u8>) {
+    write_varint(rpc, KNOWS_NOTES << 3);
+    rpc.push(ACKNOWLEDGES);
+}
+
+/// Encodes an entry as a field of a control message.
+pub(super) fn write_graft(control: &mut Vec<u8>, topic: &str) {
+    write_topic_entry(control, 3, topic, |_| ());
+}
+
+/// The same; `backoff`: how long the peer must not graft again.
+pub(super) fn write_prune(control: &mut Vec<u8>, topic: &str, backoff: Duration) {
+    write_topic_entry(control, 4, topic, |entry| {
+        entry.push(3 << 3);
+        write_varint(entry, backoff.as_secs());
+    });
+}
+
+/// The same, for an offer of messages.
+pub(super) fn write_ihave<'a>(control: &mut Vec<u8>, topic: &str, ids: impl Iterator<Item = &'a [u8; 32]>) {
+    write_topic_entry(control, 1, topic, |entry| ids.for_each(|id| write_bytes(entry, 2, id)));
+}
+
+/// The same, for a request.
+pub(super) fn write_iwant<'a>(control: &mut Vec<u8>, ids: impl Iterator<Item = &'a [u8]>) {
+    write_ids(control, 2, ids);
+}
+
+/// The same, for a message that this node has.
+pub(super) fn write_idontwant(control: &mut Vec<u8>, id: &[u8; 32]) {
+    write_ids(control, 5, [&id[..]].into_iter());
+}
+
+/// The same, for notes of one kind.
+pub(super) fn write_notes(control: &mut Vec<u8>, note: Note, topic: &str, ids: impl Iterator<Item = u64>) {
+    let mut bytes = Vec::new();
+    ids.for_each(|id| bytes.extend_from_slice(&id.to_be_bytes()));
+    write_topic_entry(control, NOTES + note as u64, topic, |entry| write_bytes(entry, 2, &bytes));
+}
+
+/// The same, for lines of the peer that this node has.
+pub(super) fn write_acknowledgement(control: &mut Vec<u8>, topic: &str, span: &[u8]) {
+    write_topic_entry(control, ACKNOWLEDGEMENT, topic, |entry| write_bytes(entry, 2, span));
+}
+
+/// Encodes an RPC behind its length, from its subscriptions and the entries of its control message.
+pub(super) fn write_rpc(into: &mut Vec<u8>, subscriptions: &[u8], control: &[u8]) {
+    let mut rpc = subscriptions.to_vec();
+    if !control.is_empty() {
+        write_bytes(&mut rpc, 3, control);
+    }
+    write_varint(into, rpc.len() as u64);
+    into.extend_from_slice(&rpc);
+}
+
+/// Splits the first RPC off, without its length. `Ok(None)`: more bytes have to come.
+///
+/// # Errors
+/// The RPC is longer than `limit`.
+pub(super) fn next_rpc<'a>(bytes: &mut &'a [u8], limit: usize) -> Result<Option<&'a [u8]>, TooLong> {
+    let mut rest = *bytes;
+    let Some(length) = varint(&mut rest) else {
+        return if rest.len() < MOST_VARINT { Ok(None) } else { Err(TooLong) };
+    };
+    let length = usize::try_from(length).ok().filter(|length| *length <= limit).ok_or(TooLong)?;
+    let Some(rpc) = take(&mut rest, length) else { return Ok(None) };
+    *bytes = rest;
+    Ok(Some(rpc))
+}
+
+/// An RPC is longer than allowed.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct TooLong;
+
+fn varint_length(number: usize) -> usize {
+    (1 + number.checked_ilog2().unwrap_or(0) as usize / 7).max(1)
+}
+
+/// Bytes of an encoded field; an empty one is left out.
+fn field_length(bytes: &[u8]) -> usize {
+    if bytes.is_empty() { 0 } else { 1 + varint_length(bytes.len()) + bytes.len() }
+}
+
+fn write_topic_entry(control: &mut Vec<u8>, tag: u64, topic: &str, rest: impl FnOnce(&mut Vec<u8>)) {
+    let mut entry = Vec::new();
+    write_bytes(&mut entry, 1, topic.as_bytes());
+    rest(&mut entry);
+    write_bytes(control, tag, &entry);
+}
+
+fn write_ids<'a>(control: &mut Vec<u8>, tag: u64, ids: impl Iterator<Item = &'a [u8]>) {
+    let mut entry = Vec::new();
+    ids.for_each(|id| write_bytes(&mut entry, 1, id));
+    write_bytes(control, tag, &entry);
+}
+
+#[cfg(test)]
+mod tests;

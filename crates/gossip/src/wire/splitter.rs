@@ -1,0 +1,87 @@
+//! Cuts a peer's stream into RPCs of at most [`limits::GOSSIP_RPC_BYTES`].
+//!
+//! go- and js-libp2p answer a request with one RPC, however many messages it names. The fields of an RPC mean the same in
+//! RPCs of their own, so a long one is passed on field by field and is never held whole.
+
+use warren_base::protobuf::{MOST_VARINT, take, varint, write_varint};
+
+use super::{TooLong, next_rpc};
+use crate::limits;
+
+/// The key of a field with a wire type that does not exist. Skipped bytes are passed on behind it, so that the router counts
+/// them as useless and slows their sender down.
+const MALFORMED: &[u8] = &[7];
+
+#[derive(Default)]
+pub(crate) struct Splitter {
+    /// The beginning of a short RPC, or of a field of a long one.
+    held: Vec<u8>,
+    /// Bytes to skip: the rest of a field that is too long, or of a long RPC with a malformed field.
+    skipped: usize,
+    /// Bytes of the current long RPC behind those.
+    left: usize,
+}
+
+impl Splitter {
+    /// Takes the next bytes of the stream, and appends whole RPCs to `rpcs`, each behind its length.
+    ///
+    /// # Errors
+    /// A length is malformed or above [`limits::GOSSIP_LONG_RPC_BYTES`]. The rest of the stream cannot be read.
+    pub(crate) fn push(&mut self, bytes: &[u8], rpcs: &mut Vec<u8>) -> Result<(), TooLong> {
+        let mut held = std::mem::take(&mut self.held);
+        held.extend_from_slice(bytes);
+        let mut rest = &held[..];
+        while !rest.is_empty() {
+            let (start, piece) = if self.skipped > 0 {
+                let count = self.skipped.min(rest.len()).min(limits::STREAM_WRITE);
+                self.skipped -= count;
+                (MALFORMED, take(&mut rest, count))
+            } else if self.left == 0 {
+                let Ok(rpc) = next_rpc(&mut rest, limits::GOSSIP_RPC_BYTES) else {
+                    let length = varint(&mut rest).filter(|n| *n <= limits::GOSSIP_LONG_RPC_BYTES as u64);
+                    self.left = length.ok_or(TooLong)? as usize;
+                    continue;
+                };
+                (&[][..], rpc)
+            } else {
+                let length = match next_field_length(rest) {
+                    None if rest.len() < self.left.min(2 * MOST_VARINT) => break,
+                    length => length.unwrap_or(usize::MAX),
+                };
+                if length > self.left.min(limits::GOSSIP_RPC_BYTES) {
+                    self.skipped = length.min(self.left);
+                    self.left -= self.skipped;
+                    continue;
+                }
+                let field = take(&mut rest, length);
+                self.left -= field.map_or(0, <[u8]>::len);
+                (&[][..], field)
+            };
+            let Some(piece) = piece else { break };
+            write_varint(rpcs, (start.len() + piece.len()) as u64);
+            rpcs.extend_from_slice(start);
+            rpcs.extend_from_slice(piece);
+        }
+        // A copy frees the memory of what was passed on.
+        self.held = if rest.len() < held.len() { rest.to_vec() } else { held };
+        Ok(())
+    }
+
+    #[cfg(test)]
+    pub(super) fn held(&self) -> usize {
+        self.held.len()
+    }
+}
+
+/// Bytes of the field that begins here, with its key. `None`: its header is not whole, or is malformed.
+fn next_field_length(bytes: &[u8]) -> Option<usize> {
+    let mut rest = bytes;
+    let value = match varint(&mut rest)? & 7 {
+        0 => varint(&mut rest).map(|_| 0)?,
+        1 => 8,
+        2 => usize::try_from(varint(&mut rest)?).ok()?,
+        5 => 4,
+        _ => return None,
+    };
+    value.checked_add(bytes.len() - rest.len())
+}

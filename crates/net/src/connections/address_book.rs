@@ -1,0 +1,534 @@
+//! The address book: the addresses of peers, their sources, and the results of dials.
+//!
+//! Any peer can fill the book with reports, so they are ranked by their source ([`Source`]). What this node knows
+//! itself comes before what a peer reports about itself, and that before reports of third parties: both in the order
+//! of dialling and in what stays in a full book. Each kind of report has a quota below the size of the book, so that
+//! a flood of one kind displaces no other.
+
+mod entry;
+pub mod file;
+mod peer;
+pub mod store;
+#[cfg(test)]
+mod tests;
+
+use std::{
+    cmp::Reverse,
+    hash::{DefaultHasher, Hash, Hasher},
+    time::{Duration, Instant},
+};
+
+use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
+use warren_base::{flat::FlatMap, logs};
+
+use self::{entry::AddressEntry, file::SavedPeer, peer::KnownPeer};
+use super::{access::AccessLists, limits};
+use crate::{
+    limits::ADDRESS_BYTES,
+    scope::{self, Networks, Prefix},
+};
+
+/// The source of an address, the least credible first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Source {
+    /// A third party, in response to a lookup.
+    Dht,
+    /// A host in the local network.
+    Mdns,
+    /// The peer itself, in a signed message in a room of this node.
+    Member,
+    /// The peer itself, over its own connection.
+    Identify,
+    /// This node, in an earlier run.
+    Saved,
+    /// This node: a dial reached the peer at the address.
+    Dialled,
+    /// The operator. Such an address may be in any network.
+    Operator,
+}
+
+/// The addresses of peers, and when they may be dialled. See the module.
+///
+/// Addresses are accepted with or without `/p2p/PEER` at their end, stored without it, and returned with it, as users
+/// expect and the swarm accepts.
+#[derive(Debug)]
+pub struct Book {
+    local: PeerId,
+    networks: Networks,
+    /// At most [`limits::BOOK_PEERS`].
+    peers: FlatMap<PeerId, KnownPeer>,
+    generation: u32,
+    access: AccessLists,
+    /// All absent peers are seldom dialled.
+    pub is_metered: bool,
+    /// This node has a reservation at a relay.
+    is_findable: bool,
+}
+
+/// The size of the book.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Count {
+    pub peers: usize,
+    pub addresses: usize,
+    /// Peers that this node has reached, in this run or an earlier one.
+    pub reached: usize,
+}
+
+impl Book {
+    /// An empty book of the node `local`, which has no networks yet: only public addresses may be dialled.
+    pub fn new(local: PeerId) -> Self {
+        Self {
+            local,
+            networks: Networks::default(),
+            peers: FlatMap::default(),
+            generation: 0,
+            access: AccessLists::default(),
+            is_metered: false,
+            is_findable: false,
+        }
+    }
+
+    /// Other peers are not to be dialled.
+    pub fn set_access(&mut self, access: AccessLists) {
+        self.access = access;
+    }
+
+    /// Sets the networks of this machine. Reported addresses are checked against them when they are added, and again
+    /// when they are to be dialled.
+    pub fn set_networks(&mut self, networks: Networks) {
+        self.networks = networks;
+    }
+
+    pub fn networks(&self) -> &Networks {
+        &self.networks
+    }
+
+    /// A source reports these addresses of `peer`. Invalid ones and those of other peers are left out.
+    ///
+    /// With [`Source::Identify`] and [`Source::Member`], the list is complete: addresses that the peer reported there
+    /// before, but no longer does, are forgotten unless another source reports them. [`Source::Member`] also means that
+    /// the peer is in a room of this node ([`Self::on_room_member`]). Only [`Self::connected`] uses
+    /// [`Source::Dialled`].
+    pub fn learn(
+        &mut self,
+        peer: PeerId,
+        addrs: impl IntoIterator<Item = Multiaddr>,
+        source: Source,
+        now: Instant,
+    ) {
+        if peer == self.local {
+            return;
+        }
+        let mut addrs: Vec<_> = addrs.into_iter().filter_map(|addr| self.admit(peer, addr, source)).collect();
+        if source < Source::Saved {
+            self.networks.remove_own(&mut addrs);
+        }
+        if addrs.len() > limits::BOOK_ADDRESSES {
+            logs::debug!("only {} addresses of {peer} are kept", limits::BOOK_ADDRESSES);
+            // Hosts of containers have the same addresses on their bridges.
+            addrs.sort_by_key(|addr| self.networks.rank(addr) != usize::MAX);
+            addrs.truncate(limits::BOOK_ADDRESSES);
+        }
+        let before = self.worth_saving(&peer);
+        let is_reported_by_peer = matches!(source, Source::Identify | Source::Member);
+        if is_reported_by_peer && let Some(known) = self.peers.get_mut(&peer) {
+            known.retract(source, |addr| !addrs.contains(addr));
+        }
+        if addrs.is_empty() {
+            self.drop_if_empty(&peer);
+        } else {
+            let known = self.peers.get_or_insert(peer, KnownPeer::new(now));
+            known.is_member |= source == Source::Member;
+            for addr in addrs {
+                known.learn(addr, source, now);
+            }
+        }
+        self.shrink(peer);
+        self.note_change(&peer, before);
+    }
+
+    /// A source withdraws `addr` of `peer`, as with a goodbye of mDNS. `None`: all addresses.
+    pub fn forget_source(&mut self, peer: PeerId, addr: Option<&Multiaddr>, source: Source) {
+        let before = self.worth_saving(&peer);
+        let addr = addr.map(|addr| without_peer(addr.clone(), peer));
+        if let Some(known) = self.peers.get_mut(&peer) {
+            known.retract(source, |known| addr.as_ref().is_none_or(|addr| addr == known));
+        }
+        self.drop_if_empty(&peer);
+        self.shrink(peer);
+        self.note_change(&peer, before);
+    }
+
+    /// The addresses to dial now, the best first, at most [`limits::DIAL_ADDRESSES`], each with `/p2p/PEER` at its end.
+    /// `None` while the peer is connected, being dialled, backed off, unknown, or without an address that may be
+    /// dialled.
+    ///
+    /// After dialling, call [`Self::dialing`], and then [`Self::connected`] or [`Self::failed`].
+    pub fn due(&self, peer: PeerId, now: Instant) -> Option<Vec<Multiaddr>> {
+        self.next_due(peer).filter(|at| *at <= now)?;
+        let with_peer = |entry: &AddressEntry| entry.addr.clone().with_p2p(peer).ok();
+        let best = self.peers.get(&peer)?.best(&self.networks);
+        Some(best.into_iter().filter_map(with_peer).take(limits::DIAL_ADDRESSES).collect())
+    }
+
+    /// All addresses of `peer` that may be dialled, the best first, each with `/p2p/PEER` at its end, in any state of
+    /// the peer.
+    pub fn dialable(&self, peer: PeerId) -> Vec<Multiaddr> {
+        let with_peer = |entry: &AddressEntry| entry.addr.clone().with_p2p(peer).ok();
+        let best = self.peers.get(&peer).map(|known| known.best(&self.networks)).unwrap_or_default();
+        best.into_iter().filter_map(with_peer).collect()
+    }
+
+    /// Whether an address of `peer` is more than hearsay: the operator named it, or this node has reached it.
+    pub fn is_confirmed(&self, peer: PeerId, addr: &Multiaddr) -> bool {
+        let addr = without_peer(addr.clone(), peer);
+        let known = self.peers.get(&peer);
+        known.is_some_and(|known| known.entries.iter().any(|entry| entry.addr == addr && entry.has_worked()))
+    }
+
+    /// When `peer` may be dialled, which may be in the past. `None` as with [`Self::due`], except while the peer is
+    /// backed off.
+    pub fn next_due(&self, peer: PeerId) -> Option<Instant> {
+        self.peers.get(&peer).filter(|_| self.access.admits(&peer))?.next_due(&self.networks)
+    }
+
+    /// A dial of `peer` is under way, for any reason.
+    pub fn dialing(&mut self, peer: PeerId) {
+        if let Some(known) = self.peers.get_mut(&peer) {
+            known.dialing();
+        }
+    }
+
+    /// There is a connection to `peer`. `dialled`: the address at which this node reached it; `None` if the peer
+    /// dialled.
+    ///
+    /// Call it for every connection. Of the peers that are long gone, it leaves as many as a restart would.
+    pub fn connected(&mut self, peer: PeerId, dialled: Option<&Multiaddr>, now: Instant) {
+        if peer == self.local {
+            return;
+        }
+        let before = self.worth_saving(&peer);
+        let known = self.peers.get_or_insert(peer, KnownPeer::new(now));
+        known.connected(now);
+        if let Some(addr) = dialled.map(|addr| without_peer(addr.clone(), peer)) {
+            let keep = is_storable(&addr);
+            known.reached(addr, keep, now);
+        }
+        self.shrink(peer);
+        self.note_change(&peer, before);
+        self.evict_beyond(limits::SAVED_PEERS, &|known| known.is_long_gone(now));
+    }
+
+    /// A dial of `peer` failed at the addresses `tried`: those of `DialError::Transport`; none if it could not even
+    /// start, or after [`Self::on_wrong_peer`]. Also call it after [`Self::connected`] for the addresses that failed
+    /// in a successful dial: then only their failures are counted. `jitter`: random, from 0 to 1. Returns the delay
+    /// before the next dial, if the peer is in the book and not connected.
+    pub fn failed<'a>(
+        &mut self,
+        peer: PeerId,
+        tried: impl IntoIterator<Item = &'a Multiaddr>,
+        now: Instant,
+        jitter: f64,
+    ) -> Option<Duration> {
+        let before = self.worth_saving(&peer);
+        let known = self.peers.get_mut(&peer)?;
+        for addr in tried {
+            known.missed_at(&without_peer(addr.clone(), peer));
+        }
+        if self.is_metered || self.is_findable && known.calls_back {
+            known.slow_down();
+        }
+        let delay = known.failed(now, jitter);
+        self.shrink(peer);
+        self.note_change(&peer, before);
+        delay
+    }
+
+    /// The DHT has `peer` at a relay that this node uses, too.
+    pub fn on_shared_relay(&mut self, peer: PeerId) {
+        if let Some(known) = self.peers.get_mut(&peer) {
+            known.calls_back = true;
+        }
+    }
+
+    pub fn is_findable(&self) -> bool {
+        self.is_findable
+    }
+
+    /// Whether this node has a reservation at a relay. Without one, a peer that returns may call in vain.
+    /// Returns whether that has changed, and with it the times of dials.
+    pub fn set_findable(&mut self, is_findable: bool, now: Instant) -> bool {
+        let has_changed = std::mem::replace(&mut self.is_findable, is_findable) != is_findable;
+        if has_changed {
+            self.peers.values_mut().filter(|known| known.calls_back).for_each(|known| known.hurry(now));
+        }
+        has_changed
+    }
+
+    /// Makes the next dial of `peer` due now. If that dial fails, the delays grow as before.
+    pub fn end_back_off(&mut self, peer: PeerId, now: Instant) {
+        if let Some(known) = self.peers.get_mut(&peer) {
+            known.end_back_off(now);
+        }
+    }
+
+    /// This node could not dial `peer` now, which says nothing of the peer: it may be dialled after the same delay again.
+    pub fn postpone(&mut self, peer: PeerId, now: Instant) {
+        if let Some(known) = self.peers.get_mut(&peer) {
+            known.postpone(now);
+        }
+    }
+
+    /// A dial of `peer` at this address reached another peer. The address is forgotten unless the operator named it.
+    /// Call [`Self::failed`], too.
+    pub fn on_wrong_peer(&mut self, peer: PeerId, addr: &Multiaddr) {
+        let before = self.worth_saving(&peer);
+        let addr = without_peer(addr.clone(), peer);
+        if let Some(known) = self.peers.get_mut(&peer) {
+            known.entries.retain(|entry| entry.addr != addr || entry.sources.has(Source::Operator));
+        }
+        self.drop_if_empty(&peer);
+        self.shrink(peer);
+        self.note_change(&peer, before);
+    }
+
+    /// The last connection to `peer` is closed. It may be dialled again after a while; soon, if the connection lasted
+    /// for long. `jitter`: random, from 0 to 1.
+    pub fn disconnected(&mut self, peer: PeerId, now: Instant, jitter: f64) {
+        if let Some(known) = self.peers.get_mut(&peer) {
+            known.disconnected(now, jitter);
+        }
+        self.drop_if_empty(&peer);
+    }
+
+    /// `peer` is in a room of this node, so it is worth keeping. Has no effect on a peer that is not in the book.
+    pub fn on_room_member(&mut self, peer: PeerId) {
+        let before = self.worth_saving(&peer);
+        if let Some(known) = self.peers.get_mut(&peer) {
+            known.is_member = true;
+        }
+        self.note_change(&peer, before);
+    }
+
+    pub fn is_room_member(&self, peer: PeerId) -> bool {
+        self.peers.get(&peer).is_some_and(|known| known.is_member)
+    }
+
+    /// Adds the peers that an earlier run saved. Their dials are due at `now`.
+    pub fn restore(&mut self, saved: impl IntoIterator<Item = SavedPeer>, now: Instant) {
+        let saved = saved.into_iter().take(limits::SAVED_PEERS).zip((0..limits::SAVED_PEERS as u64).rev());
+        for (SavedPeer { peer, addrs, missed }, rank) in saved {
+            let generation = self.generation;
+            self.learn(peer, addrs, Source::Saved, now);
+            if let Some(known) = self.peers.get_mut(&peer) {
+                known.missed = missed.saturating_add(1);
+                // This keeps their order when they are saved again.
+                known.latest_news = now + Duration::from_nanos(rank);
+            }
+            // Peers from the file need not be saved again.
+            self.generation = generation;
+        }
+    }
+
+    /// The peers to save, the most valuable first: at most [`limits::SAVED_PEERS`] that this node reached in this run
+    /// or an earlier one, or that were in one of its rooms and reported addresses themselves.
+    pub fn saved(&self) -> Vec<SavedPeer> {
+        let mut worth: Vec<_> = self.peers.iter().filter(|(_, known)| known.is_worth_saving()).collect();
+        // First by the latest run with a connection, then by the latest successful dial, membership and news.
+        worth.sort_by_key(|(peer, known)| {
+            (
+                known.missed,
+                Reverse(known.last_reached()),
+                Reverse(known.is_member),
+                Reverse(known.latest_news),
+                **peer,
+            )
+        });
+        let mut counts_by_owner: FlatMap<Prefix, usize> = FlatMap::default();
+        let (first, rest): (Vec<_>, Vec<_>) =
+            worth.into_iter().partition(|(_, known)| match known.owner(&self.networks) {
+                Some(owner) => {
+                    let count = counts_by_owner.get_or_insert(owner, 0);
+                    *count += 1;
+                    *count <= limits::SAVED_PREFIX_PEERS
+                }
+                None => true,
+            });
+        let save = |(peer, known): (&PeerId, &KnownPeer)| SavedPeer {
+            peer: *peer,
+            addrs: known.saved_addrs(*peer),
+            missed: known.missed,
+        };
+        first.into_iter().chain(rest).take(limits::SAVED_PEERS).map(save).collect()
+    }
+
+    /// Changes whenever the peers to save change. While it is equal, they are the same.
+    pub fn generation(&self) -> u32 {
+        self.generation
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.peers.is_empty()
+    }
+
+    /// The number of peers in the book, including those without an address that are connected or have failed lately.
+    pub fn len(&self) -> usize {
+        self.peers.len()
+    }
+
+    /// The peers with an address, and their best source.
+    pub fn iter(&self) -> impl Iterator<Item = (PeerId, Source)> {
+        self.peers.iter().filter_map(|(peer, known)| Some((*peer, known.source()?)))
+    }
+
+    /// All addresses of a peer, whether they may be dialled or not, and their best sources.
+    pub fn addresses(&self, peer: PeerId) -> impl Iterator<Item = (&Multiaddr, Source)> {
+        let entries = self.peers.get(&peer).into_iter().flat_map(|known| &known.entries);
+        entries.filter_map(|entry| Some((&entry.addr, entry.sources.best()?)))
+    }
+
+    pub fn count(&self) -> Count {
+        let known = self.peers.values();
+        Count {
+            peers: self.peers.len(),
+            addresses: known.clone().map(|known| known.entries.len()).sum(),
+            reached: known.filter(|known| known.entries.iter().any(AddressEntry::has_been_reached)).count(),
+        }
+    }
+
+    /// The address as it is stored, if it is accepted.
+    fn admit(&self, peer: PeerId, addr: Multiaddr, source: Source) -> Option<Multiaddr> {
+        let addr = without_peer(addr, peer);
+        let is_allowed = match source {
+            Source::Operator => addr.len() <= ADDRESS_BYTES && names_no_other_peer(&addr),
+            // This node has reached it before. The current networks are checked before each dial.
+            Source::Saved | Source::Dialled => is_storable(&addr),
+            _ => is_storable(&addr) && self.networks.may_dial_peer(&addr),
+        };
+        let is_through_local = addr.iter().any(|part| part == Protocol::P2p(self.local));
+        (is_allowed && !is_through_local).then_some(addr)
+    }
+
+    fn drop_if_empty(&mut self, peer: &PeerId) {
+        if self.peers.get(peer).is_some_and(KnownPeer::is_forgettable) {
+            self.peers.remove(peer);
+        }
+    }
+
+    /// Evicts peers beyond the limits after the addresses of `peer` have changed. A peer that has lost its best address counts
+    /// towards the quota of a lesser source.
+    fn shrink(&mut self, peer: PeerId) {
+        let Some(source) = self.peers.get(&peer).and_then(KnownPeer::source) else {
+            return self.evict_beyond(limits::BOOK_PEERS, &|_| true);
+        };
+        if source == Source::Dht
+            && let Some(owner) = self.peers.get(&peer).and_then(|known| known.owner(&self.networks))
+        {
+            self.shrink_owner(owner);
+        }
+        if let Some(quota) = quota(source) {
+            self.evict_beyond(quota, &|known| known.source() == Some(source));
+        }
+        self.evict_beyond(limits::BOOK_PEERS, &|_| true);
+    }
+
+    /// Of hearsay about peers in one network, the earliest stays unless it has failed: a flood of later reports changes
+    /// nothing.
+    fn shrink_owner(&mut self, owner: Prefix) {
+        let is_there = |known: &KnownPeer| {
+            known.source() == Some(Source::Dht) && known.owner(&self.networks) == Some(owner)
+        };
+        let there: Vec<_> = self.peers.iter().filter(|(_, known)| is_there(known)).collect();
+        if there.len() > limits::BOOK_PREFIX_PEERS {
+            let worst = there
+                .into_iter()
+                .filter(|(_, known)| !known.is_pinned())
+                .max_by_key(|(peer, known)| (known.failures, known.latest_news, **peer))
+                .map(|(peer, _)| *peer);
+            worst.and_then(|peer| self.peers.remove(&peer));
+        }
+    }
+
+    /// Evicts the worst peers for which `counts` is true until at most `most` are left.
+    fn evict_beyond(&mut self, most: usize, counts: &dyn Fn(&KnownPeer) -> bool) {
+        while self.peers.len() > most && self.peers.values().filter(|known| counts(known)).count() > most {
+            let Some(worst) = self.worst(counts) else { return };
+            let before = self.worth_saving(&worst);
+            self.peers.remove(&worst);
+            self.note_change(&worst, before);
+        }
+    }
+
+    /// The peer to evict first: of those with the least credible source, the one with the most failures, then in the
+    /// network with the most peers, then without membership, then with the oldest news.
+    fn worst(&self, counts: &dyn Fn(&KnownPeer) -> bool) -> Option<PeerId> {
+        let may_go = |known: &KnownPeer| counts(known) && !known.is_pinned();
+        let least = self.peers.values().filter(|known| may_go(known)).map(KnownPeer::source).min()?;
+        let candidates = self.peers.iter().filter(|(_, known)| known.source() == least && may_go(known));
+        let mut counts_by_owner: FlatMap<Prefix, usize> = FlatMap::default();
+        for owner in candidates.clone().filter_map(|(_, known)| known.owner(&self.networks)) {
+            *counts_by_owner.get_or_insert(owner, 0) += 1;
+        }
+        let count = |known: &KnownPeer| {
+            let owner = known.owner(&self.networks);
+            owner.and_then(|owner| counts_by_owner.get(&owner).copied()).unwrap_or(1)
+        };
+        let order = |known: &KnownPeer| {
+            let failures = known.failures.min(limits::BOOK_TRIES);
+            (Reverse(failures), Reverse(count(known)), known.is_member, known.latest_news)
+        };
+        candidates.min_by_key(|(_, known)| order(known)).map(|(peer, _)| *peer)
+    }
+
+    /// A hash of what would be saved of a peer, without the order of peers, which changes all the time.
+    fn worth_saving(&self, peer: &PeerId) -> Option<u64> {
+        let known = self.peers.get(peer).filter(|known| known.is_worth_saving())?;
+        let worth = known.entries.iter().filter(|entry| entry.is_worth_saving());
+        let hash = |entry: &AddressEntry| {
+            let mut hasher = DefaultHasher::new();
+            (&entry.addr, entry.has_been_reached()).hash(&mut hasher);
+            hasher.finish()
+        };
+        // Restoring has added one, so up to 1 the file has the same value.
+        Some(worth.map(hash).fold(u64::from(known.missed > 1), u64::wrapping_add))
+    }
+
+    fn note_change(&mut self, peer: &PeerId, before: Option<u64>) {
+        if self.worth_saving(peer) != before {
+            self.generation = self.generation.wrapping_add(1);
+        }
+    }
+}
+
+/// How many peers with this best source the book may contain. What this node knows itself and what the operator names
+/// is limited only by the size of the book.
+fn quota(source: Source) -> Option<usize> {
+    match source {
+        Source::Dht => Some(limits::BOOK_DHT_PEERS),
+        Source::Mdns => Some(limits::BOOK_MDNS_PEERS),
+        Source::Member => Some(limits::BOOK_MEMBER_PEERS),
+        Source::Identify => Some(limits::BOOK_IDENTIFY_PEERS),
+        Source::Saved => Some(limits::SAVED_PEERS),
+        Source::Dialled | Source::Operator => None,
+    }
+}
+
+/// The address without `/p2p/PEER` at its end.
+fn without_peer(mut addr: Multiaddr, peer: PeerId) -> Multiaddr {
+    if scope::peer_of(&addr) == Some(peer) {
+        addr.pop();
+    }
+    addr
+}
+
+/// Whether an address without its peer ID may be stored. Reports of names fail [`Networks::may_dial_peer`], so a stored name is
+/// one that the user has given, and at which this node has reached the peer.
+fn is_storable(addr: &Multiaddr) -> bool {
+    let is_usable = scope::is_transport_address(addr) || scope::is_named_transport_address(addr);
+    addr.len() <= ADDRESS_BYTES && names_no_other_peer(addr) && is_usable
+}
+
+/// Whether an address without its peer ID names no other peer.
+fn names_no_other_peer(addr: &Multiaddr) -> bool {
+    scope::peer_of(addr).is_none()
+}

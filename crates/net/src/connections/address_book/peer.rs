@@ -1,0 +1,276 @@
+//! The addresses and the state of one peer.
+
+use std::time::{Duration, Instant};
+
+use libp2p::{Multiaddr, PeerId};
+use warren_base::backoff::{self, Backoff};
+
+use super::{Source, entry::AddressEntry};
+use crate::{
+    connections::limits,
+    limits::REDIAL_FIRST,
+    scope::{Networks, Prefix},
+};
+
+/// Between dials that fail.
+const REDIAL: Backoff = Backoff { first: REDIAL_FIRST, most: limits::BOOK_REDIAL_MOST };
+
+/// The record of a peer. It has an address, or is connected, or its dials have failed so that its delay has to be
+/// remembered.
+#[derive(Debug)]
+pub(super) struct KnownPeer {
+    /// At most [`limits::BOOK_ADDRESSES`].
+    pub(super) entries: Vec<AddressEntry>,
+    state: DialState,
+    /// The delay before the next dial, if this one fails.
+    delay: Duration,
+    /// When the last dial failed.
+    failed: Option<Instant>,
+    /// Failed dials since the latest successful one.
+    pub(super) failures: u32,
+    /// When this node last learnt a new address that is not hearsay; at first, when the record was created.
+    pub(super) latest_news: Instant,
+    /// When its last connection ended; at first, when the record was created.
+    left: Instant,
+    /// The peer was in a room of this node.
+    pub(super) is_member: bool,
+    /// The peer looks for its rooms at a relay of this node, so it finds this node when it returns.
+    pub(super) calls_back: bool,
+    /// Starts of this node since it was last connected.
+    pub(super) missed: u32,
+}
+
+#[derive(Debug, PartialEq)]
+enum DialState {
+    /// The peer may be dialled from this time on.
+    Waiting(Instant),
+    Dialing,
+    /// Connected since this time.
+    Connected(Instant),
+}
+
+impl KnownPeer {
+    pub(super) fn new(now: Instant) -> Self {
+        Self {
+            entries: Vec::new(),
+            state: DialState::Waiting(now),
+            delay: REDIAL.first,
+            failed: None,
+            failures: 0,
+            latest_news: now,
+            left: now,
+            is_member: false,
+            calls_back: false,
+            missed: 0,
+        }
+    }
+
+    /// When the peer may be dialled. `None` while it is connected, being dialled, or without an address that may be
+    /// dialled.
+    pub(super) fn next_due(&self, networks: &Networks) -> Option<Instant> {
+        match self.state {
+            DialState::Waiting(at) => self.entries.iter().any(|entry| entry.may_dial(networks)).then_some(at),
+            DialState::Dialing | DialState::Connected(_) => None,
+        }
+    }
+
+    pub(super) fn dialing(&mut self) {
+        if !matches!(self.state, DialState::Connected(_)) {
+            self.state = DialState::Dialing;
+        }
+    }
+
+    /// There is a connection: since `now`, if it is the first one.
+    pub(super) fn connected(&mut self, now: Instant) {
+        if !matches!(self.state, DialState::Connected(_)) {
+            self.state = DialState::Connected(now);
+        }
+        self.failures = 0;
+        self.missed = 0;
+    }
+
+    /// The last connection is closed. If it lasted for long, the next dial is due soon.
+    pub(super) fn disconnected(&mut self, now: Instant, jitter: f64) {
+        if let DialState::Connected(since) = self.state {
+            if now.saturating_duration_since(since) >= limits::REDIAL_SETTLED {
+                self.delay = REDIAL.first;
+            }
+            self.left = now;
+            self.back_off(now, jitter);
+        }
+    }
+
+    /// A dial failed. Returns the delay before the next one; `None` if there is a connection nevertheless.
+    pub(super) fn failed(&mut self, now: Instant, jitter: f64) -> Option<Duration> {
+        if matches!(self.state, DialState::Connected(_)) {
+            return None;
+        }
+        self.failed = Some(now);
+        self.failures = self.failures.saturating_add(1);
+        Some(self.back_off(now, jitter))
+    }
+
+    /// Lengthens the next delay of a peer that has been away for minutes.
+    pub(super) fn slow_down(&mut self) {
+        if self.failures >= limits::BOOK_TRIES {
+            self.delay = limits::BOOK_REDIAL_ABSENT;
+        }
+    }
+
+    /// Ends such a delay. The peer gets its tries again.
+    pub(super) fn hurry(&mut self, now: Instant) {
+        if let (DialState::Waiting(at), limits::BOOK_TRIES..) = (&mut self.state, self.failures) {
+            *at = now.min(*at);
+            self.failures = 1;
+        }
+    }
+
+    pub(super) fn end_back_off(&mut self, now: Instant) {
+        if let DialState::Waiting(at) = &mut self.state {
+            *at = now.min(*at);
+        }
+    }
+
+    /// Whether the record contains nothing to remember.
+    pub(super) fn is_forgettable(&self) -> bool {
+        self.entries.is_empty() && !matches!(self.state, DialState::Connected(_)) && self.failures == 0
+    }
+
+    /// Adds an address. In a full table it replaces a worse one, if there is any.
+    pub(super) fn learn(&mut self, addr: Multiaddr, source: Source, now: Instant) {
+        if let Some(entry) = self.entries.iter_mut().find(|entry| entry.addr == addr) {
+            entry.sources.add(source);
+            return;
+        }
+        let new = AddressEntry::new(addr, source, now);
+        let is_hearsay = new.is_hearsay();
+        let hearsay = self.entries.iter().filter(|entry| entry.is_hearsay()).count();
+        let is_full = self.entries.len() >= limits::BOOK_ADDRESSES
+            || is_hearsay && hearsay >= limits::BOOK_THIRD_PARTY_ADDRESSES;
+        if is_full {
+            let worst = self.entries.iter().enumerate().filter(|(_, entry)| entry.is_replaced_by(&new));
+            let worst = worst.min_by_key(|(_, entry)| entry.value()).map(|(i, _)| i);
+            let Some(worst) = worst else { return };
+            self.entries.swap_remove(worst);
+        }
+        self.entries.push(new);
+        if !is_hearsay {
+            self.latest_news = now;
+        }
+        // The operator expects a dial soon, and a dial in the local network costs little.
+        if let (DialState::Waiting(at), Source::Operator | Source::Mdns) = (&mut self.state, source) {
+            let soon = self.failed.map_or(now, |failed| now.max(failed + limits::BOOK_REDIAL_LEAST));
+            *at = soon.min(*at);
+        }
+    }
+
+    /// Limits the number of addresses that have worked, and forgets the ones that worked the longest ago. Otherwise, a
+    /// peer that moves often would have no room for new addresses.
+    fn limit_reached(&mut self) {
+        while self.entries.iter().filter(|entry| entry.has_been_reached()).count()
+            > limits::BOOK_REACHED_ADDRESSES
+        {
+            let reached = self.entries.iter_mut().filter(|entry| entry.has_been_reached());
+            let Some(oldest) = reached.min_by_key(|entry| entry.value()) else { return };
+            oldest.sources.remove(Source::Saved);
+            oldest.sources.remove(Source::Dialled);
+            self.entries.retain(|entry| !entry.sources.is_empty());
+        }
+    }
+
+    /// A source withdraws the addresses for which `gone` is true.
+    pub(super) fn retract(&mut self, source: Source, gone: impl Fn(&Multiaddr) -> bool) {
+        self.entries.retain_mut(|entry| {
+            if gone(&entry.addr) {
+                entry.sources.remove(source);
+            }
+            !entry.sources.is_empty()
+        });
+    }
+
+    /// This node reached the peer at this address. `keep`: add it if it is new.
+    pub(super) fn reached(&mut self, addr: Multiaddr, keep: bool, now: Instant) {
+        if keep {
+            self.learn(addr.clone(), Source::Dialled, now);
+        }
+        if let Some(entry) = self.entries.iter_mut().find(|entry| entry.addr == addr) {
+            entry.reached = Some(now);
+            entry.failures = 0;
+        }
+        self.limit_reached();
+    }
+
+    /// A dial of this address failed.
+    pub(super) fn missed_at(&mut self, addr: &Multiaddr) {
+        self.entries.retain_mut(|entry| {
+            if entry.addr == *addr {
+                entry.failures = entry.failures.saturating_add(1);
+            }
+            entry.failures < limits::BOOK_TRIES || entry.has_worked()
+        });
+    }
+
+    pub(super) fn postpone(&mut self, now: Instant) {
+        if !matches!(self.state, DialState::Connected(_)) {
+            self.state = DialState::Waiting(now + self.delay);
+        }
+    }
+
+    /// Backs off for the current delay, less up to a half of it, and doubles the next one.
+    pub(super) fn back_off(&mut self, now: Instant, jitter: f64) -> Duration {
+        let delay = backoff::shorten(REDIAL.advance(&mut self.delay), 0.5, jitter);
+        self.state = DialState::Waiting(now + delay);
+        delay
+    }
+
+    /// The addresses that may be dialled, best first.
+    pub(super) fn best(&self, networks: &Networks) -> Vec<&AddressEntry> {
+        self.ranked(&|entry| entry.may_dial(networks))
+    }
+
+    fn ranked(&self, is_wanted: &dyn Fn(&AddressEntry) -> bool) -> Vec<&AddressEntry> {
+        let mut entries: Vec<_> = self.entries.iter().filter(|entry| is_wanted(entry)).collect();
+        entries.sort_by_key(|entry| entry.order());
+        entries
+    }
+
+    /// The most credible source of any of its addresses.
+    pub(super) fn source(&self) -> Option<Source> {
+        self.entries.iter().filter_map(|entry| entry.sources.best()).max()
+    }
+
+    /// The network that contains all its addresses, unless it is one of this machine: the owner of that network may
+    /// have invented the peer. `None` if they are in several networks, or behind a relay.
+    pub(super) fn owner(&self, networks: &Networks) -> Option<Prefix> {
+        let (ip, owner) = self.entries.first()?.location?;
+        let is_same = |entry: &AddressEntry| entry.location.is_some_and(|(_, other)| other == owner);
+        (self.entries.iter().all(is_same) && !networks.is_on_link(ip)).then_some(owner)
+    }
+
+    /// Whether the record must not be evicted.
+    pub(super) fn is_pinned(&self) -> bool {
+        matches!(self.state, DialState::Connected(_) | DialState::Dialing)
+    }
+
+    /// Whether there has been neither a connection nor news for [`limits::BOOK_AGE`]. What the operator names has no age.
+    pub(super) fn is_long_gone(&self, now: Instant) -> bool {
+        now > self.left.max(self.latest_news) + limits::BOOK_AGE
+            && !self.is_pinned()
+            && self.source() != Some(Source::Operator)
+    }
+
+    pub(super) fn last_reached(&self) -> Option<Instant> {
+        self.entries.iter().filter_map(|entry| entry.reached).max()
+    }
+
+    pub(super) fn is_worth_saving(&self) -> bool {
+        let reached = self.entries.iter().any(AddressEntry::has_been_reached);
+        reached || self.is_member && self.entries.iter().any(AddressEntry::is_worth_saving)
+    }
+
+    pub(super) fn saved_addrs(&self, peer: PeerId) -> Vec<Multiaddr> {
+        let entries = self.ranked(&AddressEntry::is_worth_saving);
+        let with_peer = |entry: &AddressEntry| entry.addr.clone().with_p2p(peer).ok();
+        entries.into_iter().filter_map(with_peer).take(limits::SAVED_ADDRESSES).collect()
+    }
+}

@@ -1,0 +1,93 @@
+//! The address book's file: read at the start, and written when the book has changed.
+
+use std::{io, path::Path, time::Instant};
+
+use libp2p::PeerId;
+use warren_base::{faults::FaultList, logs, store::StateFile};
+
+use super::{
+    Book,
+    file::{self, SaveSchedule},
+};
+use crate::connections::limits;
+
+/// The file of the book, and when to write it.
+pub struct Store {
+    file: StateFile,
+    schedule: SaveSchedule,
+    /// [`Self::saved`] has not been called since the latest write began.
+    is_unwatched: bool,
+}
+
+impl Store {
+    /// Fills the book from the file of an earlier run. Returns its peers, the best first.
+    pub fn load(
+        path: Option<&Path>,
+        book: &mut Book,
+        now: Instant,
+        faults: &FaultList,
+    ) -> (Self, Vec<PeerId>) {
+        let (file, bytes) = StateFile::open_cache(path, limits::SAVED_FILE_BYTES, faults);
+        let peers = Self::read(&file, bytes, book, now);
+        let mut schedule = SaveSchedule::default();
+        schedule.note(book.generation(), now);
+        (Store { file, schedule, is_unwatched: false }, peers)
+    }
+
+    /// Like [`Self::load`], if the file has just become readable.
+    pub fn take_returned(&self, book: &mut Book, now: Instant) -> Option<Vec<PeerId>> {
+        Some(Self::read(&self.file, self.file.take_returned()?, book, now))
+    }
+
+    fn read(file: &StateFile, bytes: Option<Vec<u8>>, book: &mut Book, now: Instant) -> Vec<PeerId> {
+        // Bytes that are not UTF-8 affect only their line.
+        let contents = file::from_text(&warren_base::text_input::decode(&bytes.unwrap_or_default()));
+        if contents.skipped > 0 {
+            file.set_damaged();
+            logs::warn!("skipped {} malformed lines of the address book", contents.skipped);
+        }
+        let peers = contents.peers.iter().map(|saved| saved.peer).collect();
+        book.restore(contents.peers, now);
+        peers
+    }
+
+    /// When [`Self::poll`] has something to write.
+    pub fn next_timeout(&self) -> Option<Instant> {
+        self.schedule.due().filter(|_| self.file.is_on_disk())
+    }
+
+    pub fn poll(&mut self, book: &Book, now: Instant) {
+        self.schedule.note(book.generation(), now);
+        if self.schedule.due().is_some_and(|due| due <= now) {
+            self.save(book);
+        }
+    }
+
+    /// Waits until the book is written.
+    pub async fn saved(&mut self) -> io::Result<()> {
+        if !std::mem::take(&mut self.is_unwatched) {
+            return std::future::pending().await;
+        }
+        self.file.written().await.unwrap_or(Ok(()))
+    }
+
+    /// Does nothing: the store logs a failure, and tries again.
+    pub fn on_saved(&mut self, _: io::Result<()>) {}
+
+    /// Writes the book if it has changed, and waits until it is written.
+    pub async fn end(&mut self, book: &Book) {
+        self.schedule.note(book.generation(), Instant::now());
+        if self.schedule.is_changed() {
+            self.save(book);
+        }
+        self.file.flush().await;
+    }
+
+    fn save(&mut self, book: &Book) {
+        self.schedule.saved(Instant::now());
+        if self.file.is_on_disk() {
+            self.file.write(file::to_text(&book.saved()).into_bytes());
+            self.is_unwatched = true;
+        }
+    }
+}

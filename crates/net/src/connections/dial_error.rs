@@ -1,0 +1,181 @@
+//! Errors of dials and listeners, without the layers that the transports put around them.
+
+use std::{error::Error, io};
+
+use libp2p::{TransportError, swarm::DialError};
+use rustix::io::Errno;
+
+use super::admission::Denied;
+use crate::{
+    named_hosts::HostError,
+    outcomes::DialOutcome,
+    transport::{HandshakeError, dns::LookupError, refused_peer},
+};
+
+/// Whether an address has an IP family that this machine lacks.
+pub fn is_missing_family(error: &TransportError<io::Error>) -> bool {
+    let missing = |e: &io::Error| {
+        let code = e.raw_os_error().map(Errno::from_raw_os_error);
+        // EPERM is how the rules of containers refuse the family; a port that is not allowed has EACCES.
+        matches!(code, Some(Errno::AFNOSUPPORT | Errno::ADDRNOTAVAIL | Errno::PERM))
+    };
+    matches!(error, TransportError::Other(e) if innermost_io(e).is_some_and(missing))
+}
+
+/// Whether listening fails for ever: this node may not use the address, or cannot. Any other reason may pass.
+pub fn is_permanent(error: &TransportError<io::Error>) -> bool {
+    match error {
+        TransportError::Other(e) => innermost_io(e).unwrap_or(e).kind() == io::ErrorKind::PermissionDenied,
+        TransportError::MultiaddrNotSupported(_) => true,
+    }
+}
+
+/// The transport stack wraps errors in errors. Returns the innermost one of the operating system.
+fn innermost_io(error: &io::Error) -> Option<&io::Error> {
+    let mut found = Some(error).filter(|e| e.raw_os_error().is_some());
+    let mut source: Option<&(dyn Error + 'static)> = error.get_ref().map(|e| e as _);
+    while let Some(error) = source {
+        if let Some(io) = error.downcast_ref::<io::Error>()
+            && io.raw_os_error().is_some()
+        {
+            found = Some(io);
+        }
+        source = error.source();
+    }
+    found
+}
+
+/// The text of an error, without the layers around it.
+pub fn detail(error: &TransportError<io::Error>) -> String {
+    if let Some(found) = other_peer(error) {
+        return format!("the peer there is {found}");
+    }
+    match error {
+        TransportError::Other(e) => innermost_io(e).map_or_else(|| e.to_string(), io::Error::to_string),
+        TransportError::MultiaddrNotSupported(addr) => {
+            format!("{addr} is not an address that this node can use")
+        }
+    }
+}
+
+/// Why a dial failed, in one line.
+pub fn describe(error: &DialError) -> String {
+    match error {
+        DialError::Transport(attempts) => {
+            let mut each = Vec::new();
+            for why in attempts.iter().map(|(_, e)| detail(e)) {
+                if !each.contains(&why) {
+                    each.push(why);
+                }
+            }
+            if each.is_empty() { "no address to dial".into() } else { each.join("; ") }
+        }
+        DialError::WrongPeerId { obtained, .. } => format!("the peer there is {obtained}"),
+        DialError::LocalPeerId { .. } => "that is this node itself".into(),
+        DialError::NoAddresses => "no address to dial".into(),
+        DialError::Denied { cause } => {
+            cause.downcast_ref::<Denied>().map_or_else(|| cause.to_string(), Denied::to_string)
+        }
+        other => other.to_string(),
+    }
+}
+
+/// The reason for the frontends.
+pub fn host_error(error: &DialError) -> HostError {
+    HostError::new(outcome(error), describe(error))
+}
+
+/// The reason as a metric. Of several addresses, the one that came closest to a connection counts.
+pub fn outcome(error: &DialError) -> DialOutcome {
+    let attempts = match error {
+        DialError::Transport(attempts) => attempts,
+        DialError::WrongPeerId { .. } | DialError::LocalPeerId { .. } => return DialOutcome::WrongPeer,
+        DialError::Denied { .. } => return DialOutcome::Denied,
+        _ => return DialOutcome::Failed,
+    };
+    let any = |kinds: &[io::ErrorKind]| {
+        let is_so = |error: &TransportError<io::Error>| match error {
+            TransportError::Other(e) => has_kind(e, kinds),
+            TransportError::MultiaddrNotSupported(_) => false,
+        };
+        attempts.iter().any(|(_, error)| is_so(error))
+    };
+    if attempts.iter().any(|(_, error)| other_peer(error).is_some()) {
+        DialOutcome::WrongPeer
+    } else if any(&[io::ErrorKind::ConnectionRefused]) {
+        DialOutcome::Refused
+    } else if any(&[io::ErrorKind::TimedOut]) {
+        DialOutcome::NoAnswer
+    } else if any(&[io::ErrorKind::HostUnreachable, io::ErrorKind::NetworkUnreachable]) {
+        DialOutcome::Unreachable
+    } else if attempts.iter().any(|(_, error)| is_unknown_name(error)) {
+        DialOutcome::UnknownName
+    } else {
+        DialOutcome::Failed
+    }
+}
+
+/// QUIC refuses a wrong peer in its handshake, so the swarm does not report [`DialError::WrongPeerId`].
+pub fn other_peer(error: &TransportError<io::Error>) -> Option<&str> {
+    let TransportError::Other(e) = error else { return None };
+    sources(e).find_map(refused_peer)
+}
+
+/// Returns whether a dial has failed only after the other end had answered. That happens when two nodes dial each other from
+/// their listening ports at the same time: TCP makes one connection of the two, on which both act as the dialler.
+pub fn has_failed_in_handshake(error: &DialError) -> bool {
+    let DialError::Transport(attempts) = error else { return false };
+    attempts.iter().any(|(_, error)| {
+        matches!(error, TransportError::Other(e) if sources(e).any(|source| source.is::<HandshakeError>()))
+    })
+}
+
+fn is_unknown_name(error: &TransportError<io::Error>) -> bool {
+    matches!(error, TransportError::Other(e) if sources(e).any(|source| source.is::<LookupError>()))
+}
+
+/// Whether an error of one of these kinds is among the sources of an error.
+fn has_kind(error: &(dyn Error + 'static), kinds: &[io::ErrorKind]) -> bool {
+    let mut io = sources(error).filter_map(|source| source.downcast_ref::<io::Error>());
+    io.any(|io| kinds.contains(&io.kind()))
+}
+
+/// An error and those in it, from the outside in.
+fn sources<'a>(error: &'a (dyn Error + 'static)) -> impl Iterator<Item = &'a (dyn Error + 'static)> {
+    std::iter::successors(Some(error), |error| inner(*error))
+}
+
+fn inner<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a (dyn Error + 'static)> {
+    // An io::Error reports the source of its inner error as its own, so the inner one comes first.
+    match error.downcast_ref::<io::Error>().and_then(io::Error::get_ref) {
+        Some(inner) => Some(inner),
+        None => error.source(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use libp2p::{Multiaddr, PeerId};
+
+    use super::*;
+
+    fn failed(kinds: &[io::ErrorKind]) -> DialError {
+        let attempt = |kind: &io::ErrorKind| {
+            let inner = io::Error::other(io::Error::other(io::Error::from(*kind)));
+            (Multiaddr::empty(), TransportError::Other(inner))
+        };
+        DialError::Transport(kinds.iter().map(attempt).collect())
+    }
+
+    #[test]
+    fn a_failed_dial_has_one_outcome() {
+        use io::ErrorKind::{ConnectionRefused, HostUnreachable, InvalidData, TimedOut};
+        assert_eq!(outcome(&failed(&[HostUnreachable, TimedOut])), DialOutcome::NoAnswer);
+        assert_eq!(outcome(&failed(&[TimedOut, ConnectionRefused])), DialOutcome::Refused);
+        assert_eq!(outcome(&failed(&[InvalidData, HostUnreachable])), DialOutcome::Unreachable);
+        assert_eq!(outcome(&failed(&[InvalidData])), DialOutcome::Failed);
+        assert_eq!(outcome(&failed(&[])), DialOutcome::Failed);
+        let (obtained, address) = (PeerId::random(), Multiaddr::empty());
+        assert_eq!(outcome(&DialError::WrongPeerId { obtained, address }), DialOutcome::WrongPeer);
+    }
+}

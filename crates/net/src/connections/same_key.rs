@@ -1,0 +1,141 @@
+//! Two running nodes with the same key: a copied state directory, or a cloned memory card.
+//!
+//! They have one peer ID, so peers take them for one node with two connections, and send messages to one of them only. The
+//! two never meet, since neither can dial its own peer ID. Only a peer of both can notice: a connection still works while
+//! another one leads to another run of the program. It tells both ends, by `/warren/same-key/1.0.0`:
+//!
+//! ```text
+//!   peer of both                          each of the two
+//!     1: the address of the other one ──▶
+//! ```
+
+use std::{io, time::Instant};
+
+use libp2p::{Multiaddr, PeerId, Stream, StreamProtocol, swarm::ConnectionId};
+use warren_base::{
+    faults::{FaultList, Kind, faults},
+    limits::FAULT_LAPSE,
+    logs,
+    timeout::timeout,
+};
+
+use super::limits;
+use crate::{
+    limits::ADDRESS_BYTES,
+    protocols::{Protocol, StreamEvent, Streams, frame},
+};
+
+/// The advice to the user. A leaf's state directory also has its name and its queue, which a second board must not share.
+const REMEDY: &str = "Give one a key of its own: stop it, remove its identity.key, and start it again. If it is a leaf, remove \
+                      its whole state directory instead, and enrol it under a name of its own";
+
+const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/same-key/1.0.0");
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct Report {
+    #[prost(bytes = "vec", required, tag = "1")]
+    addr: Vec<u8>,
+}
+
+/// A report that a peer sent, and the address in it.
+type Received = Option<(PeerId, Multiaddr)>;
+
+pub type Event = StreamEvent<Received>;
+
+pub struct SameKey {
+    protocol: Protocol<Received>,
+    /// Peers that were reported in the log, the latest last.
+    known: heapless::Deque<PeerId, { limits::SAME_KEY_PEERS }>,
+    /// When a peer last reported that another node has the key of this one.
+    warned: Option<Instant>,
+    faults: FaultList,
+    /// The latest peer that was found to be two nodes, with their addresses, until the node takes it.
+    found: Option<(PeerId, [Multiaddr; 2])>,
+}
+
+impl SameKey {
+    pub fn new(streams: &Streams) -> Self {
+        Self::with_faults(streams, &FaultList::default())
+    }
+
+    pub fn with_faults(streams: &Streams, faults: &FaultList) -> Self {
+        let protocol = Protocol::new(streams, PROTOCOL, limits::SAME_KEY_REPORTS, true);
+        SameKey { protocol, known: heapless::Deque::new(), warned: None, faults: faults.clone(), found: None }
+    }
+
+    /// Returns the peer that was found to be two nodes since the last call, with their addresses.
+    pub fn take_found(&mut self) -> Option<(PeerId, [Multiaddr; 2])> {
+        self.found.take()
+    }
+
+    /// Two working connections of a peer lead to two runs of its program.
+    pub fn on_found(&mut self, peer: PeerId, ends: [(ConnectionId, &Multiaddr); 2]) {
+        let [(one, first), (other, second)] = ends;
+        if !self.known.iter().any(|known| *known == peer) {
+            logs::warn!(
+                "two running nodes have the same key, and so the peer ID {peer}: one is at {first}, one at {second}. Each \
+                 misses messages. {REMEDY}"
+            );
+            if self.known.is_full() {
+                self.known.pop_front();
+            }
+            // There is room now.
+            let _ = self.known.push_back(peer);
+        }
+        self.found = Some((peer, [first.clone(), second.clone()]));
+        self.report(peer, one, second);
+        self.report(peer, other, first);
+    }
+
+    fn report(&mut self, peer: PeerId, connection: ConnectionId, other: &Multiaddr) {
+        if !self.protocol.has_room() {
+            return;
+        }
+        let stream = self.protocol.open_on(peer, connection);
+        let report = Report { addr: other.to_vec() };
+        self.protocol.spawn(async move {
+            let sent = async {
+                let mut stream = stream.await?;
+                frame::write(&mut stream, &report).await?;
+                futures::AsyncWriteExt::close(&mut stream).await
+            };
+            // An older node does not support it.
+            if let Some(Err(e)) = timeout(limits::CHECK_TIMEOUT, sent).await {
+                logs::debug!("{peer} cannot be told that another node has its key: {e}");
+            }
+            None
+        });
+    }
+
+    /// Waits for the next event, which is for [`Self::on_event`].
+    pub async fn next(&mut self) -> Event {
+        self.protocol.next().await
+    }
+
+    pub fn on_event(&mut self, event: Event) {
+        // Any peer can send reports, so only one counts while its fault stands.
+        let is_warned = self.warned.is_some_and(|warned| warned.elapsed() < FAULT_LAPSE);
+        match event {
+            StreamEvent::Inbound(caller, stream) if !is_warned => {
+                let receive = async move {
+                    let report = timeout(limits::CHECK_TIMEOUT, read(*stream)).await?.ok()?;
+                    Some((caller.peer, Multiaddr::try_from(report.addr).ok()?))
+                };
+                self.protocol.serve(caller, receive, None);
+            }
+            StreamEvent::Done(Some((from, addr))) if !is_warned => {
+                self.warned = Some(Instant::now());
+                let message = format!(
+                    "another running node has the same key as this one, and so the same peer ID: {from} sees it at {addr}. \
+                     Each of the two misses messages. {REMEDY}"
+                );
+                faults!(self.faults, Kind::Identity).occur(&"shared key", message);
+            }
+            _ => {}
+        }
+    }
+}
+
+async fn read(mut stream: Stream) -> io::Result<Report> {
+    frame::read(&mut stream, ADDRESS_BYTES + 8).await
+}

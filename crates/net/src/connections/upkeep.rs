@@ -1,0 +1,300 @@
+//! What each connection does by itself: libp2p's [identify] and [ping].
+//!
+//! - A peer is asked who it is at once, and then every [`limits::IDENTIFY_INTERVAL`]. It is told of a change in this
+//!   node's protocols or in the [outer addresses](crate::outward) at which it listens.
+//! - Two warrens of 0.4 or later do not ask again. At that interval, each pushes its message if it has changed.
+//! - Peers learn only the best addresses of this node: rust-libp2p does not read a message that is longer than
+//!   [`limits::IDENTIFY_BYTES`], and then knows neither its protocols nor its addresses.
+//! - A browser is pinged only at first, since a hidden page does not answer.
+//!
+//! [identify]: https://github.com/libp2p/specs/blob/master/identify/README.md
+//! [ping]: https://github.com/libp2p/specs/blob/master/ping/ping.md
+
+#[cfg(any(test, feature = "fuzzing"))]
+pub mod fuzzing;
+mod handler;
+mod info;
+#[cfg(test)]
+mod tests;
+
+use std::{
+    collections::VecDeque,
+    sync::Arc,
+    task::{Context, Poll},
+    time::Duration,
+};
+
+use libp2p::{
+    Multiaddr, PeerId,
+    core::{Endpoint, transport::PortUse},
+    identity::PublicKey,
+    multiaddr::Protocol,
+    ping::Failure,
+    swarm::{ConnectionDenied, ConnectionId, FromSwarm, NetworkBehaviour, NotifyHandler, ToSwarm},
+};
+use warren_base::{logs, mutex::Mutex};
+
+use self::handler::{Handler, Push};
+pub use self::handler::{PING, ping_once};
+use super::{browsers::BrowserAddresses, limits};
+use crate::{
+    connections::containers::is_of_containers,
+    external_names::{Change, ExternalNames},
+    features,
+    introduction::Introduction,
+    outward::OuterAddresses,
+    own_addresses::OwnAddresses,
+    protocols::preferred::Preferred,
+    resolved::ResolvedNames,
+    scope::{Networks, is_circuit, is_for_browsers, is_quic},
+    transport::handshakes::Handshakes,
+};
+
+pub struct Behaviour {
+    own: OwnAddresses,
+    outer: OuterAddresses,
+    pub browsers: BrowserAddresses,
+    pub external_names: ExternalNames,
+    /// For telling a peer that was dialled by name at which IP address it is seen.
+    resolved: ResolvedNames,
+    /// The fields of this node's message that never change.
+    name: Vec<u8>,
+    shared: Shared,
+    connections: Preferred,
+    handshakes: Handshakes,
+    events: VecDeque<Event>,
+    /// Addresses that peers may reach this node at, to tell the swarm.
+    candidates: Vec<Multiaddr>,
+    /// The peers that are yet to be told of new addresses.
+    uninformed: Vec<PeerId>,
+}
+
+/// What happened on a connection.
+#[derive(Debug)]
+pub struct Event {
+    pub peer: PeerId,
+    pub connection: ConnectionId,
+    pub news: News,
+}
+
+#[derive(Debug)]
+pub enum News {
+    Identified(Introduction),
+    /// With the round-trip time. The first of several failures in a row is left out.
+    Pinged(Result<Duration, Failure>),
+    /// The peer sees this node at another address. The swarm learns that as candidates for an external address.
+    Observed(Multiaddr),
+}
+
+/// What the connections need of the behaviour.
+type Shared = Arc<Mutex<Facts>>;
+
+#[derive(Default)]
+struct Facts {
+    /// The fields of this node's message that are the same on each connection.
+    message: Vec<u8>,
+    /// Counts their changes.
+    edition: u32,
+    handshakes: Handshakes,
+    /// They decide which of a peer's addresses come first.
+    networks: Networks,
+}
+
+impl Behaviour {
+    pub fn new(key: &PublicKey, agent: &str, handshakes: Handshakes) -> Self {
+        let mut name = info::name(key, agent);
+        info::add_line(&mut name, handshakes.is_metered());
+        let mut behaviour = Behaviour {
+            own: OwnAddresses::new(usize::MAX, limits::IDENTIFY_ADDRESS_BYTES),
+            browsers: BrowserAddresses::default(),
+            external_names: ExternalNames::default(),
+            resolved: ResolvedNames::default(),
+            outer: OuterAddresses::default(),
+            name,
+            shared: Arc::new(Mutex::new(Facts { handshakes: handshakes.clone(), ..Facts::default() })),
+            connections: Preferred::default(),
+            handshakes,
+            events: VecDeque::new(),
+            candidates: Vec::new(),
+            uninformed: Vec::new(),
+        };
+        behaviour.on_addresses();
+        behaviour
+    }
+
+    /// Sets the names of this node, and the record of its dials by name.
+    pub fn set_names(&mut self, own: ExternalNames, resolved: ResolvedNames) {
+        self.external_names = own;
+        self.resolved = resolved;
+    }
+
+    /// The networks of this machine.
+    pub fn set_networks(&mut self, networks: Networks) {
+        self.shared.lock().networks = networks;
+    }
+
+    /// `suffix`: what follows `/quic-v1` in this node's addresses of WebTransport. Peers learn of a change at once.
+    pub fn set_webtransport(&mut self, suffix: Option<Multiaddr>) {
+        if self.browsers.webtransport != suffix {
+            self.browsers.webtransport = suffix;
+            self.on_addresses();
+        }
+    }
+
+    fn ping_interval(&self, addr: &Multiaddr) -> Duration {
+        let is_rare = self.handshakes.is_metered() || is_quic(addr) && !is_circuit(addr);
+        if is_rare { limits::RARE_PING_INTERVAL } else { limits::PING_INTERVAL }
+    }
+
+    /// This node's addresses may have changed.
+    fn on_addresses(&mut self) {
+        if features::WEB {
+            self.browsers.update(&self.own, &mut |_| ());
+        }
+        let mut message = self.name.clone();
+        self.own
+            .iter()
+            .filter(|addr| !self.browsers.own.contains(addr))
+            .chain(&self.browsers.own)
+            .for_each(|addr| info::add_address(&mut message, addr));
+        let mut facts = self.shared.lock();
+        facts.edition = facts.edition.wrapping_add((facts.message != message).into());
+        facts.message = message;
+        if self.outer.update(&mut self.own.listeners().chain(&self.browsers.own)) {
+            self.uninformed = self.connections.peers().copied().collect();
+        }
+    }
+
+    /// A peer sees this node at an address. If its port is none at which this node listens, then either a NAT or a dial
+    /// has chosen it, and the candidates have the listeners' ports.
+    fn on_observed(&mut self, observed: Multiaddr) {
+        let listeners = || self.own.listeners().chain(&self.browsers.own);
+        let mut candidates = Vec::new();
+        if port(&observed).is_some() && listeners().any(|listener| port(listener) == port(&observed)) {
+            if self.own.is_external(&observed) {
+                return;
+            }
+        } else if let Some(kind) = is_tcp(&observed) {
+            for listener in listeners().filter(|listener| is_tcp(listener) == Some(kind)) {
+                let candidate = listener.replace(0, |_| observed.iter().next());
+                candidates.extend(candidate.filter(|candidate| !candidates.contains(candidate)));
+            }
+        }
+        if candidates.is_empty() {
+            candidates.push(observed);
+        }
+        // NAT traversal works with the addresses of TCP and QUIC.
+        candidates.retain(|candidate| !is_for_browsers(candidate));
+        self.candidates.append(&mut candidates);
+    }
+}
+
+fn port(addr: &Multiaddr) -> Option<(bool, u16)> {
+    addr.iter().find_map(|part| match part {
+        Protocol::Tcp(port) => Some((true, port)),
+        Protocol::Udp(port) => Some((false, port)),
+        _ => None,
+    })
+}
+
+/// Whether an address begins as one of TCP, or is one of QUIC. `None`: neither.
+fn is_tcp(addr: &Multiaddr) -> Option<bool> {
+    let mut parts = addr.iter().skip(1);
+    match parts.next()? {
+        Protocol::Tcp(_) => Some(true),
+        Protocol::Udp(_) if matches!(parts.next()?, Protocol::QuicV1) => {
+            parts.all(|part| matches!(part, Protocol::P2p(_))).then_some(false)
+        }
+        _ => None,
+    }
+}
+
+impl NetworkBehaviour for Behaviour {
+    type ConnectionHandler = Handler;
+    type ToSwarm = Event;
+
+    fn handle_established_inbound_connection(
+        &mut self,
+        _: ConnectionId,
+        peer: PeerId,
+        local: &Multiaddr,
+        remote: &Multiaddr,
+    ) -> Result<Handler, ConnectionDenied> {
+        let is_browser = features::WEB && self.handshakes.is_browser(remote);
+        let interval = if is_browser { limits::BROWSER_PING_INTERVAL } else { self.ping_interval(local) };
+        Ok(Handler::new(self.shared.clone(), peer, remote.clone(), interval, is_circuit(local)))
+    }
+
+    fn handle_established_outbound_connection(
+        &mut self,
+        _: ConnectionId,
+        peer: PeerId,
+        addr: &Multiaddr,
+        _: Endpoint,
+        _: PortUse,
+    ) -> Result<Handler, ConnectionDenied> {
+        let answered = self.resolved.get(addr, peer);
+        let addr = answered.as_ref().unwrap_or(addr);
+        let mut remote = addr.clone();
+        if matches!(remote.iter().last(), Some(Protocol::P2p(_))) {
+            remote.pop();
+        }
+        Ok(Handler::new(self.shared.clone(), peer, remote, self.ping_interval(addr), is_circuit(addr)))
+    }
+
+    fn on_swarm_event(&mut self, event: FromSwarm<'_>) {
+        self.connections.on_swarm_event(&event);
+        match event {
+            FromSwarm::ConnectionClosed(closed) if features::WEB && closed.remaining_established == 0 => {
+                self.browsers.forget(&closed.peer_id);
+            }
+            FromSwarm::NewListenAddr(new) if is_of_containers(new.addr) => {}
+            FromSwarm::NewListenAddr(_)
+            | FromSwarm::ExpiredListenAddr(_)
+            | FromSwarm::ExternalAddrConfirmed(_)
+            | FromSwarm::ExternalAddrExpired(_) => {
+                let was_complete = self.own.is_complete();
+                self.own.on_swarm_event(event, |_| ());
+                self.on_addresses();
+                if was_complete && !self.own.is_complete() {
+                    let count = self.own.iter().count();
+                    logs::info!("this node has many addresses: peers learn the {count} best of them");
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn on_connection_handler_event(&mut self, peer: PeerId, connection: ConnectionId, news: News) {
+        match news {
+            News::Observed(addr) => return self.on_observed(addr),
+            News::Identified(_) => self.connections.on_identified(&peer, connection),
+            News::Pinged(_) => {}
+        }
+        self.events.push_back(Event { peer, connection, news });
+    }
+
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<ToSwarm<Event, Push>> {
+        if let Some(event) = self.events.pop_front() {
+            return Poll::Ready(ToSwarm::GenerateEvent(event));
+        }
+        if let Some(addr) = self.candidates.pop() {
+            return Poll::Ready(ToSwarm::NewExternalAddrCandidate(addr));
+        }
+        if features::DNS
+            && let Poll::Ready(change) = self.external_names.poll(cx)
+        {
+            return Poll::Ready(match change {
+                Change::Publish(addr) => ToSwarm::ExternalAddrConfirmed(addr),
+                Change::Withdraw(addr) => ToSwarm::ExternalAddrExpired(addr),
+            });
+        }
+        while let Some(peer_id) = self.uninformed.pop() {
+            if let Some(id) = self.connections.get(&peer_id) {
+                let handler = NotifyHandler::One(id);
+                return Poll::Ready(ToSwarm::NotifyHandler { peer_id, handler, event: Push });
+            }
+        }
+        Poll::Pending
+    }
+}

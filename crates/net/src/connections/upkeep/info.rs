@@ -1,0 +1,122 @@
+//! The messages of identify. Pure.
+//!
+//! ```text
+//!   message Identify {
+//!     bytes publicKey = 1; repeated bytes listenAddrs = 2; repeated string protocols = 3; bytes observedAddr = 4;
+//!     string protocolVersion = 5; string agentVersion = 6;
+//!     bytes line = 1000;
+//!   }
+//! ```
+//! A peer's key and its signed record are not read: the connection has proved who sends the message.
+//! `line` is warren's own, from 0.4 on: one byte, which is 1 on a metered line, and otherwise 0.
+
+use libp2p::{Multiaddr, PeerId, StreamProtocol, identity::PublicKey, multiaddr::Protocol};
+use warren_base::{
+    logs,
+    protobuf::{Fields, Value, write_bytes, write_varint},
+};
+
+use crate::{connections::limits, introduction::Introduction, scope::Networks};
+
+const LINE: u64 = 1000;
+
+/// The fields that say who this node is.
+pub(super) fn name(key: &PublicKey, agent: &str) -> Vec<u8> {
+    let mut message = Vec::new();
+    write_bytes(&mut message, 1, &key.encode_protobuf());
+    write_bytes(&mut message, 5, b"/warren/1.0.0");
+    write_bytes(&mut message, 6, agent.as_bytes());
+    message
+}
+
+pub(super) fn add_line(message: &mut Vec<u8>, is_metered: bool) {
+    write_bytes(message, LINE, &[is_metered.into()]);
+}
+
+pub(super) fn add_address(message: &mut Vec<u8>, addr: &Multiaddr) {
+    write_bytes(message, 2, addr.as_ref());
+}
+
+/// Completes a message for one connection, and puts it behind its length. `remote`: where this node sees the peer.
+pub(super) fn frame(mut message: Vec<u8>, protocols: &[StreamProtocol], remote: &Multiaddr) -> Vec<u8> {
+    protocols.iter().for_each(|name| write_bytes(&mut message, 3, name.as_ref().as_bytes()));
+    write_bytes(&mut message, 4, remote.as_ref());
+    let mut frame = Vec::new();
+    write_varint(&mut frame, message.len() as u64);
+    frame.extend_from_slice(&message);
+    frame
+}
+
+/// What the messages of one stream say, or all that a peer has said. What it did not say is empty.
+#[derive(Default)]
+pub(super) struct Info {
+    pub(super) introduction: Introduction,
+    /// Where the peer sees this node.
+    pub(super) observed: Option<Multiaddr>,
+    /// A peer that says this also pushes each change of its message, and knows the slower keep-alives of QUIC.
+    pub(super) is_metered: Option<bool>,
+}
+
+impl Info {
+    /// Adds a message of `peer`. Returns whether it has anything that is read, or `None` if it is malformed.
+    pub(super) fn add(&mut self, message: &[u8], peer: &PeerId, networks: &Networks) -> Option<bool> {
+        let Introduction { agent_version, listen_addrs, protocols, .. } = &mut self.introduction;
+        let mut has_news = false;
+        for (tag, value) in Fields::read(message)? {
+            let Value::Bytes(bytes) = value else { continue };
+            // Peers list transports that libp2p's crates do not know.
+            let addr = || Multiaddr::try_from(bytes.to_vec()).ok().filter(|addr| !addr.is_empty());
+            let text = || String::from_utf8_lossy(bytes).into_owned();
+            let is_own =
+                |addr: &Multiaddr| !matches!(addr.iter().last(), Some(Protocol::P2p(id)) if id != *peer);
+            match tag {
+                2 => listen_addrs.extend(addr().filter(is_own)),
+                3 => protocols.extend(StreamProtocol::try_from_owned(text()).ok()),
+                4 => self.observed = addr(),
+                6 => *agent_version = text(),
+                LINE => self.is_metered = Some(bytes == [1]),
+                _ => continue,
+            }
+            has_news = true;
+        }
+        // The list is cut, and a container host has hundreds that lead nowhere.
+        listen_addrs.sort_by_key(|addr| !networks.may_dial(addr));
+        let addresses = fitting(&mut listen_addrs.iter().map(Multiaddr::len));
+        let names = fitting(&mut protocols.iter().map(|name| name.as_ref().len()));
+        if addresses < listen_addrs.len() || names < protocols.len() {
+            logs::debug!(
+                "{peer} lists too much: {addresses} of its addresses and {names} of its protocols are kept"
+            );
+        }
+        listen_addrs.truncate(addresses);
+        protocols.truncate(names);
+        Some(has_news)
+    }
+
+    /// Takes over what a newer one says.
+    pub(super) fn update(&mut self, newer: &Info) {
+        self.is_metered = newer.is_metered.or(self.is_metered);
+        self.introduction.is_metered = self.is_metered == Some(true);
+        let known = &mut self.introduction;
+        let newer = newer.introduction.clone();
+        if !newer.agent_version.is_empty() {
+            known.agent_version = newer.agent_version;
+        }
+        if !newer.listen_addrs.is_empty() {
+            known.listen_addrs = newer.listen_addrs;
+        }
+        if !newer.protocols.is_empty() {
+            known.protocols = newer.protocols;
+        }
+    }
+}
+
+/// How many items of these lengths are kept.
+fn fitting(lengths: &mut dyn Iterator<Item = usize>) -> usize {
+    let mut bytes = 0;
+    let fits = |length: &usize| {
+        bytes += length + limits::IDENTIFY_ITEM_BYTES;
+        bytes <= limits::IDENTIFY_LIST_BYTES
+    };
+    lengths.take_while(fits).count()
+}

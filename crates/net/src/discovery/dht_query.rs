@@ -1,0 +1,43 @@
+//! The keys and the queries by which peers find each other in Kademlia.
+
+use std::fmt;
+
+/// The key of a room in the DHT: a hash, so that the nodes that store it do not learn the room's name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct RoomKey(#[doc(hidden)] pub [u8; 32]);
+
+impl RoomKey {
+    /// As a multihash (code 0x12 for SHA-256, 32 bytes), the form of provider keys in the IPFS DHT.
+    pub fn multihash(&self) -> Vec<u8> {
+        [&[0x12, 0x20], &self.0[..]].concat()
+    }
+}
+
+/// A query in the DHT.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DhtQuery {
+    /// Announce this node as a member of the room.
+    Provide(RoomKey),
+    /// Look up the other members.
+    Lookup(RoomKey),
+}
+
+impl fmt::Display for DhtQuery {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (what, RoomKey([a, b, ..])) = match self {
+            DhtQuery::Provide(key) => ("providing", key),
+            DhtQuery::Lookup(key) => ("looking up", key),
+        };
+        write!(f, "{what} room {a:02x}{b:02x}..")
+    }
+}
+
+/// Which DHT.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum DhtNetwork {
+    /// That of warren nodes.
+    #[default]
+    Private,
+    /// That of IPFS, as a client.
+    Public,
+}

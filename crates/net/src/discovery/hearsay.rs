@@ -1,0 +1,197 @@
+//! Dials at addresses that only other peers have reported.
+//!
+//! Anybody can announce peers at the address of a third party, and each node that learns of them would dial there. So a
+//! network is dialled rarely until a peer in it has answered, or has dialled this node; from then on there is no limit.
+//! Addresses that the operator named or that have worked before are no hearsay, and neither are those in the networks of
+//! this machine.
+
+use std::{net::IpAddr, sync::Arc, time::Instant};
+
+use libp2p::Multiaddr;
+use warren_base::{
+    flat::FlatMap,
+    mutex::Mutex,
+    rate_limit::{self, Bucket, Rate},
+};
+
+use super::limits;
+use crate::scope::{self, Networks, Prefix};
+
+/// Dials at one network that never answered.
+const DIALS: Rate = Rate { burst: limits::HEARSAY_BURST, interval: limits::HEARSAY_PACE };
+
+/// Punches there for members and contacts.
+const PUNCHES: Rate = Rate { burst: limits::HEARSAY_PUNCH_BURST, interval: limits::HEARSAY_PUNCH_PACE };
+
+/// Which networks have answered, and how often the others were dialled. Everything that dials received addresses shares it.
+#[derive(Clone, Debug, Default)]
+pub struct Hearsay(Arc<Mutex<Dials>>);
+
+impl Hearsay {
+    pub fn set_networks(&self, networks: Networks) {
+        self.0.lock().networks = networks;
+    }
+
+    /// There is a connection with a peer at this address.
+    pub fn on_connected(&self, addr: &Multiaddr, now: Instant) {
+        if let Some(ip) = scope::ip_of(addr) {
+            self.0.lock().answered(Prefix::of_owner(ip), now);
+        }
+    }
+
+    /// Counts a punch for a member or a contact, unless the network has had too many.
+    pub fn take_punch(&self, ip: IpAddr, now: Instant) -> bool {
+        let mut dials = self.0.lock();
+        dials.is_free(ip)
+            || PUNCHES.admit_key(&mut dials.punched, limits::HEARSAY_NETWORKS, Prefix::of_owner(ip), now)
+    }
+
+    /// Leaves out the addresses that must not be dialled now, and counts one dial for each network of the others. `addrs`: of
+    /// one peer, the best first.
+    pub fn limit(&self, addrs: &mut Vec<Multiaddr>, is_known: impl Fn(&Multiaddr) -> bool, now: Instant) {
+        let mut dials = self.0.lock();
+        // The networks, and how many more of their addresses are left in.
+        let mut tried: FlatMap<Prefix, usize> = FlatMap::default();
+        addrs.retain(|addr| {
+            // Names are never hearsay.
+            let Some(ip) = scope::next_hop(addr).filter(|ip| !is_known(addr) && !dials.is_free(*ip)) else {
+                return true;
+            };
+            let network = Prefix::of_owner(ip);
+            if !tried.contains_key(&network) {
+                let most = if dials.take(network, now) { limits::HEARSAY_ADDRESSES } else { 0 };
+                tried.insert(network, most);
+            }
+            let left = tried.get_mut(&network).filter(|left| **left > 0);
+            left.map(|left| *left -= 1).is_some()
+        });
+    }
+}
+
+/// The same budgets for single datagrams, each of which counts as a dial.
+impl Hearsay {
+    pub(crate) fn allows(&self, ip: IpAddr, now: Instant) -> bool {
+        let dials = self.0.lock();
+        dials.is_free(ip) || DIALS.take(dials.unanswered.get(&Prefix::of_owner(ip)).copied(), now).is_some()
+    }
+
+    pub(crate) fn on_sent(&self, ip: IpAddr, now: Instant) {
+        let mut dials = self.0.lock();
+        if !dials.is_free(ip) {
+            dials.take(Prefix::of_owner(ip), now);
+        }
+    }
+
+    pub(crate) fn on_answer(&self, ip: IpAddr, now: Instant) {
+        self.0.lock().answered(Prefix::of_owner(ip), now);
+    }
+}
+
+#[derive(Debug, Default)]
+struct Dials {
+    networks: Networks,
+    /// When a peer in a network was last connected. At most [`limits::HEARSAY_NETWORKS`], the latest.
+    answered: FlatMap<Prefix, Instant>,
+    /// The dials at others, as many.
+    unanswered: FlatMap<Prefix, Bucket>,
+    /// The punches at them, as many.
+    punched: FlatMap<Prefix, Bucket>,
+}
+
+impl Dials {
+    fn answered(&mut self, network: Prefix, now: Instant) {
+        self.unanswered.remove(&network);
+        // As a bucket, the time of a connection is full the earlier, the longer ago that was.
+        rate_limit::store(&mut self.answered, limits::HEARSAY_NETWORKS, network, now);
+    }
+
+    /// Whether dials at this address have no limit.
+    fn is_free(&self, ip: IpAddr) -> bool {
+        self.networks.is_on_link(ip) || self.answered.contains_key(&Prefix::of_owner(ip))
+    }
+
+    fn take(&mut self, network: Prefix, now: Instant) -> bool {
+        DIALS.admit_key(&mut self.unanswered, limits::HEARSAY_NETWORKS, network, now)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::tests::addr;
+
+    const MINUTE: Duration = Duration::from_secs(60);
+
+    /// The addresses of made-up peer `n` at 203.0.113.0/24.
+    fn made_up(n: usize) -> Vec<Multiaddr> {
+        let port = 1000 + n;
+        let quic = [1, 2, 3].map(|host| addr(&format!("/ip4/203.0.113.{host}/udp/{port}/quic-v1")));
+        [&quic[..], &[addr(&format!("/ip4/203.0.113.7/tcp/{port}"))]].concat()
+    }
+
+    /// How many addresses are dialled if `peers` made-up peers are due each minute.
+    fn dialled(hearsay: &Hearsay, peers: usize, minutes: u32, start: Instant) -> usize {
+        let dial = |n: usize, minute: u32| {
+            let mut addrs = made_up(n);
+            hearsay.limit(&mut addrs, |_| false, start + minute * MINUTE);
+            addrs.len()
+        };
+        (0..minutes).flat_map(|minute| (0..peers).map(move |n| (n, minute))).map(|(n, m)| dial(n, m)).sum()
+    }
+
+    #[test]
+    fn a_network_that_never_answered_is_dialled_ten_times_an_hour() {
+        let (hearsay, start) = (Hearsay::default(), Instant::now());
+        let each = limits::HEARSAY_ADDRESSES;
+        assert_eq!(dialled(&hearsay, 1, 1, start), each, "of one peer");
+        let most = 10 * each;
+        assert!((each..=most - each).contains(&dialled(&hearsay, 600, 60, start)));
+        let later = start + 60 * MINUTE;
+        assert!((each..=most).contains(&dialled(&hearsay, 600, 60, later)));
+    }
+
+    #[test]
+    fn a_network_that_has_answered_has_no_limit() {
+        let (hearsay, start) = (Hearsay::default(), Instant::now());
+        dialled(&hearsay, 600, 1, start);
+        assert_eq!(dialled(&hearsay, 100, 1, start), 0);
+        hearsay.on_connected(&addr("/ip4/203.0.113.200/tcp/1"), start);
+        assert_eq!(dialled(&hearsay, 100, 1, start), 400, "all four addresses of each");
+    }
+
+    #[test]
+    fn known_and_local_addresses_have_no_limit_and_relays_have() {
+        let (hearsay, now) = (Hearsay::default(), Instant::now());
+        hearsay.set_networks(Networks::new([([192, 168, 1, 1].into(), 24)], &[]));
+        let left = |addr: &Multiaddr, is_known: bool| {
+            let dial = |_| {
+                let mut addrs = vec![addr.clone()];
+                hearsay.limit(&mut addrs, |_| is_known, now);
+                addrs.len()
+            };
+            (0..100).map(dial).sum::<usize>()
+        };
+        assert_eq!(left(&addr("/ip4/198.51.100.1/tcp/1"), true), 100);
+        assert_eq!(left(&addr("/ip4/192.168.1.7/tcp/1"), false), 100);
+        assert_eq!(left(&addr("/dns4/example.org/tcp/1"), false), 100);
+        let relay = "/ip4/198.51.100.1/tcp/1/p2p/12D3KooWDpJ7As7BWAwRMfu1VU2WCqNjvq387JEYKDBj4kx6nXTN";
+        assert!(left(&addr(&format!("{relay}/p2p-circuit")), false) <= 10);
+    }
+
+    #[test]
+    fn many_networks_leave_a_bounded_table() {
+        let (hearsay, now) = (Hearsay::default(), Instant::now());
+        for n in 0..3 * limits::HEARSAY_NETWORKS {
+            let there = addr(&format!("/ip4/45.{}.{}.1/tcp/1", n / 256, n % 256));
+            hearsay.limit(&mut vec![there.clone()], |_| false, now);
+            if n % 2 == 0 {
+                hearsay.on_connected(&there, now + Duration::from_secs(n as u64));
+            }
+        }
+        let dials = hearsay.0.lock();
+        assert!(dials.answered.len() <= limits::HEARSAY_NETWORKS);
+        assert!(dials.unanswered.len() <= limits::HEARSAY_NETWORKS);
+    }
+}

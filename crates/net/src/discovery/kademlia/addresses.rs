@@ -1,0 +1,81 @@
+//! The few addresses of a peer that are kept, of any number that it has. Pure.
+
+use libp2p::{Multiaddr, PeerId};
+
+use super::limits;
+use crate::{
+    limits::ADDRESS_BYTES,
+    own_addresses,
+    scope::{self, peer_of},
+};
+
+/// A peer with its addresses, which do not end with its ID.
+pub type Contact = (PeerId, Vec<Multiaddr>);
+
+/// Up to [`limits::DHT_ADDRESSES`] addresses: one of each kind, then a second one, and so on. So many addresses of one
+/// family or transport do not displace the only one that works here.
+#[derive(Default)]
+pub(super) struct Best {
+    /// The best first.
+    addrs: Vec<Multiaddr>,
+    /// The turn and the kind of each.
+    ranks: Vec<u8>,
+}
+
+impl Best {
+    pub(super) fn add(&mut self, addr: &Multiaddr) {
+        let addr = without_peer(addr);
+        if addr.len() > ADDRESS_BYTES || self.addrs.contains(&addr) {
+            return;
+        }
+        let hop = scope::next_hop(&addr);
+        let family = u8::from(hop.is_some_and(|ip| ip.is_ipv6()));
+        let way = 2 * family + u8::from(!scope::is_quic(&addr));
+        // Circuits first, since they work if any address does; local ones late, since every home has the same.
+        let (kind, first_turn) = match hop {
+            _ if !scope::is_transport_address(&addr) => (10, limits::DHT_ADDRESSES),
+            _ if scope::is_circuit(&addr) => (family, 0),
+            Some(ip) if scope::is_public(ip) => (2 + way, 0),
+            _ => (6 + way, 0),
+        };
+        let turn = first_turn + self.ranks.iter().filter(|rank| *rank % 16 == kind).count();
+        let rank = 16 * turn.min(15) as u8 + kind;
+        let at = self.ranks.iter().take_while(|other| **other <= rank).count();
+        if at < limits::DHT_ADDRESSES {
+            // First, so that the vectors need no more room.
+            self.ranks.truncate(limits::DHT_ADDRESSES - 1);
+            self.addrs.truncate(limits::DHT_ADDRESSES - 1);
+            self.ranks.insert(at, rank);
+            self.addrs.insert(at, addr);
+        }
+    }
+
+    pub(super) fn finish(self) -> Vec<Multiaddr> {
+        self.addrs
+    }
+}
+
+/// Those of this node's addresses that it announces. One circuit for each relay and IP family: a relay's other addresses
+/// lead to the same relay.
+pub(super) fn announced(mut own: Vec<Multiaddr>, networks: &scope::Networks) -> Vec<Multiaddr> {
+    own.sort_by_key(|addr| (own_addresses::rank(addr), networks.rank(addr)));
+    let circuit = |addr: &Multiaddr| Some((scope::relay_of(addr)?, scope::next_hop(addr)?.is_ipv6()));
+    let mut best = Best::default();
+    for addr in &own {
+        let is_private = scope::ip_of(addr).is_some_and(|ip| ip.is_loopback()) && !networks.may_dial(addr);
+        let via = circuit(addr);
+        if !is_private && (via.is_none() || best.addrs.iter().all(|other| circuit(other) != via)) {
+            best.add(addr);
+        }
+    }
+    best.finish()
+}
+
+/// An address without the peer at its end, which some sources omit.
+pub(super) fn without_peer(addr: &Multiaddr) -> Multiaddr {
+    let mut addr = addr.clone();
+    if peer_of(&addr).is_some() {
+        addr.pop();
+    }
+    addr
+}

@@ -1,0 +1,60 @@
+//! Peers that could not be reached recently. Pure.
+
+use std::time::Instant;
+
+use libp2p::PeerId;
+use warren_base::flat::FlatMap;
+
+use super::limits;
+
+/// Peers that lookups do not dial for now: until the other nodes notice that a peer has left, they include it in every
+/// response, and every query would wait for it again.
+#[derive(Default)]
+pub struct BackedOff(FlatMap<PeerId, Instant>);
+
+impl BackedOff {
+    /// A dial of the peer failed.
+    pub fn failed(&mut self, peer: PeerId, now: Instant) {
+        if self.0.len() >= limits::DHT_BACKED_OFF {
+            self.0.retain(|_, until| *until > now);
+        }
+        // A full table means an attack; then the dial budget has to suffice.
+        if self.0.len() < limits::DHT_BACKED_OFF {
+            self.0.insert(peer, now + limits::DHT_BACKOFF);
+        }
+    }
+
+    /// The peer was reached.
+    pub fn connected(&mut self, peer: &PeerId) {
+        self.0.remove(peer);
+    }
+
+    pub fn contains(&self, peer: &PeerId, now: Instant) -> bool {
+        self.0.get(peer).is_some_and(|until| *until > now)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unreachable_peer_is_backed_off_until_the_time_has_passed_or_it_connects() {
+        let (mut backed_off, now) = (BackedOff::default(), Instant::now());
+        let [gone, back] = std::array::from_fn(|_| PeerId::random());
+        backed_off.failed(gone, now);
+        backed_off.failed(back, now);
+        backed_off.connected(&back);
+        assert!(backed_off.contains(&gone, now) && !backed_off.contains(&back, now));
+        assert!(!backed_off.contains(&gone, now + limits::DHT_BACKOFF));
+    }
+
+    #[test]
+    fn slots_are_limited_and_expire() {
+        let (mut backed_off, now) = (BackedOff::default(), Instant::now());
+        (0..2 * limits::DHT_BACKED_OFF).for_each(|_| backed_off.failed(PeerId::random(), now));
+        assert_eq!(backed_off.0.len(), limits::DHT_BACKED_OFF);
+        backed_off.failed(PeerId::random(), now + limits::DHT_BACKOFF);
+        assert_eq!(backed_off.0.len(), 1);
+    }
+}

@@ -1,0 +1,144 @@
+//! The provider records that this node keeps for others. Pure.
+
+use std::time::Instant;
+
+use warren_base::logs;
+
+use super::{
+    addresses::Contact,
+    limits,
+    table::{Hash, hash},
+};
+use crate::{
+    scope::Prefix,
+    shares::{Origin, displaced},
+};
+
+/// Provider records, limited by count in every direction, the oldest first.
+///
+/// An attacker that fills the store displaces its own records first: beyond its limit, a provider replaces its own
+/// oldest record. In a full key, and in a full store, the network that has most makes way, or else the oldest record of the
+/// new one's own network. Providers renew their records, so those of an honest one are never the oldest for long.
+#[derive(Default)]
+pub struct Records(Vec<Record>);
+
+struct Record {
+    key: Hash,
+    provider: Contact,
+    /// Where the provider is.
+    origin: Origin,
+    expires: Instant,
+}
+
+impl Records {
+    /// Stores a record, or renews it.
+    pub fn add(&mut self, key: &[u8], provider: Contact, origin: Origin, now: Instant) {
+        let key = hash(key);
+        let peer = provider.0;
+        self.0.retain(|kept| kept.expires > now && (kept.key != key || kept.provider.0 != peer));
+        self.make_room(limits::DHT_KEYS_PER_PROVIDER, origin, &|kept| kept.provider.0 == peer);
+        self.make_room(limits::DHT_PROVIDERS_PER_KEY, origin, &|kept| kept.key == key);
+        self.make_room(limits::DHT_RECORDS, origin, &|_| true);
+        self.0.push(Record { key, provider, origin, expires: now + limits::DHT_RECORD_TTL });
+    }
+
+    /// Drops one of these records for a new one from `origin`, if there are `most`.
+    fn make_room(&mut self, most: usize, origin: Origin, of: &dyn Fn(&Record) -> bool) {
+        let all =
+            self.0.iter().enumerate().filter(|(_, kept)| of(kept)).map(|(at, kept)| (at, kept.origin, 1));
+        if all.clone().count() < most {
+            return;
+        }
+        let owner = origin.map(Prefix::of_owner);
+        let own = all.clone().find(|(_, other, _)| other.map(Prefix::of_owner) == owner);
+        let oldest = own.or(all.clone().next()).map(|(at, _, _)| at);
+        if let Some(at) = displaced((origin, 1), all).or(oldest) {
+            let (peer, _) = self.0.remove(at).provider;
+            logs::debug!("a record of {peer} in the DHT makes way for a newer one");
+        }
+    }
+
+    /// An answer has room for only some of them: one of each network, then a second one, the newest first.
+    pub fn providers(&self, key: &[u8], now: Instant) -> Vec<Contact> {
+        let key = hash(key);
+        let mut in_turn: Vec<(usize, &Record)> = Vec::new();
+        for kept in self.0.iter().rev().filter(|kept| kept.key == key && kept.expires > now) {
+            let owner = kept.origin.map(Prefix::of_owner);
+            let same = in_turn.iter().filter(|(_, newer)| newer.origin.map(Prefix::of_owner) == owner);
+            in_turn.push((if owner.is_some() { same.count() } else { 0 }, kept));
+        }
+        in_turn.sort_by_key(|(turn, _)| *turn);
+        in_turn.iter().map(|(_, kept)| kept.provider.clone()).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use libp2p::PeerId;
+
+    use super::*;
+
+    /// The longest pause between two announcements of a warren node.
+    const DHT_PROVIDE_MOST: std::time::Duration = std::time::Duration::from_secs(20 * 60);
+
+    fn add(records: &mut Records, key: u32, peer: PeerId, ip: &str) {
+        records.add(&key.to_be_bytes(), (peer, Vec::new()), ip.parse().ok(), Instant::now());
+    }
+
+    fn providers(records: &Records, key: u32) -> Vec<PeerId> {
+        records.providers(&key.to_be_bytes(), Instant::now()).into_iter().map(|(peer, _)| peer).collect()
+    }
+
+    #[test]
+    fn one_provider_cannot_fill_the_store() {
+        let (mut records, honest, greedy) = (Records::default(), PeerId::random(), PeerId::random());
+        add(&mut records, 1, honest, "a neighbour");
+        (0..3000).for_each(|key| add(&mut records, key, greedy, "a neighbour"));
+        assert_eq!(records.0.len(), 1 + limits::DHT_KEYS_PER_PROVIDER);
+        assert_eq!(providers(&records, 1), [honest]);
+    }
+
+    #[test]
+    fn a_key_keeps_its_newest_providers() {
+        let (mut records, first) = (Records::default(), PeerId::random());
+        for n in 0..2 * limits::DHT_PROVIDERS_PER_KEY {
+            if n % 8 == 0 {
+                add(&mut records, 1, first, "a neighbour");
+            }
+            add(&mut records, 1, PeerId::random(), "a neighbour");
+        }
+        let providers = providers(&records, 1);
+        assert_eq!(providers.len(), limits::DHT_PROVIDERS_PER_KEY);
+        assert_eq!(providers.iter().filter(|peer| **peer == first).count(), 1, "a renewed record stays");
+    }
+
+    #[test]
+    fn one_network_displaces_no_honest_provider_and_does_not_fill_an_answer() {
+        let (mut records, honest) = (Records::default(), [(); 3].map(|()| PeerId::random()));
+        add(&mut records, 1, honest[0], "192.0.2.1");
+        add(&mut records, 1, honest[1], "a neighbour");
+        let flood = |records: &mut Records, key: u32| {
+            (0..40).for_each(|host| add(records, key, PeerId::random(), &format!("203.0.113.{host}")));
+        };
+        flood(&mut records, 1);
+        add(&mut records, 1, honest[2], "198.51.100.1");
+        flood(&mut records, 1);
+        let all = providers(&records, 1);
+        assert_eq!(all.len(), limits::DHT_PROVIDERS_PER_KEY);
+        assert!(honest.iter().all(|peer| all[..limits::DHT_REPLICATION].contains(peer)));
+        // The same for the whole store.
+        (2..70).for_each(|key| flood(&mut records, key));
+        assert_eq!(records.0.len(), limits::DHT_RECORDS);
+        assert!(honest.iter().all(|peer| providers(&records, 1).contains(peer)));
+    }
+
+    #[test]
+    fn a_record_expires_unless_it_is_renewed() {
+        let (mut records, now) = (Records::default(), Instant::now());
+        let [once, twice] = [(); 2].map(|()| (PeerId::random(), Vec::new()));
+        records.add(b"key", once, None, now);
+        records.add(b"key", twice.clone(), None, now);
+        records.add(b"key", twice.clone(), None, now + DHT_PROVIDE_MOST);
+        assert_eq!(records.providers(b"key", now + limits::DHT_RECORD_TTL), [twice]);
+    }
+}

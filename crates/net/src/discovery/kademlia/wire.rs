@@ -1,0 +1,289 @@
+//! The messages of libp2p's Kademlia. They are read as they arrive, and only what is wanted is kept: an honest answer may
+//! have megabytes.
+//!
+//! ```text
+//!   message Message { Type type = 1; bytes key = 2; repeated Peer closer = 8; repeated Peer providers = 9; }
+//!   message Peer    { bytes id = 1; repeated bytes addrs = 2; }
+//! ```
+//! Each message is a protobuf behind its length as a varint.
+
+use std::{io, mem};
+
+use futures::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use libp2p::{Multiaddr, PeerId};
+use warren_base::protobuf::{write_bytes, write_varint};
+
+use super::{
+    addresses::{Best, Contact},
+    limits,
+};
+use crate::{limits::ADDRESS_BYTES, protocols::frame::malformed, scope::Networks};
+
+/// The types of messages. The others are about values, which this node does not keep.
+pub(super) const GET_VALUE: u8 = 1;
+pub(super) const ADD_PROVIDER: u8 = 2;
+pub(super) const GET_PROVIDERS: u8 = 3;
+pub(super) const FIND_NODE: u8 = 4;
+pub(super) const PING: u8 = 5;
+
+/// The fields of a message, and of a peer.
+const TYPE: usize = 1;
+const KEY: usize = 2;
+const CLOSER: usize = 8;
+const PROVIDERS: usize = 9;
+const ID: usize = 1;
+const ADDRESS: usize = 2;
+
+/// A request or an answer.
+#[derive(Default)]
+pub struct Message {
+    pub(super) kind: u8,
+    /// Cut behind [`ADDRESS_BYTES`], and so still too long for a key.
+    pub(super) key: Vec<u8>,
+    pub(super) closer: Vec<Contact>,
+    pub(super) providers: Vec<Contact>,
+}
+
+impl Message {
+    /// With its length. Peers beyond [`limits::DHT_SENT_BYTES`] are left out, the providers last.
+    pub(super) fn encode(&self) -> Vec<u8> {
+        let mut body = vec![8 * TYPE as u8, self.kind];
+        write_bytes(&mut body, KEY as u64, &self.key);
+        for (tag, peers) in [(PROVIDERS, &self.providers), (CLOSER, &self.closer)] {
+            for (peer, addrs) in peers {
+                let mut fields = Vec::new();
+                write_bytes(&mut fields, ID as u64, &peer.to_bytes());
+                addrs.iter().for_each(|addr| write_bytes(&mut fields, ADDRESS as u64, addr.as_ref()));
+                if body.len() + fields.len() < limits::DHT_SENT_BYTES {
+                    write_bytes(&mut body, tag as u64, &fields);
+                }
+            }
+        }
+        let mut frame = Vec::new();
+        write_varint(&mut frame, body.len() as u64);
+        frame.extend_from_slice(&body);
+        frame
+    }
+}
+
+/// What is kept of the peers in a message.
+pub enum Wanted {
+    /// Of a request: the record of its sender, who can speak for no other peer.
+    Sender(PeerId),
+    /// Of an answer: any peer, with the addresses that may be dialled from these networks.
+    Dialable(Networks),
+}
+
+/// Writes `frame`, and reads the next message, but no byte behind it. `None`: the peer has closed the stream instead.
+///
+/// # Errors
+/// [`io::ErrorKind::InvalidData`] if the message is malformed or too long; otherwise those of the
+/// stream.
+pub async fn exchange(
+    stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
+    frame: Vec<u8>,
+    wanted: Wanted,
+) -> io::Result<Option<Message>> {
+    stream.write_all(&frame).await?;
+    drop(frame);
+    match wanted {
+        Wanted::Sender(_) => stream.flush().await?,
+        // This node has one request for each stream.
+        Wanted::Dialable(_) => stream.close().await?,
+    }
+    let mut reader = Reader::new(wanted);
+    let mut chunk = [0; 512];
+    while reader.left > 0 {
+        let room = reader.left.min(chunk.len());
+        match stream.read(&mut chunk[..room]).await? {
+            0 if reader.part == Part::Length && reader.shift == 0 => return Ok(None),
+            0 => return Err(io::ErrorKind::UnexpectedEof.into()),
+            count => reader.push(&chunk[..count])?,
+        }
+    }
+    Ok(Some(reader.message))
+}
+
+/// What the next byte belongs to.
+#[derive(Clone, Copy, PartialEq)]
+enum Part {
+    Length,
+    Tag,
+    Number,
+    Size,
+    Bytes,
+}
+
+/// Reads one message, byte by byte.
+struct Reader {
+    wanted: Wanted,
+    message: Message,
+    part: Part,
+    /// Bytes of the message that are missing; 1 while its length is not known.
+    left: usize,
+    /// The varint so far, and its bits. Within [`Part::Bytes`], the bytes that are missing.
+    number: usize,
+    shift: u32,
+    /// The number of the field.
+    tag: usize,
+    /// The beginning of the field's bytes.
+    bytes: Vec<u8>,
+    /// The peer that is being read: its field, and what is `left` at its end.
+    within: Option<(usize, usize)>,
+    /// Where it goes among the peers that are kept.
+    place: usize,
+    id: Option<PeerId>,
+    addrs: Best,
+    /// The peers so far: closer ones, and providers.
+    seen: [usize; 2],
+}
+
+impl Reader {
+    fn new(wanted: Wanted) -> Self {
+        Reader {
+            wanted,
+            message: Message::default(),
+            part: Part::Length,
+            left: 1,
+            number: 0,
+            shift: 0,
+            tag: 0,
+            bytes: Vec::new(),
+            within: None,
+            place: 0,
+            id: None,
+            addrs: Best::default(),
+            seen: [0; 2],
+        }
+    }
+
+    /// Takes up to `left` bytes.
+    fn push(&mut self, bytes: &[u8]) -> io::Result<()> {
+        for byte in bytes {
+            self.left -= usize::from(self.part != Part::Length);
+            if self.part == Part::Bytes {
+                self.number -= 1;
+                if self.bytes.len() <= ADDRESS_BYTES {
+                    self.bytes.push(*byte);
+                }
+            } else {
+                self.on_varint_byte(*byte)?;
+            }
+            if self.part == Part::Bytes && self.number == 0 {
+                self.on_bytes();
+            }
+            let (tag, end) = self.within.unwrap_or_default();
+            if self.left == end {
+                if self.part != Part::Tag || self.shift > 0 {
+                    return Err(malformed());
+                }
+                self.on_peer(tag);
+            }
+        }
+        Ok(())
+    }
+
+    fn on_varint_byte(&mut self, byte: u8) -> io::Result<()> {
+        match (self.shift, usize::from(byte & 0x7f)) {
+            (0..28, bits) => self.number |= bits << self.shift,
+            (70.., _) => return Err(malformed()),
+            // No number that matters here has more bits.
+            (_, bits) => self.number |= bits.min(1) << 28,
+        }
+        self.shift += 7;
+        if byte >= 0x80 {
+            return Ok(());
+        }
+        let number = self.number;
+        self.number = 0;
+        self.shift = 0;
+        match mem::replace(&mut self.part, Part::Tag) {
+            Part::Length => {
+                let (most, fault) = match self.wanted {
+                    Wanted::Sender(_) => (limits::DHT_REQUEST_BYTES, "its request has more than 64 KiB"),
+                    Wanted::Dialable(_) => (limits::DHT_ANSWER_BYTES, "its answer has more than 4 MiB"),
+                };
+                if number > most {
+                    return Err(io::Error::new(io::ErrorKind::InvalidData, fault));
+                }
+                self.left = number;
+            }
+            Part::Tag => {
+                (self.tag, self.part, self.number) = match number % 8 {
+                    0 => (number / 8, Part::Number, 0),
+                    2 => (number / 8, Part::Size, 0),
+                    // Numbers of a fixed size, which no known field has.
+                    1 => (0, Part::Bytes, 8),
+                    5 => (0, Part::Bytes, 4),
+                    _ => return Err(malformed()),
+                };
+            }
+            Part::Size
+                if self.within.is_none() && matches!(self.tag, CLOSER | PROVIDERS) && self.draw_place() =>
+            {
+                self.within = Some((self.tag, self.left.checked_sub(number).ok_or_else(malformed)?));
+            }
+            Part::Size => {
+                self.part = Part::Bytes;
+                self.number = number;
+                self.bytes.reserve_exact(number.min(ADDRESS_BYTES + 1));
+            }
+            _ if self.within.is_none() && self.tag == TYPE => self.message.kind = number.min(255) as u8,
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn on_bytes(&mut self) {
+        self.part = Part::Tag;
+        let bytes = mem::take(&mut self.bytes);
+        match (self.within, self.tag) {
+            (None, KEY) => self.message.key = bytes,
+            (Some(_), ID) => self.id = PeerId::from_bytes(&bytes).ok(),
+            // Addresses of other transports may be longer, or unknown here.
+            (Some(_), ADDRESS) if bytes.len() <= ADDRESS_BYTES => {
+                match (Multiaddr::try_from(bytes), &self.wanted) {
+                    (Ok(addr), Wanted::Dialable(networks)) if !networks.may_dial_peer(&addr) => {}
+                    (Ok(addr), _) => self.addrs.add(&addr),
+                    (Err(_), _) => {}
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Whether the next peer is read. Of more peers than are kept, those without an address make way first. The others have
+    /// equal chances, so that servers and later lookups differ in the ones that they bring.
+    fn draw_place(&mut self) -> bool {
+        let (peers, most, seen) = match self.tag {
+            CLOSER => (&self.message.closer, limits::DHT_CLOSER, &mut self.seen[0]),
+            _ => (&self.message.providers, limits::DHT_PROVIDERS_PER_KEY, &mut self.seen[1]),
+        };
+        *seen += 1;
+        self.place = match peers.iter().position(|(_, addrs)| addrs.is_empty()) {
+            _ if peers.len() < most => peers.len(),
+            Some(useless) => useless,
+            None => fastrand::usize(..*seen),
+        };
+        self.place < most
+    }
+
+    fn on_peer(&mut self, tag: usize) {
+        self.within = None;
+        let addrs = mem::take(&mut self.addrs).finish();
+        let Some(peer) = self.id.take() else { return };
+        let peers = if tag == CLOSER { &mut self.message.closer } else { &mut self.message.providers };
+        let is_foreign = matches!(self.wanted, Wanted::Sender(sender) if sender != peer);
+        if is_foreign || peers.iter().any(|(other, _)| *other == peer) {
+            return;
+        }
+        match peers.get_mut(self.place) {
+            None => peers.push((peer, addrs)),
+            Some(kept) if !addrs.is_empty() => *kept = (peer, addrs),
+            Some(_) => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,313 @@
+//! The nodes that were asked, the queries that wait for an answer, and which node may be asked when. Pure.
+
+use std::{
+    net::{IpAddr, SocketAddr},
+    time::{Duration, Instant},
+};
+
+use warren_base::{
+    backoff::Backoff,
+    flat::FlatMap,
+    rate_limit::{self, Bucket, Rate},
+};
+
+use super::{
+    Counts,
+    flows::Flows,
+    krpc::{Query, Transaction},
+    limits,
+    node_id::{self, Id},
+};
+use crate::{
+    discovery::{hearsay::Hearsay, limits::HEARSAY_NETWORKS},
+    scope::{self, Prefix},
+};
+
+const TO_ONE: Rate = Rate { burst: limits::MAINLINE_NODE_BURST, interval: limits::MAINLINE_NODE_PACE };
+
+const TO_ALL: Rate = Rate { burst: limits::MAINLINE_BURST, interval: limits::MAINLINE_PACE };
+
+/// Sends a datagram. `false`: it cannot, as without a route.
+pub(super) type Send<'a> = &'a mut dyn FnMut(&[u8], SocketAddr) -> bool;
+
+#[derive(Default)]
+pub(super) struct Contacts {
+    /// The source of this node's ID and of transactions.
+    secret: Id,
+    /// The external addresses of IPv4 and IPv6, to which the ID is bound.
+    pub(super) own: [Option<IpAddr>; 2],
+    pub(super) hosts: Vec<SocketAddr>,
+    known: FlatMap<SocketAddr, Contact>,
+    /// The oldest first. [`TO_ALL`] bounds them.
+    pending: Vec<Pending>,
+    /// Of [`TO_ONE`], by IP address.
+    buckets: FlatMap<Prefix, Bucket>,
+    bucket: Option<Bucket>,
+    hearsay: Hearsay,
+    pub(super) flows: Flows,
+    /// The moving average.
+    round_trip: Duration,
+    counts: Counts,
+}
+
+#[derive(Clone, Copy)]
+struct Contact {
+    /// `None`: it has never responded.
+    id: Option<Id>,
+    /// Lost queries since its latest answer. `None`: it has not been asked since it was read from the file.
+    misses: Option<u8>,
+    /// Of the latest answer or miss.
+    at: Instant,
+    /// It has answered a query of BEP 44. Other nodes, such as Transmission's, may ignore those and still be alive.
+    knows_values: bool,
+}
+
+impl Contact {
+    fn new(id: Option<Id>, misses: Option<u8>, at: Instant) -> Self {
+        Contact { id, misses, at, knows_values: false }
+    }
+}
+
+/// A query without an answer.
+#[derive(Clone, Copy)]
+pub(super) struct Pending {
+    pub(super) transaction: Transaction,
+    pub(super) target: Id,
+    to: SocketAddr,
+    sent: Instant,
+    /// It is a get or a put.
+    is_of_values: bool,
+}
+
+/// What to expect of a node.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Prospect {
+    /// It may be asked now.
+    Ready,
+    /// It is worth waiting for.
+    Soon,
+    /// It is probably dead, which a pending query will show.
+    Late,
+    None,
+}
+
+impl Contacts {
+    pub(super) fn new(secret: Id) -> Self {
+        Contacts { secret, round_trip: limits::MAINLINE_LATE[0], ..Contacts::default() }
+    }
+
+    pub(super) fn counts(&self) -> Counts {
+        let nodes = self.known.values().filter(|contact| contact.id.is_some() && contact.misses == Some(0));
+        Counts { nodes: nodes.count() as u32, ..self.counts }
+    }
+
+    /// The nodes that answered their latest query.
+    pub(super) fn good(&self) -> Vec<(Id, SocketAddr)> {
+        let good = self.known.iter().filter(|(_, contact)| contact.misses == Some(0));
+        good.filter_map(|(addr, contact)| Some((contact.id?, *addr))).collect()
+    }
+
+    /// Whether a node answered its latest query.
+    pub(super) fn is_good(&self, addr: SocketAddr) -> bool {
+        self.known.get(&addr).is_some_and(|contact| contact.id.is_some() && contact.misses == Some(0))
+    }
+
+    /// Passes on the nodes that have responded at some time, and may be asked.
+    pub(super) fn for_each_seed(&self, now: Instant, take: &mut dyn FnMut(Id, SocketAddr)) {
+        for (addr, contact) in self.known.iter() {
+            if let Some(id) = contact.id
+                && !self.is_pausing(*addr, contact, now)
+            {
+                take(id, *addr);
+            }
+        }
+    }
+
+    /// Adds a node that answered in an earlier run.
+    pub(super) fn restore(&mut self, id: Id, addr: SocketAddr, now: Instant) {
+        self.remember(addr, Contact::new(Some(id), None, now));
+    }
+
+    /// Whether an address that a node names may be used: a public one, or one of the kind of a host.
+    pub(super) fn is_usable(&self, addr: SocketAddr) -> bool {
+        let ip = addr.ip();
+        let is_alike = |host: &SocketAddr| {
+            (host.ip().is_loopback() && ip.is_loopback())
+                || (scope::is_local(host.ip()) && scope::is_local(ip))
+        };
+        addr.port() != 0
+            && ip == ip.to_canonical()
+            && (scope::is_public(ip) || self.hosts.iter().any(is_alike))
+    }
+
+    /// The addresses that one machine may have: an IPv4 address or an IPv6 /64, unless the operator named a host in it.
+    pub(super) fn machine(&self, ip: IpAddr) -> Prefix {
+        let machine = Prefix::of_host(ip);
+        if self.hosts.iter().any(|host| machine.contains(host.ip())) { Prefix::of(ip, 128) } else { machine }
+    }
+
+    /// What to expect of a node that has yet to be asked.
+    pub(super) fn prospect(&self, addr: SocketAddr, now: Instant) -> Prospect {
+        let contact = self.known.get(&addr);
+        if contact.is_some_and(|contact| self.is_pausing(addr, contact, now)) {
+            return Prospect::None;
+        }
+        if contact.is_none_or(|contact| contact.id.is_none()) {
+            // One query shows whether the node is there; and one answer lifts the budget of its network.
+            let is_spent = !self.hosts.contains(&addr) && !self.hearsay.allows(addr.ip(), now);
+            let network = Prefix::of_owner(addr.ip());
+            let decides =
+                |query: &&Pending| query.to == addr || (is_spent && network.contains(query.to.ip()));
+            match self.pending.iter().rfind(decides) {
+                Some(query) => return self.prospect_of(query.transaction, now),
+                None if is_spent => return Prospect::None,
+                None => {}
+            }
+        }
+        if self.take_tokens(addr, now).is_some() { Prospect::Ready } else { Prospect::Soon }
+    }
+
+    /// Whether a node has missed so many queries that it is not asked for a while.
+    pub(super) fn is_dead(&self, addr: SocketAddr, now: Instant) -> bool {
+        self.known.get(&addr).is_some_and(|contact| self.is_pausing(addr, contact, now))
+    }
+
+    /// Whether a node whose answer is late may get a second query.
+    pub(super) fn may_repeat(&self, addr: SocketAddr, now: Instant) -> bool {
+        self.hearsay.allows(addr.ip(), now)
+    }
+
+    /// What to expect of a query.
+    pub(super) fn prospect_of(&self, transaction: Transaction, now: Instant) -> Prospect {
+        let [least, most] = limits::MAINLINE_LATE;
+        match self.pending.iter().find(|query| query.transaction == transaction) {
+            Some(query) if now < query.sent + (2 * self.round_trip).max(least).min(most) => Prospect::Soon,
+            Some(_) => Prospect::Late,
+            None => Prospect::None,
+        }
+    }
+
+    /// Sends a query to a node that is [`Prospect::Ready`], or for which [`Self::may_repeat`] holds. `None`: it cannot be sent.
+    pub(super) fn ask(
+        &mut self,
+        to: SocketAddr,
+        query: &Query<'_>,
+        target: Id,
+        now: Instant,
+        send: Send<'_>,
+    ) -> Option<Transaction> {
+        let (of_one, of_all) = self.take_tokens(to, now)?;
+        let transaction = *node_id::hash(&self.secret, &self.counts.queries.to_be_bytes()).first_chunk()?;
+        let random = node_id::marked(node_id::hash(&self.secret, &[]));
+        let own = self.own[usize::from(to.is_ipv6())].map_or(random, |ip| node_id::bound_to(ip, random));
+        let bytes = query.encode(&own, &target, transaction);
+        if !send(&bytes, to) {
+            return None;
+        }
+        self.bucket = Some(of_all);
+        self.buckets.retain(|_, full| *full > now);
+        rate_limit::store(&mut self.buckets, HEARSAY_NETWORKS, Prefix::of(to.ip(), 128), of_one);
+        self.hearsay.on_sent(to.ip(), now);
+        self.flows.on_sent(to, now);
+        let is_of_values = !matches!(query, Query::FindNode(_));
+        self.pending.push(Pending { transaction, target, to, sent: now, is_of_values });
+        self.counts.queries += 1;
+        self.counts.bytes += bytes.len() as u64;
+        Some(transaction)
+    }
+
+    /// The query that a datagram with this transaction answers.
+    pub(super) fn pending(&self, transaction: Transaction, from: SocketAddr) -> Option<Pending> {
+        let is_from = |to: SocketAddr| to.ip() == from.ip() && to.port() == from.port();
+        self.pending.iter().find(|query| query.transaction == transaction && is_from(query.to)).copied()
+    }
+
+    /// `id`: that of the answer, unless it is an error.
+    pub(super) fn on_answer(&mut self, query: &Pending, id: Option<Id>, bytes: usize, now: Instant) {
+        self.pending.retain(|other| other.transaction != query.transaction);
+        self.round_trip = (self.round_trip * 3 + now.saturating_duration_since(query.sent)) / 4;
+        self.hearsay.on_answer(query.to.ip(), now);
+        let old = self.known.get(&query.to);
+        let knows_values = query.is_of_values || old.is_some_and(|old| old.knows_values);
+        let id = id.or(old.and_then(|old| old.id));
+        self.remember(query.to, Contact { id, misses: Some(0), at: now, knows_values });
+        self.counts.answers += 1;
+        self.counts.bytes += bytes as u64;
+    }
+
+    /// Gives up the queries that are lost. Returns when the next one is.
+    pub(super) fn expire(&mut self, now: Instant) -> Option<Instant> {
+        loop {
+            let Pending { to, sent, is_of_values, .. } = *self.pending.first()?;
+            if now < sent + limits::MAINLINE_LOST {
+                return Some(sent + limits::MAINLINE_LOST);
+            }
+            self.pending.remove(0);
+            let old = self.known.get(&to).copied().unwrap_or(Contact::new(None, None, sent));
+            let is_ignored = is_of_values && !old.knows_values && old.misses == Some(0);
+            // Queries that were under way together count once.
+            if old.at <= sent && !is_ignored {
+                // A saved node has had its time to vanish.
+                let first = 1 + u8::from(old.id.is_some());
+                let misses = old.misses.map_or(first, |misses| misses.saturating_add(1));
+                self.remember(to, Contact { misses: Some(misses), at: now, ..old });
+            }
+        }
+    }
+
+    /// A node has lied about its ID, and is treated as one that never answered.
+    pub(super) fn shun(&mut self, addr: SocketAddr, now: Instant) {
+        self.pending.retain(|query| query.to != addr);
+        self.remember(addr, Contact::new(None, Some(1), now));
+    }
+
+    /// A node may be asked again at once, since the line may have lost its queries.
+    pub(super) fn pardon(&mut self, addr: SocketAddr) {
+        if let Some(contact) = self.known.get_mut(&addr) {
+            contact.misses = contact.id.and(contact.misses).map(|misses| misses.min(1));
+        }
+    }
+
+    /// The misses so far were this machine's fault: it was offline.
+    pub(super) fn forgive(&mut self) {
+        self.known.retain(|_, contact| contact.id.is_some());
+        for contact in self.known.values_mut() {
+            contact.misses = contact.misses.map(|misses| misses.min(1));
+        }
+    }
+
+    /// No answer is expected any more.
+    pub(super) fn stop(&mut self) {
+        self.pending.clear();
+    }
+
+    fn is_pausing(&self, addr: SocketAddr, contact: &Contact, now: Instant) -> bool {
+        let doubled =
+            |first, times: u8| Backoff { first, most: limits::MAINLINE_PAUSE_MOST }.nth(times.into());
+        let pause = match (contact.misses.unwrap_or(0), contact.id, self.hosts.contains(&addr)) {
+            (limits::MAINLINE_TRIES.., _, true) => limits::MAINLINE_HOST_PAUSE,
+            (misses @ 1.., None, false) => doubled(limits::MAINLINE_DEAD, misses - 1),
+            (misses @ 2.., Some(_), false) => doubled(limits::MAINLINE_PAUSE, misses - 2),
+            _ => return false,
+        };
+        now < contact.at + pause
+    }
+
+    /// The buckets of the IP address and of all after one more query.
+    fn take_tokens(&self, to: SocketAddr, now: Instant) -> Option<(Bucket, Bucket)> {
+        let of_one = self.buckets.get(&Prefix::of(to.ip(), 128)).copied();
+        TO_ONE.take(of_one, now).zip(TO_ALL.take(self.bucket, now))
+    }
+
+    /// Dead nodes displace only dead ones, so that made-up nodes cannot empty the table.
+    fn remember(&mut self, addr: SocketAddr, contact: Contact) {
+        self.known.remove(&addr);
+        let alike = || self.known.iter().filter(|(_, other)| other.id.is_some() == contact.id.is_some());
+        let worst =
+            alike().min_by_key(|(_, other)| (other.misses == Some(0), other.at)).map(|(addr, _)| *addr);
+        if let Some(worst) = worst.filter(|_| alike().count() >= limits::MAINLINE_CONTACTS) {
+            self.known.remove(&worst);
+        }
+        self.known.insert(addr, contact);
+    }
+}

@@ -1,0 +1,132 @@
+//! The queries that the client sends, and the answers that it reads (BEP 5).
+
+use std::net::SocketAddr;
+
+use super::{
+    bencode::{self, Value, put_seq, put_string},
+    item::{Item, Slot},
+    limits,
+    node_id::Id,
+};
+use crate::{ip_from_bytes, limits::MAINLINE_ANSWER_BYTES};
+
+/// Tells the answers to queries apart, and cannot be guessed.
+pub(super) type Transaction = [u8; 4];
+
+pub(super) enum Query<'a> {
+    /// For nodes that know no BEP 44, as some hosts, and for the nodes around another ID than the target.
+    FindNode(Id),
+    /// A value is wanted only if it is newer than this.
+    Get(Option<i64>),
+    Put {
+        slot: &'a Slot,
+        item: Item<'a>,
+        token: &'a [u8],
+    },
+}
+
+/// A response or an error. Nothing in it is verified.
+pub(super) struct Answer<'a> {
+    pub(super) transaction: Transaction,
+    /// Of the node that answers. `None`: it answers with an error.
+    pub(super) id: Option<Id>,
+    /// Where the query came from, BEP 42.
+    pub(super) seen: Option<SocketAddr>,
+    pub(super) token: Option<&'a [u8]>,
+    /// Of the value that the node has, also if it does not send it.
+    pub(super) seq: Option<i64>,
+    pub(super) item: Option<Item<'a>>,
+    /// The closest nodes that it knows, up to [`limits::MAINLINE_CLOSEST`] of each IP family.
+    pub(super) nodes: Vec<(Id, SocketAddr)>,
+}
+
+impl Query<'_> {
+    /// The keys are in order, as bencoding requires.
+    pub(super) fn encode(&self, own: &Id, target: &Id, transaction: Transaction) -> Vec<u8> {
+        let mut out = Vec::new();
+        put_string(&mut out, "d1:ad2:id", own);
+        let method: &[u8] = match self {
+            Query::FindNode(around) => {
+                put_string(&mut out, "6:target", around);
+                // BEP 32: a host that is reached by one IP family may know nodes of the other.
+                out.extend_from_slice(b"4:wantl2:n42:n6e");
+                b"find_node"
+            }
+            Query::Get(seq) => {
+                if let Some(seq) = seq {
+                    put_seq(&mut out, *seq);
+                }
+                put_string(&mut out, "6:target", target);
+                b"get"
+            }
+            Query::Put { slot, item, token } => {
+                put_string(&mut out, "1:k", &slot.key);
+                slot.put_version(&mut out, item.seq);
+                put_string(&mut out, "3:sig", item.signature);
+                // BEP 44 has no target here, but the crate `mainline` requires one.
+                put_string(&mut out, "6:target", target);
+                put_string(&mut out, "5:token", token);
+                out.extend_from_slice(b"1:v");
+                out.extend_from_slice(item.value);
+                b"put"
+            }
+        };
+        put_string(&mut out, "e1:q", method);
+        // BEP 43: this node answers no queries.
+        put_string(&mut out, "2:roi1e1:t", &transaction);
+        out.extend_from_slice(b"1:y1:qe");
+        out
+    }
+}
+
+impl<'a> Answer<'a> {
+    /// `None`: it is malformed, oversized, or a query.
+    pub(super) fn parse(bytes: &'a [u8]) -> Option<Self> {
+        let (message, []) = bencode::split(bytes)? else { return None };
+        let (body, id) = match message.get("y").string()? {
+            b"r" => {
+                let body = message.get("r");
+                (body, Some(body.get("id").string()?.try_into().ok()?))
+            }
+            b"e" => (Value::default(), None),
+            _ => return None,
+        };
+        let seq = body.get("seq").number();
+        let value = body.get("v").0;
+        let token = body.get("token").string();
+        if bytes.len() > MAINLINE_ANSWER_BYTES
+            || value.len() > limits::MAINLINE_VALUE_BYTES
+            || token.is_some_and(|token| token.len() > limits::MAINLINE_TOKEN_BYTES)
+        {
+            return None;
+        }
+        let item = match value {
+            [] => None,
+            _ => Some(Item { seq: seq?, value, signature: body.get("sig").string()? }),
+        };
+        let mut nodes = Vec::new();
+        for (key, each) in [("nodes", 26), ("nodes6", 38)] {
+            for node in
+                body.get(key).string().unwrap_or_default().chunks_exact(each).take(limits::MAINLINE_CLOSEST)
+            {
+                let (id, addr) = node.split_first_chunk()?;
+                nodes.push((*id, address(addr)?));
+            }
+        }
+        let transaction = message.get("t").string()?.try_into().ok()?;
+        Some(Answer {
+            transaction,
+            id,
+            seen: message.get("ip").string().and_then(address),
+            token,
+            seq,
+            item,
+            nodes,
+        })
+    }
+}
+
+fn address(bytes: &[u8]) -> Option<SocketAddr> {
+    let (ip, port) = bytes.split_last_chunk()?;
+    Some(SocketAddr::new(ip_from_bytes(ip)?, u16::from_be_bytes(*port)))
+}

@@ -1,0 +1,75 @@
+//! The IDs of nodes and slots, and how an ID is bound to an IP address (BEP 42).
+
+use std::net::IpAddr;
+
+use sha1::{Digest, Sha1};
+
+use crate::scope;
+
+pub(super) type Id = [u8; 20];
+
+pub(super) fn hash(first: &[u8], second: &[u8]) -> Id {
+    Sha1::new().chain_update(first).chain_update(second).finalize().into()
+}
+
+/// As a number with the most significant byte first.
+pub(super) fn distance(mut one: Id, other: &Id) -> Id {
+    one.iter_mut().zip(other).for_each(|(byte, other)| *byte ^= other);
+    one
+}
+
+/// The length of the prefix that two IDs at this distance have in common, up to 32 bits.
+pub(super) fn shared_bits(&[a, b, c, d, ..]: &Id) -> u32 {
+    u32::from_be_bytes([a, b, c, d]).leading_zeros()
+}
+
+/// The ID with the mark of a warren node: four bytes that follow from those before them, which BEP 42 leaves free.
+///
+/// libtorrent names a client that has put a value to others, although it is read-only. So one home would send a query to
+/// the other, and a plain Linux gateway gives its port away to a packet that arrives before the punch.
+pub(super) fn marked(mut id: Id) -> Id {
+    let mark = hash(&id[3..15], b"warren");
+    id[15..19].copy_from_slice(&mark[..4]);
+    id
+}
+
+/// The ID with the first 21 bits that a node at this address has to have. Any ID fits a local address.
+pub(super) fn bound_to(ip: IpAddr, mut id: Id) -> Id {
+    if !scope::is_public(ip) {
+        return id;
+    }
+    let (mut masked, len) = match ip {
+        IpAddr::V4(ip) => (u64::from(ip.to_bits() & 0x030f_3fff) << 32, 4),
+        IpAddr::V6(ip) => ((ip.to_bits() >> 64) as u64 & 0x0103_070f_1f3f_7fff, 8),
+    };
+    masked |= u64::from(id[19]) << 61;
+    let [first, second, third, _] = crc32c(&masked.to_be_bytes()[..len]).to_be_bytes();
+    (id[0], id[1], id[2]) = (first, second, third & 0xf8 | id[2] & 7);
+    id
+}
+
+fn crc32c(bytes: &[u8]) -> u32 {
+    static CRC: crc::Crc<u32> = crc::Crc::<u32>::new(&crc::CRC_32_ISCSI);
+    CRC.checksum(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ids_are_bound_as_in_the_examples_of_bep_42() {
+        for (ip, last, first) in [
+            ([124, 31, 75, 21], 1, [0x5f, 0xbf, 0xb8]),
+            ([21, 75, 31, 124], 86, [0x5a, 0x3c, 0xe8]),
+            ([65, 23, 51, 170], 22, [0xa5, 0xd4, 0x30]),
+            ([84, 124, 73, 14], 65, [0x1b, 0x03, 0x20]),
+            ([43, 213, 53, 83], 90, [0xe5, 0x6f, 0x68]),
+            ([192, 168, 1, 1], 90, [0, 0, 0]),
+        ] {
+            let mut id = [0; 20];
+            id[19] = last;
+            assert_eq!(bound_to(ip.into(), id)[..3], first, "{ip:?}");
+        }
+    }
+}

@@ -1,0 +1,513 @@
+//! One slot: the nodes that are closest to it, and the get or put that is under way. Pure.
+//!
+//! A get is a [`Stage::Lookup`] or a [`Stage::Poll`]. A put is a lookup, [`Stage::Store`] and [`Stage::ReadBack`]. No stage
+//! waits for late nodes if enough others have answered.
+
+mod lookup;
+
+use std::{collections::VecDeque, net::SocketAddr, time::Instant};
+
+use libp2p::identity::Keypair;
+use warren_base::{backoff::Backoff, logs};
+
+use super::{
+    Event, Outcome, Slot, Urgency,
+    bencode::{self, Value},
+    contacts::{Contacts, Prospect, Send},
+    item::Item,
+    krpc::{Answer, Query, Transaction},
+    limits,
+    node_id::{self, Id},
+};
+
+/// Between lookups that do not come near their slot.
+const FAR: Backoff = Backoff { first: limits::MAINLINE_FAR_MEMORY, most: limits::MAINLINE_MEMORY };
+
+/// The distance of a host until it has told its ID.
+const FARTHEST: Id = [0xff; 20];
+
+pub(super) struct Search {
+    slot: Slot,
+    pub(super) target: Id,
+    pub(super) stage: Stage,
+    pub(super) urgency: Urgency,
+    /// When the stage began.
+    began: Instant,
+    /// Of both IP families, the closest first.
+    near: Vec<Near>,
+    /// When a lookup ended last. `None`: the next get needs one.
+    looked_up: Option<Instant>,
+    /// The latest lookups in a row that got answers, but did not come near the slot.
+    far_lookups: u8,
+    /// Holders that have died since the lookup.
+    losses: u8,
+    /// The greatest `seq` that was reported or put.
+    seq: Option<i64>,
+    /// The greatest verified `seq` since the latest lookup began.
+    found: Option<i64>,
+    put: Option<Box<Put>>,
+    /// Lookups for this get or put.
+    tries: u8,
+    /// The queries of [`Self::widen`] in this lookup.
+    wider: Option<Vec<Transaction>>,
+    /// Sent in this stage.
+    queries: u8,
+    /// Nodes that have answered as this stage wants.
+    answers: u8,
+    /// The turn of the next holder in the rotation of polls.
+    turn: usize,
+    /// The poll follows one without an answer.
+    is_repeated: bool,
+    /// Turns since a node last had the value of `seq`.
+    polls_without: usize,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Stage {
+    Idle,
+    /// Waits for its turn to look up.
+    Queued,
+    Lookup,
+    Poll,
+    Store,
+    /// libtorrent acknowledges a put with the `seq` that it has, and keeps the other writer's value.
+    ReadBack,
+}
+
+struct Put {
+    signer: Keypair,
+    /// Bencoded.
+    value: Vec<u8>,
+    /// This and the rest are of the latest try to store it.
+    seq: i64,
+    signature: Vec<u8>,
+    stored: u8,
+    is_refused: bool,
+    /// Another writer's value is where this one should be.
+    is_beaten: bool,
+}
+
+struct Near {
+    distance: Id,
+    addr: SocketAddr,
+    state: State,
+    /// It has one if it knows BEP 44: then it is a *holder*.
+    token: Option<Vec<u8>>,
+    /// It is asked for nodes only: it is a host, or has refused a get.
+    is_guide: bool,
+    /// Its ID fits its address, BEP 42.
+    is_bound: bool,
+    /// It has answered since the latest lookup began.
+    is_alive: bool,
+    /// It got a second query in that lookup, for nodes only.
+    is_probed: bool,
+    /// Its answer named a node further from the slot than itself, so it knows few closer ones.
+    is_neighbour: bool,
+    /// It was sent the value during the lookup.
+    has_value: bool,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum State {
+    /// The stage asks it, if it is close enough.
+    Due,
+    Asked(Transaction),
+    /// The stage wants no more of it.
+    Done,
+}
+
+impl Search {
+    pub(super) fn new(slot: Slot, now: Instant) -> Self {
+        Search {
+            target: slot.target(),
+            slot,
+            stage: Stage::Idle,
+            urgency: Urgency::Now,
+            began: now,
+            near: Vec::new(),
+            looked_up: None,
+            far_lookups: 0,
+            losses: 0,
+            seq: None,
+            found: None,
+            put: None,
+            tries: 0,
+            wider: None,
+            queries: 0,
+            answers: 0,
+            turn: 0,
+            is_repeated: false,
+            polls_without: 0,
+        }
+    }
+
+    /// Begins a get at an idle search. `turns`: how many holders of an IP family a poll asks.
+    pub(super) fn get(&mut self, turns: usize, now: Instant) {
+        self.near.retain(|near| near.token.is_some() || near.state != State::Done);
+        let memory = match self.holders() >= limits::MAINLINE_ENOUGH && self.losses < limits::MAINLINE_LOSSES
+        {
+            _ if self.far_lookups > 0 => FAR.nth(self.far_lookups.into()),
+            true => limits::MAINLINE_MEMORY,
+            false => limits::MAINLINE_SHORT_MEMORY,
+        };
+        // A value that has expired may be followed by one with a lower `seq`, which a poll would not get.
+        let is_gone = self.seq.is_some() && self.polls_without > 2 * limits::MAINLINE_POLL_TURNS;
+        if is_gone || self.looked_up.is_none_or(|at| now >= at + memory) {
+            self.stage = Stage::Queued;
+            return;
+        }
+        self.is_repeated = false;
+        self.poll(turns, now);
+    }
+
+    /// Even turns go to the two closest holders, and odd ones to the next. A single odd turn spares IPv6.
+    fn poll(&mut self, turns: usize, now: Instant) {
+        let first = self.turn;
+        self.turn = first.wrapping_add(turns);
+        self.polls_without = self.polls_without.saturating_add(turns);
+        self.begin(Stage::Poll, now, &|rank, count, is_ipv6| {
+            let next = count.saturating_sub(2).clamp(1, limits::MAINLINE_POLL_TURNS);
+            (0..turns).map(|n| first.wrapping_add(n)).any(|turn| match turn % 2 {
+                _ if count <= 2 => true,
+                0 => rank == turn / 2 % 2,
+                _ => rank == 2 + turn / 2 % next && (turns > 1 || !is_ipv6),
+            })
+        });
+    }
+
+    pub(super) fn put(&mut self, signer: &Keypair, bytes: &[u8]) {
+        let mut value = Vec::new();
+        bencode::put_string(&mut value, "", bytes);
+        let signer = signer.clone();
+        let signature = Vec::new();
+        let put = Put { signer, value, seq: 0, signature, stored: 0, is_refused: false, is_beaten: false };
+        // The value that this one replaces may have been sent already.
+        self.seq = self.seq.max(self.put.as_ref().map(|put| put.seq).filter(|seq| *seq > 0));
+        self.put = Some(Box::new(put));
+        self.tries = 0;
+        if self.stage != Stage::Lookup {
+            self.stage = Stage::Queued;
+        }
+    }
+
+    /// Takes the value of an answer. `false`: it is forged.
+    pub(super) fn on_item(&mut self, item: Item<'_>, events: &mut VecDeque<Event>) -> bool {
+        let put = self.put.as_mut().filter(|put| self.stage == Stage::ReadBack && put.value != item.value);
+        // A greater `seq` that nobody has held against this put is that of a later writer.
+        let beaten = put.filter(|put| item.seq == put.seq || (item.seq > put.seq && put.is_refused));
+        if beaten.is_none() && Some(item.seq) <= self.found {
+            return true;
+        }
+        if !self.slot.verifies(item) {
+            return false;
+        }
+        let is_rival = beaten.is_some_and(|put| !std::mem::replace(&mut put.is_beaten, true));
+        if (Some(item.seq) > self.seq || (is_rival && Some(item.seq) == self.seq))
+            && let Some(value) = Value(item.value).string()
+        {
+            events.push_back(Event::Value(self.slot.clone(), value.to_vec()));
+        }
+        self.found = self.found.max(Some(item.seq));
+        self.seq = self.seq.max(self.found);
+        true
+    }
+
+    /// Notes what an answer says about its sender.
+    pub(super) fn on_answer(&mut self, from: SocketAddr, answer: &Answer<'_>, contacts: &Contacts) {
+        let asked = State::Asked(answer.transaction);
+        let Some(at) = self.near.iter().position(|near| near.state == asked) else {
+            return self.on_sign_of_life(from, answer);
+        };
+        let mut near = self.near.remove(at);
+        near.state = State::Done;
+        near.is_alive = true;
+        // A host may name nodes at random.
+        near.is_neighbour |= near.names_further(answer, &self.target) && !contacts.hosts.contains(&from);
+        if answer.seq >= self.seq {
+            self.polls_without = 0;
+        }
+        let is_put = self.put.is_some();
+        match (&mut self.put, answer.id) {
+            (Some(put), id) if self.stage == Stage::Store && near.token.is_some() => {
+                put.is_refused |= id.is_none();
+                self.answers += u8::from(id.is_some());
+            }
+            // The host may know BEP 44, too.
+            (_, Some(_)) if near.distance == FARTHEST => (near.state, near.is_guide) = (State::Due, false),
+            (_, None) if !near.is_guide && near.token.is_none() => {
+                (near.state, near.is_guide) = (State::Due, true)
+            }
+            // The refusal of a put from the stage before, or the acknowledgement, says nothing about the token.
+            _ if answer.token.is_none() && near.token.is_some() && is_put => {}
+            _ => {
+                // One machine is one holder, however many ports and IDs it has.
+                let machine = contacts.machine(near.addr.ip());
+                let is_twin =
+                    self.near.iter().any(|other| other.token.is_some() && machine.contains(other.addr.ip()));
+                let is_holder = !near.is_guide && (!is_twin || near.addr.ip().is_loopback());
+                near.token = answer.token.filter(|_| is_holder).map(<[u8]>::to_vec);
+                match self.stage {
+                    // It was late for the lookup, and is in time for the value.
+                    Stage::Store if near.token.is_some() => near.state = State::Due,
+                    _ => self.answers = self.answers.saturating_add(near.token.is_some().into()),
+                }
+            }
+        }
+        self.insert(near, answer.id);
+    }
+
+    /// Sends the queries that are due. Returns whether the stage has ended. `is_open`: more nodes may be added.
+    pub(super) fn step(
+        &mut self,
+        contacts: &mut Contacts,
+        is_open: bool,
+        now: Instant,
+        send: Send<'_>,
+    ) -> bool {
+        self.give_up(contacts, now);
+        if matches!(self.stage, Stage::Idle | Stage::Queued) {
+            return false;
+        }
+        let is_lookup = self.stage == Stage::Lookup;
+        let prospect = |near: &Near, contacts: &Contacts| match near.state {
+            State::Due => contacts.prospect(near.addr, now),
+            State::Asked(query) => contacts.prospect_of(query, now),
+            State::Done => Prospect::None,
+        };
+        // Nodes that cannot be asked make room for others.
+        self.near.retain(|near| near.state != State::Due || prospect(near, contacts) != Prospect::None);
+        let mut is_waiting = false;
+        for is_ipv6 in [false, true] {
+            let closest = self.closest(is_ipv6, &|near| match prospect(near, contacts) {
+                Prospect::Ready | Prospect::Soon => is_lookup || near.token.is_some(),
+                Prospect::Late => !is_lookup && near.token.is_some(),
+                Prospect::None => near.token.is_some(),
+            });
+            let is_asked = |at: &&usize| matches!(self.near[**at].state, State::Asked(_));
+            let mut asked = closest.iter().filter(is_asked).count();
+            for (rank, at) in closest.into_iter().enumerate() {
+                let near = &self.near[at];
+                // Hosts serve everybody, so they are the last resort.
+                if near.distance == FARTHEST && rank >= limits::MAINLINE_ENOUGH {
+                    break;
+                }
+                let expected = prospect(near, contacts);
+                is_waiting |= matches!(expected, Prospect::Ready | Prospect::Soon);
+                if expected == Prospect::Ready && (near.token.is_some() || asked < limits::MAINLINE_PARALLEL)
+                {
+                    asked += 1;
+                    self.ask(at, contacts, now, send);
+                }
+            }
+        }
+        if is_lookup {
+            self.probe(contacts, now, send);
+        }
+        let is_far = is_lookup && !self.is_near();
+        if is_lookup && !is_waiting && self.wider.is_none() && (is_far || self.answers < limits::MAINLINE_FEW)
+        {
+            self.widen(contacts, now, send);
+        }
+        let is_soon = |query: &Transaction| contacts.prospect_of(*query, now) == Prospect::Soon;
+        is_waiting |= is_lookup && self.wider.iter().flatten().any(is_soon);
+        let enough = if is_lookup { limits::MAINLINE_ENOUGH } else { 1 };
+        let may_come = |near: &Near| prospect(near, contacts) == Prospect::Late;
+        // A poll without an answer is followed by another and then by a lookup, which take late values too.
+        let is_patient = is_far || self.stage != Stage::Poll && usize::from(self.answers) < enough;
+        is_waiting |= is_patient && ((is_lookup && is_open) || self.near.iter().any(may_come));
+        let has_ended = !is_waiting
+            || self.queries >= limits::MAINLINE_LOOKUP_QUERIES
+            || now >= self.began + limits::MAINLINE_STAGE;
+        if is_lookup && has_ended {
+            self.judge(is_far, contacts);
+        } else if is_lookup && self.urgency == Urgency::Now && self.looked_up.is_none() {
+            self.store_early(contacts, now, send);
+        }
+        has_ended
+    }
+
+    /// Ends the wait for lost queries and dead nodes. A holder outlasts one lost poll, or polls would drift from the slot.
+    fn give_up(&mut self, contacts: &Contacts, now: Instant) {
+        for near in &mut self.near {
+            let is_over = match near.state {
+                State::Asked(query) => contacts.prospect_of(query, now) == Prospect::None,
+                State::Due => contacts.is_dead(near.addr, now),
+                State::Done => false,
+            };
+            if is_over {
+                near.state = State::Done;
+                if self.stage == Stage::Lookup || contacts.is_dead(near.addr, now) {
+                    self.losses = self.losses.saturating_add(near.token.take().is_some().into());
+                }
+            }
+        }
+    }
+
+    /// Follows a stage that has ended with the next one.
+    pub(super) fn advance(&mut self, events: &mut VecDeque<Event>, now: Instant) {
+        let may_retry = self.tries < limits::MAINLINE_TRIES;
+        // A slot that stays out of reach gets one lookup at a time.
+        let is_far = (1..limits::MAINLINE_TRIES).contains(&self.far_lookups);
+        if self.stage == Stage::Poll && self.answers == 0 && !std::mem::replace(&mut self.is_repeated, true) {
+            return self.poll(2, now);
+        }
+        if self.stage == Stage::Lookup {
+            self.near.retain(|near| near.state != State::Due);
+            self.looked_up = (self.answers > 0).then_some(now);
+            self.polls_without = 0;
+            self.losses = 0;
+            // The value has expired, and the next writer begins anew.
+            if self.put.is_none() && self.answers > 0 && !is_far && self.found < self.seq {
+                self.seq = None;
+                self.found = None;
+            }
+        }
+        let nodes = match (self.stage, &mut self.put) {
+            (Stage::Lookup | Stage::Poll | Stage::Store, _) if self.answers == 0 => 0,
+            (Stage::Lookup, Some(put)) => {
+                if !put.sign(&self.slot, self.seq) {
+                    return self.end(0, events);
+                }
+                self.seq = Some(put.seq);
+                put.is_refused = false;
+                put.is_beaten = false;
+                return self.begin(Stage::Store, now, &|_, _, _| true);
+            }
+            (Stage::Store, Some(put)) => {
+                put.stored = self.answers;
+                self.found = self.found.max(Some(put.seq));
+                // Each writer asks the same nodes, so that one of two sees the other.
+                return self.begin(Stage::ReadBack, now, &|rank, _, _| rank < 2);
+            }
+            (Stage::ReadBack, Some(put)) if put.is_beaten => 0,
+            (Stage::ReadBack, Some(put)) => put.stored,
+            _ => self.answers,
+        };
+        if (nodes == 0 || is_far) && may_retry {
+            self.stage = Stage::Queued;
+        } else {
+            self.end(nodes, events);
+        }
+    }
+
+    fn end(&mut self, nodes: u8, events: &mut VecDeque<Event>) {
+        if self.put.is_some() {
+            logs::debug!(
+                "{nodes} nodes of the mainline DHT have stored a value, after {} lookups",
+                self.tries
+            );
+        }
+        let is_near = self.far_lookups == 0;
+        events.push_back(Event::Done(Outcome { key: self.slot.key, nodes, is_near }));
+        self.stage = Stage::Idle;
+        self.put = None;
+        self.tries = 0;
+    }
+
+    /// Begins a stage. It asks the closest holders of each IP family that `is_due` picks by their rank, their number and
+    /// whether the family is IPv6.
+    fn begin(&mut self, stage: Stage, now: Instant, is_due: &dyn Fn(usize, usize, bool) -> bool) {
+        self.stage = stage;
+        self.began = now;
+        self.queries = 0;
+        self.answers = 0;
+        // A holder that was late for a lookup may be dead, or have another token by now.
+        for near in &mut self.near {
+            match near.state {
+                State::Asked(_) if stage == Stage::Store => near.token = None,
+                State::Asked(_) => {}
+                _ => near.state = State::Done,
+            }
+        }
+        for is_ipv6 in [false, true] {
+            let holders = self.closest(is_ipv6, &|near| near.token.is_some());
+            for (rank, at) in holders.iter().enumerate() {
+                if is_due(rank, holders.len(), is_ipv6) {
+                    self.near[*at].state = State::Due;
+                }
+            }
+        }
+    }
+
+    fn ask(&mut self, at: usize, contacts: &mut Contacts, now: Instant, send: Send<'_>) {
+        let near = &mut self.near[at];
+        let query = match (self.stage, &self.put, &near.token) {
+            _ if near.is_guide => Query::FindNode(self.target),
+            (Stage::Store, Some(put), Some(token)) => put.query(&self.slot, token),
+            (Stage::ReadBack, Some(put), _) => Query::Get(Some(put.seq - 1)),
+            (Stage::Poll, ..) => Query::Get(self.seq),
+            // Only a signature shows that the value is still there, so a lookup wants it once.
+            _ => Query::Get(self.found),
+        };
+        match contacts.ask(near.addr, &query, self.target, now, send) {
+            Some(transaction) => (near.state, self.queries) = (State::Asked(transaction), self.queries + 1),
+            None => (near.state, near.token) = (State::Done, None),
+        }
+    }
+
+    /// The places of the closest nodes of an IP family that are `wanted`.
+    ///
+    /// Anybody can choose IDs beside a slot, but not IDs that fit their addresses. Many honest nodes have no such ID
+    /// either, so those without may have half of the places.
+    fn closest(&self, is_ipv6: bool, wanted: &dyn Fn(&Near) -> bool) -> Vec<usize> {
+        let mut places = Vec::new();
+        let mut bound = 0;
+        let mut others = 0;
+        for (at, near) in self.near.iter().enumerate() {
+            if near.addr.is_ipv6() == is_ipv6 && wanted(near) {
+                places.push(at);
+                bound += usize::from(near.is_bound);
+            }
+        }
+        places.retain(|at| {
+            let is_bound = self.near[*at].is_bound;
+            others += usize::from(!is_bound);
+            is_bound || others <= limits::MAINLINE_ENOUGH || bound < limits::MAINLINE_ENOUGH
+        });
+        places.truncate(limits::MAINLINE_CLOSEST);
+        places
+    }
+
+    fn holders(&self) -> usize {
+        self.near.iter().filter(|near| near.token.is_some()).count()
+    }
+
+    /// `id`: the latest word on it.
+    fn insert(&mut self, mut near: Near, id: Option<Id>) {
+        if let Some(id) = id {
+            near.distance = node_id::distance(id, &self.target);
+            near.is_bound = node_id::bound_to(near.addr.ip(), id) == id;
+        }
+        let at = self.near.partition_point(|other| other.distance <= near.distance);
+        self.near.insert(at, near);
+    }
+}
+
+impl Near {
+    fn names_further(&self, answer: &Answer<'_>, target: &Id) -> bool {
+        answer.nodes.iter().any(|(id, _)| node_id::distance(*id, target) > self.distance)
+    }
+}
+
+impl Put {
+    /// Signs the value as the one that follows `latest`. `false`: none can follow, or the value is too long.
+    fn sign(&mut self, slot: &Slot, latest: Option<i64>) -> bool {
+        // A value that is only taken closer to its slot is no news to those who have read it.
+        if self.stored > 0 && latest == Some(self.seq) && !(self.is_beaten || self.is_refused) {
+            return true;
+        }
+        let Some(seq) = latest.unwrap_or(0).checked_add(1) else { return false };
+        if std::mem::replace(&mut self.seq, seq) != seq || self.signature.is_empty() {
+            self.signature = self.signer.sign(&slot.signed_bytes(seq, &self.value)).unwrap_or_default();
+        }
+        self.value.len() <= limits::MAINLINE_VALUE_BYTES
+    }
+
+    fn query<'a>(&'a self, slot: &'a Slot, token: &'a [u8]) -> Query<'a> {
+        Query::Put {
+            slot,
+            item: Item { seq: self.seq, value: &self.value, signature: &self.signature },
+            token,
+        }
+    }
+}

@@ -1,0 +1,180 @@
+//! The walk towards a slot: which nodes it believes, what it does about silent ones, and whether it came near. Pure.
+
+use std::{net::SocketAddr, time::Instant};
+
+use super::{FARTHEST, Near, Search, Stage, State};
+use crate::discovery::mainline::{
+    contacts::{Contacts, Prospect, Send},
+    krpc::{Answer, Query},
+    limits,
+    node_id::{self, Id},
+};
+
+impl Search {
+    /// Begins a lookup at the holders so far, the closest known nodes and the hosts.
+    pub(in super::super) fn look_up(&mut self, contacts: &Contacts, now: Instant) {
+        // A late answer has to be compared with the ID under which its node was named.
+        self.near.retain(|near| near.token.is_some() || matches!(near.state, State::Asked(_)));
+        self.begin(Stage::Lookup, now, &|_, _, _| true);
+        self.near.retain(|near| near.state != State::Done);
+        self.near
+            .iter_mut()
+            .for_each(|near| (near.is_alive, near.is_probed, near.has_value) = (false, false, false));
+        self.found = None;
+        self.wider = None;
+        self.tries = self.tries + 1;
+        contacts.for_each_seed(now, &mut |id, addr| {
+            if !contacts.hosts.contains(&addr) {
+                self.add(Some(id), addr, limits::MAINLINE_SEEDS);
+            }
+        });
+        for host in &contacts.hosts {
+            self.add(None, *host, usize::MAX);
+        }
+    }
+
+    /// Adds a node to a lookup, which keeps the `most` closest that it has yet to ask. A host has no `id`.
+    pub(in super::super) fn add(&mut self, id: Option<Id>, addr: SocketAddr, most: usize) {
+        let is_chosen = id.is_some_and(|id| self.shared_bits(id) >= limits::MAINLINE_CHOSEN_BITS);
+        if self.stage != Stage::Lookup || is_chosen || self.near.iter().any(|near| near.addr == addr) {
+            return;
+        }
+        let state = State::Due;
+        let is_guide = id.is_none();
+        let near = Near {
+            distance: FARTHEST,
+            addr,
+            state,
+            token: None,
+            is_guide,
+            is_bound: false,
+            is_alive: false,
+            is_probed: false,
+            is_neighbour: false,
+            has_value: false,
+        };
+        self.insert(near, id);
+        let mut count = 0;
+        self.near.retain(|near| {
+            let is_new = near.state == State::Due && near.token.is_none() && !near.is_guide;
+            let is_counted = is_new && near.addr.is_ipv6() == addr.is_ipv6();
+            count += usize::from(is_counted);
+            !is_counted || count <= most
+        });
+    }
+
+    /// Drops a node if it answers as a crawler does: under an ID beside whichever slot is asked for, and not the one under
+    /// which it was named. Returns whether it did. A crawler keeps no value, and names only its like.
+    pub(in super::super) fn drop_crawler(&mut self, from: SocketAddr, id: Id) -> bool {
+        let distance = node_id::distance(id, &self.target);
+        let has_moved = |near: &Near| near.addr == from && ![distance, FARTHEST].contains(&near.distance);
+        let at = self
+            .near
+            .iter()
+            .position(has_moved)
+            .filter(|_| self.shared_bits(id) >= limits::MAINLINE_CHANGED_BITS);
+        at.map(|at| self.near.remove(at)).is_some()
+    }
+
+    /// Asks the closest nodes whose answers are late for nodes only. Some ignore a get, and yet lead further.
+    pub(super) fn probe(&mut self, contacts: &mut Contacts, now: Instant, send: Send<'_>) {
+        let mut alive = [0; 2];
+        for near in &mut self.near {
+            let closer = &mut alive[usize::from(near.addr.is_ipv6())];
+            *closer += usize::from(near.is_alive);
+            if *closer < limits::MAINLINE_WITNESSES
+                && !(near.is_alive || near.is_probed || near.is_guide)
+                && matches!(near.state, State::Asked(query) if contacts.prospect_of(query, now) == Prospect::Late)
+                && contacts.may_repeat(near.addr, now)
+            {
+                near.is_probed =
+                    contacts.ask(near.addr, &Query::FindNode(self.target), self.target, now, send).is_some();
+            }
+        }
+    }
+
+    /// A node has answered another query than the one that this search waits for. Its get may just have been lost.
+    pub(super) fn on_sign_of_life(&mut self, from: SocketAddr, answer: &Answer<'_>) {
+        if let Some(near) = self.near.iter_mut().find(|near| near.addr == from)
+            && !std::mem::replace(&mut near.is_alive, true)
+            && near.is_probed
+            && self.stage == Stage::Lookup
+        {
+            (near.state, near.is_neighbour) = (State::Due, near.names_further(answer, &self.target));
+        }
+    }
+
+    /// Each node names the same closest nodes, which may be dead. The next closest are around IDs that differ from the target
+    /// in one bit, at the end of the prefix that the closest nodes share with it.
+    pub(super) fn widen(&mut self, contacts: &mut Contacts, now: Instant, send: Send<'_>) {
+        let Some(edge) = self.near.iter().take(limits::MAINLINE_ENOUGH).next_back() else { return };
+        let mut bit = (node_id::shared_bits(&edge.distance) as usize).max(limits::MAINLINE_WIDER - 1);
+        for near in self.near.iter().cycle().take(self.near.len() * limits::MAINLINE_WIDER) {
+            if contacts.is_good(near.addr) && contacts.prospect(near.addr, now) == Prospect::Ready {
+                let mut around = self.target;
+                around[bit / 8] ^= 0x80 >> (bit % 8);
+                let wider = self.wider.get_or_insert_default();
+                wider.extend(contacts.ask(near.addr, &Query::FindNode(around), self.target, now, send));
+                if wider.len() == limits::MAINLINE_WIDER {
+                    return;
+                }
+                bit = bit.saturating_sub(1);
+            }
+        }
+    }
+
+    /// Sends the value to the closest holders as they are found, since the last seconds of a lookup pass in waiting for dead
+    /// nodes. [`Stage::Store`] sends it again, with a greater `seq` if one has turned up.
+    pub(super) fn store_early(&mut self, contacts: &mut Contacts, now: Instant, send: Send<'_>) {
+        let Some(put) = &mut self.put else { return };
+        for near in self.near.iter_mut().filter(|near| near.token.is_some()).take(limits::MAINLINE_ENOUGH) {
+            if let Some(token) = &near.token
+                && near.is_alive
+                && near.is_neighbour
+                && !std::mem::replace(&mut near.has_value, true)
+                && put.sign(&self.slot, self.seq)
+            {
+                contacts.ask(near.addr, &put.query(&self.slot, token), self.target, now, send);
+            }
+        }
+    }
+
+    /// Whether the lookup has come near the slot, in each IP family that answers.
+    ///
+    /// The number of answers says nothing, since the nodes along the way answer too. But a node that is far from the slot
+    /// names only closer ones, whatever the size of the DHT. So a lookup is near if one of the eight closest nodes that it
+    /// has heard of names a further one, and its closest holders are not much further away than those.
+    pub(super) fn is_near(&self) -> bool {
+        [false, true].into_iter().all(|is_ipv6| {
+            let mut named = 0;
+            let mut edge = 0;
+            let mut holders = 0;
+            let mut has_arrived = false;
+            for near in self.near.iter().filter(|near| near.addr.is_ipv6() == is_ipv6) {
+                let bits = node_id::shared_bits(&near.distance);
+                named += 1;
+                if named <= limits::MAINLINE_CLOSEST {
+                    edge = bits;
+                    has_arrived = has_arrived || near.is_alive && near.is_neighbour;
+                } else if near.is_alive && (!has_arrived || bits + limits::MAINLINE_SLACK_BITS < edge) {
+                    return false;
+                }
+                holders += usize::from(near.is_alive && near.token.is_some());
+                if holders == limits::MAINLINE_WITNESSES {
+                    break;
+                }
+            }
+            true
+        })
+    }
+
+    /// Notes how a lookup has ended. If it stayed far from the slot, the next one asks the silent nodes again.
+    pub(super) fn judge(&mut self, is_far: bool, contacts: &mut Contacts) {
+        self.far_lookups = if is_far { self.far_lookups.saturating_add(1) } else { 0 };
+        self.near.iter().filter(|near| is_far && !near.is_alive).for_each(|near| contacts.pardon(near.addr));
+    }
+
+    fn shared_bits(&self, id: Id) -> u32 {
+        node_id::shared_bits(&node_id::distance(id, &self.target))
+    }
+}

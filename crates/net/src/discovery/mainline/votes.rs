@@ -1,0 +1,63 @@
+//! The external address of one IP family, by the word of the nodes that answer.
+
+use std::{net::SocketAddr, time::Instant};
+
+use super::limits;
+use crate::scope::Prefix;
+
+/// Where other machines see the QUIC socket.
+#[derive(Clone, Copy, PartialEq)]
+#[cfg_attr(test, derive(Debug))]
+pub struct Seen {
+    pub addr: SocketAddr,
+    /// `false`: each destination sees another port, and that of `addr` is one of them.
+    pub is_stable: bool,
+}
+
+#[derive(Default)]
+pub(super) struct Votes {
+    /// One for each voter, the oldest first.
+    latest: Vec<Vote>,
+    /// It stays until the votes decide otherwise.
+    pub(super) seen: Option<Seen>,
+}
+
+struct Vote {
+    voter: Prefix,
+    addr: SocketAddr,
+    at: Instant,
+}
+
+impl Votes {
+    /// Returns whether [`Self::seen`] has changed.
+    pub(super) fn add(&mut self, voter: Prefix, addr: SocketAddr, now: Instant) -> bool {
+        self.latest.retain(|vote| vote.voter != voter && now < vote.at + limits::MAINLINE_VOTE_AGE);
+        if self.latest.len() == limits::MAINLINE_VOTERS {
+            self.latest.remove(0);
+        }
+        self.latest.push(Vote { voter, addr, at: now });
+        let mut of_ip = 0;
+        let mut most = 0;
+        let mut best = addr;
+        for vote in self.latest.iter().filter(|vote| vote.addr.ip() == addr.ip()) {
+            let equal = self.latest.iter().filter(|other| other.addr == vote.addr).count();
+            of_ip += 1;
+            if equal > most {
+                most = equal;
+                best = vote.addr;
+            }
+        }
+        // Two equal ports decide nothing: the others may be lies, or from before a change.
+        if of_ip <= limits::MAINLINE_VOTERS / 2 || most == 2 {
+            return false;
+        }
+        let new = Seen { addr: best, is_stable: most > 1 };
+        let is_known =
+            |old: Seen| old == new || (!old.is_stable && !new.is_stable && old.addr.ip() == addr.ip());
+        let is_news = !self.seen.is_some_and(is_known);
+        if is_news {
+            self.seen = Some(new);
+        }
+        is_news
+    }
+}

@@ -1,0 +1,424 @@
+//! mDNS discovery as values: datagrams, addresses and times go in, datagrams and events come out. No socket, no clock,
+//! no task.
+//!
+//! On each segment a node sends a query at once, then less and less often, and answers every query, its own included.
+//! Its cost is limited twice: by the [rate limits](rate) of each source, and by the [size](known) of the peer table.
+
+mod known;
+mod rate;
+mod selection;
+mod subnet;
+#[cfg(test)]
+mod tests;
+
+use std::{
+    collections::VecDeque,
+    fmt,
+    net::{IpAddr, SocketAddr},
+    time::{Duration, Instant},
+};
+
+use libp2p::{Multiaddr, PeerId};
+use warren_base::logs;
+
+use self::{
+    known::{Known, Update},
+    rate::Sources,
+    selection::SegmentQueue,
+};
+pub(super) use self::{rate::RateLimit, subnet::Subnet};
+use super::{
+    Event,
+    message::{self, Announcement, Message, PeerAnswer, Query},
+};
+use crate::{address::needs_zone, discovery::limits, transport::netlink::LinkUse};
+
+/// The port of full mDNS implementations.
+pub(super) const PORT: u16 = 5353;
+
+/// The range of a multicast datagram: the link of an interface, in one IP family.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Segment {
+    /// The interface's number.
+    pub(super) index: u32,
+    pub(super) v6: bool,
+}
+
+impl fmt::Display for Segment {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "interface {} (IPv{})", self.index, if self.v6 { 6 } else { 4 })
+    }
+}
+
+/// A datagram to send.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Transmit {
+    pub(super) segment: Segment,
+    /// `None`: to the multicast group.
+    pub(super) to: Option<SocketAddr>,
+    pub(super) bytes: Vec<u8>,
+}
+
+/// The mDNS state of one node.
+#[derive(Debug)]
+pub(super) struct Core {
+    peer: PeerId,
+    /// Random, and new after each start.
+    name: String,
+    random: fastrand::Rng,
+    /// Listen addresses of this node.
+    listen: Vec<Multiaddr>,
+    /// Each with the number of its interface.
+    subnets: Vec<(u32, Subnet)>,
+    queue: SegmentQueue,
+    /// What the interfaces are used for. Only needed while segments wait.
+    uses: Vec<(u32, LinkUse)>,
+    segments: Vec<SegmentState>,
+    known: Known,
+    sources: Sources,
+    transmits: VecDeque<Transmit>,
+    events: VecDeque<Event>,
+}
+
+/// The state of one segment.
+#[derive(Debug)]
+struct SegmentState {
+    segment: Segment,
+    /// When to send the next query, the delay after that, and the time of the latest query.
+    query_due: Instant,
+    interval: Duration,
+    last_query: Option<Instant>,
+    /// When to send the next answer, if one was requested, and the time of the latest answer.
+    answer_due: Option<Instant>,
+    last_answer: Option<Instant>,
+    /// Whether a query for services is to be answered.
+    services: bool,
+    legacy: RateLimit,
+}
+
+impl Core {
+    pub(super) fn new(peer: PeerId, mut random: fastrand::Rng, now: Instant) -> Self {
+        Core {
+            peer,
+            name: message::peer_name(&mut random),
+            random,
+            listen: Vec::new(),
+            subnets: Vec::new(),
+            queue: SegmentQueue::default(),
+            uses: Vec::new(),
+            segments: Vec::new(),
+            known: Known::default(),
+            sources: Sources::new(now),
+            transmits: VecDeque::new(),
+            events: VecDeque::new(),
+        }
+    }
+
+    /// This node has a new listen address.
+    pub(super) fn listen(&mut self, addr: Multiaddr, now: Instant) {
+        let ip = subnet::listening_ip(&addr);
+        if !self.listen.contains(&addr) {
+            self.listen.push(addr);
+            self.changed(ip, now);
+        }
+    }
+
+    /// This node has lost a listen address.
+    pub(super) fn stop_listening(&mut self, addr: &Multiaddr, now: Instant) {
+        if let Some(at) = self.listen.iter().position(|listen| listen == addr) {
+            self.listen.swap_remove(at);
+            self.changed(subnet::listening_ip(addr), now);
+        }
+    }
+
+    /// An interface has a new address.
+    pub(super) fn subnet_up(&mut self, index: u32, subnet: Subnet, now: Instant) {
+        self.subnets.push((index, subnet));
+        self.select(now);
+    }
+
+    /// An interface has lost an address.
+    pub(super) fn subnet_down(&mut self, index: u32, subnet: Subnet, now: Instant) {
+        self.subnets.retain(|known| *known != (index, subnet));
+        self.select(now);
+    }
+
+    /// Sets what the interfaces are used for.
+    pub(super) fn set_uses(&mut self, uses: Vec<(u32, LinkUse)>, now: Instant) {
+        self.uses = uses;
+        self.select(now);
+    }
+
+    /// How many segments wait, because mDNS runs on as many as it can.
+    pub(super) fn waiting(&self) -> usize {
+        self.queue.waiting()
+    }
+
+    /// Gives segments that wait a turn, in place of those without other machines.
+    pub(super) fn end_turn(&mut self, now: Instant) {
+        let running: Vec<Segment> = self.segments().collect();
+        self.queue.end_turn(&running);
+        self.select(now);
+    }
+
+    /// Begins on the segments that are selected now, and ends on the others.
+    fn select(&mut self, now: Instant) {
+        let with_others = self.subnets.iter().filter(|(_, subnet)| subnet.has_others());
+        let all = with_others.map(|(index, subnet)| Segment { index: *index, v6: subnet.ip.is_ipv6() });
+        self.queue.set(&all.collect::<Vec<_>>());
+        let selected = self.queue.select(&self.uses);
+        let running: Vec<Segment> = self.segments().collect();
+        self.segments.retain(|state| selected.contains(&state.segment));
+        for segment in running.iter().filter(|segment| !selected.contains(segment)) {
+            self.known.leave(*segment, &mut self.events);
+        }
+        for segment in selected.into_iter().filter(|segment| !running.contains(segment)) {
+            self.segments.push(SegmentState::new(segment, now));
+            self.restart(segment, now);
+        }
+    }
+
+    /// The interfaces are unknown: removes all subnets.
+    pub(super) fn clear_subnets(&mut self, now: Instant) {
+        self.subnets.clear();
+        self.select(now);
+    }
+
+    /// An interface has a carrier again: there may be new peers on its link.
+    pub(super) fn link_up(&mut self, index: u32, now: Instant) {
+        [false, true].into_iter().for_each(|v6| self.restart(Segment { index, v6 }, now));
+    }
+
+    /// The segments on which mDNS runs.
+    pub(super) fn segments(&self) -> impl Iterator<Item = Segment> {
+        self.segments.iter().map(|state| state.segment)
+    }
+
+    pub(super) fn has(&self, segment: Segment) -> bool {
+        self.segments.iter().any(|state| state.segment == segment)
+    }
+
+    /// Announces this node on a segment and queries for peers, as on a new one.
+    pub(super) fn restart(&mut self, segment: Segment, now: Instant) {
+        let delay = self.delay();
+        if let Some(state) = self.state(segment) {
+            state.interval = limits::MDNS_QUERY_FIRST;
+            let least = state.last_query.map_or(now, |last_query| last_query + limits::MDNS_QUERY_FIRST);
+            state.query_due = least.max(now + delay);
+            state.answer(now, delay);
+        }
+    }
+
+    /// Handles a datagram that was received on a segment.
+    pub(super) fn handle_datagram(&mut self, segment: Segment, from: SocketAddr, bytes: &[u8], now: Instant) {
+        let source = from.ip().to_canonical();
+        // Datagrams from other networks are ignored (RFC 6762, section 11).
+        let is_near = needs_zone(source) || self.is_on_link(segment.index, source);
+        if !self.has(segment) || !is_near {
+            return;
+        }
+        if !self.sources.of(source, now).datagrams.take(now) {
+            return;
+        }
+        if !self.on(segment.index).any(|own| own.ip == source) {
+            self.queue.on_received(segment);
+        }
+        if bytes.len() >= limits::MDNS_RECEIVE_BYTES {
+            return logs::debug!(
+                "ignored {source}'s datagram of {} bytes or more",
+                limits::MDNS_RECEIVE_BYTES
+            );
+        }
+        match message::read(bytes) {
+            Some(Message::Query(query)) => self.on_query(segment, from, &query, now),
+            // Upstream libp2p answers from any port, although the RFC requires 5353 (section 6).
+            Some(Message::Answer(answer)) if answer.peer != self.peer => {
+                self.on_answer(segment, source, answer, now);
+            }
+            _ => {}
+        }
+    }
+
+    /// Handles expired timers.
+    pub(super) fn handle_timeout(&mut self, now: Instant) {
+        let stale = self.known.expire(now, &mut self.events);
+        for segment in self.segments().collect::<Vec<_>>() {
+            let delay = self.delay();
+            let jitter = self.random.f64();
+            let Some(state) = self.state(segment) else { continue };
+            if stale.contains(&segment)
+                && state.last_query.is_none_or(|at| at + limits::MDNS_QUERY_SHARED <= now)
+            {
+                state.query_due = state.query_due.min(now + delay);
+            }
+            if state.query_due <= now {
+                state.last_query = Some(now);
+                state.wait(now, jitter);
+                self.transmit(segment, None, message::peer_query());
+            }
+            self.answer_if_due(segment, now);
+        }
+    }
+
+    /// When to call [`Self::handle_timeout`].
+    pub(super) fn poll_timeout(&self) -> Option<Instant> {
+        let of =
+            |state: &SegmentState| state.answer_due.map_or(state.query_due, |due| due.min(state.query_due));
+        self.segments.iter().map(of).chain(self.known.due()).min()
+    }
+
+    /// The next datagram to send.
+    pub(super) fn poll_transmit(&mut self) -> Option<Transmit> {
+        self.transmits.pop_front()
+    }
+
+    /// The next event for the node.
+    pub(super) fn poll_event(&mut self) -> Option<Event> {
+        self.events.pop_front()
+    }
+
+    /// Sends a goodbye on all segments on which this node was announced.
+    pub(super) fn goodbye(&mut self) {
+        let informed = self.segments.iter().filter(|state| state.last_answer.is_some());
+        for segment in informed.map(|state| state.segment).collect::<Vec<_>>() {
+            let bytes = self.announcement(segment, |own| Announcement { ttl: 0, ..own }.multicast(false));
+            self.transmit(segment, None, bytes);
+        }
+    }
+
+    /// A listen address was added or removed.
+    fn changed(&mut self, ip: Option<IpAddr>, now: Instant) {
+        let touched = self.subnets.iter().filter(|(_, subnet)| Some(subnet.ip) == ip);
+        for index in touched.map(|(index, _)| *index).collect::<Vec<_>>() {
+            self.restart(Segment { index, v6: ip.is_some_and(|ip| ip.is_ipv6()) }, now);
+        }
+    }
+
+    fn on_query(&mut self, segment: Segment, from: SocketAddr, query: &Query, now: Instant) {
+        let delay = self.delay();
+        let jitter = self.random.f64();
+        let still = |ttl: u32| u64::from(ttl) * 2 >= limits::MDNS_TTL.as_secs();
+        let is_known = query.known.iter().any(|(name, ttl)| *name == self.name && still(*ttl));
+        let Some(state) = self.state(segment) else { return };
+        // All peers will answer that query, and this node receives the answers too (section 7.3), so it skips its own
+        // next query. A query of this node itself does not count.
+        let is_other = state.last_query.is_none_or(|last_query| last_query + limits::MDNS_QUERY_FIRST <= now);
+        if is_other && query.peers && query.known.is_empty() && state.interval >= limits::MDNS_QUERY_SHARED {
+            state.wait(now, jitter);
+        }
+        if is_known && !query.services {
+            return;
+        }
+        state.services |= query.services;
+        state.answer(now, delay);
+        // A query from another port comes from a resolver that does not listen on 5353 (section 6.7), or from upstream
+        // libp2p, which does listen there, but not on the query's port. So the multicast answer is sent in any case.
+        if from.port() != PORT && state.legacy.take(now) {
+            let bytes = self.announcement(segment, |own| own.legacy(query));
+            self.transmit(segment, Some(from), bytes);
+        }
+    }
+
+    fn on_answer(&mut self, segment: Segment, source: IpAddr, answer: PeerAnswer, now: Instant) {
+        let PeerAnswer { peer, mut addrs, ttl } = answer;
+        addrs.retain(|addr| {
+            let ip = subnet::dialable_ip(addr);
+            ip.is_some_and(|ip| self.is_on_link(segment.index, ip)) && !self.listen.contains(addr)
+        });
+        if addrs.len() > limits::MDNS_PEER_ADDRESSES {
+            logs::debug!("only {} addresses of {peer} on this link are used", limits::MDNS_PEER_ADDRESSES);
+            addrs.truncate(limits::MDNS_PEER_ADDRESSES);
+        }
+        let new_peers = &mut self.sources.of(source, now).new_peers;
+        self.known.apply(Update { peer, addrs, ttl, segment, source }, new_peers, now, &mut self.events);
+    }
+
+    fn answer_if_due(&mut self, segment: Segment, now: Instant) {
+        let Some(state) = self.state(segment) else { return };
+        if state.answer_due.is_none_or(|due| due > now) {
+            return;
+        }
+        state.answer_due = None;
+        let services = std::mem::take(&mut state.services);
+        let bytes = self.announcement(segment, |own| own.multicast(services));
+        if !bytes.is_empty()
+            && let Some(state) = self.state(segment)
+        {
+            state.last_answer = Some(now);
+        }
+        self.transmit(segment, None, bytes);
+    }
+
+    /// This node's announcement on a segment: its listen addresses of that interface and family, no others.
+    ///
+    /// Those of the other family are announced on their own segment. Upstream libp2p would combine the port of such an
+    /// address with the source address of the datagram.
+    fn announcement(&self, segment: Segment, write: impl FnOnce(Announcement<'_>) -> Vec<u8>) -> Vec<u8> {
+        let is_here = |ip: IpAddr| {
+            ip.is_ipv6() == segment.v6
+                && self.on(segment.index).any(|subnet| subnet.ip == ip && subnet.has_others())
+        };
+        let fits = |addr: &&Multiaddr| subnet::listening_ip(addr).is_some_and(is_here);
+        let addrs: Vec<Multiaddr> = self.listen.iter().filter(fits).cloned().collect();
+        let ttl = limits::MDNS_TTL.as_secs() as u32;
+        write(Announcement { name: &self.name, peer: self.peer, addrs: &addrs, ttl })
+    }
+
+    fn is_on_link(&self, index: u32, ip: IpAddr) -> bool {
+        self.on(index).any(|subnet| subnet.contains(ip))
+    }
+
+    /// The networks of an interface.
+    fn on(&self, index: u32) -> impl Iterator<Item = Subnet> {
+        self.subnets.iter().filter(move |(on, _)| *on == index).map(|(_, subnet)| *subnet)
+    }
+
+    fn state(&mut self, segment: Segment) -> Option<&mut SegmentState> {
+        self.segments.iter_mut().find(|state| state.segment == segment)
+    }
+
+    fn transmit(&mut self, segment: Segment, to: Option<SocketAddr>, bytes: Vec<u8>) {
+        if !bytes.is_empty() && self.transmits.len() < limits::MDNS_TRANSMITS {
+            self.transmits.push_back(Transmit { segment, to, bytes });
+        }
+    }
+
+    fn delay(&mut self) -> Duration {
+        let [least, most] = limits::MDNS_DELAY;
+        least + (most - least).mul_f64(self.random.f64())
+    }
+
+    #[cfg(test)]
+    fn sizes(&self) -> (usize, usize, usize, usize) {
+        let (peers, addrs) = self.known.sizes();
+        (peers, addrs, self.sources.len(), self.transmits.len())
+    }
+}
+
+impl SegmentState {
+    fn new(segment: Segment, now: Instant) -> Self {
+        SegmentState {
+            segment,
+            query_due: now,
+            interval: limits::MDNS_QUERY_FIRST,
+            last_query: None,
+            answer_due: None,
+            last_answer: None,
+            services: false,
+            legacy: RateLimit::new(limits::MDNS_LEGACY_BURST, limits::MDNS_LEGACY_PACE),
+        }
+    }
+
+    /// Schedules the next query after the current interval, and increases the interval. The random part keeps nodes
+    /// that started together from sending at the same time.
+    fn wait(&mut self, now: Instant, jitter: f64) {
+        self.query_due = now + self.interval.mul_f64(1.0 + 0.1 * jitter);
+        self.interval = (self.interval * limits::MDNS_QUERY_GROWTH).min(limits::MDNS_QUERY_MOST);
+    }
+
+    /// Schedules an answer, unless one is scheduled already.
+    fn answer(&mut self, now: Instant, delay: Duration) {
+        let least = self.last_answer.map_or(now, |last_answer| last_answer + limits::MDNS_ANSWER_PACE);
+        self.answer_due.get_or_insert(least.max(now + delay));
+    }
+}

@@ -1,0 +1,200 @@
+//! The peers of received announcements: limited in number, and removed when they expire.
+
+use std::{
+    net::IpAddr,
+    time::{Duration, Instant},
+};
+
+use libp2p::{Multiaddr, PeerId};
+use warren_base::logs;
+
+use super::{Segment, rate::RateLimit};
+use crate::discovery::{limits, mdns::Event};
+
+/// All peers whose announcements have not expired. They are few, and announcements are rare: lists are fast enough, and
+/// each kind of map would add some kB to the program.
+#[derive(Debug, Default)]
+pub(super) struct Known {
+    peers: Vec<LanPeer>,
+    /// When the first record expires or has to be queried again.
+    due: Option<Instant>,
+}
+
+#[derive(Debug)]
+struct LanPeer {
+    id: PeerId,
+    /// The source of the latest announcement.
+    source: IpAddr,
+    addrs: Vec<CachedAddress>,
+}
+
+/// An address and its lifetime.
+#[derive(Debug)]
+struct CachedAddress {
+    addr: Multiaddr,
+    segment: Segment,
+    expires: Instant,
+    /// When to query for it again, unless it is announced before.
+    ask: Option<Instant>,
+}
+
+/// An announcement, with only its valid addresses.
+pub(super) struct Update {
+    pub(super) peer: PeerId,
+    pub(super) addrs: Vec<Multiaddr>,
+    pub(super) ttl: u32,
+    pub(super) segment: Segment,
+    pub(super) source: IpAddr,
+}
+
+impl Known {
+    /// When to call [`Self::expire`].
+    pub(super) fn due(&self) -> Option<Instant> {
+        self.due
+    }
+
+    /// Stores an announcement. `new_peers` is the rate limit of its source.
+    pub(super) fn apply(
+        &mut self,
+        update: Update,
+        new_peers: &mut RateLimit,
+        now: Instant,
+        events: &mut impl Extend<Event>,
+    ) {
+        if update.ttl == 0 {
+            self.goodbye(&update, now);
+        } else if let Some(at) = self.position(update.peer) {
+            events.extend(self.peers[at].apply(update, false, new_peers, now));
+        } else if !update.addrs.is_empty() && new_peers.take(now) && self.make_space(update.source, events) {
+            let mut peer = LanPeer { id: update.peer, source: update.source, addrs: Vec::new() };
+            events.extend(peer.apply(update, true, new_peers, now));
+            self.peers.push(peer);
+        } else if !update.addrs.is_empty() {
+            logs::debug!("ignored {}: too many peers are announced", update.peer);
+        }
+        self.update_due();
+    }
+
+    fn position(&self, id: PeerId) -> Option<usize> {
+        self.peers.iter().position(|peer| peer.id == id)
+    }
+
+    /// The peer may be restarting, so it is not removed at once (RFC 6762, section 10.1).
+    fn goodbye(&mut self, update: &Update, now: Instant) {
+        let Some(at) = self.position(update.peer) else { return };
+        for record in self.peers[at].addrs.iter_mut().filter(|record| update.addrs.contains(&record.addr)) {
+            record.expires = record.expires.min(now + limits::MDNS_ANSWER_PACE);
+            record.ask = None;
+        }
+    }
+
+    /// Whether there is room for one more peer from `source`. The source with the most peers gives up its oldest one
+    /// for a source with fewer, so that a flood from some sources leaves room for the peers of others.
+    fn make_space(&mut self, source: IpAddr, events: &mut impl Extend<Event>) -> bool {
+        let count = |source: IpAddr| self.peers.iter().filter(|peer| peer.source == source).count();
+        let own = count(source);
+        if own >= limits::MDNS_PEERS_PER_SOURCE {
+            return false;
+        }
+        if self.peers.len() < limits::MDNS_PEERS {
+            return true;
+        }
+        let largest = self.peers.iter().map(|peer| peer.source).max_by_key(|source| count(*source));
+        let Some(largest) = largest.filter(|largest| count(*largest) > own + 1) else { return false };
+        let of_largest = self.peers.iter().enumerate().filter(|(_, peer)| peer.source == largest);
+        let Some((oldest, _)) = of_largest.min_by_key(|(_, peer)| peer.expires()) else { return false };
+        events.extend([Event::Gone { peer: self.peers.swap_remove(oldest).id }]);
+        true
+    }
+
+    /// Removes expired records. Returns the segments of records that expire soon, where a query may help.
+    pub(super) fn expire(&mut self, now: Instant, events: &mut impl Extend<Event>) -> Vec<Segment> {
+        let mut ask = Vec::new();
+        if self.due.is_none_or(|due| due > now) {
+            return ask;
+        }
+        for record in self.peers.iter_mut().flat_map(|peer| &mut peer.addrs) {
+            if record.ask.is_some_and(|at| at <= now) {
+                record.ask = None;
+                ask.push(record.segment);
+            }
+        }
+        self.retain(|record| record.expires > now, events);
+        ask
+    }
+
+    /// Removes the records of a segment that no longer exists.
+    pub(super) fn leave(&mut self, segment: Segment, events: &mut impl Extend<Event>) {
+        self.retain(|record| record.segment != segment, events);
+    }
+
+    fn retain(&mut self, keep: impl Fn(&CachedAddress) -> bool, events: &mut impl Extend<Event>) {
+        self.peers.retain_mut(|peer| {
+            peer.addrs.retain(&keep);
+            if peer.addrs.is_empty() {
+                events.extend([Event::Gone { peer: peer.id }]);
+            }
+            !peer.addrs.is_empty()
+        });
+        self.update_due();
+    }
+
+    fn update_due(&mut self) {
+        let records = self.peers.iter().flat_map(|peer| &peer.addrs);
+        let due = |record: &CachedAddress| record.ask.map_or(record.expires, |ask| ask.min(record.expires));
+        self.due = records.map(due).min();
+    }
+
+    #[cfg(test)]
+    pub(super) fn sizes(&self) -> (usize, usize) {
+        let most = self.peers.iter().map(|peer| peer.addrs.len()).max().unwrap_or_default();
+        (self.peers.len(), most)
+    }
+}
+
+impl LanPeer {
+    /// Stores the addresses of an announcement. Returns an event if any are new.
+    fn apply(
+        &mut self,
+        update: Update,
+        is_new: bool,
+        new_peers: &mut RateLimit,
+        now: Instant,
+    ) -> Option<Event> {
+        let ttl = Duration::from_secs(update.ttl.into()).clamp(limits::MDNS_TTL_LEAST, limits::MDNS_TTL_MOST);
+        self.source = update.source;
+        let mut found = is_new;
+        // All new addresses of one announcement count as one event: they are dialled together.
+        let mut is_allowed = is_new.then_some(true);
+        for addr in update.addrs {
+            let known = self.addrs.iter().position(|record| record.addr == addr);
+            if let Some(at) = known {
+                self.addrs.swap_remove(at);
+            } else if *is_allowed.get_or_insert_with(|| new_peers.take(now)) {
+                self.make_space();
+                found = true;
+            } else {
+                continue;
+            }
+            let expires = now + ttl;
+            let ask = Some(now + ttl.mul_f64(0.9));
+            self.addrs.push(CachedAddress { addr, segment: update.segment, expires, ask });
+        }
+        found.then(|| Event::Found {
+            peer: self.id,
+            addrs: self.addrs.iter().map(|record| record.addr.clone()).collect(),
+        })
+    }
+
+    fn expires(&self) -> Option<Instant> {
+        self.addrs.iter().map(|record| record.expires).max()
+    }
+
+    /// If the list is full, removes the address that expires first.
+    fn make_space(&mut self) {
+        let first = self.addrs.iter().enumerate().min_by_key(|(_, record)| record.expires).map(|(at, _)| at);
+        if let Some(first) = first.filter(|_| self.addrs.len() >= limits::MDNS_PEER_ADDRESSES) {
+            self.addrs.swap_remove(first);
+        }
+    }
+}

@@ -1,0 +1,98 @@
+//! How peers find and reach each other: transports, connections, relays, NAT traversal and discovery.
+#![forbid(unsafe_code)]
+// Unused code is looked for in the full build: a smaller one does not need all that its parts share.
+#![cfg_attr(not(feature = "full"), allow(dead_code, unused_imports))]
+
+// The unit tests include a harness of `tests/fuzz`, which uses the paths of the main crate.
+#[cfg(test)]
+extern crate self as warren;
+
+mod address;
+mod circuit_limit;
+mod connections;
+mod discovery;
+#[cfg(any(feature = "dns", feature = "mdns"))]
+mod dns;
+mod external_names;
+mod features;
+#[cfg(any(test, feature = "fuzzing"))]
+mod fuzzing;
+mod introduction;
+mod ip;
+mod limits;
+mod named_hosts;
+mod nat;
+mod outcomes;
+mod outward;
+mod own_addresses;
+mod protocols;
+mod relay;
+mod released;
+mod resolved;
+mod scope;
+mod server_name;
+mod shares;
+#[cfg(test)]
+mod tests;
+pub mod transport;
+mod unread;
+
+use self::{
+    circuit_limit::CircuitLimit,
+    ip::{connect_udp, ip_from_bytes, unspecified},
+};
+
+/// Not part of the API: what only warren needs. Any release may change it.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::{
+        circuit_limit::CircuitLimit,
+        ip::{connect_udp, ip_from_bytes, unspecified},
+        transport,
+    };
+
+    /// Makes the public items of private modules reachable under the same names.
+    macro_rules! expose {
+        ($($(#[$condition:meta])* $module:ident,)*) => {$(
+            $(#[$condition])*
+            pub mod $module {
+                pub use crate::$module::*;
+            }
+        )*};
+    }
+
+    expose! {
+        address,
+        connections,
+        discovery,
+        external_names,
+        #[cfg(any(test, feature = "fuzzing"))]
+        fuzzing,
+        introduction,
+        limits,
+        named_hosts,
+        nat,
+        outcomes,
+        own_addresses,
+        protocols,
+        relay,
+        released,
+        resolved,
+        scope,
+        server_name,
+        shares,
+        unread,
+    }
+}
+
+/// Gives an error one text for both forms. libp2p and rustls print some of the errors that they wrap with `{:?}`.
+macro_rules! debug_as_display {
+    ($error:ty) => {
+        impl std::fmt::Debug for $error {
+            fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                std::fmt::Display::fmt(self, f)
+            }
+        }
+    };
+}
+use debug_as_display;

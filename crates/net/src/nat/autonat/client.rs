@@ -1,0 +1,457 @@
+//! Which address to test, when, and with which server; and whether peers can dial this node. Pure.
+//!
+//! An address is tested in rounds. In each round, servers test it until two of different owners agree, or no more
+//! server is left. One round with the opposite result does not change an earlier result: a second one has to follow, a
+//! little later. The interval between rounds grows while the result stays the same.
+
+use std::{
+    net::IpAddr,
+    time::{Duration, Instant},
+};
+
+use heapless::LinearMap;
+use libp2p::{Multiaddr, PeerId};
+use warren_base::{
+    backoff::{self, Backoff},
+    logs,
+};
+
+use super::limits;
+use crate::{
+    nat::report::Reachability,
+    scope::{self, Prefix},
+};
+
+/// Between rounds with the same result.
+const REST: Backoff = Backoff { first: limits::AUTONAT_REST, most: limits::AUTONAT_REST_MOST };
+
+/// Between requests to a server that is busy or fails.
+const SERVER_RETRY: Backoff =
+    Backoff { first: limits::AUTONAT_SERVER_RETRY, most: limits::AUTONAT_REST_MOST };
+
+/// The addresses of this node, and the servers that can test them.
+#[derive(Debug, Default)]
+pub struct Client {
+    candidates: heapless::Vec<Candidate, { limits::AUTONAT_CANDIDATES }>,
+    /// Boxed, since a full table has 5 kB.
+    servers: Box<Servers>,
+    verdict: Reachability,
+    /// A round has ended or the addresses have changed since the last [`Self::take_change`].
+    has_changed: bool,
+    /// Requests under way.
+    running: usize,
+    /// The number of the latest request; wraps.
+    number: u32,
+    /// The bytes sent to servers as data, and since when they are counted.
+    data_sent: Option<(Instant, u32)>,
+    /// Nothing suggests that a port is open, or is going to be.
+    pub(super) expects_closed: bool,
+}
+
+type Servers = LinearMap<PeerId, KnownServer, { limits::AUTONAT_SERVERS }>;
+
+/// An address at which peers may be able to dial this node.
+#[derive(Debug)]
+struct Candidate {
+    addr: Multiaddr,
+    /// The result of the rounds so far.
+    reachable: Option<bool>,
+    /// How many owners of servers confirmed that in one round.
+    confirmations: usize,
+    /// Successive rounds with the opposite result.
+    contradictions: u32,
+    /// The end of the last round.
+    concluded: Option<Instant>,
+    /// When the next round begins, or the current one goes on.
+    due: Instant,
+    /// The interval to the next round.
+    interval: Duration,
+    /// The number of the request under way.
+    pending: Option<u32>,
+    /// The servers that were tried in this round.
+    tried: Vec<PeerId>,
+    /// The results of this round, by owner of the server.
+    votes: Vec<(Prefix, bool)>,
+}
+
+/// A connected peer that offers AutoNAT.
+#[derive(Debug)]
+struct KnownServer {
+    /// Its IP address.
+    ip: IpAddr,
+    /// The number of its request under way.
+    pending: Option<u32>,
+    /// When it may receive the next request.
+    available: Instant,
+    /// The next delay if it does not respond.
+    interval: Duration,
+    /// When it last received a request.
+    last_used: Option<Instant>,
+}
+
+/// A test to request from a server.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Test {
+    pub server: PeerId,
+    pub addr: Multiaddr,
+    /// The number of the request; wraps.
+    pub number: u32,
+    /// The bytes that may be sent as data.
+    pub allowance: u32,
+}
+
+/// The outcome of a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TestOutcome {
+    /// The server reached this node.
+    Reached,
+    /// The server could not reach this node.
+    Unreached,
+    /// The server did not dial, or its result has no meaning.
+    Declined,
+    /// The server serves too many others now.
+    Busy,
+    /// There was no response.
+    Failed,
+    /// The server reports success, but the nonce did not come back.
+    Unconfirmed,
+}
+
+impl Client {
+    /// A peer with this address, which is connected directly, offers AutoNAT.
+    pub fn add_server(&mut self, peer: PeerId, ip: IpAddr, now: Instant) {
+        let is_new_owner = self.servers.values().all(|server| server.owner() != Prefix::of_owner(ip));
+        let interval = limits::AUTONAT_SERVER_RETRY;
+        if let Some(server) = self.servers.get_mut(&peer) {
+            server.ip = ip;
+        } else if self
+            .servers
+            .insert(peer, KnownServer { ip, pending: None, available: now, interval, last_used: None })
+            .is_err()
+        {
+            // The known servers are enough.
+            return;
+        }
+        if is_new_owner {
+            let needs_confirmation =
+                |candidate: &&mut Candidate| candidate.confirmations < limits::AUTONAT_CONFIRMATIONS;
+            for candidate in self.candidates.iter_mut().filter(needs_confirmation) {
+                // The first server is often a fixed point, which is busy when many nodes start.
+                let pause = if candidate.reachable.is_some() {
+                    limits::AUTONAT_AGAIN
+                } else {
+                    limits::AUTONAT_SETTLE
+                };
+                let since = candidate.concluded.map(|concluded| concluded + pause);
+                candidate.due = candidate.due.min(since.map_or(now, |since| since.max(now)));
+            }
+        }
+    }
+
+    /// The peer has disconnected.
+    pub fn remove_server(&mut self, peer: &PeerId) {
+        self.servers.remove(peer);
+    }
+
+    /// Sets the addresses at which peers may be able to dial this node, the most likely first. Others are forgotten. An
+    /// address with a new IP address puts all results in doubt.
+    pub fn set_candidates(&mut self, addrs: impl IntoIterator<Item = Multiaddr>, now: Instant) {
+        let mut known = std::mem::take(&mut self.candidates);
+        let before: Vec<Option<IpAddr>> =
+            known.iter().map(|candidate| scope::ip_of(&candidate.addr)).collect();
+        for addr in addrs {
+            if self.candidates.iter().all(|candidate| candidate.addr != addr) {
+                let known =
+                    known.iter().position(|candidate| candidate.addr == addr).map(|i| known.swap_remove(i));
+                // The least likely ones are left out of a full table.
+                let _ = self.candidates.push(known.unwrap_or_else(|| Candidate::new(addr, now)));
+            }
+        }
+        if self.candidates.iter().any(|candidate| !before.contains(&scope::ip_of(&candidate.addr))) {
+            self.invalidate(now);
+        }
+        self.update_verdict();
+    }
+
+    /// The addresses or routes of this machine have changed: all results are in doubt.
+    pub fn invalidate(&mut self, now: Instant) {
+        for candidate in &mut self.candidates {
+            candidate.interval = limits::AUTONAT_REST;
+            candidate.contradictions = limits::AUTONAT_CONTRADICTIONS - 1;
+            candidate.confirmations = 0;
+            candidate.tried.clear();
+            candidate.votes.clear();
+            candidate.due = candidate.due.min(now + limits::AUTONAT_SETTLE);
+        }
+    }
+
+    /// A peer connected through a relay, which it would not have done if it could dial this node.
+    pub fn retest(&mut self, now: Instant) {
+        for candidate in self.candidates.iter_mut().filter(|candidate| candidate.reachable == Some(true)) {
+            let least =
+                candidate.concluded.map_or(now, |concluded| (concluded + limits::AUTONAT_DOUBT).max(now));
+            candidate.due = candidate.due.min(least);
+        }
+    }
+
+    /// The request to send now, if any. Call it until it returns `None`. `jitter`, from 0 to 1, spreads later requests
+    /// over time.
+    pub fn poll(&mut self, now: Instant, jitter: f64) -> Option<Test> {
+        while self.running < limits::AUTONAT_REQUESTS && !self.servers.is_empty() {
+            let due = self.candidates.iter().enumerate().filter(|(_, candidate)| candidate.is_due(now));
+            let (index, _) = due.min_by_key(|(_, candidate)| candidate.due)?;
+            let candidate = &mut self.candidates[index];
+            match choose(&self.servers, candidate, now) {
+                Choice::Test(peer) => {
+                    self.number = self.number.wrapping_add(1);
+                    let addr = candidate.addr.clone();
+                    let number = self.number;
+                    candidate.pending = Some(number);
+                    candidate.tried.push(peer);
+                    self.running += 1;
+                    if let Some(server) = self.servers.get_mut(&peer) {
+                        server.pending = Some(number);
+                        server.last_used = Some(now);
+                    }
+                    return Some(Test { server: peer, addr, number, allowance: self.allowance(now) });
+                }
+                Choice::Wait(until) => candidate.due = until,
+                Choice::NoServer => self.conclude(index, now, jitter),
+            }
+        }
+        None
+    }
+
+    /// When [`Self::poll`] has something to do.
+    pub fn next_timeout(&self) -> Option<Instant> {
+        let is_idle = self.running < limits::AUTONAT_REQUESTS && !self.servers.is_empty();
+        let available = self.candidates.iter().filter(|candidate| is_idle && candidate.pending.is_none());
+        available.map(|candidate| candidate.due).min()
+    }
+
+    /// A request has ended with this outcome, after so many bytes of data.
+    pub fn on_outcome(&mut self, test: &Test, outcome: TestOutcome, sent: u32, now: Instant, jitter: f64) {
+        self.running = self.running.saturating_sub(1);
+        if let Some((_, sum)) = &mut self.data_sent {
+            *sum = sum.saturating_add(sent);
+        }
+        let server = self.servers.get_mut(&test.server);
+        // A server that has reconnected in the meantime counts as a new one.
+        let owner = server.filter(|server| server.pending == Some(test.number)).map(|server| {
+            server.on_outcome(outcome, now);
+            server.owner()
+        });
+        let candidate =
+            self.candidates.iter_mut().enumerate().find(|(_, candidate)| candidate.addr == test.addr);
+        let Some((index, candidate)) = candidate.filter(|(_, one)| one.pending == Some(test.number)) else {
+            return;
+        };
+        candidate.pending = None;
+        // The addresses have changed in the meantime: the result is outdated.
+        if !candidate.tried.contains(&test.server) {
+            return;
+        }
+        let vote = match outcome {
+            TestOutcome::Reached => Some(true),
+            TestOutcome::Unreached => Some(false),
+            _ => None,
+        };
+        if let (Some(vote), Some(owner)) = (vote, owner) {
+            candidate.votes.push((owner, vote));
+            let agreeing = candidate.votes.iter().filter(|(_, other)| *other == vote).count();
+            if agreeing >= candidate.needed(vote) {
+                self.conclude(index, now, jitter);
+            }
+        }
+    }
+
+    /// Whether [`Self::take_change`] has something to report.
+    pub fn has_changed(&self) -> bool {
+        self.has_changed
+    }
+
+    /// Whether a result may have changed since the last call.
+    pub fn take_change(&mut self) -> bool {
+        std::mem::take(&mut self.has_changed)
+    }
+
+    pub fn verdict(&self) -> Reachability {
+        self.verdict
+    }
+
+    /// Whether peers can dial an address. `None`: unknown.
+    pub fn is_reachable(&self, addr: &Multiaddr) -> Option<bool> {
+        self.candidates.iter().find(|candidate| candidate.addr == *addr)?.reachable
+    }
+
+    /// The addresses at which peers can dial this node.
+    pub fn reachable(&self) -> impl Iterator<Item = &Multiaddr> {
+        let reachable = self.candidates.iter().filter(|candidate| candidate.reachable == Some(true));
+        reachable.map(|candidate| &candidate.addr)
+    }
+
+    /// A round has ended.
+    fn conclude(&mut self, index: usize, now: Instant, jitter: f64) {
+        let candidate = &mut self.candidates[index];
+        let before = candidate.reachable;
+        candidate.conclude(now, jitter);
+        self.expects_closed &= candidate.reachable != Some(true);
+        if self.expects_closed && before == Some(false) && candidate.confirmations > 0 {
+            candidate.due = now + backoff::shorten(limits::AUTONAT_REST_CLOSED, 0.25, jitter);
+        }
+        if candidate.reachable != before {
+            let found = if candidate.reachable == Some(true) { "can" } else { "cannot" };
+            logs::debug!("peers {found} dial this node at {}", candidate.addr);
+        }
+        self.update_verdict();
+    }
+
+    fn update_verdict(&mut self) {
+        self.has_changed = true;
+        let is_ipv4 = |candidate: &Candidate| scope::ip_of(&candidate.addr).is_some_and(|ip| ip.is_ipv4());
+        let count = |reachable: bool, among: &dyn Fn(&Candidate) -> bool| {
+            let of = |candidate: &&Candidate| candidate.reachable == Some(reachable) && among(candidate);
+            self.candidates.iter().filter(of).count()
+        };
+        let is_open = self.candidates.iter().any(|one| one.reachable.is_none() && one.concluded.is_none());
+        self.verdict = match (count(true, &|_| true), count(false, &|_| true)) {
+            (0, 0) => Reachability::Unknown,
+            (0, _) if is_open && self.verdict != Reachability::Unreachable => Reachability::Unknown,
+            (0, _) => Reachability::Unreachable,
+            _ if count(true, &is_ipv4) == 0 && count(false, &is_ipv4) > 0 => Reachability::Partly,
+            _ => Reachability::Reachable,
+        };
+    }
+
+    /// The bytes that may be sent as data now.
+    fn allowance(&mut self, now: Instant) -> u32 {
+        let (since, sum) = self.data_sent.get_or_insert((now, 0));
+        if now.saturating_duration_since(*since) >= limits::AUTONAT_DATA_PERIOD {
+            *since = now;
+            *sum = 0;
+        }
+        limits::AUTONAT_DATA_BUDGET.saturating_sub(*sum).min(limits::AUTONAT_DATA_MOST)
+    }
+}
+
+/// The next step for a candidate.
+enum Choice {
+    Test(PeerId),
+    /// A server is available then.
+    Wait(Instant),
+    NoServer,
+}
+
+/// The next server for a candidate. Its owner has no result in this round yet.
+fn choose(servers: &Servers, candidate: &Candidate, now: Instant) -> Choice {
+    let is_left = |(peer, server): &(&PeerId, &KnownServer)| {
+        !candidate.tried.contains(peer) && candidate.votes.iter().all(|(owner, _)| *owner != server.owner())
+    };
+    let left = || servers.iter().filter(is_left);
+    // Prefer a server of the same IP family, which requires no data; then the one that was used the longest ago.
+    let is_ipv4 = scope::ip_of(&candidate.addr).is_some_and(|ip| ip.is_ipv4());
+    let idle = left().filter(|(_, server)| server.pending.is_none() && server.available <= now);
+    let next = idle.min_by_key(|&(peer, server)| (server.ip.is_ipv4() != is_ipv4, server.last_used, peer));
+    if let Some((peer, _)) = next {
+        return Choice::Test(*peer);
+    }
+    let soon = |(_, server): (&PeerId, &KnownServer)| match server.pending {
+        Some(_) => Some(now + limits::AUTONAT_SERVER_PAUSE),
+        None => Some(server.available).filter(|available| *available <= now + limits::AUTONAT_PATIENCE),
+    };
+    left().filter_map(soon).min().map_or(Choice::NoServer, Choice::Wait)
+}
+
+impl Candidate {
+    fn new(addr: Multiaddr, now: Instant) -> Self {
+        Candidate {
+            addr,
+            reachable: None,
+            confirmations: 0,
+            contradictions: 0,
+            concluded: None,
+            due: now,
+            interval: limits::AUTONAT_REST,
+            pending: None,
+            tried: Vec::new(),
+            votes: Vec::new(),
+        }
+    }
+
+    fn is_due(&self, now: Instant) -> bool {
+        self.pending.is_none() && self.due <= now
+    }
+
+    /// How many servers have to give this result until the round ends: one is enough to repeat what several confirmed.
+    fn needed(&self, result: bool) -> usize {
+        let is_known = self.reachable == Some(result) && self.confirmations >= limits::AUTONAT_CONFIRMATIONS;
+        if is_known { 1 } else { limits::AUTONAT_CONFIRMATIONS }
+    }
+
+    /// Evaluates the results of this round, and sets the time of the next one.
+    fn conclude(&mut self, now: Instant, jitter: f64) {
+        let count = |vote: bool| self.votes.iter().filter(|(_, other)| *other == vote).count();
+        let result = match (count(true), count(false)) {
+            (limits::AUTONAT_CONFIRMATIONS.., _) => Some(true),
+            (_, limits::AUTONAT_CONFIRMATIONS..) => Some(false),
+            (1.., 0) => Some(true),
+            (0, 1..) => Some(false),
+            // There is no result, or the servers do not agree.
+            _ => None,
+        };
+        let confirmations = result.map_or(0, count);
+        let is_repeated = result.is_some() && result == self.reachable;
+        self.confirmations = if is_repeated { confirmations.max(self.confirmations) } else { confirmations };
+        self.votes.clear();
+        self.tried.clear();
+        self.concluded = Some(now);
+        let mut interval = self.interval;
+        match (result, self.reachable) {
+            (Some(result), None) => self.reachable = Some(result),
+            (Some(result), Some(reachable)) if result != reachable => {
+                self.contradictions += 1;
+                interval = limits::AUTONAT_AGAIN;
+                if self.contradictions >= limits::AUTONAT_CONTRADICTIONS {
+                    self.reachable = Some(result);
+                    interval = limits::AUTONAT_REST;
+                }
+                self.interval = limits::AUTONAT_REST;
+            }
+            (Some(_), Some(_)) => self.interval = REST.after(self.interval),
+            (None, reachable) => {
+                if reachable.is_none() {
+                    interval = self.interval / 5;
+                }
+                self.interval = REST.after(self.interval);
+            }
+        }
+        if result == self.reachable {
+            self.contradictions = 0;
+        } else {
+            self.confirmations = 0;
+        }
+        self.due = now + backoff::shorten(interval, 0.25, jitter);
+    }
+}
+
+impl KnownServer {
+    fn owner(&self) -> Prefix {
+        Prefix::of_owner(self.ip)
+    }
+
+    fn on_outcome(&mut self, outcome: TestOutcome, now: Instant) {
+        self.pending = None;
+        let pause = match outcome {
+            TestOutcome::Reached | TestOutcome::Unreached | TestOutcome::Declined => {
+                self.interval = limits::AUTONAT_SERVER_RETRY;
+                limits::AUTONAT_SERVER_PAUSE
+            }
+            TestOutcome::Busy | TestOutcome::Failed => SERVER_RETRY.advance(&mut self.interval),
+            TestOutcome::Unconfirmed => limits::AUTONAT_REST_MOST,
+        };
+        self.available = now + pause;
+    }
+}
+
+#[cfg(test)]
+mod tests;

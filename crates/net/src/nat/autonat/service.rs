@@ -1,0 +1,555 @@
+//! AutoNAT for a node: it has servers test its addresses, and is a server itself while peers can dial it.
+//!
+//! Addresses that servers reach are published, and those that they cannot reach are not. A node that all peers can dial
+//! needs no reservation at a relay, and is a server of the DHT. Before the first result, a node behaves as in a build
+//! without AutoNAT.
+
+use std::{net::IpAddr, time::Instant};
+
+use futures::{
+    FutureExt,
+    future::{BoxFuture, select_ok},
+};
+use heapless::HistoryBuf;
+use libp2p::{
+    Multiaddr, PeerId, Stream, Transport as _,
+    core::{
+        Endpoint,
+        transport::{DialOpts, PortUse},
+    },
+    identity::Keypair,
+};
+use smol::future;
+use warren_base::{
+    flat::FlatSet,
+    logs,
+    timeout::{timeout, timeout_or},
+};
+
+use super::{
+    DIAL_BACK, DIAL_REQUEST,
+    client::{Client, Test, TestOutcome},
+    exchange::{self, PendingRequest},
+    limits,
+    server::{DialPolicy, Server},
+    v1::{self, DialBackError},
+};
+use crate::{
+    features,
+    introduction::Introduction,
+    nat::{
+        Action, Settings, View, limits::PORTMAP_MAPPINGS, portmap::PortMapping, report::Reachability,
+        stun::StunService,
+    },
+    protocols::{Caller, Protocol, StreamEvent, Streams},
+    scope::{self, Networks},
+    transport::{self, Authenticated, Outbound, TransportSet},
+};
+
+const FROM_NEW_PORT: DialOpts = DialOpts { role: Endpoint::Dialer, port_use: PortUse::New };
+
+/// Client and server.
+pub struct AutoNat {
+    streams: Streams,
+    key: Keypair,
+    transports: TransportSet,
+    is_relay: bool,
+    /// The addresses that the operator named, which need no test.
+    named: Vec<Multiaddr>,
+    client: Client,
+    /// Requests without a response.
+    pending: Vec<Pending>,
+    /// The latest inbound connections since the first pending request. Boxed, since a full buffer has 3 kB.
+    inbound: Box<HistoryBuf<(PeerId, Carrier), { limits::AUTONAT_SERVERS }>>,
+    /// Streams on which servers return nonces.
+    dial_backs: Protocol<DialBack>,
+    /// Addresses that the router maps to this node.
+    mapped: heapless::Vec<Multiaddr, { PORTMAP_MAPPINGS }>,
+    /// Addresses that peers reached, and that are published.
+    confirmed: Vec<Multiaddr>,
+    listening: FlatSet<IpAddr>,
+    /// The addresses to test may have changed.
+    is_stale: bool,
+    /// The latest verdict, as published.
+    verdict: Reachability,
+    /// When [`Reachability::Reachable`] has lasted long enough to do without relays.
+    settles: Option<Instant>,
+    is_settled: bool,
+    server: Server,
+    /// Requests of this node, and those that it serves.
+    requests: Protocol<RequestResult>,
+    /// Requests that are being rejected.
+    rejecting: usize,
+    /// Dials from new ports. Created for the first request.
+    dialler: Option<Authenticated>,
+    outbound: Outbound,
+}
+
+/// A request without a response.
+struct Pending {
+    test: Test,
+    nonce: u64,
+    /// The nonce came back, over a connection that the server had to dial.
+    has_nonce: bool,
+}
+
+/// The properties of a connection that a test depends on.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Carrier {
+    is_quic: bool,
+    is_ipv4: bool,
+}
+
+impl Carrier {
+    /// `None`: a relay.
+    fn of(addr: &Multiaddr) -> Option<Self> {
+        scope::ip_of(addr).map(|ip| Carrier { is_quic: scope::is_quic(addr), is_ipv4: ip.is_ipv4() })
+    }
+}
+
+/// The result of a task on [`DIAL_REQUEST`].
+pub enum RequestResult {
+    /// A server responded to this node's request.
+    Tested {
+        test: Test,
+        nonce: u64,
+        outcome: TestOutcome,
+        sent: u32,
+    },
+    /// A peer's request was received, or not.
+    Received(Caller, PendingRequest<Stream>),
+    /// A peer's request was served, or not received.
+    Served,
+    Rejected,
+}
+
+/// The result of a task on [`DIAL_BACK`].
+#[allow(clippy::large_enum_variant, reason = "the node boxes events")]
+pub enum DialBack {
+    /// A server returned a nonce. The stream is for the confirmation.
+    Nonce(Caller, u64, Stream),
+    /// That was confirmed, or there was no nonce.
+    Done,
+}
+
+pub enum Event {
+    Request(StreamEvent<RequestResult>),
+    DialBack(StreamEvent<DialBack>),
+}
+
+impl AutoNat {
+    pub(crate) fn from_settings(
+        settings: &Settings<'_>,
+        key: &Keypair,
+        streams: &Streams,
+        outbound: &Outbound,
+    ) -> Self {
+        let mut client = Client::default();
+        client.expects_closed = !settings.is_relay && settings.external.is_empty();
+        AutoNat {
+            streams: streams.clone(),
+            key: key.clone(),
+            transports: settings.transports,
+            is_relay: settings.is_relay,
+            named: settings.external.to_vec(),
+            client,
+            pending: Vec::new(),
+            inbound: Box::default(),
+            dial_backs: Protocol::new(streams, DIAL_BACK, limits::AUTONAT_DIAL_BACKS, features::AUTONAT),
+            mapped: heapless::Vec::new(),
+            confirmed: Vec::new(),
+            listening: FlatSet::default(),
+            is_stale: true,
+            verdict: Reachability::Unknown,
+            settles: None,
+            is_settled: false,
+            server: Server::default(),
+            requests: Protocol::new(streams, DIAL_REQUEST, limits::AUTONAT_SERVING, false),
+            rejecting: 0,
+            dialler: None,
+            outbound: outbound.clone(),
+        }
+    }
+
+    /// Waits for the next event, which is for [`Self::on_event`].
+    pub async fn next(&mut self) -> Event {
+        let Self { dial_backs, requests, .. } = self;
+        let request = async { Event::Request(requests.next().await) };
+        let dial_back = async { Event::DialBack(dial_backs.next().await) };
+        warren_base::optional::next_if(|| features::AUTONAT, future::or(request, dial_back)).await
+    }
+
+    /// Whether peers can dial this node, as far as is known.
+    pub fn verdict(&self) -> Reachability {
+        if features::AUTONAT { self.verdict } else { Reachability::Unknown }
+    }
+
+    /// Whether peers have been able to dial this node for long enough to do without relays.
+    pub fn is_reachable(&self) -> bool {
+        self.is_settled
+    }
+
+    /// Whether some or all peers cannot dial this node.
+    pub fn is_private(&self) -> bool {
+        matches!(self.verdict(), Reachability::Unreachable | Reachability::Partly)
+    }
+
+    /// Whether the servers could not reach this address.
+    pub fn is_unreachable(&self, addr: &Multiaddr) -> bool {
+        features::AUTONAT && self.client.is_reachable(addr) == Some(false)
+    }
+
+    /// The addresses to test may have changed.
+    pub fn addresses_changed(&mut self) {
+        self.is_stale = true;
+    }
+
+    /// The router maps an address to this node.
+    pub fn on_mapped(&mut self, addr: Multiaddr) {
+        if !features::AUTONAT {
+            return;
+        }
+        if self.mapped.contains(&addr) {
+            return;
+        }
+        if std::mem::take(&mut self.client.expects_closed) && self.client.is_reachable(&addr) == Some(false) {
+            self.client.invalidate(Instant::now());
+        }
+        // This node requests no more mappings than fit.
+        let _ = self.mapped.push(addr);
+        self.is_stale = true;
+    }
+
+    pub fn on_unmapped(&mut self, addr: &Multiaddr) {
+        self.mapped.retain(|other| other != addr);
+        self.is_stale = true;
+    }
+
+    /// With other listen addresses the machine may be in another network.
+    pub fn on_listeners_changed(&mut self, listeners: &[Multiaddr], now: Instant) {
+        if !features::AUTONAT {
+            return;
+        }
+        let listening: FlatSet<IpAddr> = listeners.iter().filter_map(scope::ip_of).collect();
+        if self.listening != listening {
+            self.listening = listening;
+            self.client.invalidate(now);
+        }
+        self.is_stale = true;
+    }
+
+    /// A peer that knows this node's addresses came through a relay.
+    pub fn retest(&mut self, now: Instant) {
+        if !features::AUTONAT {
+            return;
+        }
+        self.client.retest(now);
+    }
+
+    pub fn on_disconnected(&mut self, peer: &PeerId) {
+        if !features::AUTONAT {
+            return;
+        }
+        self.client.remove_server(peer);
+    }
+
+    /// A peer dialled this node. Returns whether this node requested a test from it.
+    pub fn on_inbound(&mut self, peer: PeerId, addr: &Multiaddr) -> bool {
+        if !features::AUTONAT {
+            return false;
+        }
+        if let Some(carrier) = Carrier::of(addr).filter(|_| !self.pending.is_empty()) {
+            self.inbound.write((peer, carrier));
+        }
+        self.pending.iter().any(|pending| pending.test.server == peer)
+    }
+
+    /// A peer may be a server.
+    pub fn on_introduced(&mut self, peer: PeerId, info: &Introduction, view: &View<'_>) {
+        if !features::AUTONAT {
+            return;
+        }
+        let ip = view.connections.ips(|other| *other == peer).next().map(|(_, ip)| ip);
+        // Some peers list the protocol only on connections of one direction, and identify runs on each. So a missing
+        // entry does not remove a server: if it has stopped serving, requests to it fail.
+        if let Some(ip) = ip.filter(|_| info.protocols.contains(&DIAL_REQUEST)) {
+            self.client.add_server(peer, ip, view.now);
+        }
+    }
+
+    /// When [`Self::poll`] has something to do.
+    pub fn next_timeout(&self) -> Option<Instant> {
+        if !features::AUTONAT {
+            return None;
+        }
+        self.client.next_timeout().into_iter().chain(self.settles).min()
+    }
+
+    /// Whether [`Self::poll`] has something to do.
+    pub fn is_due(&self, now: Instant) -> bool {
+        if !features::AUTONAT {
+            return false;
+        }
+        self.is_stale || self.client.has_changed() || self.next_timeout().is_some_and(|due| due <= now)
+    }
+
+    /// Sends the requests that are due, and offers the server while peers can dial this node. `observed`: addresses at
+    /// which peers see it.
+    pub fn poll<'a>(
+        &mut self,
+        view: &View<'_>,
+        observed: impl Iterator<Item = &'a Multiaddr>,
+        actions: &mut Vec<Action>,
+    ) {
+        if !features::AUTONAT {
+            return;
+        }
+        let now = view.now;
+        if std::mem::take(&mut self.is_stale) {
+            let candidates = self.candidates(view, observed);
+            self.client.set_candidates(candidates, now);
+        }
+        if self.settles.is_some_and(|at| at <= now) {
+            self.settles = None;
+            self.is_settled = true;
+        }
+        while let Some(test) = self.client.poll(now, fastrand::f64()) {
+            self.request(test);
+        }
+        if self.client.take_change() {
+            self.on_change(view, actions);
+        }
+        let is_dialable = self.is_relay || !self.named.is_empty() || self.verdict == Reachability::Reachable;
+        self.requests.offer(is_dialable);
+    }
+
+    /// `stun` knows the filtering of the NAT, which the dial of one server cannot reveal.
+    pub fn on_event(&mut self, event: Event, view: &View<'_>, stun: &StunService, ports: &PortMapping) {
+        if !features::AUTONAT {
+            return;
+        }
+        match event {
+            Event::Request(StreamEvent::Inbound(caller, stream)) => self.on_request(caller, *stream, view),
+            Event::Request(StreamEvent::Done(done)) => match done {
+                RequestResult::Tested { test, nonce, outcome, sent } => {
+                    let has_nonce = self.end(nonce);
+                    if matches!(outcome, TestOutcome::Unreached)
+                        && self.mapped.contains(&test.addr)
+                        && self.client.is_reachable(&test.addr) == Some(true)
+                        && let Some(ip) = scope::ip_of(&test.addr)
+                    {
+                        ports.on_unreached(ip);
+                    }
+                    let outcome = match outcome {
+                        TestOutcome::Reached if !has_nonce => TestOutcome::Unconfirmed,
+                        TestOutcome::Reached if stun.is_address_dependent(&test.addr) => {
+                            TestOutcome::Unreached
+                        }
+                        other => other,
+                    };
+                    logs::debug!("{} on {}: {outcome:?}, for {sent} bytes", test.server, test.addr);
+                    self.client.on_outcome(&test, outcome, sent, view.now, fastrand::f64());
+                }
+                RequestResult::Received(caller, request) => self.serve(caller, request),
+                RequestResult::Served => {}
+                RequestResult::Rejected => self.rejecting -= 1,
+            },
+            Event::DialBack(StreamEvent::Inbound(caller, mut stream)) => {
+                if !self.pending.is_empty() {
+                    let receive = async move {
+                        let nonce =
+                            timeout(limits::AUTONAT_HANDOVER, exchange::read_nonce(&mut stream)).await;
+                        match nonce {
+                            Some(Ok(nonce)) => DialBack::Nonce(caller, nonce, *stream),
+                            _ => DialBack::Done,
+                        }
+                    };
+                    self.dial_backs.serve(caller, receive, DialBack::Done);
+                }
+            }
+            Event::DialBack(StreamEvent::Done(DialBack::Nonce(caller, nonce, stream))) => {
+                if self.is_expected(caller.peer, nonce) {
+                    let confirm = async move {
+                        // The server reports whether the confirmation arrived.
+                        timeout(limits::AUTONAT_HANDOVER, exchange::confirm_nonce(stream)).await;
+                        DialBack::Done
+                    };
+                    self.dial_backs.serve(caller, confirm, DialBack::Done);
+                }
+            }
+            Event::DialBack(StreamEvent::Done(DialBack::Done)) => {}
+        }
+    }
+
+    /// Whether a nonce belongs to a pending request, and the peer dialled this kind of address. Without that check, a
+    /// server could claim success over a connection that it did not have to dial.
+    fn is_expected(&mut self, peer: PeerId, nonce: u64) -> bool {
+        let Self { pending, inbound, .. } = self;
+        let expected = pending.iter_mut().find(|pending| pending.nonce == nonce && !pending.has_nonce);
+        let Some(expected) = expected else { return false };
+        let carrier = Carrier::of(&expected.test.addr);
+        expected.has_nonce = inbound.iter().any(|(other, by)| *other == peer && Some(*by) == carrier);
+        expected.has_nonce
+    }
+
+    /// Requests a test of an address from a server.
+    fn request(&mut self, test: Test) {
+        // The nonce need not be secret: only the server could gain by guessing it, and the server receives it anyway.
+        let nonce = fastrand::u64(..);
+        logs::debug!("requesting a test of {1} from {0}", test.server, test.addr);
+        self.pending.push(Pending { test: test.clone(), nonce, has_nonce: false });
+        let stream = self.requests.open(test.server);
+        self.requests.spawn(async move {
+            let response = async {
+                Some(exchange::request_dial(stream.await.ok()?, &test.addr, nonce, test.allowance).await)
+            };
+            // Before a timeout, the whole allowance may have been sent.
+            let (outcome, sent) = timeout(limits::AUTONAT_REQUEST_TIMEOUT, response)
+                .await
+                .flatten()
+                .unwrap_or((TestOutcome::Failed, test.allowance));
+            RequestResult::Tested { test, nonce, outcome, sent }
+        });
+    }
+
+    /// Ends a request. Returns whether its nonce came back.
+    fn end(&mut self, nonce: u64) -> bool {
+        let index = self.pending.iter().position(|pending| pending.nonce == nonce);
+        let has_nonce = index.is_some_and(|index| self.pending.swap_remove(index).has_nonce);
+        if self.pending.is_empty() {
+            self.inbound.clear();
+        }
+        has_nonce
+    }
+
+    /// Publishes the addresses that servers reach, and withdraws those that they do not reach any more.
+    fn on_change(&mut self, view: &View<'_>, actions: &mut Vec<Action>) {
+        let reachable: Vec<Multiaddr> = self.client.reachable().cloned().collect();
+        let previous = std::mem::replace(&mut self.confirmed, reachable.clone());
+        let is_lost = |addr: &&Multiaddr| {
+            let was_reachable = previous.contains(addr) && !reachable.contains(addr);
+            // The operator names the addresses of a relay.
+            !self.is_relay && view.external.contains(addr) && (was_reachable || self.is_unreachable(addr))
+        };
+        let lost: Vec<Multiaddr> = previous.iter().chain(&self.mapped).filter(is_lost).cloned().collect();
+        let gained: Vec<Multiaddr> =
+            reachable.iter().filter(|addr| !previous.contains(addr)).cloned().collect();
+        let is_changed = !gained.is_empty() || !lost.is_empty();
+        for addr in gained {
+            logs::info!("peers can reach this node at {addr}");
+            actions.push(Action::AddExternalAddress(addr));
+        }
+        for addr in lost {
+            logs::info!("peers cannot reach this node at {addr}");
+            actions.push(Action::RemoveExternalAddress(addr));
+        }
+        let verdict = self.client.verdict();
+        if verdict != self.verdict {
+            self.on_verdict(verdict, view.now);
+            actions.push(Action::Reachability { verdict, addrs: reachable });
+        } else if !is_changed {
+            return;
+        }
+        actions.push(Action::Announce);
+    }
+
+    fn on_verdict(&mut self, verdict: Reachability, now: Instant) {
+        logs::info!("{}", verdict.sentence());
+        self.verdict = verdict;
+        self.is_settled = false;
+        self.settles = (verdict == Reachability::Reachable).then_some(now + limits::AUTONAT_CONFIRMED_FOR);
+    }
+
+    /// Addresses that are valid for all peers, the most likely first. On a machine without a network, these include its
+    /// loopback addresses.
+    fn candidates<'a>(
+        &self,
+        view: &View<'_>,
+        observed: impl Iterator<Item = &'a Multiaddr>,
+    ) -> Vec<Multiaddr> {
+        let is_public = |addr: &&Multiaddr| {
+            let is_loopback = scope::ip_of(addr).is_some_and(|ip| ip.is_loopback());
+            let may = Networks::default().may_dial(addr) || is_loopback && view.networks.may_dial(addr);
+            may && !scope::is_circuit(addr) && !self.named.contains(addr)
+        };
+        let own = self.mapped.iter().chain(&view.listeners).filter(is_public).cloned();
+        own.chain(observed.filter(is_public).cloned()).collect()
+    }
+
+    fn on_request(&mut self, caller: Caller, stream: Stream, view: &View<'_>) {
+        let peer = caller.peer;
+        let observed: Vec<IpAddr> = view.connections.ips(|other| *other == peer).map(|(_, ip)| ip).collect();
+        let policy = DialPolicy { client: peer, observed, networks: view.networks.clone() };
+        if self.requests.has_slot(caller) && self.admit(&policy, view.now) {
+            let data_size = fastrand::u32(limits::AUTONAT_DATA_LEAST..=limits::AUTONAT_DATA_MOST);
+            let receive = async move {
+                let received = async { PendingRequest::receive(stream, &policy, data_size).await.ok()? };
+                let received = timeout(limits::AUTONAT_RECEIVE, received).await.flatten();
+                received.map_or(RequestResult::Served, |request| RequestResult::Received(caller, request))
+            };
+            self.requests.serve_for(limits::AUTONAT_RECEIVE, caller, receive, RequestResult::Served);
+        } else if self.rejecting < limits::AUTONAT_SERVING {
+            self.rejecting += 1;
+            self.requests.spawn(async move {
+                // It does not matter whether the peer reads the rejection.
+                timeout(limits::AUTONAT_HANDOVER, exchange::reject(stream)).await;
+                RequestResult::Rejected
+            });
+        }
+    }
+
+    /// Dials the requested address from a new port. The peer's NAT may admit packets from the ports that the peer has
+    /// sent to.
+    fn serve(&mut self, caller: Caller, request: PendingRequest<Stream>) {
+        let peer = caller.peer;
+
+        let addr = request.addr().clone();
+        let dial = self.dialler().map(|dialler| dialler.dial(addr.clone(), FROM_NEW_PORT));
+        let Some(Ok(dial)) = dial else {
+            return logs::debug!("{peer} requests a dial of {addr}, for which there is no transport");
+        };
+        let serve = async move {
+            match request.serve(peer, dial).await {
+                Ok(is_reached) => logs::debug!("dialled {peer} at {addr}; reached: {is_reached}"),
+                Err(e) => logs::debug!("cannot send {peer} the result of dialling {addr}: {e}"),
+            }
+            RequestResult::Served
+        };
+        self.requests.serve_for(limits::AUTONAT_RECEIVE, caller, serve, RequestResult::Served);
+    }
+
+    /// Counts a request of AutoNAT v1 against the rates of the server. `false`: refuse it.
+    pub fn admit(&mut self, policy: &DialPolicy, now: Instant) -> bool {
+        policy.observed.first().is_some_and(|ip| self.server.admit(policy.client, *ip, now))
+    }
+
+    /// Begins the dials for such a request. The result is the response.
+    pub fn dial_for_v1(
+        &mut self,
+        client: PeerId,
+        targets: Vec<Multiaddr>,
+    ) -> Result<BoxFuture<'static, Vec<u8>>, DialBackError> {
+        let dialler = self.dialler().ok_or(DialBackError::Refused)?;
+        let mut dials = Vec::new();
+        for addr in targets {
+            let Ok(dial) = dialler.dial(addr.clone(), FROM_NEW_PORT) else { continue };
+            dials.push(Box::pin(exchange::reach(client, addr, dial)));
+        }
+        if dials.is_empty() {
+            return Err(DialBackError::Refused);
+        }
+        let first = timeout_or(limits::AUTONAT_DIAL, select_ok(dials), || Err(DialBackError::Unreached));
+        Ok(Box::pin(first.map(|result| v1::response(result.map(|(addr, _)| addr)))))
+    }
+
+    fn dialler(&mut self) -> Option<&mut Authenticated> {
+        if self.dialler.is_none() {
+            let created = transport::beside_node(&self.key, self.transports, &self.outbound);
+            let (dialler, driver) =
+                created.inspect_err(|e| logs::warn!("AutoNAT cannot dial for others: {e}")).ok()?;
+            self.streams.spawn(driver);
+            self.dialler = Some(dialler);
+        }
+        self.dialler.as_mut()
+    }
+}

@@ -1,0 +1,80 @@
+//! The messages of AutoNAT v1, which a relay serves: go-libp2p makes reservations only after a verdict of this version. Pure.
+//!
+//! ```proto
+//! message Message      { uint32 type = 1; Dial dial = 2; DialResponse response = 3; }   // type 0: dial, 1: response
+//! message Dial         { PeerInfo peer = 1; }
+//! message PeerInfo     { bytes id = 1; repeated bytes addrs = 2; }
+//! message DialResponse { uint32 status = 1; bytes addr = 3; }
+//! ```
+//! Source: libp2p/specs, autonat/autonat-v1.md.
+
+use libp2p::{Multiaddr, StreamProtocol, multiaddr::Protocol};
+use warren_base::protobuf::{Fields, Value, write_bytes, write_number};
+
+use super::{limits, server::DialPolicy};
+use crate::scope;
+
+pub const PROTOCOL: StreamProtocol = StreamProtocol::new("/libp2p/autonat/1.0.0");
+
+/// The statuses other than OK.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DialBackError {
+    Unreached = 100,
+    Refused = 101,
+    BadRequest = 200,
+}
+
+/// The addresses to dial for a request. All of them have an IP address of the client's connections. Of any other address only
+/// the port counts, which a router may forward. `seen`: the address of a connection. go-libp2p relies on its being
+/// dialled, since it names none until several peers have observed one.
+pub fn targets(
+    request: &[u8],
+    seen: &Multiaddr,
+    policy: &DialPolicy,
+) -> Result<Vec<Multiaddr>, DialBackError> {
+    let info = Fields(Fields(Fields(request).bytes(2)).bytes(1));
+    if Fields(request).number(1).unwrap_or(0) != 0 || info.bytes(1) != policy.client.to_bytes() {
+        return Err(DialBackError::BadRequest);
+    }
+    let mut targets = Vec::new();
+    for is_own in [true, false] {
+        for field in info.take(limits::AUTONAT_ADDRESSES) {
+            if let (2, Value::Bytes(bytes)) = field
+                && let Some(addr) = target(bytes, is_own, policy)
+                && !targets.contains(&addr)
+            {
+                targets.push(addr);
+            }
+        }
+    }
+    targets.truncate(limits::AUTONAT_V1_DIALS);
+    targets.extend(target(seen.as_ref(), true, policy).filter(|seen| !targets.contains(seen)));
+    if targets.is_empty() { Err(DialBackError::Unreached) } else { Ok(targets) }
+}
+
+/// `is_own`: the address must name the client's IP address itself.
+fn target(bytes: &[u8], is_own: bool, policy: &DialPolicy) -> Option<Multiaddr> {
+    let mut addr = Multiaddr::try_from(bytes.to_vec()).ok()?;
+    let named = scope::ip_of(&addr)?;
+    if let Some(Protocol::P2p(_)) = addr.iter().last() {
+        addr.pop();
+    }
+    let ip = policy
+        .observed
+        .iter()
+        .find(|ip| if is_own { **ip == named } else { ip.is_ipv4() == named.is_ipv4() })?;
+    addr.replace(0, |_| Some((*ip).into())).filter(|addr| policy.networks.may_dial_peer(addr))
+}
+
+/// `result`: the address at which the client was reached.
+pub fn response(result: Result<Multiaddr, DialBackError>) -> Vec<u8> {
+    let mut message = Vec::new();
+    let mut inner = Vec::new();
+    write_number(&mut inner, 1, result.as_ref().map_or_else(|error| *error as u64, |_| 0));
+    if let Ok(addr) = result {
+        write_bytes(&mut inner, 3, addr.as_ref());
+    }
+    write_number(&mut message, 1, 1);
+    write_bytes(&mut message, 3, &inner);
+    message
+}

@@ -1,0 +1,435 @@
+//! Hole punching: from a relayed connection to a direct one.
+//!
+//! The peer that was reached through the relay begins. First both peers agree on a moment ([`dcutr`]) and dial. If that
+//! fails and STUN knows both NATs, they predict or search each other's UDP ports ([`udp`]); then DCUtR is tried again.
+//! Addresses that a peer sends are dialled only if [`Networks::may_dial`](crate::scope::Networks) allows it.
+//!
+//! Two peers that reach each other through a relay at the same time both begin. Both keep only one agreement.
+//! Otherwise both would take the same role over TCP, where all four dials make one connection.
+
+pub mod dcutr;
+pub mod limits;
+#[cfg_attr(not(feature = "stun"), path = "inert/udp.rs")]
+pub mod udp;
+
+use std::time::Instant;
+
+use heapless::{Deque, deque::DequeView};
+use libp2p::{
+    Multiaddr, PeerId, Stream,
+    multiaddr::Protocol as Part,
+    swarm::{
+        ConnectionId,
+        dial_opts::{DialOpts, PeerCondition},
+    },
+};
+use smol::future;
+use warren_base::{flat::FlatMap, logs};
+
+use self::udp::UdpPunch;
+pub use self::udp::approach::*;
+use super::{Action, View};
+use crate::{
+    outcomes::{PunchCounter, PunchMethod, PunchOutcome},
+    protocols::{Caller, Protocol, StreamEvent, Streams},
+    scope,
+    transport::Datagrams,
+};
+
+/// Direct connections in the making.
+pub struct HolePunch {
+    dcutr: Protocol<Agreement>,
+    pub(super) udp: UdpPunch,
+    /// Peers that are connected through relays only.
+    relayed: FlatMap<PeerId, Attempts>,
+    /// Addresses at which peers and STUN servers see this node, the latest first.
+    observed: Deque<Multiaddr, { limits::DCUTR_ADDRESSES }>,
+    /// The number of the latest agreement; wraps.
+    number: u32,
+}
+
+/// The attempts at a direct connection to one peer.
+#[derive(Default)]
+struct Attempts {
+    count: u32,
+    /// How often one was postponed.
+    postponed: u32,
+    /// When this node begins the next one. `None`: it does not.
+    due: Option<Instant>,
+    /// The agreement that counts, of those under way.
+    current: Option<(u32, DcutrRole)>,
+    /// When both peers last dialled.
+    dialled: Option<Instant>,
+    /// Dials whose outcome is open.
+    dials: Vec<ConnectionId>,
+}
+
+/// How an exchange of addresses ended.
+pub struct Agreement {
+    peer: PeerId,
+    number: u32,
+    role: DcutrRole,
+    addrs: Result<Vec<Multiaddr>, dcutr::Error>,
+}
+
+/// Which of the specification's two roles this node has in an agreement.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum DcutrRole {
+    /// It reached the peer through the relay, and answers.
+    A,
+    /// It was reached through the relay, and begins.
+    B,
+}
+
+pub enum Event {
+    Dcutr(StreamEvent<Agreement>),
+    Udp(StreamEvent<udp::Punched>),
+}
+
+impl Attempts {
+    /// Whether an attempt of both peers is under way, or was a moment ago.
+    fn is_fresh(&self, now: Instant) -> bool {
+        self.current.is_some() || self.dialled.is_some_and(|at| now < at + limits::DCUTR_RETRY)
+    }
+}
+
+impl HolePunch {
+    /// `datagrams`: those of `udp` at the sockets of QUIC.
+    pub fn new(streams: &Streams, datagrams: Option<Datagrams>) -> Self {
+        HolePunch {
+            dcutr: Protocol::new(streams, dcutr::PROTOCOL, limits::DCUTR_AT_ONCE, true),
+            udp: UdpPunch::new(streams, datagrams),
+            relayed: FlatMap::default(),
+            observed: Deque::new(),
+            number: 0,
+        }
+    }
+
+    /// Waits for the next event, which is for [`Self::on_event`].
+    pub async fn next(&mut self) -> Event {
+        let Self { dcutr, udp, .. } = self;
+        let dcutr = async { Event::Dcutr(dcutr.next().await) };
+        future::or(dcutr, async { Event::Udp(udp.next().await) }).await
+    }
+
+    /// See [`super::Traversal::on_connected`].
+    pub fn on_connected(
+        &mut self,
+        peer: PeerId,
+        is_direct: bool,
+        is_inbound: bool,
+        now: Instant,
+        metrics: &mut impl PunchCounter,
+    ) {
+        if is_direct {
+            let made = self.relayed.remove(&peer);
+            // The peer's dial may arrive before this node has begun its own.
+            if made.is_some_and(|attempts| attempts.is_fresh(now) || !attempts.dials.is_empty()) {
+                metrics.punched(PunchMethod::Dcutr, PunchOutcome::Opened);
+            }
+            return;
+        }
+        let attempts = self.relayed.get_or_insert(peer, Attempts::default());
+        if is_inbound && attempts.count == 0 && !attempts.is_fresh(now) {
+            attempts.due = Some(now);
+        }
+    }
+
+    /// The last direct connection to a peer is closed, and a relayed one is left. Both peers begin, since neither knows
+    /// whether the other one noticed.
+    pub fn on_direct_closed(&mut self, peer: PeerId, now: Instant) {
+        self.relayed.get_or_insert(peer, Attempts::default()).due.get_or_insert(now);
+    }
+
+    pub fn on_disconnected(&mut self, peer: &PeerId) {
+        self.relayed.remove(peer);
+    }
+
+    /// A dial failed. It may have been the last one of an attempt.
+    pub fn on_dial_failure(
+        &mut self,
+        peer: Option<PeerId>,
+        dial: ConnectionId,
+        metrics: &mut impl PunchCounter,
+    ) {
+        if let Some(attempts) = peer.and_then(|peer| self.relayed.get_mut(&peer))
+            && attempts.dials.contains(&dial)
+        {
+            attempts.dials.retain(|other| *other != dial);
+            if attempts.dials.is_empty() {
+                metrics.punched(PunchMethod::Dcutr, PunchOutcome::Missed);
+            }
+        }
+    }
+
+    /// A peer or a STUN server sees this node at an address.
+    pub fn on_observed(&mut self, addr: Multiaddr) {
+        self.on_expired(&addr);
+        if let Err(addr) = self.observed.push_front(addr) {
+            // The last one is the oldest.
+            self.observed.pop_back();
+            let _ = self.observed.push_front(addr);
+        }
+    }
+
+    /// Packets leave by another uplink. STUN corrects the addresses of QUIC, and nothing would correct those of TCP.
+    pub fn on_other_uplink(&mut self) {
+        self.observed.retain(scope::is_quic);
+    }
+
+    /// This node is no longer seen at an address.
+    pub fn on_expired(&mut self, addr: &Multiaddr) {
+        self.observed.retain(|known| known != addr);
+    }
+
+    /// The addresses at which peers and STUN servers see this node, the latest first.
+    pub fn observed(&self) -> impl Iterator<Item = &Multiaddr> {
+        self.observed.iter()
+    }
+
+    /// STUN has a verdict: the first UDP punches, if they were postponed, need not wait any longer.
+    pub fn resume(&mut self, now: Instant) {
+        for (_, attempts) in self.relayed.iter_mut() {
+            if attempts.count == 1 && attempts.postponed > 0 {
+                attempts.due = Some(self.udp.exhausted_until(now).unwrap_or(now));
+            }
+        }
+    }
+
+    /// When [`Self::poll`] has something to do.
+    pub fn next_timeout(&self) -> Option<Instant> {
+        let due = self.relayed.values().filter_map(|attempts| attempts.due).min();
+        due.filter(|_| self.dcutr.has_room())
+    }
+
+    /// Begins the attempts that are due.
+    pub fn poll(&mut self, view: &View<'_>) {
+        let now = view.now;
+        while self.dcutr.has_room() {
+            let is_due = |attempts: &Attempts| attempts.due.is_some_and(|due| due <= now);
+            let Some((peer, attempts)) = self.relayed.iter_mut().find(|(_, attempts)| is_due(attempts))
+            else {
+                return;
+            };
+            attempts.count += 1;
+            attempts.due = dcutr::retry(attempts.count).map(|delay| now + delay);
+            if attempts.current.is_some() {
+                continue;
+            }
+            let peer = *peer;
+            let count = attempts.count;
+            // DCUtR fails again where it failed before, unless something else is tried in between.
+            if udp::IS_BUILT && count.is_multiple_of(2) {
+                if !self.udp.propose(peer, view) {
+                    self.postpone(
+                        peer,
+                        self.udp.exhausted_until(now).unwrap_or(now + limits::DCUTR_POSTPONE),
+                    );
+                }
+                continue;
+            }
+            logs::debug!("attempt {count} at a direct connection to {peer}");
+            let own = self.own_addresses(view);
+            let stream = self.dcutr.open(peer);
+            let number = self.begin(peer, DcutrRole::B);
+            let open = self.udp.opener(view);
+            self.dcutr.spawn(async move {
+                let addrs = async { dcutr::initiate_with(stream.await?, &own, open).await };
+                Agreement { peer, number, role: DcutrRole::B, addrs: addrs.await }
+            });
+        }
+    }
+
+    pub fn on_event(
+        &mut self,
+        event: Event,
+        view: &View<'_>,
+        metrics: &mut impl PunchCounter,
+        actions: &mut Vec<Action>,
+    ) {
+        match event {
+            Event::Dcutr(StreamEvent::Inbound(caller, stream)) => {
+                let is_relayed = view.connections.is_relayed(&caller.peer);
+                if is_relayed && self.dcutr.has_slot(caller) && self.yields_to(&caller.peer, view) {
+                    self.respond(caller, *stream, view);
+                }
+            }
+            Event::Dcutr(StreamEvent::Done(agreement)) => self.on_agreed(agreement, view, metrics, actions),
+            Event::Udp(StreamEvent::Inbound(caller, stream)) => {
+                self.udp.on_proposal(caller.peer, *stream, view);
+            }
+            Event::Udp(StreamEvent::Done(punched)) => {
+                match self.udp.on_punched(punched, view, metrics, actions) {
+                    Some((peer, Some(due))) => self.postpone(peer, due),
+                    Some((peer, None)) => {
+                        if let Some(attempts) = self.relayed.get_mut(&peer) {
+                            attempts.due = None;
+                        }
+                    }
+                    None => {}
+                }
+            }
+        }
+    }
+
+    fn on_agreed(
+        &mut self,
+        Agreement { peer, number, role, addrs }: Agreement,
+        view: &View<'_>,
+        metrics: &mut impl PunchCounter,
+        actions: &mut Vec<Action>,
+    ) {
+        let attempts = self.relayed.get_mut(&peer);
+        let Some(attempts) = attempts.filter(|attempts| attempts.current == Some((number, role))) else {
+            return;
+        };
+        attempts.current = None;
+        match addrs {
+            Ok(addrs) => {
+                attempts.dialled = Some(view.now);
+                // The next attempt waits until the outcome of this one is known.
+                attempts.due = attempts.due.map(|due| due.max(view.now + limits::DCUTR_RETRY));
+                match dials(peer, role, addrs, attempts.count > 1, view) {
+                    dials if dials.is_empty() => {
+                        metrics.punched(PunchMethod::Dcutr, PunchOutcome::Failed);
+                        logs::debug!(
+                            "no direct connection to {peer}: it sent no address that may be dialled"
+                        );
+                    }
+                    dials => {
+                        attempts.dials = dials.iter().map(DialOpts::connection_id).collect();
+                        actions.extend(dials.into_iter().map(Action::Dial));
+                    }
+                }
+            }
+            Err(e) => {
+                metrics.punched(PunchMethod::Dcutr, PunchOutcome::Failed);
+                logs::debug!("no agreement with {peer} on a direct connection: {e}");
+            }
+        }
+    }
+
+    /// Postpones the latest attempt, a UDP punch that could not begin: a few times. A peer that only answers has begun
+    /// none.
+    fn postpone(&mut self, peer: PeerId, due: Instant) {
+        if let Some(attempts) = self.relayed.get_mut(&peer)
+            && attempts.count > 0
+            && attempts.count.is_multiple_of(2)
+            && attempts.postponed < limits::DCUTR_POSTPONED
+        {
+            attempts.postponed += 1;
+            attempts.count -= 1;
+            attempts.due = Some(due);
+        }
+    }
+
+    /// Whether to respond to a peer that begins. Of two peers that begin at the same time, the one with the greater
+    /// peer ID goes on.
+    fn yields_to(&self, peer: &PeerId, view: &View<'_>) -> bool {
+        let current = self.relayed.get(peer).and_then(|attempts| attempts.current);
+        match current {
+            None => true,
+            Some((_, DcutrRole::A)) => false,
+            Some((_, DcutrRole::B)) => view.local < *peer,
+        }
+    }
+
+    /// Agrees with a peer that begins.
+    fn respond(&mut self, caller: Caller, stream: Stream, view: &View<'_>) {
+        let own = self.own_addresses(view);
+        let peer = caller.peer;
+        let number = self.begin(peer, DcutrRole::A);
+        let open = self.udp.opener(view);
+        let agreement = move |addrs| Agreement { peer, number, role: DcutrRole::A, addrs };
+        let respond = async move { agreement(dcutr::respond_with(stream, &own, open).await) };
+        self.dcutr.serve(caller, respond, agreement(Err(dcutr::Error::Timeout)));
+    }
+
+    /// An agreement begins. Returns its number.
+    fn begin(&mut self, peer: PeerId, role: DcutrRole) -> u32 {
+        self.number = self.number.wrapping_add(1);
+        self.relayed.get_or_insert(peer, Attempts::default()).current = Some((self.number, role));
+        self.number
+    }
+
+    /// The addresses for the peer to dial: the observed external ones, and those of the local network.
+    fn own_addresses(&self, view: &View<'_>) -> Vec<Multiaddr> {
+        let mut addrs: Vec<Multiaddr> = Vec::new();
+        let guessed = guessed_tcp(&self.observed, &view.listeners);
+        let own = view.addresses();
+        let all = self.observed.iter().chain(&guessed).chain(&own);
+        for addr in all.filter(|addr| !scope::is_circuit(addr)) {
+            if !addrs.contains(addr) {
+                addrs.push(addr.clone());
+            }
+        }
+        addrs.truncate(limits::DCUTR_ADDRESSES);
+        addrs
+    }
+}
+
+/// A guess of the external TCP address, if no peer has reported one since all connections use QUIC: many NATs keep
+/// the port (RFC 7857, section 3.1), and a peer whose firewall blocks UDP has no other way.
+fn guessed_tcp(observed: &DequeView<Multiaddr>, listeners: &[Multiaddr]) -> Option<Multiaddr> {
+    let port_of = |addr: &Multiaddr| addr.iter().find(|part| matches!(part, Part::Tcp(_))).map(Part::acquire);
+    let ipv4_of = |addr: &Multiaddr| scope::ip_of(addr).filter(|ip| ip.is_ipv4() && !scope::is_circuit(addr));
+    let external = observed.iter().find_map(ipv4_of)?;
+    // One at another IP address may be from before the provider changed it.
+    if observed.iter().any(|addr| port_of(addr).is_some() && ipv4_of(addr) == Some(external)) {
+        return None;
+    }
+    let port = listeners.iter().find_map(|addr| ipv4_of(addr).and(port_of(addr)))?;
+    Some(Multiaddr::from(external).with(port))
+}
+
+/// The dials of this node's role, at the addresses that may be dialled. The peer dials at the same moment.
+fn dials(
+    peer: PeerId,
+    role: DcutrRole,
+    mut addrs: Vec<Multiaddr>,
+    is_retry: bool,
+    view: &View<'_>,
+) -> Vec<DialOpts> {
+    addrs.retain(|addr| !scope::is_circuit(addr) && view.networks.may_dial_peer(addr));
+    if !view.connections.is_relayed(&peer) || addrs.is_empty() {
+        return Vec::new();
+    }
+    let offered = addrs.len();
+    addrs.truncate(limits::DCUTR_ADDRESSES);
+    logs::debug!("dialling {peer} directly at {addrs:?}, of {offered} addresses");
+    let opts = |addrs| DialOpts::peer_id(peer).addresses(addrs).condition(PeerCondition::Always);
+    let quic: Vec<Multiaddr> = addrs.iter().filter(|addr| scope::is_quic(addr)).cloned().collect();
+    let tcp: Vec<Multiaddr> = addrs.iter().filter(|addr| !scope::is_quic(addr)).cloned().collect();
+    let mut dials = match role {
+        DcutrRole::A => vec![opts(addrs).build()],
+        DcutrRole::B => vec![opts(addrs).override_role().build()],
+    };
+    // With QUIC, B only opens its NAT, and A dials. If B's NAT maps each destination to another port, A's dial fails;
+    // then B's own dial succeeds if A's NAT admits it.
+    if role == DcutrRole::B && !quic.is_empty() {
+        dials.push(opts(quic).build());
+    }
+    // If A has no NAT, its listener may accept B's TCP connection, and then each end waits for the other to begin.
+    if role == DcutrRole::B && is_retry && !tcp.is_empty() {
+        dials.push(opts(tcp).allocate_new_port().build());
+    }
+    dials
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_address_for_tcp_is_guessed_unless_one_is_known_at_the_latest_ip_address() {
+        let addr = |text: &str| text.parse::<Multiaddr>().expect("an address");
+        let listeners = ["/ip6/::1/tcp/1", "/ip4/10.0.0.2/udp/2/quic-v1", "/ip4/10.0.0.2/tcp/3"].map(addr);
+        let guess = |other| {
+            let mut observed = Deque::<_, 2>::new();
+            observed.extend(["/ip4/11.0.0.1/udp/2/quic-v1", other].map(addr));
+            guessed_tcp(&observed, &listeners)
+        };
+        assert_eq!(guess("/ip4/11.0.0.1/tcp/7"), None);
+        assert_eq!(guess("/ip4/11.0.0.9/tcp/7"), Some(addr("/ip4/11.0.0.1/tcp/3")));
+    }
+}

@@ -1,0 +1,107 @@
+//! The mappings that punches may make in a NAT with a block of ports. Pure.
+
+use std::{net::Ipv4Addr, time::Instant};
+
+use super::Nat;
+use crate::nat::{limits, stun::block::Block};
+
+/// The recent punches, the oldest first. They run one at a time, and each takes mappings, which bounds their number.
+#[derive(Default)]
+pub(super) struct PunchBudget(Vec<Spent>);
+
+struct Spent {
+    mappings: usize,
+    expiry: Instant,
+    /// The attested address at which a search has missed, and the end of its backoff. A new peer ID costs nothing.
+    missed: Option<(Ipv4Addr, Instant)>,
+}
+
+/// What the next punch may do.
+pub(super) struct Allowance {
+    /// The mappings of a search, and those of any other punch.
+    pub(super) search: usize,
+    pub(super) other: usize,
+    backed_off: Vec<Ipv4Addr>,
+}
+
+impl Allowance {
+    pub(super) fn admits(&self, peer: Nat) -> bool {
+        !matches!(peer, Nat::Block { ip, .. } if self.search == 0 || self.backed_off.contains(&ip))
+    }
+}
+
+impl PunchBudget {
+    pub(super) fn spend(&mut self, block: Block, mappings: usize, missed: Option<Ipv4Addr>, now: Instant) {
+        self.0.retain(|spent| now < spent.missed.map_or(spent.expiry, |(_, until)| until));
+        let life = if block.reuses_ports { limits::BLOCK_ENTRY_LIFE } else { limits::BLOCK_PORT_LIFE };
+        let missed = missed.map(|ip| (ip, now + limits::PUNCH_SEARCH_BACKOFF));
+        self.0.push(Spent { mappings, expiry: now + life, missed });
+    }
+
+    pub(super) fn allowance(&self, own: Option<Nat>, now: Instant) -> Allowance {
+        let mut allowance = Allowance { search: usize::MAX, other: usize::MAX, backed_off: Vec::new() };
+        let Some(Nat::Block { block, .. }) = own else { return allowance };
+        let mut held = 0;
+        for spent in &self.0 {
+            held += if now < spent.expiry { spent.mappings } else { 0 };
+            if let Some((ip, until)) = spent.missed
+                && now < until
+            {
+                allowance.backed_off.push(ip);
+            }
+        }
+        let left = block.spare().saturating_sub(held);
+        // A peer gets one search, which is not wasted on a small rest.
+        allowance.search = if left < held { 0 } else { left };
+        if !block.reuses_ports {
+            allowance.search = allowance.search.saturating_sub(limits::PUNCH_SEARCH_RESERVE);
+            allowance.other = left;
+        }
+        allowance
+    }
+
+    /// When the next mappings expire, if too few are left for any punch.
+    pub(super) fn exhausted_until(&self, own: Option<Nat>, now: Instant) -> Option<Instant> {
+        let next = self.0.iter().map(|spent| spent.expiry).find(|expiry| now < *expiry);
+        next.filter(|_| self.allowance(own, now).other < limits::PUNCH_BLOCK_SOCKETS)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    fn home(host: u8, reuses_ports: bool) -> (Nat, Block) {
+        let block = Block { offset: 0, first: 5000, size: 240, reuses_ports };
+        (Nat::Block { ip: Ipv4Addr::new(192, 0, 2, host), block }, block)
+    }
+
+    #[test]
+    fn small_punches_use_all_that_is_spare_and_expire_one_by_one() {
+        let ((own, block), mut budget, start) = (home(1, false), PunchBudget::default(), Instant::now());
+        let at = |seconds| start + Duration::from_secs(seconds);
+        for second in 0..7 {
+            assert_eq!(budget.exhausted_until(Some(own), at(second)), None);
+            budget.spend(block, limits::PUNCH_BLOCK_SOCKETS, None, at(second));
+        }
+        assert_eq!(budget.exhausted_until(Some(own), at(7)), Some(at(120)));
+        assert_eq!(budget.allowance(Some(own), at(120)).other, 12);
+    }
+
+    #[test]
+    fn a_missed_search_leaves_room_for_easy_peers_and_backs_its_address_off() {
+        for reuses_ports in [false, true] {
+            let [(own, block), (missed, _), (next, _)] = [1, 2, 3].map(|host| home(host, reuses_ports));
+            let (mut budget, now) = (PunchBudget::default(), Instant::now());
+            budget.spend(block, budget.allowance(Some(own), now).search, Some(missed.ip()), now);
+            assert_eq!(budget.exhausted_until(Some(own), now), None);
+            let admitted =
+                [Duration::ZERO, limits::BLOCK_PORT_LIFE, limits::PUNCH_SEARCH_BACKOFF].map(|later| {
+                    [missed, next].map(|peer| budget.allowance(Some(own), now + later).admits(peer))
+                });
+            assert_eq!(admitted, [[false, false], [false, true], [true, true]]);
+        }
+    }
+}

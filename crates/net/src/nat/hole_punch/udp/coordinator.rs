@@ -1,0 +1,305 @@
+//! The UDP punches of a node, one at a time: each one uses the datagrams of the listening sockets, and the uplink.
+
+use std::{io, net::Ipv4Addr, time::Instant};
+
+use futures::{FutureExt, future::BoxFuture};
+use libp2p::{
+    Multiaddr, PeerId, Stream,
+    multiaddr::Protocol as Part,
+    swarm::dial_opts::{DialOpts, PeerCondition},
+};
+use warren_base::{flat::FlatMap, logs, random};
+
+use super::{
+    Agreement, Error, Nat, PROTOCOL, PlanKind, PunchToken, PunchedPath,
+    budget::{Allowance, PunchBudget},
+    execute, initiate, respond,
+};
+use crate::{
+    address::Endpoint,
+    nat::{
+        Action, View,
+        hole_punch::{HolePunch, limits},
+        limits::{PUNCH_SEARCH, PUNCH_SEARCH_BACKOFF},
+        report::quic_addr,
+        stun::{self, verdict::Verdict},
+    },
+    outcomes::{PunchCounter, PunchMethod, PunchOutcome},
+    protocols::{Protocol, StreamEvent, Streams},
+    relay::attestation,
+    scope,
+    transport::{Datagrams, egress::UplinkTable},
+};
+
+pub struct UdpPunch {
+    streams: Streams,
+    pub(super) protocol: Protocol<Punched>,
+    /// The datagrams of punches at the listening sockets. `None` while a punch uses them, and without QUIC.
+    datagrams: Option<Datagrams>,
+    /// The same, to send openers at any time.
+    pub(super) openers: Option<Datagrams>,
+    /// This node's NAT, once STUN knows it.
+    pub(super) nat: Option<Nat>,
+    /// A proposal that waits for the NAT to be known, and until when.
+    waiting: Option<(PeerId, Stream, Instant)>,
+    /// Peers that are backed off after a punch, and until when.
+    pub(super) backed_off: FlatMap<PeerId, Instant>,
+    /// When the latest guess gives way to another one. Closing the channel ends it.
+    pub(super) turn: Option<(Instant, async_channel::Receiver<()>)>,
+    pub(super) budget: PunchBudget,
+    /// The table that the listening sockets follow, for the sockets of scouts.
+    pub(super) uplinks: UplinkTable,
+}
+
+/// How a punch ended.
+pub struct Punched {
+    pub(super) peer: PeerId,
+    /// The agreed plan, if there was one.
+    pub(super) kind: Option<PlanKind>,
+    pub(super) path: Result<PunchedPath, Error>,
+    /// The mappings that it made in a NAT with random ports.
+    pub(super) mappings: usize,
+    /// The peer's address, if the plan was a search.
+    pub(super) searched: Option<Ipv4Addr>,
+    pub(super) datagrams: Datagrams,
+}
+
+impl HolePunch {
+    /// STUN has found an address of this node, or the kind of its NAT.
+    pub(crate) fn on_stun(&mut self, event: &stun::Event, view: &View<'_>) {
+        match event {
+            stun::Event::External { addr, .. } => self.on_observed(quic_addr(*addr)),
+            stun::Event::Expired { addr, .. } => self.on_expired(&quic_addr(*addr)),
+            stun::Event::Verdict(verdict) if verdict.family == stun::Family::V4 => {
+                self.udp.on_nat(verdict, view);
+                self.resume(view.now);
+            }
+            stun::Event::Verdict(_) => {}
+        }
+    }
+}
+
+impl UdpPunch {
+    pub fn new(streams: &Streams, datagrams: Option<Datagrams>) -> Self {
+        UdpPunch {
+            streams: streams.clone(),
+            protocol: Protocol::new(streams, PROTOCOL, 1, true),
+            uplinks: datagrams.as_ref().map(Datagrams::uplinks).cloned().unwrap_or_default(),
+            openers: datagrams.clone(),
+            datagrams,
+            nat: None,
+            waiting: None,
+            backed_off: FlatMap::default(),
+            turn: None,
+            budget: PunchBudget::default(),
+        }
+    }
+
+    /// Waits for the next event.
+    pub async fn next(&mut self) -> StreamEvent<Punched> {
+        self.protocol.next().await
+    }
+
+    /// Returns what opens this node's NAT towards those of a peer's addresses that QUIC may dial.
+    pub(crate) fn opener(&self, view: &View<'_>) -> impl Fn(&[Multiaddr]) + Send + Sync + use<> {
+        let openers = self.openers.clone();
+        let networks = view.networks.clone();
+        move |addrs| {
+            for addr in addrs.iter().filter(|addr| networks.may_dial_peer(addr)).take(limits::DCUTR_ADDRESSES)
+            {
+                if let (Some(openers), Some(to)) = (&openers, Endpoint::from_quic(addr)) {
+                    // The dial will report what is wrong with the address.
+                    let _ = openers.send_opener((to.ip, to.port).into(), limits::OPENER_HOPS);
+                }
+            }
+        }
+    }
+
+    /// STUN has a new verdict on the NAT of IPv4.
+    pub fn on_nat(&mut self, verdict: &Verdict, view: &View<'_>) {
+        self.nat = Nat::of(verdict);
+        self.resume_waiting(view);
+    }
+
+    /// Proposes a punch to a peer that is connected through relays only. `false`: try again a little later, when this
+    /// node knows its own NAT or the current punch has ended.
+    pub fn propose(&mut self, peer: PeerId, view: &View<'_>) -> bool {
+        let (Some(nat), Some(token)) = (self.nat, token()) else { return false };
+        let Some(datagrams) = self.take_datagrams(peer, view.now) else { return false };
+        let stream = self.protocol.open(peer);
+        let attested = self.attestation_of(peer, view);
+        let allowance = self.budget.allowance(self.nat, view.now);
+        self.punch(peer, datagrams, view.now, async move {
+            initiate(stream.await?, nat, token, |other| allowance.admits(other), attested).await
+        });
+        true
+    }
+
+    /// A peer proposes a punch.
+    pub fn on_proposal(&mut self, peer: PeerId, stream: Stream, view: &View<'_>) {
+        if !view.connections.is_relayed(&peer) {
+            return;
+        }
+        let Some(nat) = self.nat else {
+            self.waiting = Some((peer, stream, view.now + limits::PUNCH_PATIENCE));
+            return;
+        };
+        if let Some(datagrams) = self.take_datagrams(peer, view.now) {
+            let attested = self.attestation_of(peer, view);
+            let allowance = self.budget.allowance(self.nat, view.now);
+            self.punch(peer, datagrams, view.now, async move {
+                respond(stream, nat, |other| allowance.admits(other), attested).await
+            });
+        }
+    }
+
+    /// A punch has ended. Returns the peer and when to try it again, if the punch could not even begin; and the
+    /// peer without a time if it has had all the packets that one peer gets.
+    pub fn on_punched(
+        &mut self,
+        Punched { peer, kind, path, mappings, searched, datagrams }: Punched,
+        view: &View<'_>,
+        metrics: &mut impl PunchCounter,
+        actions: &mut Vec<Action>,
+    ) -> Option<(PeerId, Option<Instant>)> {
+        metrics.punched(method(kind), outcome(&path));
+        if let (Some(Nat::Block { block, .. }), 1..) = (self.nat, mappings) {
+            self.budget.spend(block, mappings, searched.filter(|_| path.is_err()), view.now);
+        }
+        let is_accepting = matches!(path, Ok(PunchedPath::Accepting(..)));
+        let mut retry = None;
+        match path {
+            Ok(PunchedPath::Inbound(from)) => logs::debug!("{peer} has a path to this node, from {from}"),
+            Ok(PunchedPath::Outbound(to, socket) | PunchedPath::Accepting(to, socket)) => {
+                logs::debug!("there is a path to {peer}, at {to}");
+                datagrams.adopt(to, socket);
+                let addr = Multiaddr::from(to.ip()).with(Part::Udp(to.port())).with(Part::QuicV1);
+                let opts = DialOpts::peer_id(peer).addresses(vec![addr]);
+                let opts = if is_accepting { opts.override_role() } else { opts };
+                actions.push(Action::Dial(opts.condition(PeerCondition::Always).build()));
+            }
+            Err(e @ Error::TooManyPorts) => logs::info!("{peer} stays relayed: {e}"),
+            Err(e) => {
+                logs::debug!("no path to {peer} was found: {e}");
+                if kind == Some(PlanKind::Search) && mappings > 0 {
+                    self.backed_off.insert(peer, view.now + PUNCH_SEARCH_BACKOFF);
+                    retry = (mappings == PUNCH_SEARCH).then_some((peer, None));
+                } else if let Error::Io(_) | Error::Busy = e {
+                    // No packet was sent: the relayed connection closed, a peer declined, or both proposed at once
+                    // and neither answered. One of them has to wait for the other.
+                    self.backed_off.remove(&peer);
+                    let delay = limits::DCUTR_POSTPONE * if view.local < peer { 1 } else { 4 };
+                    retry = Some((peer, Some(view.now + delay)));
+                }
+            }
+        }
+        self.datagrams = Some(datagrams);
+        self.resume_waiting(view);
+        retry
+    }
+
+    fn resume_waiting(&mut self, view: &View<'_>) {
+        if let Some((peer, stream, until)) = self.waiting.take()
+            && view.now < until
+        {
+            self.on_proposal(peer, stream, view);
+        }
+    }
+
+    /// When to propose again, if earlier punches hold all the mappings that the NAT can spare.
+    pub fn exhausted_until(&self, now: Instant) -> Option<Instant> {
+        self.budget.exhausted_until(self.nat, now)
+    }
+
+    /// Takes the datagrams for a punch to this peer, unless the peer is backed off, or earlier punches hold all the
+    /// mappings that the NAT can spare.
+    pub(super) fn take_datagrams(&mut self, peer: PeerId, now: Instant) -> Option<Datagrams> {
+        self.backed_off.retain(|_, until| *until > now);
+        if self.backed_off.contains_key(&peer) || self.exhausted_until(now).is_some() {
+            return None;
+        }
+        let datagrams = self.datagrams.take()?;
+        self.backed_off.insert(peer, now + limits::PUNCH_BACKOFF);
+        Some(datagrams)
+    }
+
+    /// Requests an attestation from the relay between the two peers that the peer has the IP address that it sends:
+    /// otherwise a peer could have this node send a thousand packets to a victim. Only relays that the operator named
+    /// are trusted.
+    fn attestation_of(
+        &self,
+        peer: PeerId,
+        view: &View<'_>,
+    ) -> impl FnOnce(Ipv4Addr) -> BoxFuture<'static, bool> + Send + use<> {
+        let relay = view.connections.relayed_at(&peer).and_then(scope::relay_of);
+        let relay = relay.filter(|relay| (view.is_named)(relay));
+        let streams = self.streams.clone();
+        let networks = view.networks.clone();
+        move |ip| {
+            // No packets go into this node's own network, either.
+            let may_send = networks.may_dial(&Multiaddr::from(ip).with(Part::Tcp(1)));
+            let attested = async move {
+                let Some(relay) = relay.filter(|_| may_send) else { return false };
+                let exchange = async {
+                    let stream = streams.open(relay, attestation::PROTOCOL).await?;
+                    attestation::request(stream, peer, ip.into()).await
+                };
+                let response: io::Result<bool> = exchange.await;
+                logs::debug!("the relay {relay} attests that {peer} is at {ip}: {response:?}");
+                response.unwrap_or(false)
+            };
+            attested.boxed()
+        }
+    }
+
+    /// Agrees on a plan and carries it out.
+    fn punch(
+        &mut self,
+        peer: PeerId,
+        datagrams: Datagrams,
+        now: Instant,
+        agree: impl Future<Output = Result<Agreement, Error>> + Send + 'static,
+    ) {
+        let Allowance { search, other: mut spare, .. } = self.budget.allowance(self.nat, now);
+        self.protocol.spawn(async move {
+            let mut kind = None;
+            let mut searched = None;
+            let mut left = spare;
+            let path = async {
+                let agreement = agree.await?;
+                kind = Some(agreement.plan.kind);
+                if let super::Part::Search { ip, .. } = agreement.plan.part {
+                    searched = Some(ip);
+                    spare = search;
+                    left = search;
+                }
+                logs::debug!("punching a path to {peer}");
+                execute(agreement, &datagrams, &mut left).await
+            };
+            let path = path.await;
+            Punched { peer, kind, path, mappings: spare - left, searched, datagrams }
+        });
+    }
+}
+
+fn method(kind: Option<PlanKind>) -> PunchMethod {
+    match kind {
+        Some(PlanKind::Prediction) => PunchMethod::Prediction,
+        Some(PlanKind::Birthday | PlanKind::Search) => PunchMethod::Guessing,
+        Some(PlanKind::Sweep) => PunchMethod::Walk,
+        None => PunchMethod::Unplanned,
+    }
+}
+
+fn outcome(path: &Result<PunchedPath, Error>) -> PunchOutcome {
+    match path {
+        Ok(_) => PunchOutcome::Opened,
+        Err(Error::Missed) => PunchOutcome::Missed,
+        Err(_) => PunchOutcome::Failed,
+    }
+}
+
+/// 128 random bits, which only the two peers know. `None` where the system has none.
+fn token() -> Option<PunchToken> {
+    random::bytes().ok()
+}

@@ -1,0 +1,344 @@
+//! The plan of a punch between two NATs: which peer sends which packets where. Pure. Both peers derive matching plans.
+
+use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
+
+use crate::nat::{
+    hole_punch::limits,
+    limits::{PUNCH_BLOCK_SOCKETS, PUNCH_LEAST_PORT},
+    stun::{
+        block::Block,
+        verdict::{Allocation, Verdict},
+    },
+};
+
+/// The properties of a NAT that a plan depends on. IPv4 only: IPv6 has firewalls, which do not change ports.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Nat {
+    /// One external address for all destinations, or no NAT at all. A node that does not know blocks (0.1) probes
+    /// the whole range.
+    EndpointIndependent { addr: SocketAddrV4, knows_blocks: bool },
+    /// Another port for each destination, in sequence: the latest one, and the usual difference.
+    Sequential { last: SocketAddrV4, step: i16 },
+    /// Another, random port for each destination.
+    Random { ip: Ipv4Addr },
+    /// The same, from a block.
+    Block { ip: Ipv4Addr, block: Block },
+}
+
+/// This node's part of a plan.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Plan {
+    pub kind: PlanKind,
+    pub part: Part,
+}
+
+/// The method of a plan.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PlanKind {
+    /// The next ports of one NAT are predicted.
+    Prediction,
+    /// One NAT's ports are random, and guessed by the birthday paradox.
+    Birthday,
+    /// The next ports of both NATs are predicted: a sequential sweep.
+    Sweep,
+    /// The ports of both NATs are random, and guessed within their blocks.
+    Search,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Part {
+    /// Send from the listening socket to these ports, in this order.
+    Probe { ip: Ipv4Addr, ports: Vec<u16> },
+    /// Send from this number of new sockets to this address.
+    Open { sockets: usize, to: SocketAddr },
+    /// Send from one new socket to these ports, in this order.
+    Sweep { ip: Ipv4Addr, ports: Vec<u16> },
+    /// Send to these ports from one new socket after the other. One of the two peers dials.
+    Search { ip: Ipv4Addr, ports: Vec<u16>, is_dialer: bool },
+}
+
+impl Nat {
+    /// Whether two nodes can punch their NATs without a relay: one NAT has to use the same port for all destinations.
+    /// `None`: that depends on a NAT which is not known.
+    pub fn can_punch(own: Option<Nat>, other: Option<Nat>) -> Option<bool> {
+        match (own, other) {
+            (Some(Nat::EndpointIndependent { .. }), _) | (_, Some(Nat::EndpointIndependent { .. })) => {
+                Some(true)
+            }
+            (Some(_), Some(_)) => Some(false),
+            _ => None,
+        }
+    }
+
+    /// What STUN's verdict on IPv4 means for a plan; `None` without an external address.
+    pub fn of(verdict: &Verdict) -> Option<Self> {
+        let v4 = |addr: SocketAddr| match addr {
+            SocketAddr::V4(addr) => Some(addr),
+            SocketAddr::V6(_) => None,
+        };
+        let seen: Vec<SocketAddrV4> = verdict.external.iter().copied().filter_map(v4).collect();
+        let last = verdict.observations.last().and_then(|last| v4(last.mapped));
+        match (&seen[..], verdict.allocation) {
+            // Also if only one server has responded: most NATs have this mapping.
+            ([addr], _) if !verdict.mapping.depends_on_destination() => {
+                Some(Nat::EndpointIndependent { addr: *addr, knows_blocks: true })
+            }
+            ([.., _], Allocation::Sequential { step, .. }) => {
+                Some(Nat::Sequential { last: last?, step: i16::try_from(step).ok()? })
+            }
+            ([addr, ..], Allocation::Block(block)) => Some(Nat::Block { ip: *addr.ip(), block }),
+            ([.., addr], _) => Some(Nat::Random { ip: *addr.ip() }),
+            ([], _) => None,
+        }
+    }
+
+    /// The external IP address.
+    pub fn ip(self) -> Ipv4Addr {
+        match self {
+            Nat::EndpointIndependent { addr: at, .. } | Nat::Sequential { last: at, .. } => *at.ip(),
+            Nat::Random { ip } | Nat::Block { ip, .. } => ip,
+        }
+    }
+}
+
+/// The plan for this node. `None` where none helps: two endpoint-independent NATs need none, and random ports can only
+/// be punched from a NAT whose port does not change, or from one block to another. `seed` selects the ports to guess.
+pub fn plan(own: Nat, other: Nat, seed: u64) -> Option<Plan> {
+    if own.ip() == other.ip() {
+        // Both peers are behind the same NAT. A punch does not help there: the NAT has to support hairpinning.
+        return None;
+    }
+    let part = match (own, other) {
+        (Nat::EndpointIndependent { .. }, Nat::Random { ip }) => Part::Probe { ip, ports: guesses(seed) },
+        (Nat::EndpointIndependent { .. }, Nat::Sequential { last, step }) => {
+            Part::Probe { ip: *last.ip(), ports: predictions(last.port(), step) }
+        }
+        (Nat::Random { .. }, Nat::EndpointIndependent { addr, .. }) => {
+            Part::Open { sockets: limits::PUNCH_SOCKETS, to: addr.into() }
+        }
+        (Nat::Sequential { .. }, Nat::EndpointIndependent { addr, .. }) => {
+            Part::Open { sockets: limits::PUNCH_PREDICTED_SOCKETS, to: addr.into() }
+        }
+        (Nat::Sequential { last: own_last, .. }, Nat::Sequential { last, step }) => {
+            let ip = *last.ip();
+            let is_probe = own_last < last;
+            let ports = sweep(last.port(), step, is_probe);
+            if is_probe { Part::Probe { ip, ports } } else { Part::Sweep { ip, ports } }
+        }
+        _ => return with_block(own, other),
+    };
+    let kind = match (own, other) {
+        (Nat::Sequential { .. }, Nat::Sequential { .. }) => PlanKind::Sweep,
+        (Nat::Random { .. }, _) | (_, Nat::Random { .. }) => PlanKind::Birthday,
+        _ => PlanKind::Prediction,
+    };
+    Some(Plan { kind, part })
+}
+
+/// The plan if a NAT has a block. Its ports are random, so the order of the probes does not matter.
+fn with_block(own: Nat, other: Nat) -> Option<Plan> {
+    let (kind, part) = match (own, other) {
+        (Nat::EndpointIndependent { .. }, Nat::Block { ip, block }) => {
+            let mut ports = block.ports();
+            ports.truncate(limits::PUNCH_PROBES);
+            (PlanKind::Birthday, Part::Probe { ip, ports })
+        }
+        (Nat::Block { block, .. }, Nat::EndpointIndependent { addr, knows_blocks }) => {
+            let sockets = match knows_blocks {
+                true => PUNCH_BLOCK_SOCKETS * usize::from(block.size).div_ceil(limits::PUNCH_PROBES),
+                false => limits::PUNCH_SOCKETS,
+            };
+            (PlanKind::Birthday, Part::Open { sockets, to: addr.into() })
+        }
+        (Nat::Block { .. }, Nat::Block { ip, block }) => {
+            (PlanKind::Search, Part::Search { ip, ports: block.ports(), is_dialer: own.ip() < ip })
+        }
+        _ => return None,
+    };
+    Some(Plan { kind, part })
+}
+
+/// Distinct random ports, except those that NATs do not assign.
+fn guesses(seed: u64) -> Vec<u16> {
+    let mut random = fastrand::Rng::with_seed(seed);
+    let mut ports: Vec<u16> = (PUNCH_LEAST_PORT..=u16::MAX).collect();
+    let (guesses, _) = partial_shuffle(&mut random, &mut ports, limits::PUNCH_PROBES);
+    guesses.to_vec()
+}
+
+/// Moves a random selection of `count` items to the front.
+fn partial_shuffle<'a, T>(
+    random: &mut fastrand::Rng,
+    items: &'a mut [T],
+    count: usize,
+) -> (&'a mut [T], &'a mut [T]) {
+    let count = count.min(items.len());
+    for i in 0..count {
+        let j = random.usize(i..items.len());
+        items.swap(i, j);
+    }
+    items.split_at_mut(count)
+}
+
+/// The next ports, twice, since the sockets there may be late; then the ones before, in case that the NAT counts from
+/// another port.
+fn predictions(last: u16, step: i16) -> Vec<u16> {
+    let step = i32::from(if step == 0 { 1 } else { step });
+    let count = limits::PUNCH_PREDICTIONS as i32;
+    let at = |n: i32| u16::try_from(i32::from(last) + n * step).ok().filter(|port| *port >= PUNCH_LEAST_PORT);
+    let next = (1..=count).filter_map(at);
+    let before = (1..=count / 2).filter_map(|n| at(-n));
+    let next: Vec<u16> = next.collect();
+    next.iter().copied().chain(next.iter().copied()).chain(before).chain(next.iter().copied()).collect()
+}
+
+/// The ports to send to if both NATs are sequential: each packet takes a new port of this node's NAT, too. Unless other
+/// hosts interfere, the `k`-th packet leaves from the `k`-th port. It has to go to the port of the peer's NAT from
+/// which the peer sends to just that port:
+///
+/// ```text
+///   this node: from port a+k+d to port b+k+x        the peer: from port b+m+e to port a+m
+///   (d and e: the ports that other hosts have taken)
+///   a packet arrives if k+x = m+e and m = k+d, which is x = d+e
+/// ```
+/// So the probing peer tries one `x` for a while and then the next one, and the other peer sweeps without gaps. In a
+/// round, no port occurs twice, since that would take no new port. A second round makes up for lost packets. Only the
+/// sign of `step` counts: the difference of two ports that STUN servers saw includes the ports that other hosts took in
+/// between.
+fn sweep(last: u16, step: i16, is_probe: bool) -> Vec<u16> {
+    let step = if step < 0 { -1 } else { 1 };
+    let offset = |k: i32| {
+        if is_probe { k / limits::PUNCH_SWEEP_PER_OFFSET as i32 - limits::PUNCH_SWEEP_BACK as i32 } else { 0 }
+    };
+    let at = |k: i32| u16::try_from(i32::from(last) + (k + offset(k)) * step).ok();
+    let round = (1..=limits::PUNCH_SWEEP as i32).filter_map(at);
+    let round: Vec<u16> = round.filter(|port| *port >= PUNCH_LEAST_PORT).collect();
+    [&round[..], &round[..]].concat()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn addr(last: u8, port: u16) -> SocketAddrV4 {
+        SocketAddrV4::new(Ipv4Addr::new(203, 0, 113, last), port)
+    }
+
+    /// The probability that at least one of `probes` distinct ports is one of `sockets`, out of all ports that a NAT
+    /// assigns.
+    fn birthday(sockets: usize, probes: usize) -> f64 {
+        let all = f64::from(u16::MAX) - f64::from(PUNCH_LEAST_PORT) + 1.0;
+        let miss = |n: usize| (all - sockets as f64 - n as f64) / (all - n as f64);
+        1.0 - (0..probes).map(miss).product::<f64>()
+    }
+
+    /// The figures of the design: 256 sockets against 174, 256 and 1,024 probes.
+    #[test]
+    fn the_birthday_paradox() {
+        let chances = [174, 256, limits::PUNCH_PROBES]
+            .map(|probes| (birthday(limits::PUNCH_SOCKETS, probes) * 1000.0).round() / 1000.0);
+        assert_eq!(chances, [0.5, 0.639, 0.983]);
+    }
+
+    #[test]
+    fn a_plan_has_two_matching_parts_or_none() {
+        let (independent, random) = (
+            Nat::EndpointIndependent { addr: addr(1, 7), knows_blocks: true },
+            Nat::Random { ip: *addr(2, 1).ip() },
+        );
+        let sequential = Nat::Sequential { last: addr(3, 5000), step: 1 };
+        for symmetric in [random, sequential] {
+            let probe = plan(independent, symmetric, 1).expect("a plan");
+            let open = plan(symmetric, independent, 1).expect("a plan");
+            assert_eq!(probe.kind, open.kind);
+            assert!(matches!(probe.part, Part::Probe { ip, .. } if ip == symmetric.ip()));
+            assert!(matches!(open.part, Part::Open { to, .. } if to == addr(1, 7).into()));
+        }
+        for (own, other) in [(independent, independent), (random, random), (random, sequential)] {
+            assert_eq!(plan(own, other, 1), None);
+        }
+        let other = Nat::Sequential { last: addr(4, 9000), step: 2 };
+        let (probe, sweep) = (plan(sequential, other, 1).expect("a plan"), plan(other, sequential, 1));
+        assert!(matches!(probe.part, Part::Probe { ip, .. } if ip == other.ip()));
+        assert!(matches!(sweep.expect("a plan").part, Part::Sweep { ip, .. } if ip == sequential.ip()));
+    }
+
+    /// The external port and the destination of each packet of one side, in order. Other hosts have taken some ports
+    /// after `last`.
+    fn sent(last: u16, step: i16, taken: usize, ports: &[u16]) -> Vec<(u16, u16)> {
+        let mut mapped: Vec<(u16, u16)> = Vec::new();
+        for port in ports {
+            let n = 1 + taken + mapped.len();
+            if !mapped.iter().any(|(_, to)| to == port) {
+                mapped.push((last.wrapping_add_signed(step * n as i16), *port));
+            }
+        }
+        mapped
+    }
+
+    #[test]
+    fn two_sequential_nats_are_punched_though_other_hosts_take_ports() {
+        let (a, b) = (20_000, 30_000);
+        let most = limits::PUNCH_SWEEP / limits::PUNCH_SWEEP_PER_OFFSET - limits::PUNCH_SWEEP_BACK - 1;
+        for (step_a, step_b) in [(1, 1), (1, -1), (-1, -1)] {
+            let (probe, sweep) = (sweep(b, step_b, true), sweep(a, step_a, false));
+            for taken_a in 0..most {
+                for taken_b in 0..most - taken_a {
+                    let own_last = sent(a, step_a, taken_a, &probe);
+                    let of_peer = sent(b, step_b, taken_b, &sweep);
+                    let arrived =
+                        own_last.iter().filter(|(from, to)| of_peer.contains(&(*to, *from))).count();
+                    assert!(arrived > 0, "{taken_a} and {taken_b} ports were taken");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn a_block_is_probed_within_its_bounds() {
+        let block = Block::around(&[5000, 5239]).expect("a block");
+        let [a, b] = [1, 2].map(|n| Nat::Block { ip: *addr(n, 1).ip(), block });
+        let [old, new] =
+            [false, true].map(|knows_blocks| Nat::EndpointIndependent { addr: addr(3, 7), knows_blocks });
+        let part = |own, other| plan(own, other, 1).map(|plan| plan.part);
+        let (ports, to) = (|| (5000..5240).collect(), addr(3, 7).into());
+        assert_eq!(part(a, b), Some(Part::Search { ip: b.ip(), ports: ports(), is_dialer: true }));
+        assert_eq!(part(b, a), Some(Part::Search { ip: a.ip(), ports: ports(), is_dialer: false }));
+        assert_eq!(part(new, a), Some(Part::Probe { ip: a.ip(), ports: ports() }));
+        assert_eq!(part(a, new), Some(Part::Open { sockets: 8, to }));
+        assert_eq!(part(a, old), Some(Part::Open { sockets: 256, to }));
+        assert_eq!(part(a, Nat::Random { ip: b.ip() }), None);
+    }
+
+    #[test]
+    fn two_peers_behind_one_nat_have_no_plan() {
+        let (own, other) = (
+            Nat::EndpointIndependent { addr: addr(1, 7), knows_blocks: true },
+            Nat::Random { ip: *addr(1, 1).ip() },
+        );
+        assert_eq!(plan(own, other, 1), None);
+    }
+
+    #[test]
+    fn the_next_ports_are_probed_first() {
+        assert_eq!(predictions(5000, 2)[..3], [5002, 5004, 5006]);
+        assert_eq!(predictions(5000, -1)[..2], [4999, 4998]);
+        assert_eq!(predictions(u16::MAX, 1)[..1], [u16::MAX - 1], "there is no higher port");
+    }
+
+    proptest! {
+        #[test]
+        fn a_plan_never_exceeds_its_budget(seed: u64, last: u16, step: i16) {
+            for ports in [guesses(seed), predictions(last, step), sweep(last, step, true), sweep(last, step, false)] {
+                prop_assert!(ports.len() <= limits::PUNCH_PROBES);
+                prop_assert!(ports.iter().all(|port| *port >= PUNCH_LEAST_PORT));
+            }
+            let ports = guesses(seed);
+            prop_assert_eq!(ports.iter().collect::<BTreeSet<_>>().len(), limits::PUNCH_PROBES);
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! The punch between two NATs that take random ports from blocks of `A` and `B` ports.
+//!
+//! Each probe makes a new mapping, which is one of the `A B` pairs of ports. A path is a pair that both NATs have: after
+//! `N` probes of each peer there is one with the probability `1 - exp(-N² / (A B))`.
+//!
+//! Several paths may open at once, so the dialer chooses: the other peer answers each probe with a probe, and takes the
+//! path on which the dialer's acknowledgement arrives.
+
+use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
+
+use warren_base::delay::Delay;
+
+use super::{Error, PacketType, PunchToken, PunchedPath, packet, read_packet};
+use crate::{
+    nat::{
+        hole_punch::limits,
+        limits::{PUNCH_SEARCH, PUNCH_SEARCH_LINGER, PUNCH_SEARCH_SOCKETS},
+        stun::survey,
+    },
+    transport::egress::UplinkTable,
+};
+
+/// Sends to these ports from one new socket after the other. Each probe takes one of `spare`; without any, this node
+/// still waits for those of the peer.
+pub(super) async fn search(
+    ip: Ipv4Addr,
+    ports: &[u16],
+    is_dialer: bool,
+    token: PunchToken,
+    spare: &mut usize,
+    uplinks: &UplinkTable,
+) -> Result<PunchedPath, Error> {
+    let mut sockets = Vec::new();
+    let mut sent = 0;
+    let probe = packet(PacketType::Probe, token);
+    let most = PUNCH_SEARCH.min(*spare).min(ports.len() * PUNCH_SEARCH_SOCKETS);
+    for _ in 0..PUNCH_SEARCH / limits::PUNCH_BURST + PUNCH_SEARCH_LINGER {
+        for _ in 0..limits::PUNCH_BURST.min(most - sent) {
+            let socket = sent / ports.len();
+            let port = ports[sent % ports.len()];
+            if socket == sockets.len() {
+                sockets.push(survey::socket_by(ip.into(), uplinks)?);
+            }
+            // A probe that cannot be sent does not matter: most of them are lost anyway.
+            let _ = sockets[socket].send_to(&probe, SocketAddr::from((ip, port)));
+            sent += 1;
+            *spare -= 1;
+        }
+        Delay::new(limits::PUNCH_PACE).await;
+        for n in 0..sockets.len() {
+            if let Some(from) = answer(&sockets[n], ip, is_dialer, token) {
+                let path = if is_dialer { PunchedPath::Outbound } else { PunchedPath::Accepting };
+                return Ok(path(from, sockets.swap_remove(n)));
+            }
+        }
+    }
+    Err(Error::Missed)
+}
+
+/// Answers the next datagram of a socket. Returns its source if that is the chosen path.
+fn answer(socket: &UdpSocket, ip: Ipv4Addr, is_dialer: bool, token: PunchToken) -> Option<SocketAddr> {
+    let mut buffer = [0; 64];
+    let (len, from) = socket.recv_from(&mut buffer).ok().filter(|(_, from)| from.ip() == ip)?;
+    if read_packet(&buffer[..len], token)? == PacketType::Ack {
+        return Some(from);
+    }
+    // One answer for each probe, which may have a forged source; only the dialer, which ends here, repeats it.
+    let (kind, times) =
+        if is_dialer { (PacketType::Ack, limits::PUNCH_ANSWERS) } else { (PacketType::Probe, 1) };
+    for _ in 0..times {
+        let _ = socket.send_to(&packet(kind, token), from);
+    }
+    is_dialer.then_some(from)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn of_two_paths_the_dialer_chooses_one() {
+        let (ip, token) = (Ipv4Addr::LOCALHOST, [9; 16]);
+        let dialer = [(); 2].map(|()| UdpSocket::bind((ip, 0)).expect("a socket"));
+        let ports = [0, 1].map(|n: usize| dialer[n].local_addr().expect("bound").port());
+        let mut spare = 2;
+        let path = std::thread::scope(|scope| {
+            scope.spawn(|| {
+                let (_, from) = dialer[0].recv_from(&mut [0; 64]).expect("a probe");
+                dialer[0].send_to(&packet(PacketType::Probe, token), from).expect("sends");
+                assert_eq!(answer(&dialer[1], ip, true, token), Some(from));
+            });
+            smol::block_on(search(ip, &ports, false, token, &mut spare, &UplinkTable::default()))
+        });
+        assert!(matches!(path, Ok(PunchedPath::Accepting(from, _)) if from.port() == ports[1]), "{path:?}");
+        assert_eq!(spare, 0);
+    }
+}

@@ -1,0 +1,125 @@
+//! The messages of `/warren/punch/1.0.0`: each one is a length byte and as many bytes.
+//!
+//! ```text
+//! hello: kind (1 endpoint-independent, 2 sequential, 3 random), IPv4 address (4), port (2, big-endian),
+//!        step (2, big-endian, signed), token (16)
+//! go:    empty
+//! ```
+//! Blocks use fields that 0.1 sends as 0 and ignores, so it takes a block for the whole range:
+//! - kind 1: step is 1 if the node probes within blocks;
+//! - kind 3: step, unless it is 0, is the [`Block`]'s offset (4 bits) and its size less one (12 bits); port is its first.
+
+use std::net::{Ipv4Addr, SocketAddrV4};
+
+use futures::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+
+use super::{Error, Nat, PunchToken};
+use crate::nat::stun::block::Block;
+
+/// One side's NAT, and the token of the punch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct PunchHello {
+    pub(super) nat: Nat,
+    pub(super) token: PunchToken,
+}
+
+const HELLO_BYTES: usize = 1 + 4 + 2 + 2 + 16;
+
+impl Nat {
+    /// Kind, address, port and step, as in a hello.
+    pub fn to_bytes(self) -> [u8; 9] {
+        let (kind, port, step) = match self {
+            Nat::EndpointIndependent { addr, knows_blocks } => (1, addr.port(), knows_blocks.into()),
+            Nat::Sequential { last, step } => (2, last.port(), step),
+            Nat::Random { .. } => (3, 0, 0),
+            Nat::Block { block, .. } => {
+                (3, block.first, (u16::from(block.offset) << 12 | (block.size - 1)).cast_signed())
+            }
+        };
+        let ([a, b, c, d], [p0, p1], [s0, s1]) = (self.ip().octets(), port.to_be_bytes(), step.to_be_bytes());
+        [kind, a, b, c, d, p0, p1, s0, s1]
+    }
+
+    /// `None`: these bytes are no NAT, as nine zeros are.
+    pub fn from_bytes([kind, a, b, c, d, p0, p1, s0, s1]: [u8; 9]) -> Option<Self> {
+        let ip = Ipv4Addr::new(a, b, c, d);
+        let port = u16::from_be_bytes([p0, p1]);
+        let step = i16::from_be_bytes([s0, s1]);
+        let addr = SocketAddrV4::new(ip, port);
+        Some(match kind {
+            1 if port != 0 => Nat::EndpointIndependent { addr, knows_blocks: step & 1 == 1 },
+            2 => Nat::Sequential { last: addr, step },
+            3 if step & 0xfff != 0 => {
+                let size = (step.cast_unsigned() & 0xfff) + 1;
+                Nat::Block { ip, block: Block { offset: s0 >> 4, first: port, size, reuses_ports: false } }
+            }
+            3 => Nat::Random { ip },
+            _ => return None,
+        })
+    }
+}
+
+pub(super) async fn write(stream: &mut (impl AsyncWrite + Unpin), hello: &PunchHello) -> Result<(), Error> {
+    let bytes = [&[HELLO_BYTES as u8][..], &hello.nat.to_bytes(), &hello.token].concat();
+    stream.write_all(&bytes).await?;
+    Ok(stream.flush().await?)
+}
+
+pub(super) async fn read(stream: &mut (impl AsyncRead + Unpin)) -> Result<PunchHello, Error> {
+    let mut bytes = [0; 1 + HELLO_BYTES];
+    stream.read_exact(&mut bytes).await?;
+    let [length, kind, a, b, c, d, p0, p1, s0, s1, token @ ..] = bytes;
+    let nat = Nat::from_bytes([kind, a, b, c, d, p0, p1, s0, s1]);
+    Ok(PunchHello { nat: nat.filter(|_| usize::from(length) == HELLO_BYTES).ok_or(Error::Malformed)?, token })
+}
+
+pub(super) async fn write_go(stream: &mut (impl AsyncWrite + Unpin)) -> Result<(), Error> {
+    stream.write_all(&[0]).await?;
+    Ok(stream.flush().await?)
+}
+
+pub(super) async fn read_go(stream: &mut (impl AsyncRead + Unpin)) -> Result<(), Error> {
+    let mut length = [0];
+    stream.read_exact(&mut length).await?;
+    if length == [0] { Ok(()) } else { Err(Error::Malformed) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_message_survives_encoding_and_decoding() {
+        let (ip, addr) = (Ipv4Addr::new(203, 0, 113, 9), "203.0.113.9:4001".parse().expect("valid"));
+        for nat in [
+            Nat::EndpointIndependent { addr, knows_blocks: true },
+            Nat::Sequential { last: addr, step: -3 },
+            Nat::Random { ip },
+        ] {
+            let hello = PunchHello { nat, token: [7; 16] };
+            let mut wire = Vec::new();
+            smol::block_on(write(&mut wire, &hello)).expect("writes");
+            assert_eq!(wire.len(), 1 + HELLO_BYTES);
+            assert_eq!(smol::block_on(read(&mut &wire[..])).expect("reads"), hello);
+        }
+    }
+
+    #[test]
+    fn a_block_has_the_kind_of_random_ports() {
+        let block = Block { offset: 4, first: 0xab01, size: 4096, reuses_ports: false };
+        let hello = PunchHello { nat: Nat::Block { ip: Ipv4Addr::new(192, 0, 2, 1), block }, token: [5; 16] };
+        let mut wire = Vec::new();
+        smol::block_on(write(&mut wire, &hello)).expect("writes");
+        assert_eq!(wire[..10], [25, 3, 192, 0, 2, 1, 0xab, 1, 0x4f, 0xff]);
+        assert_eq!(smol::block_on(read(&mut &wire[..])).expect("reads"), hello);
+    }
+
+    #[test]
+    fn a_hello_has_these_bytes() {
+        let nat = Nat::Sequential { last: "192.0.2.1:258".parse().expect("valid"), step: 2 };
+        let mut wire = Vec::new();
+        smol::block_on(write(&mut wire, &PunchHello { nat, token: [5; 16] })).expect("writes");
+        assert_eq!(wire[..10], [25, 2, 192, 0, 2, 1, 1, 2, 0, 2]);
+        assert_eq!(wire[10..], [5; 16]);
+    }
+}

@@ -1,0 +1,597 @@
+//! The requests to one gateway. No I/O: datagrams and results are the input, [`GatewayAction`]s the output, `now` is an
+//! argument.
+//!
+//! One protocol is in use at a time. A protocol without any response is given up after a few quick requests, and the
+//! next one is tried. With a protocol that has worked, requests are repeated at growing intervals until a lease ends;
+//! then all protocols are tried again.
+//!
+//! Whatever the gateway sends, the number of requests is limited: see [`REQUESTS`] and [`Spacing`].
+
+mod epoch;
+mod replies;
+mod suspicion;
+#[cfg(test)]
+mod tests;
+
+use std::{
+    collections::VecDeque,
+    net::{IpAddr, SocketAddr},
+    time::{Duration, Instant},
+};
+
+use fastrand::Rng;
+use warren_base::{
+    backoff::Backoff,
+    logs,
+    rate_limit::{Bucket, Rate},
+};
+
+use self::epoch::Epoch;
+use super::{
+    Event, Method, Protocol, RequestedMapping, RouterReport, Support, natpmp,
+    pcp::{self, Nonce, Secret},
+    spacing::Spacing,
+    upnp,
+};
+use crate::{nat::limits, scope, unspecified};
+
+/// Between the requests that follow the quick ones.
+const RETRY: Backoff = Backoff { first: limits::PORTMAP_RETRY[0], most: limits::PORTMAP_RETRY[1] };
+
+/// Between rounds in which no method works.
+const PAUSE: Backoff = Backoff { first: limits::PORTMAP_PAUSE, most: limits::PORTMAP_RETRY[1] };
+
+/// The datagrams to one gateway.
+const REQUESTS: Rate =
+    Rate { burst: limits::PORTMAP_REQUEST_BURST, interval: limits::PORTMAP_REQUEST_INTERVAL };
+
+/// An action for the driver.
+#[derive(Debug)]
+pub(super) enum GatewayAction {
+    /// Send this datagram to the gateway.
+    Send(Vec<u8>),
+    /// Run this job and return its result. There is one job at a time.
+    Job(upnp::Job),
+    Event(Event),
+}
+
+pub(super) struct GatewayCore {
+    methods: Vec<Method>,
+    /// The index of the method in use. Beyond the end: all methods have failed.
+    at: usize,
+    /// The gateway supports this method.
+    is_supported: bool,
+    /// A response came after its method was given up. From then on, methods have more time.
+    is_slow: bool,
+    /// The requested lifetime. Unit: seconds.
+    lease: u32,
+    gateway: IpAddr,
+    own: IpAddr,
+    secret: Secret,
+    rng: Rng,
+    /// The requested mappings, and as many that are to be deleted.
+    mappings: heapless::Vec<Mapping, { 2 * limits::PORTMAP_MAPPINGS }>,
+    /// The external address of NAT-PMP.
+    address: Address,
+    epoch: Epoch,
+    /// Renewals after restarts that the epoch reveals.
+    restarts: Spacing,
+    /// Renewals after peers came through a relay.
+    relayed: Spacing,
+    requests: Option<Bucket>,
+    /// The mapping of the job under way.
+    job_for: Option<(Protocol, u16)>,
+    /// How often all methods have failed.
+    failures: u32,
+    /// When to try all methods again.
+    resume: Option<Instant>,
+    /// Until when a gateway that has granted nothing refuses to.
+    refused_until: Option<Instant>,
+    /// When the latest restart was announced.
+    announced: Option<Instant>,
+    report: RouterReport,
+    /// The latest published report.
+    published: Option<RouterReport>,
+    actions: VecDeque<GatewayAction>,
+}
+
+/// A requested mapping and its state.
+struct Mapping {
+    requested: RequestedMapping,
+    nonce: Nonce,
+    grant: Option<Grant>,
+    /// To be deleted at the gateway, and then removed.
+    is_unwanted: bool,
+    /// When to send the next request. `None` while a job is under way.
+    due: Option<Instant>,
+    /// Requests since the last response.
+    tries: u32,
+    /// How long the gateway is trusted to keep the mapping, whatever it grants.
+    trust: Duration,
+}
+
+struct Grant {
+    external: SocketAddr,
+    until: Instant,
+    /// It was published as [`Event::Mapped`].
+    is_published: bool,
+}
+
+#[derive(Default)]
+struct Address {
+    known: Option<IpAddr>,
+    /// When to send the next request.
+    due: Option<Instant>,
+    tries: u32,
+}
+
+impl GatewayCore {
+    /// Requests leases of so many seconds from `gateway`, which is reached from the local address `own`.
+    pub(super) fn new(
+        methods: Vec<Method>,
+        lease: u32,
+        gateway: IpAddr,
+        own: IpAddr,
+        secret: Secret,
+        rng: Rng,
+    ) -> Self {
+        let report =
+            RouterReport { gateway: Some(gateway), own: Some(own), ..RouterReport::new(own.is_ipv6()) };
+        let mut core = Self {
+            methods,
+            at: 0,
+            is_supported: false,
+            is_slow: false,
+            lease,
+            gateway,
+            own,
+            secret,
+            rng,
+            mappings: heapless::Vec::new(),
+            address: Address::default(),
+            epoch: Epoch::default(),
+            restarts: Spacing::new(limits::PORTMAP_RESTARTS),
+            relayed: Spacing::new(limits::PORTMAP_RESTARTS),
+            requests: None,
+            job_for: None,
+            failures: 0,
+            resume: None,
+            refused_until: None,
+            announced: None,
+            report,
+            published: None,
+            actions: VecDeque::new(),
+        };
+        core.publish_report();
+        core
+    }
+
+    /// The next action, if any.
+    pub(super) fn poll(&mut self) -> Option<GatewayAction> {
+        self.actions.pop_front()
+    }
+
+    /// When to call [`GatewayCore::handle_timeout`].
+    pub(super) fn timeout(&self) -> Option<Instant> {
+        if self.resume.is_some() {
+            return self.resume;
+        }
+        let ends = self.mappings.iter().filter_map(|mapping| mapping.grant.as_ref()).map(|grant| grant.until);
+        let waits_for_job = self.method() == Some(Method::Upnp) && self.job_for.is_some();
+        let requests = self
+            .mappings
+            .iter()
+            .filter(|_| !waits_for_job && self.can_request())
+            .filter_map(|mapping| mapping.due);
+        ends.chain(requests).chain(self.address.due).min()
+    }
+
+    /// Sets the requested mappings, in place of the earlier ones.
+    pub(super) fn set_wanted(&mut self, wanted: &[RequestedMapping], now: Instant) {
+        for mapping in &mut self.mappings {
+            let stays = wanted.iter().any(|other| is_same(other, &mapping.requested));
+            if mapping.is_unwanted == stays {
+                mapping.is_unwanted = !stays;
+                mapping.due = Some(now);
+                mapping.tries = 0;
+            }
+        }
+        for &requested in wanted {
+            if !self.mappings.iter().any(|mapping| is_same(&requested, &mapping.requested)) {
+                let nonce = pcp::nonce(&self.secret, self.gateway, requested.protocol, requested.internal);
+                let due = Some(now);
+                let trust = limits::PORTMAP_LEASE_MAX;
+                let mapping =
+                    Mapping { requested, nonce, grant: None, is_unwanted: false, due, tries: 0, trust };
+                // A full table leaves this mapping out.
+                let _ = self.mappings.push(mapping);
+            }
+        }
+        self.handle_timeout(now);
+    }
+
+    /// Whether all mappings are released, as far as the gateway responds.
+    pub(super) fn is_released(&self) -> bool {
+        self.mappings.is_empty()
+    }
+
+    /// The gateway is no longer used: all its mappings are lost.
+    pub(super) fn abandon(mut self) -> impl Iterator<Item = Event> {
+        self.lose_all();
+        self.actions.into_iter().filter_map(|action| match action {
+            GatewayAction::Event(event) => Some(event),
+            _ => None,
+        })
+    }
+
+    pub(super) fn handle_timeout(&mut self, now: Instant) {
+        if self.resume.is_some_and(|resume| resume <= now) {
+            self.restart(now);
+        }
+        let ended = |mapping: &Mapping| mapping.grant.as_ref().is_some_and(|grant| grant.until <= now);
+        if self.mappings.iter().any(ended) {
+            // The gateway did not renew the mapping within half of the lease.
+            self.restart(now);
+        }
+        // Remove mappings that were never granted, and those whose deletion the gateway does not acknowledge.
+        let patience = limits::PORTMAP_QUICK.len() as u32;
+        let is_active = self.resume.is_none();
+        let job_for = self.job_for;
+        self.mappings.retain(|mapping| {
+            let is_due = mapping.due.is_some_and(|due| due <= now) || !is_active;
+            let is_busy = job_for == Some((mapping.requested.protocol, mapping.requested.internal));
+            let may_stay = is_busy || mapping.grant.is_some() && !(is_due && mapping.tries >= patience);
+            !mapping.is_unwanted || may_stay
+        });
+        while let Some(method) = self.method() {
+            if self.send_requests(method, now) {
+                break;
+            }
+            self.next_method(Support::Silent, now);
+        }
+        self.publish_report();
+    }
+
+    /// A datagram from the gateway's port.
+    pub(super) fn handle_datagram(&mut self, bytes: &[u8], now: Instant) {
+        self.return_to_method_of(bytes, now);
+        match self.method() {
+            Some(Method::Pcp) => match pcp::decode(bytes) {
+                Some(pcp::Reply::Mapped(reply)) => self.on_pcp(&reply, now),
+                Some(pcp::Reply::OtherVersion) if !self.is_supported => {
+                    self.next_method(Support::Refused("does not support PCP 2".into()), now);
+                }
+                _ => {}
+            },
+            Some(Method::NatPmp) => {
+                if let Some(reply) = natpmp::decode(bytes) {
+                    self.on_natpmp(&reply, now);
+                }
+            }
+            Some(Method::Upnp) | None => {}
+        }
+        self.handle_timeout(now);
+    }
+
+    /// The gateway's port is closed.
+    pub(super) fn handle_unreachable(&mut self, now: Instant) {
+        let closed = || Support::Refused("the port is closed".into());
+        // PCP and NAT-PMP have the same port. A gateway that has responded before is being restarted.
+        while !self.is_supported && matches!(self.method(), Some(Method::Pcp | Method::NatPmp)) {
+            self.next_method(closed(), now);
+        }
+        self.handle_timeout(now);
+    }
+
+    /// A job has ended. With UPnP, this is the only input from the gateway.
+    pub(super) fn handle_job(&mut self, result: Result<upnp::Done, upnp::Failure>, now: Instant) {
+        let Some((protocol, internal)) = self.job_for.take() else { return };
+        let index = self.find(protocol, internal).filter(|_| self.method() == Some(Method::Upnp));
+        let Some(index) = index else { return self.handle_timeout(now) };
+        match result {
+            Ok(upnp::Done::Mapped { external, lease, permanent, was_swept }) => {
+                if was_swept {
+                    self.on_swept();
+                }
+                self.report.permanent = permanent;
+                let renewal = Some(limits::PORTMAP_UPNP_RENEWAL);
+                self.grant(index, external, lease, renewal, now);
+            }
+            Ok(upnp::Done::Unmapped) => self.remove(index),
+            // The mapping ends with its lease.
+            Err(_) if self.mappings[index].is_unwanted => self.remove(index),
+            Err(upnp::Failure::NoResponse) if !self.is_supported => self.next_method(Support::Silent, now),
+            Err(upnp::Failure::Refused(why)) if !self.is_supported => {
+                self.report.double_nat = why == upnp::NO_PUBLIC_ADDRESS;
+                self.next_method(Support::Refused(why), now);
+            }
+            Err(failure) => {
+                *self.report.support(Method::Upnp) = match failure {
+                    upnp::Failure::NoResponse => Support::Silent,
+                    upnp::Failure::Refused(why) => Support::Refused(why),
+                };
+                let mapping = &mut self.mappings[index];
+                mapping.tries += 1;
+                mapping.due = Some(now + long_delay(mapping.tries, &mut self.rng));
+            }
+        }
+        self.handle_timeout(now);
+    }
+
+    fn method(&self) -> Option<Method> {
+        self.methods.get(self.at).copied()
+    }
+
+    /// Whether mappings can be requested: NAT-PMP needs the external address first.
+    fn can_request(&self) -> bool {
+        match self.method() {
+            Some(Method::NatPmp) => self.address.known.is_some(),
+            method => method.is_some(),
+        }
+    }
+
+    /// Sends the requests that are due. `false`: the method has failed.
+    fn send_requests(&mut self, method: Method, now: Instant) -> bool {
+        // The external address is requested first, and again with each renewal, since it may have changed.
+        let needs_address = self.mappings.iter().any(|mapping| {
+            let is_fresh = mapping.tries == 0 && mapping.due.is_some_and(|due| due <= now);
+            is_fresh && (mapping.grant.is_some() || self.address.known.is_none())
+        });
+        if method == Method::NatPmp && needs_address && self.address.due.is_none() {
+            self.address.due = Some(now);
+        }
+        if method == Method::NatPmp && self.address.due.is_some_and(|due| due <= now) {
+            if self.has_timed_out(self.address.tries) {
+                return false;
+            }
+            let is_sent = self.send(natpmp::ADDRESS.to_vec(), now);
+            self.address.tries += u32::from(is_sent);
+            self.address.due = Some(now + self.retry_delay(is_sent, self.address.tries));
+        }
+        if !self.can_request() {
+            return true;
+        }
+        for index in 0..self.mappings.len() {
+            if self.mappings[index].due.is_none_or(|due| now < due) {
+                continue;
+            }
+            if method == Method::Upnp {
+                self.begin_job(index);
+                continue;
+            }
+            if self.has_timed_out(self.mappings[index].tries) {
+                return false;
+            }
+            let is_sent = self.send(self.request(method, index), now);
+            let tries = self.mappings[index].tries + u32::from(is_sent);
+            let due = Some(now + self.retry_delay(is_sent, tries));
+            (self.mappings[index].tries, self.mappings[index].due) = (tries, due);
+        }
+        true
+    }
+
+    /// `false`: the rate limit does not allow this request now.
+    fn send(&mut self, request: Vec<u8>, now: Instant) -> bool {
+        let is_allowed = REQUESTS.admit(&mut self.requests, now);
+        if is_allowed {
+            self.actions.push_back(GatewayAction::Send(request));
+        }
+        is_allowed
+    }
+
+    /// How long to wait for a response after this number of requests, or for the rate limit if the last was not sent.
+    fn retry_delay(&mut self, is_sent: bool, tries: u32) -> Duration {
+        match limits::PORTMAP_QUICK.get(tries.saturating_sub(1) as usize) {
+            _ if !is_sent => limits::PORTMAP_REQUEST_INTERVAL,
+            Some(wait) => *wait,
+            None => long_delay(tries - limits::PORTMAP_QUICK.len() as u32, &mut self.rng),
+        }
+    }
+
+    fn has_timed_out(&self, tries: u32) -> bool {
+        let more = if self.is_slow { limits::PORTMAP_SLOW_TRIES } else { 0 };
+        !self.is_supported && tries >= limits::PORTMAP_QUICK.len() as u32 + more
+    }
+
+    fn request(&self, method: Method, index: usize) -> Vec<u8> {
+        let Mapping { requested, nonce, grant, is_unwanted, .. } = &self.mappings[index];
+        let RequestedMapping { protocol, internal, external } = *requested;
+        // Request the same external port again.
+        let before = grant.as_ref().map(|grant| grant.external);
+        let external = before.unwrap_or((unspecified(self.own), external).into());
+        let (external, lifetime) = match is_unwanted {
+            true => ((unspecified(self.own), 0).into(), 0),
+            false => (external, self.lease),
+        };
+        if method == Method::NatPmp {
+            return natpmp::map(protocol, internal, external.port(), lifetime);
+        }
+        pcp::Map { nonce: *nonce, protocol, internal, external, lifetime, client: self.own }.encode()
+    }
+
+    fn begin_job(&mut self, index: usize) {
+        let mapping = &mut self.mappings[index];
+        if self.job_for.is_some() {
+            return;
+        }
+        let RequestedMapping { protocol, internal, external } = mapping.requested;
+        let external = mapping.grant.as_ref().map_or(external, |grant| grant.external.port());
+        let job = match mapping.is_unwanted {
+            true => upnp::Job::Unmap { protocol, external },
+            false => upnp::Job::Map { protocol, internal, external, lease: self.lease },
+        };
+        mapping.due = None;
+        self.job_for = Some((protocol, internal));
+        self.actions.push_back(GatewayAction::Job(job));
+    }
+
+    /// Checks the gateway's epoch. After a restart, all mappings are lost except the one that was just granted.
+    fn on_epoch(&mut self, epoch: u32, fresh: Option<usize>, now: Instant) {
+        if !self.epoch.update(epoch, now) {
+            logs::debug!("the gateway was restarted, or its clock is wrong");
+            let at = self.restarts.reaction_to(now);
+            self.renew_all(at, fresh);
+        }
+    }
+
+    fn renew_all(&mut self, at: Instant, but: Option<usize>) {
+        for (index, mapping) in self.mappings.iter_mut().enumerate() {
+            if mapping.grant.is_some() && Some(index) != but && mapping.due.is_some_and(|due| at < due) {
+                mapping.due = Some(at);
+                mapping.tries = 0;
+            }
+        }
+    }
+
+    /// The gateway granted a mapping for so many seconds. The renewal is due at half of that, or after `most`.
+    ///
+    /// Some gateways grant 0 seconds where they mean no end. The mapping counts for as long as was requested, and is
+    /// renewed as often as one of UPnP, in case that it did end.
+    fn grant(
+        &mut self,
+        index: usize,
+        external: SocketAddr,
+        seconds: u32,
+        most: Option<Duration>,
+        now: Instant,
+    ) {
+        self.is_supported = true;
+        self.failures = 0;
+        if let Some(method) = self.method() {
+            *self.report.support(method) = Support::Supported;
+        }
+        let (seconds, most) = match seconds {
+            0 => (self.lease, Some(limits::PORTMAP_UPNP_RENEWAL)),
+            _ => (seconds, most),
+        };
+        let lease = Duration::from_secs(seconds.into()).min(limits::PORTMAP_LEASE_MAX);
+        // Between 1/2 and 5/8 of the lease (RFC 6887, section 11.2.1).
+        let renewal = lease.mul_f64(0.5 + self.rng.f64() / 8.0).max(limits::PORTMAP_RENEWAL_MIN);
+        let renewal = most.map_or(renewal, |most| renewal.min(most)).min(self.extend_trust(index));
+        self.report.ends_early |= seconds < self.lease / 2;
+        let mapping = &mut self.mappings[index];
+        mapping.tries = 0;
+        mapping.due = Some(now + renewal);
+        if mapping.is_unwanted {
+            // The mapping became unwanted while the job was under way.
+            mapping.due = Some(now);
+        }
+        // Even a very short lease counts until its renewal is due.
+        self.set_grant(index, external, lease.max(renewal + limits::PORTMAP_RETRY[0]), now);
+    }
+
+    fn set_grant(&mut self, index: usize, external: SocketAddr, lease: Duration, now: Instant) {
+        let before = self.mappings[index].grant.as_ref().map(|grant| grant.external);
+        if before.is_some_and(|before| before != external) {
+            self.lose(index);
+        }
+        let is_published = scope::is_public(external.ip()) && !self.mappings[index].is_unwanted;
+        self.set_external(external.ip());
+        let until = now + lease;
+        self.mappings[index].grant = Some(Grant { external, until, is_published });
+        let RequestedMapping { protocol, internal, .. } = self.mappings[index].requested;
+        if let (true, Some(method)) = (is_published, self.method()) {
+            let event = Event::Mapped { protocol, internal, external, method, until };
+            self.actions.push_back(GatewayAction::Event(event));
+        }
+    }
+
+    fn set_external(&mut self, ip: IpAddr) {
+        self.report.external = Some(ip).filter(|ip| !ip.is_unspecified());
+        self.report.double_nat = scope::is_local(ip);
+    }
+
+    /// The gateway supports the protocol, but refuses this request for so many seconds. If it has granted nothing yet,
+    /// another protocol may do better.
+    fn refuse(&mut self, index: usize, why: &str, seconds: u32, now: Instant) {
+        let [least, most] = limits::PORTMAP_ERROR;
+        let until = now + Duration::from_secs(seconds.into()).clamp(least, most);
+        if !self.is_supported {
+            self.refused_until = self.refused_until.max(Some(until));
+            return self.next_method(Support::Refused(why.into()), now);
+        }
+        if let Some(method) = self.method() {
+            *self.report.support(method) = Support::Refused(why.into());
+        }
+        let mapping = &mut self.mappings[index];
+        mapping.tries = 0;
+        mapping.due = Some(until);
+    }
+
+    /// The method in use does not work, for the reason `why`. Tries the next one.
+    fn next_method(&mut self, why: Support, now: Instant) {
+        if let Some(method) = self.method() {
+            *self.report.support(method) = why;
+        }
+        self.begin(self.at + 1, now);
+        if self.method().is_none() {
+            let resume = now + jitter(PAUSE.nth(self.failures), &mut self.rng);
+            self.resume = Some(resume).max(self.refused_until.take());
+            self.failures += 1;
+        }
+    }
+
+    /// Starts again with the first method.
+    fn restart(&mut self, now: Instant) {
+        self.lose_all();
+        self.begin(0, now);
+    }
+
+    fn begin(&mut self, at: usize, now: Instant) {
+        self.at = at;
+        self.is_supported = false;
+        self.resume = None;
+        self.address = Address::default();
+        self.epoch = Epoch::default();
+        for mapping in &mut self.mappings {
+            mapping.due = Some(now);
+            mapping.tries = 0;
+        }
+    }
+
+    fn find(&self, protocol: Protocol, internal: u16) -> Option<usize> {
+        let is_it = |m: &Mapping| m.requested.protocol == protocol && m.requested.internal == internal;
+        self.mappings.iter().position(is_it)
+    }
+
+    fn remove(&mut self, index: usize) {
+        self.lose(index);
+        self.mappings.remove(index);
+    }
+
+    fn lose_all(&mut self) {
+        (0..self.mappings.len()).for_each(|index| self.lose(index));
+        // What a refusal has shown holds until the next one.
+        self.report.double_nat &= self.report.external.take().is_none();
+    }
+
+    fn lose(&mut self, index: usize) {
+        let mapping = &mut self.mappings[index];
+        let Some(Grant { external, is_published: true, .. }) = mapping.grant.take() else { return };
+        let RequestedMapping { protocol, internal, .. } = mapping.requested;
+        self.actions.push_back(GatewayAction::Event(Event::Lost { protocol, internal, external }));
+    }
+
+    fn publish_report(&mut self) {
+        if self.published.as_ref() != Some(&self.report) {
+            self.published = Some(self.report.clone());
+            self.actions.push_back(GatewayAction::Event(Event::Report(self.report.clone())));
+        }
+    }
+}
+
+/// Whether both are for the same local port.
+fn is_same(a: &RequestedMapping, b: &RequestedMapping) -> bool {
+    a.protocol == b.protocol && a.internal == b.internal
+}
+
+/// How long to wait for a response after this number of requests, counted from the first of the long delays.
+fn long_delay(tries: u32, rng: &mut Rng) -> Duration {
+    jitter(RETRY.nth(tries.saturating_sub(1)), rng)
+}
+
+/// Adds or subtracts up to a tenth, so that many nodes in one network do not send requests at the same time (RFC 6887,
+/// section 8.1.1).
+fn jitter(wait: Duration, rng: &mut Rng) -> Duration {
+    wait.mul_f64(0.9 + 0.2 * rng.f64())
+}

@@ -1,0 +1,140 @@
+//! Handles the responses of PCP and NAT-PMP.
+
+use std::{net::IpAddr, time::Instant};
+
+use super::{GatewayCore, Mapping};
+use crate::nat::{
+    limits,
+    portmap::{
+        Method, Support, natpmp,
+        pcp::{self, Mapped},
+    },
+};
+
+impl GatewayCore {
+    pub(super) fn on_pcp(&mut self, response: &Mapped, now: Instant) {
+        let is_it = |mapping: &Mapping| {
+            mapping.nonce == response.nonce
+                && mapping.requested.protocol.number() == response.protocol
+                && mapping.requested.internal == response.internal
+        };
+        let Some(index) = self.mappings.iter().position(is_it) else { return };
+        if self.mappings[index].is_unwanted {
+            if response.code == pcp::NOT_AUTHORIZED && self.own.is_ipv6() {
+                // miniupnpd 2.3.1 refuses to delete a pinhole that it has renewed, but shortens its lease.
+                let (Mapping { nonce, requested, .. }, client) = (&self.mappings[index], self.own);
+                let protocol = requested.protocol;
+                let internal = requested.internal;
+                let external = (client, internal).into();
+                self.send(
+                    pcp::Map { nonce: *nonce, protocol, internal, external, lifetime: 1, client }.encode(),
+                    now,
+                );
+            }
+            // Otherwise this is the response to an earlier request.
+            return if response.lifetime == 0 || response.code != 0 {
+                self.remove(index)
+            };
+        }
+        self.on_epoch(response.epoch, Some(index), now);
+        let Mapped { code, external, lifetime, .. } = *response;
+        match code {
+            0 if external.port() != 0 => self.grant(index, external, lifetime, None, now),
+            // The response to an earlier deletion.
+            0 => {}
+            code => self.refuse(index, pcp::name(code), lifetime, now),
+        }
+    }
+
+    pub(super) fn on_natpmp(&mut self, response: &natpmp::Reply, now: Instant) {
+        match *response {
+            natpmp::Reply::Address { epoch, ip } => {
+                if self.address.tries == 0 {
+                    return;
+                }
+                self.address.due = None;
+                self.address.tries = 0;
+                self.on_epoch(epoch, None, now);
+                self.set_address(ip.into(), now);
+            }
+            natpmp::Reply::Mapped { epoch, protocol, internal, external, lifetime } => {
+                let (Some(index), Some(ip)) = (self.find(protocol, internal), self.address.known) else {
+                    return;
+                };
+                if self.mappings[index].is_unwanted {
+                    // Otherwise this is the response to an earlier request.
+                    return if lifetime == 0 {
+                        self.remove(index)
+                    };
+                }
+                // The second response to a repeated request has no new information.
+                if self.mappings[index].tries == 0 || external == 0 {
+                    return;
+                }
+                self.on_epoch(epoch, Some(index), now);
+                self.grant(index, (ip, external).into(), lifetime, None, now);
+            }
+            natpmp::Reply::Failed { opcode, code } => self.on_natpmp_error(opcode, code, now),
+        }
+    }
+
+    /// Only an error that belongs to a request counts.
+    fn on_natpmp_error(&mut self, opcode: u8, code: u16, now: Instant) {
+        // This is how a gateway refuses PCP (RFC 6886, section 3.5), once for each request. Some of these responses
+        // arrive after NAT-PMP was begun, whose only version is this one.
+        if code == natpmp::UNSUPPORTED_VERSION {
+            return;
+        }
+        let why = natpmp::name(code);
+        if opcode == 0 && self.address.tries > 0 {
+            if !self.is_supported {
+                return self.next_method(Support::Refused(why.into()), now);
+            }
+            *self.report.support(Method::NatPmp) = Support::Refused(why.into());
+            self.address.tries = 0;
+            self.address.due = Some(now + limits::PORTMAP_ERROR[0]);
+        }
+        let requested = |m: &Mapping| natpmp::opcode(m.requested.protocol) == opcode && m.tries > 0;
+        match self.mappings.iter().position(requested) {
+            Some(index) if self.mappings[index].is_unwanted => self.remove(index),
+            Some(index) => self.refuse(index, why, 0, now),
+            None => {}
+        }
+    }
+
+    /// Returns to a method that was given up as silent, if this is a response of it after all.
+    pub(super) fn return_to_method_of(&mut self, bytes: &[u8], now: Instant) {
+        let method = match (pcp::decode(bytes), natpmp::decode(bytes)) {
+            (Some(pcp::Reply::Mapped(Mapped { code: 0, nonce, .. })), _)
+                if self.mappings.iter().any(|mapping| mapping.nonce == nonce) =>
+            {
+                Method::Pcp
+            }
+            (_, Some(natpmp::Reply::Address { .. })) => Method::NatPmp,
+            _ => return,
+        };
+        let Some(at) = self.methods[..self.at.min(self.methods.len())].iter().position(|m| *m == method)
+        else {
+            return;
+        };
+        // Only once: from then on, methods have more time.
+        if !self.is_supported && !self.is_slow && *self.report.support(method) == Support::Silent {
+            self.is_slow = true;
+            self.begin(at, now);
+            self.address.tries = 1;
+        }
+    }
+
+    /// NAT-PMP's external address is known, and may have changed.
+    fn set_address(&mut self, ip: IpAddr, now: Instant) {
+        if self.address.known.replace(ip).is_some_and(|previous| previous != ip) {
+            for index in 0..self.mappings.len() {
+                if let Some(grant) = &self.mappings[index].grant {
+                    let port = grant.external.port();
+                    let left = grant.until.saturating_duration_since(now);
+                    self.set_grant(index, (ip, port).into(), left, now);
+                }
+            }
+        }
+    }
+}

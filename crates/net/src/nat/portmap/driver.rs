@@ -1,0 +1,282 @@
+//! The sockets, jobs and timers of the [`GatewayCore`]s: there is one core for each IP family with a gateway that may
+//! map ports.
+
+mod link;
+
+use std::{
+    io,
+    task::{Context, Poll},
+    time::{Duration, Instant},
+};
+
+use async_channel::{Receiver, Sender};
+use futures::{
+    FutureExt, StreamExt,
+    future::poll_fn,
+    stream::{self, BoxStream},
+};
+use rustix::time::{ClockId, clock_gettime};
+use warren_base::{delay::Delay, logs, timeout::timeout};
+
+use self::link::GatewayLink;
+use super::{
+    Command, Config, Event, Method, RequestedMapping,
+    core::GatewayCore,
+    pcp::Secret,
+    route::{Route, routes},
+    spacing::Spacing,
+};
+use crate::{nat::limits, transport::netlink::routes::Changes};
+
+pub(super) struct Driver {
+    config: Config,
+    secret: Secret,
+    /// The lists of ports to map. Its end means that all mappings are to be released.
+    receiver: BoxStream<'static, Vec<RequestedMapping>>,
+    commands: BoxStream<'static, Box<Command>>,
+    events: Sender<Box<Event>>,
+    wanted: Vec<RequestedMapping>,
+    /// The next change of routes. `None` while a lookup is due: however many changes there are until then, they cost
+    /// nothing.
+    changes: Option<Changes>,
+    /// When to look up the gateway.
+    lookup_due: Option<Instant>,
+    /// The earliest time for the lookup after that.
+    lookup_after: Instant,
+    /// Lookups while the gateway changes.
+    moves: Spacing,
+    /// The latest routes of IPv4 and IPv6.
+    routes: [Option<Route>; 2],
+    links: [Option<GatewayLink>; 2],
+    timer: Delay,
+}
+
+/// An input of the driver.
+enum Input {
+    SetWanted(Vec<RequestedMapping>),
+    Stop,
+    Command(Command),
+    RoutesChanged,
+    /// A link has handled a packet or the result of a job.
+    LinkReady,
+    Due,
+}
+
+impl Driver {
+    pub(super) fn new(
+        config: Config,
+        secret: Option<Secret>,
+        receiver: Receiver<Vec<RequestedMapping>>,
+        commands: Receiver<Box<Command>>,
+        events: Sender<Box<Event>>,
+    ) -> Self {
+        let now = Instant::now();
+        let mut random = Secret::default();
+        rng().fill(&mut random);
+        Self {
+            config,
+            secret: secret.unwrap_or(random),
+            receiver: Box::pin(stream::unfold(receiver, |receiver| async move {
+                let wanted = receiver.recv().await.ok()?;
+                Some((wanted, receiver))
+            })),
+            commands: commands.boxed(),
+            events,
+            wanted: Vec::new(),
+            changes: None,
+            lookup_due: Some(now),
+            lookup_after: now,
+            moves: Spacing::new(limits::PORTMAP_MOVES),
+            routes: [None, None],
+            links: [None, None],
+            timer: Delay::never(),
+        }
+    }
+
+    pub(super) async fn run(mut self) {
+        let mut inputs = 0;
+        loop {
+            if !self.flush().await {
+                break;
+            }
+            self.timer.set(self.due());
+            match poll_fn(|cx| self.poll(cx)).await {
+                Input::SetWanted(wanted) => {
+                    self.wanted = wanted;
+                    let links = self.links.iter_mut().flatten();
+                    links.for_each(|link| link.core.set_wanted(&self.wanted, Instant::now()));
+                }
+                Input::Stop => break,
+                Input::Command(Command::Check(doubt)) => {
+                    for link in self.links.iter_mut().flatten() {
+                        link.core.handle_doubt(doubt, Instant::now());
+                    }
+                }
+                Input::Command(Command::Restart) => {
+                    self.routes = [None, None];
+                    self.lookup_due = Some(self.lookup_after.max(Instant::now()));
+                }
+                Input::RoutesChanged => {
+                    self.changes = None;
+                    // Not delayed by later changes, which may never end.
+                    self.lookup_due = Some(self.lookup_after.max(Instant::now() + limits::PORTMAP_SETTLE));
+                }
+                Input::LinkReady => {}
+                Input::Due => self.handle_timeout().await,
+            }
+            inputs += 1;
+            if inputs % limits::PORTMAP_TURNS == 0 {
+                smol::future::yield_now().await;
+            }
+        }
+        if timeout(limits::PORTMAP_RELEASE, self.release()).await.is_none() {
+            logs::info!(
+                "the gateway does not release the mapped ports; they stay open until their leases end"
+            );
+        }
+    }
+
+    /// Carries out the actions of the cores. `false`: the receiver of events was dropped.
+    async fn flush(&mut self) -> bool {
+        for link in self.links.iter_mut().flatten() {
+            for event in link.run_actions() {
+                if self.events.send(Box::new(event)).await.is_err() {
+                    return false;
+                }
+            }
+        }
+        true
+    }
+
+    fn due(&self) -> Option<Instant> {
+        let links = self.links.iter().flatten().filter_map(|link| link.core.timeout());
+        links.chain(self.lookup_due).min()
+    }
+
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Input> {
+        if let Poll::Ready(wanted) = self.receiver.poll_next_unpin(cx) {
+            return Poll::Ready(wanted.map_or(Input::Stop, Input::SetWanted));
+        }
+        if let Poll::Ready(Some(command)) = self.commands.poll_next_unpin(cx) {
+            return Poll::Ready(Input::Command(*command));
+        }
+        if self.poll_links(cx).is_ready() {
+            return Poll::Ready(Input::LinkReady);
+        }
+        if let Some(changes) = &mut self.changes
+            && let Poll::Ready(result) = changes.poll(cx)
+        {
+            if let Err(error) = result {
+                logs::debug!("changes of routes: {error}");
+            }
+            return Poll::Ready(Input::RoutesChanged);
+        }
+        self.timer.poll_unpin(cx).map(|()| Input::Due)
+    }
+
+    fn poll_links(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        match self.links.iter_mut().flatten().any(|link| link.poll(cx).is_ready()) {
+            true => Poll::Ready(()),
+            false => Poll::Pending,
+        }
+    }
+
+    async fn handle_timeout(&mut self) {
+        let now = Instant::now();
+        self.links.iter_mut().flatten().for_each(|link| link.core.handle_timeout(now));
+        if self.lookup_due.is_some_and(|at| at <= now) {
+            self.look_up(now).await;
+        }
+    }
+
+    /// Looks up the gateway, and waits for the next change.
+    async fn look_up(&mut self, now: Instant) {
+        let begun = processor_time();
+        // First, so that no change after the lookup is missed.
+        let changes = Changes::new().inspect_err(|error| logs::debug!("changes of routes: {error}"));
+        let routes = routes().inspect_err(|error| logs::warn!("cannot look up the gateway: {error}"));
+        let took = processor_time().saturating_sub(begun);
+        self.lookup_after = now + took * limits::PORTMAP_LOOKUP_REST;
+        let is_complete = changes.is_ok() && routes.is_ok();
+        self.lookup_due = (!is_complete).then(|| now + limits::PORTMAP_PAUSE);
+        self.changes = changes.ok();
+        if let Ok(routes) = routes {
+            self.on_routes(routes).await;
+        }
+    }
+
+    /// Starts again for each route that has changed.
+    async fn on_routes(&mut self, routes: [Route; 2]) {
+        for (index, route) in routes.into_iter().enumerate() {
+            if self.routes[index] == Some(route) {
+                continue;
+            }
+            self.routes[index] = Some(route);
+            self.lookup_after = self.lookup_after.max(self.moves.reaction_to(Instant::now()));
+            let mut events = Vec::new();
+            if let Some(link) = self.links[index].take() {
+                events.extend(link.core.abandon());
+            }
+            match self.connect(&route) {
+                Ok(Some(link)) => self.links[index] = Some(link),
+                Ok(None) => events.push(Event::Report(route.report())),
+                Err(error) => {
+                    logs::warn!("cannot open a socket to the gateway {:?}: {error}", route.gateway);
+                    (self.routes[index], self.lookup_due) =
+                        (None, Some(Instant::now() + limits::PORTMAP_PAUSE));
+                }
+            }
+            for event in events {
+                // `flush` notices a dropped receiver.
+                let _ = self.events.send(Box::new(event)).await;
+            }
+        }
+    }
+
+    fn connect(&self, route: &Route) -> io::Result<Option<GatewayLink>> {
+        let Some((gateway, own)) = route.needed() else { return Ok(None) };
+        // IPv6 has no NAT-PMP.
+        let methods = self.config.methods.iter().copied();
+        let methods: Vec<_> = methods.filter(|method| own.is_ipv4() || *method != Method::NatPmp).collect();
+        if methods.is_empty() || own.is_ipv6() && !self.config.pinholes {
+            return Ok(None);
+        }
+        let lease = u32::try_from(self.config.lease.as_secs()).unwrap_or(u32::MAX);
+        let mut core = GatewayCore::new(methods, lease, gateway.ip(), own, self.secret, rng());
+        core.set_wanted(&self.wanted, Instant::now());
+        GatewayLink::new(core, gateway, own, route.interface).map(Some)
+    }
+
+    async fn release(&mut self) {
+        self.lookup_due = None;
+        self.links.iter_mut().flatten().for_each(|link| link.core.set_wanted(&[], Instant::now()));
+        loop {
+            // The events are not needed any more.
+            self.links.iter_mut().flatten().for_each(|link| drop(link.run_actions()));
+            if self.links.iter().flatten().all(|link| link.core.is_released()) {
+                return;
+            }
+            self.timer.set(self.due());
+            let due = poll_fn(|cx| match self.poll_links(cx) {
+                Poll::Ready(()) => Poll::Ready(false),
+                Poll::Pending => self.timer.poll_unpin(cx).map(|()| true),
+            });
+            if due.await {
+                let now = Instant::now();
+                self.links.iter_mut().flatten().for_each(|link| link.core.handle_timeout(now));
+            }
+        }
+    }
+}
+
+/// Other hosts in the local network must not be able to guess nonces. fastrand's own seed consists of the time and a
+/// thread number; that of a [`RandomState`](std::hash::RandomState) comes from the kernel.
+fn rng() -> fastrand::Rng {
+    use std::hash::{BuildHasher, Hasher, RandomState};
+    fastrand::Rng::with_seed(RandomState::new().build_hasher().finish())
+}
+
+/// The processor time of this thread so far.
+fn processor_time() -> Duration {
+    clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap_or_default()
+}

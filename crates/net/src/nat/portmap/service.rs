@@ -1,0 +1,135 @@
+//! Port mapping for a node: from its listen addresses to external addresses.
+
+use std::net::{IpAddr, SocketAddr};
+
+use libp2p::{Multiaddr, identity::Keypair, multiaddr::Protocol as Part};
+use warren_base::logs;
+
+use super::{Event, PortMapper, Protocol, RequestedMapping, Suspicion};
+use crate::{
+    nat::{Action, Settings, report::RouterReport},
+    protocols::Streams,
+    scope,
+};
+
+/// The mappings at the router.
+pub struct PortMapping {
+    /// `None` if no peers from the Internet are expected, or the operator disabled it.
+    mapper: Option<PortMapper>,
+    wanted: Vec<RequestedMapping>,
+    /// The latest report on the router for IPv4.
+    router: Option<RouterReport>,
+}
+
+impl PortMapping {
+    pub(crate) fn from_settings(settings: &Settings<'_>, key: Option<&Keypair>, streams: &Streams) -> Self {
+        let mapper = settings.portmap.then(|| {
+            let pinholes =
+                settings.listen.iter().filter_map(scope::ip_of).any(|ip| ip.is_ipv6() && !ip.is_loopback());
+            let secret = key.and_then(|key| key.derive_secret(b"warren pcp nonces"));
+            let (mapper, driver) =
+                PortMapper::with_secret(super::Config { pinholes, ..Default::default() }, secret);
+            streams.spawn(driver);
+            mapper
+        });
+        PortMapping { mapper, wanted: Vec::new(), router: None }
+    }
+
+    /// Waits for the next event.
+    pub async fn next(&mut self) -> Event {
+        if let Some(mapper) = &self.mapper
+            && let Some(event) = mapper.next().await
+        {
+            return event;
+        }
+        std::future::pending().await
+    }
+
+    /// How the router maps ports of IPv4, as far as is known.
+    pub fn router(&self) -> Option<&RouterReport> {
+        self.router.as_ref()
+    }
+
+    /// Releases all mappings, within a limited time.
+    pub fn close(&mut self) -> impl Future<Output = ()> + use<> {
+        let mapper = self.mapper.take();
+        async move {
+            if let Some(mapper) = mapper {
+                mapper.stop().await;
+            }
+        }
+    }
+
+    /// This machine has slept: leases may have ended in the meantime.
+    pub fn on_wake(&self) {
+        if let Some(mapper) = &self.mapper {
+            mapper.restart();
+        }
+    }
+
+    /// A peer came through a relay, perhaps because a mapping is gone.
+    pub fn on_relayed(&self) {
+        self.mapper.iter().for_each(|mapper| mapper.check(Suspicion::Relayed));
+    }
+
+    /// A mapped port at this address was reachable, and has now failed a test.
+    pub fn on_unreached(&self, ip: IpAddr) {
+        self.mapper.iter().for_each(|mapper| mapper.check(Suspicion::Unreached(ip)));
+    }
+
+    /// Requests mappings for the ports at which this node listens, except on loopback addresses.
+    pub fn on_listeners_changed(&mut self, listeners: &[Multiaddr]) {
+        let mut wanted: Vec<RequestedMapping> = Vec::new();
+        for mapping in listeners.iter().filter_map(mapping_for) {
+            if !wanted.contains(&mapping) {
+                wanted.push(mapping);
+            }
+        }
+        if let Some(mapper) = self.mapper.as_ref().filter(|_| wanted != self.wanted) {
+            mapper.want(wanted.clone());
+            self.wanted = wanted;
+        }
+    }
+
+    /// Returns what the event means for the node.
+    pub fn on_event(&mut self, event: Event) -> Option<Action> {
+        match event {
+            Event::Mapped { protocol, external, method, .. } => {
+                let addr = multiaddr(protocol, external);
+                logs::debug!("the router maps {addr} to this node ({method})");
+                Some(Action::AddExternalAddress(addr))
+            }
+            Event::Lost { protocol, external, .. } => {
+                let addr = multiaddr(protocol, external);
+                logs::info!("the router no longer maps {addr} to this node");
+                Some(Action::RemoveExternalAddress(addr))
+            }
+            Event::Report(report) => {
+                if report.is_ipv6 {
+                    return None;
+                }
+                self.router = Some(report);
+                Some(Action::Router)
+            }
+        }
+    }
+}
+
+fn mapping_for(addr: &Multiaddr) -> Option<RequestedMapping> {
+    scope::ip_of(addr).filter(|ip| !ip.is_loopback())?;
+    let (protocol, internal) = addr.iter().find_map(|part| match part {
+        Part::Udp(port) => Some((Protocol::Udp, port)),
+        Part::Tcp(port) => Some((Protocol::Tcp, port)),
+        _ => None,
+    })?;
+    // The port in a circuit address is that of the relay.
+    (!scope::is_circuit(addr)).then_some(RequestedMapping { protocol, internal, external: internal })
+}
+
+fn multiaddr(protocol: Protocol, external: SocketAddr) -> Multiaddr {
+    let addr = Multiaddr::from(external.ip());
+    match protocol {
+        Protocol::Udp => addr.with(Part::Udp(external.port())).with(Part::QuicV1),
+        Protocol::Tcp => addr.with(Part::Tcp(external.port())),
+    }
+}

@@ -1,0 +1,58 @@
+//! Spaces out reactions that may trigger themselves. Pure.
+
+use std::time::{Duration, Instant};
+
+use warren_base::backoff::Backoff;
+
+/// Spaces out reactions: the first one comes at once, and those that follow each other are further and further apart.
+///
+/// Some gateways have a clock that is random, counts milliseconds or runs backwards. Each of their responses looks like a
+/// restart, whose renewals cause more responses.
+pub(super) struct Spacing {
+    pauses: Backoff,
+    /// The time of the latest reaction, and the pause after it.
+    last: Option<(Instant, Duration)>,
+}
+
+impl Spacing {
+    /// With the shortest and the longest pause.
+    pub(super) fn new([first, most]: [Duration; 2]) -> Self {
+        Self { pauses: Backoff { first, most }, last: None }
+    }
+
+    /// When to react to an event that is noticed now.
+    pub(super) fn reaction_to(&mut self, now: Instant) -> Instant {
+        let (at, pause) = match self.last {
+            // That reaction is still to come.
+            Some((at, pause)) if now < at => (at, pause),
+            Some((at, pause)) if now < at + 2 * pause => (now.max(at + pause), self.pauses.after(pause)),
+            _ => (now, self.pauses.first),
+        };
+        self.last = Some((at, pause));
+        at
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reactions_that_follow_each_other_are_further_and_further_apart() {
+        let [first, longest] = [10, 1800].map(Duration::from_secs);
+        let (start, mut spacing) = (Instant::now(), Spacing::new([first, longest]));
+        assert_eq!(spacing.reaction_to(start), start, "at once");
+        let mut last = start;
+        let mut pauses = Vec::new();
+        for _ in 0..12 {
+            let at = spacing.reaction_to(last);
+            assert_eq!(spacing.reaction_to(last), at, "one reaction to all events until then");
+            pauses.push(at - last);
+            last = at;
+        }
+        assert_eq!(pauses[..3], [first, 2 * first, 4 * first]);
+        assert_eq!(pauses[11], longest);
+        let later = last + 3 * longest;
+        assert_eq!(spacing.reaction_to(later), later, "an event after a long time");
+    }
+}

@@ -1,0 +1,490 @@
+//! UPnP Internet Gateway Devices, versions 1 and 2: finds the gateway's service by SSDP and calls its actions by SOAP.
+//!
+//! Gateways respond in many ways that the standards do not know. Whatever can be understood is accepted, and a request
+//! that is refused is varied.
+//!
+//! No response is trusted. No other host than the gateway is contacted, whatever addresses the
+//! responses have; redirects are not followed; sizes, counts and times are limited.
+
+#[cfg(any(test, feature = "fuzzing"))]
+pub mod fuzzing;
+mod head;
+mod http;
+mod pinhole;
+mod ssdp;
+#[cfg(test)]
+mod tests;
+mod xml;
+
+use std::{
+    cmp::Reverse,
+    net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV6},
+    time::Instant,
+};
+
+pub(super) use self::ssdp::Presence;
+use warren_base::timeout::timeout;
+
+use self::{http::Url, ssdp::Search};
+use super::Protocol;
+use crate::{nat::limits, scope};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Job {
+    /// `lease`: the lifetime. Unit: seconds.
+    Map {
+        protocol: Protocol,
+        internal: u16,
+        external: u16,
+        lease: u32,
+    },
+    Unmap {
+        protocol: Protocol,
+        external: u16,
+    },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Done {
+    /// `permanent`: the gateway does not support leases. `was_swept`: it had lost the mapping since the last job.
+    Mapped {
+        external: SocketAddr,
+        lease: u32,
+        permanent: bool,
+        was_swept: bool,
+    },
+    Unmapped,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Failure {
+    /// There was no response.
+    NoResponse,
+    Refused(String),
+}
+
+/// The refusal of a gateway behind another NAT that does not report its address.
+pub(super) const NO_PUBLIC_ADDRESS: &str = "the gateway is connected, but has no public address";
+
+/// The network in which to search.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Network {
+    pub(super) own: IpAddr,
+    /// The gateway's SSDP port, with the scope ID if the address needs one.
+    pub(super) gateway: SocketAddr,
+    /// The destinations of searches.
+    search: [SocketAddr; 2],
+    /// An earlier search had no response, so the next ones wait longer.
+    pub(super) is_slow: bool,
+}
+
+impl Network {
+    pub(super) fn new(own: IpAddr, mut gateway: SocketAddr, interface: u32) -> Self {
+        gateway.set_port(ssdp::PORT);
+        let group = match own {
+            IpAddr::V4(_) => (ssdp::GROUP_V4, ssdp::PORT).into(),
+            IpAddr::V6(_) => SocketAddrV6::new(ssdp::GROUP_V6, ssdp::PORT, 0, interface).into(),
+        };
+        Self { own, gateway, search: [group, gateway], is_slow: false }
+    }
+
+    /// The multicast group of SSDP.
+    pub(super) fn group(&self) -> SocketAddr {
+        self.search[0]
+    }
+}
+
+/// A service of the gateway that maps ports or opens pinholes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Service {
+    control: Url,
+    /// As the description has it.
+    kind: String,
+    /// The mappings that the service has listed, or the pinholes that it has opened: protocol, external port, pinhole ID.
+    entries: Vec<(Protocol, u16, u16)>,
+}
+
+impl Service {
+    fn remember(&mut self, protocol: Protocol, port: u16, id: u16) {
+        if self.entries.len() == 2 * limits::PORTMAP_MAPPINGS {
+            // Each renewal moves its entry to the end, so this one is not in use.
+            self.entries.remove(0);
+        }
+        self.entries.push((protocol, port, id));
+    }
+
+    /// Removes an entry, and returns its ID.
+    fn forget(&mut self, protocol: Protocol, port: u16) -> Option<u16> {
+        let index = self.entries.iter().position(|entry| (entry.0, entry.1) == (protocol, port))?;
+        Some(self.entries.remove(index).2)
+    }
+}
+
+/// Runs a job with the service `known`, or searches for one. Also returns the service if it works.
+pub(super) async fn run(
+    network: Network,
+    mut known: Option<Service>,
+    job: Job,
+) -> (Option<Service>, Result<Done, Failure>) {
+    let all = async {
+        loop {
+            let (mut service, ip) = match known.take() {
+                Some(service) => (service, None),
+                None => match find(network).await {
+                    Ok((service, ip)) => (service, Some(ip)),
+                    Err(failure) => return (None, Err(failure)),
+                },
+            };
+            return match execute(&mut service, network, job, ip).await {
+                Ok(done) => (Some(service), Ok(done)),
+                // The service may have moved to another port.
+                Err(CallError::Http(_)) if ip.is_none() => continue,
+                Err(CallError::Http(error)) => {
+                    (None, Err(Failure::Refused(format!("UPnP service: {error}"))))
+                }
+                Err(CallError::Code(code)) => (Some(service), Err(Failure::Refused(describe(code)))),
+                Err(CallError::Unexpected(what)) => (Some(service), Err(Failure::Refused(what.into()))),
+            };
+        }
+    };
+    match timeout(limits::UPNP_JOB, all).await {
+        Some(result) => result,
+        None => (None, Err(Failure::Refused("UPnP service: too slow".into()))),
+    }
+}
+
+#[derive(Debug)]
+enum CallError {
+    Http(http::Error),
+    /// A UPnP error.
+    Code(u16),
+    Unexpected(&'static str),
+}
+
+impl From<http::Error> for CallError {
+    fn from(error: http::Error) -> Self {
+        CallError::Http(error)
+    }
+}
+
+/// How good a kind of service is for mapping ports, if it does: the last one is the best.
+fn rank(kind: &str) -> Option<(bool, u8)> {
+    let kind = kind.to_ascii_lowercase();
+    let (name, version) = kind.strip_prefix("urn:schemas-upnp-org:service:")?.split_once(':')?;
+    let version = version.parse().ok()?;
+    match name {
+        "wanipconnection" => Some((true, version)),
+        "wanpppconnection" => Some((false, version)),
+        _ => None,
+    }
+}
+
+/// Searches for the service that maps ports: the first one with a public external address, or else one with any
+/// external address. Also returns that address. For IPv6, it is the first service that controls the firewall.
+async fn find(network: Network) -> Result<(Service, IpAddr), Failure> {
+    let failed = |error| Failure::Refused(format!("SSDP: {error}"));
+    let mut search = Search::new(network).map_err(failed)?;
+    let mut fallback = None;
+    let mut failure = Failure::NoResponse;
+    let mut is_connected = false;
+    while let Some(location) = search.next().await.map_err(failed)? {
+        let services = match http::fetch(&location).await {
+            Ok(text) => services_of(&text, &location, network.own.is_ipv6()),
+            Err(error) => {
+                failure = Failure::Refused(format!("UPnP description: {error}"));
+                continue;
+            }
+        };
+        for service in services {
+            if network.own.is_ipv6() {
+                match call(&service, "GetFirewallStatus", &[]).await {
+                    Err(CallError::Http(_)) => continue,
+                    _ => return Ok((service, network.own)),
+                }
+            }
+            match external_ip(&service).await {
+                Ok(ip) if scope::is_public(ip) => return Ok((service, ip)),
+                Ok(ip) if !ip.is_unspecified() => fallback = fallback.or(Some((service, ip))),
+                Ok(_) => {
+                    let status = call(&service, "GetStatusInfo", &[]).await.unwrap_or_default();
+                    is_connected |=
+                        xml::value(&status, "NewConnectionStatus").as_deref() == Some("Connected");
+                    failure = Failure::Refused("the gateway has no external address".into());
+                }
+                Err(_) => failure = Failure::Refused("the UPnP service reports no external address".into()),
+            }
+        }
+    }
+    fallback.ok_or(if is_connected { Failure::Refused(NO_PUBLIC_ADDRESS.into()) } else { failure })
+}
+
+/// The services of a description that map ports, the best first.
+fn services_of(description: &str, location: &Url, is_ipv6: bool) -> Vec<Service> {
+    let mut found = xml::services(description, |kind| {
+        if is_ipv6 { kind.eq_ignore_ascii_case(pinhole::SERVICE) } else { rank(kind).is_some() }
+    });
+    found.services.sort_by_key(|(kind, _)| Reverse(rank(kind)));
+    // Where there is a base, it may be wrong, and some gateways expect every address to be relative to the root.
+    let base = found.base.and_then(|base| location.join(&base));
+    let bases = [base, Some(location.clone()), Some(location.root())];
+    let mut services = Vec::new();
+    for base in bases.iter().flatten() {
+        for (kind, path) in &found.services {
+            let service =
+                base.join(path).map(|control| Service { control, kind: kind.clone(), entries: Vec::new() });
+            services.extend(service.filter(|service| !services.contains(service)));
+        }
+    }
+    services.truncate(limits::UPNP_CONNECTIONS);
+    services
+}
+
+/// `ip`: the external address, if it is known already.
+async fn execute(
+    service: &mut Service,
+    network: Network,
+    job: Job,
+    ip: Option<IpAddr>,
+) -> Result<Done, CallError> {
+    if network.own.is_ipv6() {
+        return pinhole::execute(service, network.own, job).await;
+    }
+    let mut mapping = match job {
+        Job::Map { protocol, internal, external, lease } => {
+            UpnpMapping { protocol, internal, external, lease, own: network.own }
+        }
+        Job::Unmap { protocol, external } => {
+            service.forget(protocol, external);
+            return unmap(service, protocol, external).await;
+        }
+    };
+    let UpnpMapping { protocol, lease, .. } = mapping;
+    let first_since = ip.map(|_| Instant::now());
+    let ip = match ip {
+        Some(ip) => ip,
+        None => external_ip(service).await?,
+    };
+    let before = match service.forget(protocol, mapping.external) {
+        Some(_) => time_left(service, &mapping).await,
+        None => Listed::Unknown,
+    };
+    let was_swept = matches!(before, Listed::Absent);
+    let mut is_replaced = false;
+    loop {
+        mapping = map(service, mapping).await?;
+        // The response does not include the lifetime. Some gateways shorten it, and some confirm a renewal but keep the
+        // old end: only a new mapping lasts longer there.
+        let is_late = !is_replaced && first_since.is_some_and(|since| since.elapsed() > limits::UPNP_SLOW);
+        let listed = if is_late { None } else { time_left(service, &mapping).await.left() };
+        let short = listed.filter(|left| (1..lease / 2).contains(left));
+        let is_ignored = short.zip(before.left()).is_some_and(|(after, before)| after <= before);
+        if is_ignored && !std::mem::replace(&mut is_replaced, true) {
+            // Whether or not this is confirmed, the mapping may be gone and is added again.
+            let _ = unmap(service, protocol, mapping.external).await;
+            continue;
+        }
+        if listed.is_some() {
+            service.remember(protocol, mapping.external, 0);
+        }
+        let external = SocketAddr::new(ip, mapping.external);
+        let lease = short.unwrap_or(lease);
+        return Ok(Done::Mapped { external, lease, permanent: mapping.lease == 0, was_swept });
+    }
+}
+
+async fn unmap(service: &Service, protocol: Protocol, external: u16) -> Result<Done, CallError> {
+    match call(service, "DeletePortMapping", &key(protocol, external)).await {
+        // 714: there is no such mapping, which is the goal.
+        Ok(_) | Err(CallError::Code(714)) => Ok(Done::Unmapped),
+        Err(error) => Err(error),
+    }
+}
+
+async fn external_ip(service: &Service) -> Result<IpAddr, CallError> {
+    let response = call(service, "GetExternalIPAddress", &[]).await?;
+    // Some gateways leave the address out instead of 0.0.0.0 while they have none.
+    match xml::value(&response, "NewExternalIPAddress") {
+        Some(ip) => ip
+            .trim()
+            .parse()
+            .map(IpAddr::V4)
+            .map_err(|_| CallError::Unexpected("the UPnP service reported a malformed address")),
+        None => Ok(Ipv4Addr::UNSPECIFIED.into()),
+    }
+}
+
+#[derive(Clone, Copy)]
+struct UpnpMapping {
+    protocol: Protocol,
+    internal: u16,
+    external: u16,
+    lease: u32,
+    own: IpAddr,
+}
+
+/// Adds a mapping, if necessary with another external port or without a lease. Returns what the gateway accepted.
+async fn map(service: &Service, wanted: UpnpMapping) -> Result<UpnpMapping, CallError> {
+    // IGD 2 selects a free port itself. Not every gateway that reports version 2 can do that, and they refuse it in many
+    // ways.
+    if rank(&service.kind) >= Some((true, 2))
+        && let Ok(response) = call(service, "AddAnyPortMapping", &arguments(&wanted)).await
+    {
+        let reserved = xml::value(&response, "NewReservedPort").and_then(|port| port.trim().parse().ok());
+        let external = reserved.filter(|port| *port != 0).unwrap_or(wanted.external);
+        return Ok(UpnpMapping { external, ..wanted });
+    }
+    let host = if let IpAddr::V4(own) = wanted.own { own.to_bits() } else { 0 };
+    let ports = fastrand::Rng::with_seed(u64::from(host) << 16 | u64::from(wanted.internal));
+    let mut attempt = Attempt { mapping: wanted, lease: wanted.lease, has_moved: false, ports };
+    let mut tries = 0;
+    let mut is_own_removed = false;
+    loop {
+        let Err(error) = call(service, "AddPortMapping", &arguments(&attempt.mapping)).await else {
+            return Ok(attempt.mapping);
+        };
+        tries += 1;
+        // Some gateways do not even let a host renew its own mapping.
+        if matches!(error, CallError::Code(718))
+            && !is_own_removed
+            && time_left(service, &attempt.mapping).await.left().is_some()
+            && unmap(service, wanted.protocol, attempt.mapping.external).await.is_ok()
+        {
+            is_own_removed = true;
+            continue;
+        }
+        if tries >= limits::UPNP_TRIES || !attempt.adapt(&error) {
+            return Err(error);
+        }
+    }
+}
+
+/// What the gateway says about a mapping to this port of this host.
+#[derive(Clone, Copy)]
+enum Listed {
+    /// The rest of its lease in seconds; 0 if it has no known end.
+    Left(u32),
+    Absent,
+    Unknown,
+}
+
+impl Listed {
+    fn left(self) -> Option<u32> {
+        if let Listed::Left(left) = self { Some(left) } else { None }
+    }
+}
+
+async fn time_left(service: &Service, mapping: &UpnpMapping) -> Listed {
+    let key = key(mapping.protocol, mapping.external);
+    let entry = match call(service, "GetSpecificPortMappingEntry", &key).await {
+        Ok(entry) => entry,
+        Err(CallError::Code(714)) => return Listed::Absent,
+        Err(_) => return Listed::Unknown,
+    };
+    let left = xml::value(&entry, "NewLeaseDuration").and_then(|left| left.trim().parse().ok());
+    let is = |name, expected: String| xml::value(&entry, name).is_some_and(|value| value.trim() == expected);
+    let is_own = is("NewInternalClient", mapping.own.to_string())
+        && is("NewInternalPort", mapping.internal.to_string());
+    if is_own { Listed::Left(left.unwrap_or(0)) } else { Listed::Absent }
+}
+
+/// The variations of a mapping, until the gateway accepts one.
+struct Attempt {
+    mapping: UpnpMapping,
+    /// The lease to request with another port. 0: the gateway has only permanent ones.
+    lease: u32,
+    /// Another external port was tried.
+    has_moved: bool,
+    /// The other ports. They are the same at each start, so that a node finds the mapping that it left in a crash.
+    ports: fastrand::Rng,
+}
+
+impl Attempt {
+    /// Changes the mapping so that the reason of this error may no longer apply. `false`: there is nothing left to try.
+    fn adapt(&mut self, error: &CallError) -> bool {
+        let Self { mapping, lease, has_moved, ports } = self;
+        match error {
+            // Permanent leases only: see `Done::Mapped`.
+            CallError::Code(725) if mapping.lease != 0 => (mapping.lease, *lease) = (0, 0),
+            // External and internal port must be the same.
+            CallError::Code(724) if mapping.external != mapping.internal => {
+                mapping.external = mapping.internal;
+            }
+            // The port is in use, or not allowed.
+            CallError::Code(718 | 729 | 606) => {
+                mapping.external = ports.u16(1024..);
+                mapping.lease = *lease;
+                *has_moved = true;
+            }
+            CallError::Http(http::Error::Timeout) => return false,
+            // Any other error may mean any of these.
+            _ if mapping.lease != 0 => mapping.lease = 0,
+            _ if !*has_moved => {
+                mapping.external = ports.u16(1024..);
+                mapping.lease = *lease;
+                *has_moved = true;
+            }
+            _ => return false,
+        }
+        true
+    }
+}
+
+/// The arguments that identify a mapping.
+fn key(protocol: Protocol, external: u16) -> [(&'static str, String); 3] {
+    [
+        ("NewRemoteHost", String::new()),
+        ("NewExternalPort", external.to_string()),
+        ("NewProtocol", protocol.to_string()),
+    ]
+}
+
+fn arguments(mapping: &UpnpMapping) -> [(&'static str, String); 8] {
+    [
+        ("NewRemoteHost", String::new()),
+        ("NewExternalPort", mapping.external.to_string()),
+        ("NewProtocol", mapping.protocol.to_string()),
+        ("NewInternalPort", mapping.internal.to_string()),
+        ("NewInternalClient", mapping.own.to_string()),
+        ("NewEnabled", "1".into()),
+        ("NewPortMappingDescription", "warren".into()),
+        ("NewLeaseDuration", mapping.lease.to_string()),
+    ]
+}
+
+/// Calls an action. Returns the XML of the response.
+async fn call(service: &Service, action: &str, arguments: &[(&str, String)]) -> Result<String, CallError> {
+    use std::fmt::Write;
+
+    let kind = &service.kind;
+    let mut body = format!(
+        "<?xml version=\"1.0\"?>\r\n<s:Envelope xmlns:s=\"http://schemas.xmlsoap.org/soap/envelope/\" \
+         s:encodingStyle=\"http://schemas.xmlsoap.org/soap/encoding/\"><s:Body><u:{action} xmlns:u=\"{kind}\">"
+    );
+    for (name, value) in arguments {
+        // Writing to a string does not fail. The values need no escapes: they are numbers and constants.
+        let _ = write!(body, "<{name}>{value}</{name}>");
+    }
+    let _ = write!(body, "</u:{action}></s:Body></s:Envelope>\r\n");
+    let response = http::post(&service.control, &format!("\"{kind}#{action}\""), &body).await?;
+    // Some gateways report errors with the status of a success.
+    match xml::value(&response.body, "errorCode").and_then(|code| code.trim().parse().ok()) {
+        Some(code) => Err(CallError::Code(code)),
+        None if response.is_success() => Ok(response.body),
+        None => Err(CallError::Http(http::Error::Status(response.status))),
+    }
+}
+
+/// WANIPConnection:1, section 2.4.16.4, and WANIPConnection:2, section 2.5.16.4; 701 to 703 are about pinholes.
+fn describe(code: u16) -> String {
+    let why = match code {
+        501 => "the action failed",
+        606 => "not authorized",
+        702 => "the firewall is off",
+        703 => "pinholes are not allowed",
+        718 => "all ports that were tried are in use",
+        725 => "permanent mappings only",
+        701 | 728 => "no room for more mappings",
+        _ => "refused",
+    };
+    format!("UPnP error {code}: {why}")
+}

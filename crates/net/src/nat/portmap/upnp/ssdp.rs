@@ -1,0 +1,228 @@
+//! The search for the gateway's descriptions (UPnP Device Architecture 1.1, section 1.3).
+
+use std::{
+    collections::VecDeque,
+    io,
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
+    time::Instant,
+};
+
+use async_io::Async;
+use socket2::SockRef;
+use warren_base::{logs, timeout::timeout};
+
+use super::{Network, Url, head};
+use crate::nat::limits;
+
+pub(super) const PORT: u16 = 1900;
+pub(super) const GROUP_V4: Ipv4Addr = Ipv4Addr::new(239, 255, 255, 250);
+pub(super) const GROUP_V6: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 0xc);
+
+/// The types to search for. A gateway should respond to all of them (section 1.3.2), but some respond to one only.
+const TARGETS: [&str; 7] = [
+    "urn:schemas-upnp-org:device:InternetGatewayDevice:1",
+    "urn:schemas-upnp-org:device:InternetGatewayDevice:2",
+    "urn:schemas-upnp-org:service:WANIPConnection:1",
+    "urn:schemas-upnp-org:service:WANIPConnection:2",
+    "urn:schemas-upnp-org:service:WANPPPConnection:1",
+    "upnp:rootdevice",
+    "ssdp:all",
+];
+
+/// The number of types in the first search. All devices respond to the others, so these are left to the second one.
+const SPECIFIC: usize = 5;
+
+/// A search under way. Its results are the addresses of the gateway's descriptions, of which most have no service that
+/// maps ports: the gateway may be a printer server, too.
+pub(super) struct Search {
+    network: Network,
+    socket: Async<UdpSocket>,
+    /// Searches sent.
+    sent: usize,
+    /// When to send the next one, or to end.
+    due: Instant,
+    received: usize,
+    /// Descriptions that were found, and those of them that were not returned yet.
+    found: Vec<Url>,
+    queue: VecDeque<Url>,
+}
+
+impl Search {
+    pub(super) fn new(network: Network) -> io::Result<Self> {
+        let socket = Async::new(UdpSocket::bind(SocketAddr::new(network.own, 0))?)?;
+        // The group of IPv6 has its interface as its scope.
+        if let IpAddr::V4(own) = network.own {
+            let options = SockRef::from(socket.get_ref());
+            options.set_multicast_if_v4(&own)?;
+            // Two hops are the default of section 1.3.3; the gateway is one away.
+            options.set_multicast_ttl_v4(1)?;
+        }
+        let found = Vec::new();
+        let queue = VecDeque::new();
+        Ok(Self { network, socket, sent: 0, due: Instant::now(), received: 0, found, queue })
+    }
+
+    /// The next description; `None` at the end of the search.
+    pub(super) async fn next(&mut self) -> io::Result<Option<Url>> {
+        loop {
+            self.receive()?;
+            if let Some(url) = self.queue.pop_front() {
+                return Ok(Some(url));
+            }
+            let now = Instant::now();
+            if self.received >= limits::UPNP_ANSWERS {
+                return Ok(None);
+            }
+            if now < self.due {
+                if let Some(readable) = timeout(self.due - now, self.socket.readable()).await {
+                    readable?;
+                }
+                continue;
+            }
+            let (targets, wait) = match self.sent {
+                0 => (&TARGETS[..SPECIFIC], limits::UPNP_SEARCH_AGAIN),
+                1 => (&TARGETS[..], limits::UPNP_SEARCH - limits::UPNP_SEARCH_AGAIN),
+                2 if self.network.is_slow && self.found.is_empty() => (&[][..], limits::UPNP_SEARCH_LATE),
+                _ => return Ok(None),
+            };
+            self.send(targets).await;
+            self.sent = self.sent + 1;
+            self.due = now + wait;
+        }
+    }
+
+    /// Sends a search. Errors only matter as a missing response.
+    async fn send(&self, targets: &[&str]) {
+        let group = SocketAddr::new(self.network.group().ip(), PORT);
+        for to in self.network.search {
+            for target in targets {
+                let request = format!(
+                    "M-SEARCH * HTTP/1.1\r\nHOST: {group}\r\nMAN: \"ssdp:discover\"\r\nMX: 1\r\nST: {target}\r\n\r\n"
+                );
+                if let Err(error) =
+                    self.socket.write_with(|socket| socket.send_to(request.as_bytes(), to)).await
+                {
+                    logs::debug!("searching for UPnP at {to}: {error}");
+                }
+            }
+        }
+    }
+
+    /// Reads the responses that have arrived.
+    fn receive(&mut self) -> io::Result<()> {
+        let mut buffer = [0; limits::PORTMAP_DATAGRAM_BYTES];
+        while self.received < limits::UPNP_ANSWERS {
+            self.received += 1;
+            match self.socket.get_ref().recv_from(&mut buffer) {
+                Ok((len, from)) => self.handle_response(&buffer[..len], from.ip()),
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                    self.received -= 1;
+                    break;
+                }
+                // An ICMP error for one of the searches. The others may still succeed.
+                Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    /// A gateway with two addresses may respond from the other one. Such a response only names a port and a path to try at
+    /// the gateway, without a query, and cannot crowd out those from the gateway's known address.
+    fn handle_response(&mut self, datagram: &[u8], from: IpAddr) {
+        let Some(location) = location(datagram) else { return };
+        let most = match from == self.network.gateway.ip() {
+            true => limits::UPNP_LOCATIONS,
+            false if gateway_type(datagram, "ST").is_some() && !location.contains('?') => {
+                limits::UPNP_OTHER_LOCATIONS
+            }
+            false => return,
+        };
+        let Some(url) = Url::on(self.network.own, self.network.gateway, &location) else {
+            return logs::debug!("ignored the description of {from} at {location:?}");
+        };
+        if self.found.len() < most && !self.found.contains(&url) {
+            self.found.push(url.clone());
+            self.queue.push_back(url);
+        }
+    }
+}
+
+/// The location and the boot ID in the gateway's latest notification of each type (section 1.2). Pure.
+#[derive(Default)]
+pub(in super::super) struct Presence([[Option<String>; 2]; SPECIFIC]);
+
+impl Presence {
+    /// Whether a notification suggests a restart: it is the first one, follows a goodbye, or differs from the known ones.
+    /// A gateway may have a description for each version.
+    pub(in super::super) fn is_news(&mut self, datagram: &[u8]) -> bool {
+        let Some(kind) = gateway_type(datagram, "NT") else { return false };
+        let latest = [head::field(datagram, "Location"), head::field(datagram, "BOOTID.UPNP.ORG")];
+        // A goodbye has no location.
+        if latest[0].is_none() {
+            *self = Self::default();
+            return false;
+        }
+        let is_news = !self.0.contains(&latest);
+        self.0[kind] = latest;
+        is_news
+    }
+}
+
+/// The place in [`TARGETS`] of a field's type, if only gateways have it.
+fn gateway_type(datagram: &[u8], field: &str) -> Option<usize> {
+    let kind = head::field(datagram, field)?;
+    TARGETS[..SPECIFIC].iter().position(|target| *target == kind)
+}
+
+/// The `LOCATION` in a response to a search.
+fn location(datagram: &[u8]) -> Option<String> {
+    (head::status(datagram)? == 200).then(|| head::field(datagram, "Location"))?
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn the_location_is_parsed_from_a_response() {
+        for response in [
+            &b"HTTP/1.1 200 OK\r\nST: x\r\nLocation: http://192.168.1.1:5000/root.xml \r\n\r\n"[..],
+            b"HTTP/1.0 200 OK\nServer: Caf\xe9\nLOCATION:http://192.168.1.1:5000/root.xml",
+        ] {
+            assert_eq!(location(response).as_deref(), Some("http://192.168.1.1:5000/root.xml"));
+        }
+        assert_eq!(location(b"NOTIFY * HTTP/1.1\r\nLOCATION: http://192.168.1.1/\r\n\r\n"), None);
+        assert_eq!(location(b"HTTP/1.1 200 OK\r\nLOCATIO\xc3\xbc: x\r\n\r\n"), None);
+    }
+
+    #[test]
+    fn only_a_changed_notification_of_a_gateway_is_news() {
+        let mut presence = Presence::default();
+        for (kind, fields, is_news) in [
+            (TARGETS[0], "LOCATION: a", true),
+            (TARGETS[2], "LOCATION: a", false),
+            ("urn:x:Print:1", "LOCATION: b", false),
+            (TARGETS[0], "LOCATION: b", true),
+            (TARGETS[0], "NTS: ssdp:byebye", false),
+            (TARGETS[0], "LOCATION: b", true),
+            (TARGETS[0], "LOCATION: b\r\nBOOTID.UPNP.ORG: 2", true),
+            (TARGETS[1], "LOCATION: c", true),
+            (TARGETS[0], "LOCATION: b\r\nBOOTID.UPNP.ORG: 2", false),
+            (TARGETS[1], "LOCATION: c", false),
+        ] {
+            let datagram = format!("NOTIFY * HTTP/1.1\r\nNT: {kind}\r\n{fields}\r\n\r\n");
+            assert_eq!(presence.is_news(datagram.as_bytes()), is_news, "{datagram}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn any_bytes_are_parsed(bytes: Vec<u8>, text: String) {
+            let _ = location(&bytes);
+            let _ = location(format!("HTTP/1.1 200\r\n{text}").as_bytes());
+        }
+    }
+}

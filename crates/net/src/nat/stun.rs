@@ -1,0 +1,71 @@
+//! STUN (RFC 8489): the node's external address, and the behaviour of the NAT in between (RFC 4787, RFC 5780).
+//!
+//! From the inside out:
+//! - `message` encodes and decodes messages;
+//! - [`client`] sends requests to several servers, and repeats them until there are responses;
+//! - [`verdict`] derives the NAT's behaviour from the responses, and [`schedule`] decides when to check again;
+//! - [`server`] responds to other clients, at a limited rate, so that it cannot be used to flood third parties;
+//! - none of these has a clock or a socket; [`driver`] runs them on the QUIC socket, so that the address found is the
+//!   one at which QUIC is reachable;
+//! - [`survey`] has sockets of its own, and finds the [`block`] from which a NAT takes random ports.
+//!
+//! Not implemented: authentication (binding requests need none), TCP and TLS, ALTERNATE-SERVER, RESPONSE-PORT, PADDING.
+
+pub mod block;
+pub mod client;
+pub mod driver;
+mod message;
+mod rate;
+pub mod schedule;
+pub mod server;
+pub mod service;
+mod summary;
+pub mod survey;
+#[cfg(test)]
+mod tests;
+pub mod verdict;
+
+use std::net::SocketAddr;
+
+// For `tests/fuzz`.
+#[cfg(any(test, feature = "fuzzing"))]
+#[doc(hidden)]
+pub use self::message::framed;
+pub use self::service::{Event, StunService};
+pub use crate::server_name::ServerName;
+
+/// The two IP families. Each one may have its own NAT.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Family {
+    V4,
+    V6,
+}
+
+impl Family {
+    pub const ALL: [Family; 2] = [Family::V4, Family::V6];
+
+    pub fn of(addr: SocketAddr) -> Self {
+        if addr.is_ipv4() { Family::V4 } else { Family::V6 }
+    }
+}
+
+impl std::fmt::Display for Family {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            Family::V4 => "IPv4",
+            Family::V6 => "IPv6",
+        })
+    }
+}
+
+/// Which parts of its address a server is to change for its response (CHANGE-REQUEST, RFC 5780, section 7.2).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ChangeRequest {
+    pub ip: bool,
+    pub port: bool,
+}
+
+impl ChangeRequest {
+    pub const BOTH: ChangeRequest = ChangeRequest { ip: true, port: true };
+    pub const PORT: ChangeRequest = ChangeRequest { ip: false, port: true };
+}

@@ -1,0 +1,94 @@
+//! The block of external ports that a carrier's NAT gives to one customer (RFC 7422, RFC 7597). Pure.
+
+use crate::nat::limits;
+
+/// The usual lengths of the prefix before a port set ID (RFC 7597, section 5.1). 0 is a plain range.
+const OFFSETS: [u8; 3] = [0, 4, 6];
+
+/// A set of ports that is a range once their bits are rotated: MAP-E scatters a customer's ports over the whole range,
+/// but they have the same bits after the first few.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Block {
+    /// The rotation to the left. Unit: bits, below 16.
+    pub offset: u8,
+    /// The least rotated port.
+    pub first: u16,
+    /// Unit: ports, from 2 to [`limits::BLOCK_PORTS`].
+    pub size: u16,
+    /// The NAT was seen to use one port for two sockets at once, so mappings do not use the block up.
+    pub reuses_ports: bool,
+}
+
+impl Block {
+    /// The smallest block with these ports. `None` if they are too far apart, or all the same.
+    ///
+    /// The real block is a little larger. That costs nothing: a probe to any port of it is as good as another.
+    pub fn around(ports: &[u16]) -> Option<Block> {
+        let mut smallest: Option<Block> = None;
+        for offset in OFFSETS {
+            let rotated = ports.iter().map(|port| port.rotate_left(offset.into()));
+            let first = rotated.clone().min()?;
+            let size = (rotated.max()? - first).saturating_add(1);
+            if size > 1 && size <= smallest.map_or(limits::BLOCK_PORTS, |block| block.size - 1) {
+                smallest = Some(Block { offset, first, size, reuses_ports: false });
+            }
+        }
+        smallest
+    }
+
+    /// Its ports, except those that NATs do not assign.
+    pub fn ports(self) -> Vec<u16> {
+        let all = (0..self.size).map(|n| self.first.wrapping_add(n).rotate_right(self.offset.into()));
+        all.filter(|port| *port >= limits::PUNCH_LEAST_PORT).collect()
+    }
+
+    /// Whether the real block may have this port: it is at most half of the size away.
+    pub fn is_near(self, port: u16) -> bool {
+        port.rotate_left(self.offset.into()).abs_diff(self.first.saturating_add(self.size / 2)) <= self.size
+    }
+
+    /// The mappings that a survey makes at most. Of `n` mappings to each of two servers, `n² / size` are expected to
+    /// share a port if the NAT reuses ports.
+    pub fn samples(self) -> usize {
+        usize::from((2 * (limits::SURVEY_COLLISIONS * self.size).isqrt()).min(self.size / 2))
+    }
+
+    /// The mappings that punches may hold at once. If each one may take a port, a quarter of the block stays free.
+    pub fn spare(self) -> usize {
+        if self.reuses_ports {
+            return limits::PUNCH_SEARCH;
+        }
+        let others = self.samples() + limits::BLOCK_RESERVE;
+        (usize::from(self.size) * 3 / 4).saturating_sub(others).max(limits::PUNCH_BLOCK_SOCKETS)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_range_is_a_block_unless_it_is_too_wide() {
+        let block = Block::around(&[20_100, 20_000, 20_239]).expect("a block");
+        assert_eq!(block.ports(), (20_000..20_240).collect::<Vec<_>>());
+        assert!(block.is_near(19_990) && block.is_near(20_250) && !block.is_near(21_000));
+        for ports in [&[][..], &[5000, 5000], &[1024, 33_333, 65_535], &[0, 65_535]] {
+            assert_eq!(Block::around(ports), None, "{ports:?}");
+        }
+    }
+
+    #[test]
+    fn the_scattered_ports_of_map_e_are_a_block() {
+        let ports = Block::around(&[0x1ab0, 0x7ab3, 0xfabf]).expect("a block").ports();
+        assert!(ports.iter().all(|port| port & 0x0ff0 == 0x0ab0));
+        assert_eq!(ports.iter().filter(|port| **port >= 0x1000).count(), 240);
+    }
+
+    #[test]
+    fn a_quarter_stays_free_unless_ports_are_reused() {
+        for size in 32..=limits::BLOCK_PORTS {
+            let block = Block { offset: 0, first: 2000, size, reuses_ports: false };
+            assert!(block.samples() + block.spare() <= usize::from(size) * 3 / 4, "{size}");
+        }
+    }
+}

@@ -1,0 +1,463 @@
+//! Runs the client and the server: gives them sockets, a clock and the addresses of servers.
+//!
+//! [`new`] returns a future to spawn, and a [`Handle`], which sends commands to it and receives events.
+
+mod alternates;
+mod findings;
+mod named;
+mod targets;
+
+use std::{
+    net::{IpAddr, SocketAddr},
+    task::Poll,
+    time::Instant,
+};
+
+use futures::{
+    FutureExt,
+    future::{BoxFuture, pending, poll_fn},
+};
+use libp2p::swarm::ConnectionId;
+use smol::future::{or, race};
+use warren_base::{delay::Delay, logs, random};
+
+pub use self::named::NamedServers;
+use self::{
+    findings::Findings,
+    targets::{Lookup, Unresponsive},
+};
+use super::{
+    Family, ServerName,
+    client::{Client, ClientCounters, Depth, Event as Found, Target},
+    rate::ConnectedHosts,
+    schedule::Schedule,
+    server::{Server, ServerCounters, ServerSocket},
+    verdict::Verdict,
+};
+use crate::{
+    limits::STUN_TURNS,
+    nat::{limits, report::StunCounts},
+    transport::{
+        dns,
+        quic::{Datagram, Datagrams, SideSocket},
+    },
+};
+
+/// The configuration.
+#[derive(Clone, Debug, Default)]
+pub struct Config {
+    /// The servers to use, the first [`limits::STUN_SERVER_NAMES`] of them. Without any there are no checks.
+    pub servers: Vec<ServerName>,
+    /// How many of them the operator named: the first ones. It is worth a warning if one does not respond.
+    pub named: usize,
+    /// The STUN server of this node, if it has one.
+    pub serve: Option<Serve>,
+    /// How names are resolved.
+    pub dns: dns::Config,
+}
+
+/// The STUN server of this node.
+#[derive(Clone, Debug, Default)]
+pub struct Serve {
+    /// Alternate addresses of the server, for behaviour discovery: another port and, if there is another IP address,
+    /// both ports of that address. Each one gets a socket of its own.
+    pub beside: Vec<SocketAddr>,
+    /// The external addresses of sockets that are bound to a wildcard or behind a NAT, as (bound, external).
+    pub seen: Vec<(SocketAddr, SocketAddr)>,
+}
+
+/// What the client has found.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Event {
+    /// The external address of this node, if it is the same for all destinations.
+    External { addr: SocketAddr, family: Family },
+    /// This is no longer the external address.
+    Expired { addr: SocketAddr, family: Family },
+    /// The behaviour of the NAT: after each check that differs from the one before it, or that was requested.
+    Verdict(Box<Verdict>),
+}
+
+/// The counters of client and server.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Counters {
+    pub client: ClientCounters,
+    pub server: ServerCounters,
+}
+
+impl Counters {
+    /// The counters for the frontends.
+    pub fn summary(&self) -> StunCounts {
+        let Counters { client, server } = self;
+        let dropped = [
+            client.malformed,
+            client.fingerprint,
+            client.unmatched,
+            client.stranger,
+            client.not_understood,
+            client.errors,
+        ];
+        StunCounts {
+            checks: client.checks,
+            dropped: dropped.into_iter().fold(0, u32::wrapping_add),
+            answered: server.answered,
+            refused: server.refused,
+            rationed: server.rationed,
+            ignored: server.ignored,
+        }
+    }
+}
+
+/// Why the driver cannot start.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("the system has no random numbers")]
+    Random,
+}
+
+/// Sends commands to the driver. Dropping it ends the driver.
+#[derive(Debug)]
+pub struct Handle {
+    commands: async_channel::Sender<DriverCommand>,
+    /// The events. A slow reader gets only the latest verdicts and addresses.
+    pub events: async_channel::Receiver<Event>,
+    /// The local addresses of the server's alternate sockets at the start.
+    pub alternates: Vec<SocketAddr>,
+    pub named: NamedServers,
+    /// Of the server, if there is one.
+    connected: Option<ConnectedHosts>,
+}
+
+#[derive(Debug)]
+enum DriverCommand {
+    AddressesChanged,
+    Fresh,
+    Servers(Vec<ServerName>, usize),
+    Counters(async_channel::Sender<Box<Counters>>),
+}
+
+impl Handle {
+    /// The addresses of this node have changed, or there are sockets now: all results may be outdated.
+    pub fn addresses_changed(&self) {
+        self.send(DriverCommand::AddressesChanged);
+    }
+
+    /// There is a connection to a host, or no longer: the server has a share for such hosts.
+    pub fn on_connection(&self, id: ConnectionId, ip: IpAddr, is_open: bool) {
+        match &self.connected {
+            Some(connected) if is_open => connected.add(id, ip),
+            Some(connected) => connected.remove(id),
+            None => {}
+        }
+    }
+
+    /// A caller is going to use the external ports soon: requests a verdict, and keeps it fresh for
+    /// [`limits::STUN_REQUEST_TTL`].
+    pub fn request_fresh(&self) {
+        self.send(DriverCommand::Fresh);
+    }
+
+    /// Uses these servers from now on. The operator named the first ones.
+    pub fn set_servers(&self, servers: Vec<ServerName>, named: usize) {
+        self.send(DriverCommand::Servers(servers, named));
+    }
+
+    /// `None` when the driver has ended.
+    pub fn counters(&self) -> impl Future<Output = Option<Counters>> + Send + use<> {
+        let (sender, receiver) = async_channel::bounded(1);
+        let commands = self.commands.clone();
+        async move {
+            commands.send(DriverCommand::Counters(sender)).await.ok()?;
+            receiver.recv().await.ok().map(|counters| *counters)
+        }
+    }
+
+    fn send(&self, command: DriverCommand) {
+        // If the queue is full, a check is about to begin anyway.
+        let _ = self.commands.try_send(command);
+    }
+}
+
+/// Creates client and server for the sockets of `datagrams`. The caller spawns the future, which runs until the handle
+/// is dropped.
+///
+/// # Errors
+/// If the system has no random numbers.
+pub fn new(datagrams: Datagrams, config: Config) -> Result<(impl Future<Output = ()> + Send, Handle), Error> {
+    let seed = random::bytes().map_err(|_| Error::Random)?;
+    let (command_sender, commands) = async_channel::bounded(limits::STUN_COMMANDS);
+    let (event_sender, events) = async_channel::bounded(limits::STUN_EVENT_QUEUE);
+    let now = Instant::now();
+    let mut driver = StunDriver {
+        client: Client::new(seed),
+        server: config.serve.is_some().then(|| Server::new(now)),
+        schedule: Schedule::new(now),
+        findings: Family::ALL.map(|family| Findings::new(family, datagrams.uplinks().clone())),
+        depth: Depth::Full,
+        unresponsive: Unresponsive::default(),
+        resolving: None,
+        datagrams,
+        alternates: Vec::new(),
+        commands,
+        event_sender,
+        named: NamedServers::default(),
+        config,
+    };
+    driver.set_named(now);
+    driver.set_sockets();
+    let alternates = driver.alternates.iter().map(SideSocket::local).collect();
+    let named = driver.named.clone();
+    let connected = driver.server.as_ref().map(Server::connected);
+    Ok((driver.run(), Handle { commands: command_sender, events, alternates, named, connected }))
+}
+
+struct StunDriver {
+    client: Client,
+    server: Option<Server>,
+    schedule: Schedule,
+    /// The findings by family.
+    findings: [Findings; 2],
+    /// The depth of the latest check.
+    depth: Depth,
+    unresponsive: Unresponsive,
+    /// The resolution of the servers' names, and the depth of the check that follows it.
+    resolving: Option<(Depth, BoxFuture<'static, Vec<Lookup>>)>,
+    datagrams: Datagrams,
+    alternates: Vec<SideSocket>,
+    commands: async_channel::Receiver<DriverCommand>,
+    event_sender: async_channel::Sender<Event>,
+    named: NamedServers,
+    config: Config,
+}
+
+/// An input of the driver.
+enum Input {
+    /// A datagram from QUIC's sockets. `None`: QUIC has ended.
+    Datagram(Option<Datagram>),
+    Alternate(Datagram),
+    /// `None`: the handle was dropped.
+    Command(Option<DriverCommand>),
+    Resolved(Depth, Vec<Lookup>),
+    Due,
+}
+
+impl StunDriver {
+    /// Handles one input at a time, and then everything that follows from it.
+    async fn run(mut self) {
+        for turn in 1_usize.. {
+            let input = self.next().await;
+            let now = Instant::now();
+            match input {
+                Input::Datagram(Some(datagram)) => {
+                    if !self.client.handle_input(datagram.from, &datagram.bytes, now) {
+                        self.serve(&datagram, now);
+                    }
+                }
+                Input::Alternate(datagram) => self.serve(&datagram, now),
+                Input::Command(Some(command)) => self.on_command(command, now),
+                Input::Resolved(depth, found) => self.check(&found, depth, now),
+                Input::Due => {}
+                Input::Datagram(None) | Input::Command(None) => return,
+            }
+            // After any input, so that a flood of datagrams does not delay timeouts.
+            self.client.handle_timeout(now);
+            if self.schedule.due().is_some_and(|due| due <= now) {
+                self.begin(now);
+            }
+            self.drain(now);
+            self.named.set_due(self.schedule.due());
+            if !self.report() {
+                return;
+            }
+            if turn % STUN_TURNS == 0 {
+                smol::future::yield_now().await;
+            }
+        }
+    }
+
+    async fn next(&mut self) -> Input {
+        let StunDriver { datagrams, alternates, commands, resolving, client, schedule, findings, .. } = self;
+        let due = client.poll_timeout().into_iter().chain(schedule.due()).min();
+        let received = async { Input::Datagram(datagrams.recv().await) };
+        let command = async { Input::Command(commands.recv().await.ok()) };
+        let others = poll_fn(|cx| match (alternates::poll(alternates, cx), &mut *resolving) {
+            (Poll::Ready(datagram), _) => Poll::Ready(Input::Alternate(datagram)),
+            (Poll::Pending, Some((depth, resolving))) => {
+                resolving.poll_unpin(cx).map(|servers| Input::Resolved(*depth, servers))
+            }
+            (Poll::Pending, None) => Poll::Pending,
+        });
+        let timer = async {
+            match due {
+                Some(due) => Delay::new(due.saturating_duration_since(Instant::now())).await,
+                None => pending().await,
+            }
+            Input::Due
+        };
+        let surveyed = poll_fn(|cx| findings[Family::V4 as usize].poll_survey(cx).map(|()| Input::Due));
+        or(command, or(surveyed, or(race(received, others), timer))).await
+    }
+
+    fn on_command(&mut self, command: DriverCommand, now: Instant) {
+        match command {
+            DriverCommand::AddressesChanged => {
+                self.set_sockets();
+                self.schedule.on_change(now);
+            }
+            DriverCommand::Servers(servers, named) => {
+                self.config.servers = servers;
+                self.config.named = named;
+                self.set_named(now);
+                self.schedule.on_change(now);
+            }
+            DriverCommand::Fresh => {
+                self.schedule.request_fresh(now);
+                self.findings.iter_mut().for_each(|findings| findings.repeat(now));
+            }
+            // The caller may no longer wait for the counters.
+            DriverCommand::Counters(sender) => drop(sender.try_send(Box::new(Counters {
+                client: self.client.counters(),
+                server: self.server.as_ref().map(Server::counters).unwrap_or_default(),
+            }))),
+        }
+    }
+
+    /// Begins to resolve the servers' names. The check follows.
+    fn begin(&mut self, now: Instant) {
+        if self.config.servers.is_empty() || self.datagrams.local_addrs().is_empty() {
+            // Until a command reports servers or sockets.
+            self.schedule.pause();
+            return;
+        }
+        let depth = self.schedule.begin(now, fastrand::f64());
+        self.resolving = Some((depth, targets::resolve(&self.config)));
+    }
+
+    fn check(&mut self, found: &[Lookup], depth: Depth, now: Instant) {
+        self.resolving = None;
+        self.named.on_check(found, now);
+        let found = targets::in_order(found).into_iter().filter_map(|server| {
+            let local = targets::local(self.datagrams.local_for(server)?, server, self.datagrams.uplinks())?;
+            Some(Target { server, local })
+        });
+        let mut found: Vec<Target> = found.collect();
+        self.unresponsive.sort_last(&mut found);
+        self.depth = depth;
+        self.client.keeps_port = self.findings[Family::V4 as usize].may_be_independent();
+        logs::debug!("checking the NAT with {} STUN servers: {depth:?}", found.len());
+        for family in Family::ALL {
+            let has_server = found.iter().any(|target| Family::of(target.server) == family);
+            self.findings[family as usize].begin(has_server, now);
+            self.client.check(family, &found, depth, now);
+        }
+    }
+
+    /// Opens the alternate sockets that are missing: this machine may have got their addresses since. Without them, the
+    /// server only reports external addresses.
+    fn open_alternates(&mut self) {
+        let all = self.config.serve.iter().flat_map(|serve| &serve.beside).take(limits::STUN_SOCKETS);
+        for addr in all {
+            // Port 0 is any port, so it is opened once.
+            let is_open = |socket: &SideSocket| socket.local() == *addr || addr.port() == 0;
+            if self.alternates.iter().any(is_open) {
+                continue;
+            }
+            match SideSocket::with_uplinks(*addr, self.datagrams.uplinks()) {
+                Ok(socket) => self.alternates.push(socket),
+                Err(e) => logs::info!(
+                    "the STUN server runs without {addr}, so clients cannot find out their NAT's mapping and filtering: {e}"
+                ),
+            }
+        }
+    }
+
+    /// Sets the sockets of the server.
+    fn set_sockets(&mut self) {
+        self.open_alternates();
+        let Some(server) = &mut self.server else { return };
+        let seen = self.config.serve.iter().flat_map(|serve| &serve.seen);
+        let bound =
+            self.datagrams.local_addrs().into_iter().chain(self.alternates.iter().map(SideSocket::local));
+        server.set_sockets(bound.map(|bound| match seen.clone().find(|(b, _)| *b == bound) {
+            Some((_, external)) => ServerSocket { bound, external: Some(*external) },
+            None => ServerSocket::bound(bound),
+        }));
+    }
+
+    fn serve(&mut self, datagram: &Datagram, now: Instant) {
+        let Some(server) = &mut self.server else { return };
+        let to = SocketAddr::new(datagram.local_ip.unwrap_or(datagram.to.ip()), datagram.to.port());
+        let Some(reply) = server.handle(datagram.from, to, &datagram.bytes, now) else { return };
+        let sent = match self.alternates.iter().find(|socket| socket.local() == reply.from) {
+            Some(socket) => socket.respond(datagram, &reply.bytes),
+            None => self.datagrams.respond(datagram, reply.from, &reply.bytes),
+        };
+        if let Err(error) = sent {
+            logs::debug!("cannot send a STUN response to {}: {error}", reply.to);
+        }
+    }
+
+    /// Sends all datagrams and handles all events of the client.
+    fn drain(&mut self, now: Instant) {
+        while let Some(transmit) = self.client.poll_transmit() {
+            // The client repeats the request.
+            if let Err(error) = self.datagrams.send_to(&transmit.bytes, transmit.to) {
+                logs::debug!("cannot send a STUN request to {}: {error}", transmit.to);
+            }
+        }
+        while let Some(found) = self.client.poll_event() {
+            match found {
+                Found::Observed(seen) => {
+                    self.unresponsive.forget(seen.server);
+                    self.named.on_result(seen.server, None, now);
+                    self.findings[Family::of(seen.server) as usize].observe(seen, now);
+                }
+                Found::Tested(test) => self.findings[Family::of(test.server) as usize].test(test),
+                Found::Failed { server, cause } => {
+                    let is_named = self.named.on_result(server, Some(cause), now);
+                    let is_news = self.unresponsive.remember(server) && is_named;
+                    let level = if is_news { log::Level::Warn } else { log::Level::Debug };
+                    logs::at!(level, "STUN server {server} {cause}");
+                }
+                Found::Settled(family) | Found::Done(family) => {
+                    self.conclude(family, matches!(found, Found::Done(_)), now);
+                }
+            }
+        }
+    }
+
+    fn set_named(&self, now: Instant) {
+        let Config { servers, named, .. } = &self.config;
+        self.named.set(servers.get(..*named).unwrap_or(servers), now);
+    }
+
+    fn conclude(&mut self, family: Family, is_done: bool, now: Instant) {
+        let is_requested = self.schedule.needs_fresh(now);
+        let findings = &mut self.findings[family as usize];
+        findings.withheld = self.client.withheld(family);
+        let conclusion = findings.conclude(is_done, is_requested, now);
+        if conclusion.is_another_nat {
+            // The new NAT does not admit packets from the addresses that were contacted.
+            self.client.forget_contacted();
+            if !conclusion.is_complete {
+                self.schedule.on_change(now);
+            }
+        }
+        // A full check follows any change, except one that a full check has found itself.
+        if conclusion.has_other_mapping && self.depth == Depth::Light {
+            self.schedule.on_change(now);
+        }
+        let fresh = self.findings.iter().filter_map(Findings::fresh_until).min();
+        let all_done = self.findings.iter().all(|findings| findings.is_done);
+        match fresh {
+            Some(stale) => self.schedule.succeeded(stale, now),
+            None if all_done => self.schedule.failed(now, fastrand::f64()),
+            None => {}
+        }
+    }
+
+    /// Reports what is not reported yet. `false`: the handle was dropped. A slow reader gets the latest only.
+    fn report(&mut self) -> bool {
+        let StunDriver { findings, event_sender, .. } = self;
+        findings.iter_mut().all(|findings| findings.report(event_sender))
+    }
+}

@@ -1,0 +1,221 @@
+//! The findings in one IP family, and which of them are reported.
+
+use std::{
+    net::SocketAddr,
+    task::{Context, Poll},
+    time::Instant,
+};
+
+use async_channel::{Sender, TrySendError};
+use futures::{FutureExt, future::BoxFuture};
+use warren_base::logs;
+
+use super::Event;
+use crate::{
+    nat::{
+        limits,
+        stun::{
+            Family,
+            survey::{self, Survey},
+            verdict::{Allocation, Evidence, FilterTest, Filtering, Observation, Verdict},
+        },
+    },
+    transport::egress::UplinkTable,
+};
+
+pub(super) struct Findings {
+    family: Family,
+    evidence: Evidence,
+    /// The check has a server.
+    has_server: bool,
+    /// The check has ended.
+    pub(super) is_done: bool,
+    /// The latest verdict.
+    latest: Option<Verdict>,
+    /// The latest verdict is not reported yet.
+    is_unreported: bool,
+    /// The current external address, and the one that was reported.
+    external: Option<SocketAddr>,
+    reported: Option<SocketAddr>,
+    /// Where the check has sent no test of mapping.
+    pub(super) withheld: Option<SocketAddr>,
+    /// The latest survey of this NAT.
+    survey: Option<Survey>,
+    /// When the latest survey began, unless it has succeeded.
+    attempted: Option<Instant>,
+    /// The survey under way. The verdict waits for it.
+    surveying: Option<BoxFuture<'static, Option<Survey>>>,
+    /// The sockets of a survey follow this table.
+    uplinks: UplinkTable,
+}
+
+/// What a check has found beside the verdict.
+pub(super) struct Conclusion {
+    pub(super) is_another_nat: bool,
+    /// The filtering is known, or was unknown before as well.
+    pub(super) is_complete: bool,
+    /// The mapping, or the block of ports, differs from the one before.
+    pub(super) has_other_mapping: bool,
+}
+
+impl Findings {
+    pub(super) fn new(family: Family, uplinks: UplinkTable) -> Self {
+        Findings {
+            family,
+            evidence: Evidence::new(family),
+            has_server: false,
+            is_done: true,
+            latest: None,
+            is_unreported: false,
+            external: None,
+            reported: None,
+            withheld: None,
+            survey: None,
+            attempted: None,
+            surveying: None,
+            uplinks,
+        }
+    }
+
+    /// A check begins. `has_server`: there is a server in this family.
+    pub(super) fn begin(&mut self, has_server: bool, now: Instant) {
+        self.evidence.begin(now);
+        self.is_done = false;
+        self.has_server = has_server;
+    }
+
+    pub(super) fn observe(&mut self, observation: Observation, now: Instant) {
+        self.evidence.observe(observation);
+        self.set_external(&self.evidence.verdict(now));
+    }
+
+    pub(super) fn test(&mut self, test: FilterTest) {
+        self.evidence.test(test);
+    }
+
+    /// The check has enough for a verdict, or has ended.
+    pub(super) fn conclude(&mut self, is_done: bool, is_requested: bool, now: Instant) -> Conclusion {
+        self.is_done |= is_done;
+        let mut verdict = self.evidence.verdict(now);
+        let has_moved = self.apply_survey(&mut verdict, now);
+        self.set_external(&verdict);
+        // There is no verdict on a family that this machine does not have, unless it had that family before.
+        let has_changed = match &self.latest {
+            Some(latest) => !latest.agrees_with(&verdict),
+            None => self.has_server,
+        };
+        let had_filtering = self.latest.as_ref().is_some_and(|latest| latest.filtering != Filtering::Unknown);
+        let conclusion = Conclusion {
+            is_another_nat: self.evidence.is_another_nat(),
+            is_complete: !had_filtering || verdict.filtering != Filtering::Unknown,
+            has_other_mapping: has_moved
+                || self.latest.as_ref().is_some_and(|latest| latest.mapping != verdict.mapping),
+        };
+        if has_changed {
+            logs::info!("the NAT: {}", verdict.display(now));
+        }
+        self.is_unreported |= has_changed || (is_requested && self.has_server);
+        if self.has_server || self.latest.is_some() {
+            self.latest = Some(verdict);
+        }
+        conclusion
+    }
+
+    /// Adds the known block to a verdict, and begins a survey if one is due. Returns whether the NAT has left its block.
+    fn apply_survey(&mut self, verdict: &mut Verdict, now: Instant) -> bool {
+        let outdated = self.survey.take_if(|survey| {
+            verdict.external.first().is_some_and(|addr| {
+                addr.ip() != survey.last.mapped.ip()
+                    || survey.block.is_some_and(|block| !block.is_near(addr.port()))
+            })
+        });
+        if let Some(Survey { block: Some(block), .. }) = self.survey
+            && verdict.mapping.depends_on_destination()
+        {
+            verdict.allocation = Allocation::Block(block);
+        }
+        if self.surveying.is_none()
+            && self.attempted.is_none_or(|at| at + limits::SURVEY_RETRY < now)
+            && self.survey.is_none_or(|survey| survey.last.at + limits::STUN_BEHAVIOUR < now)
+        {
+            self.surveying = survey::servers(verdict, self.withheld)
+                .map(|servers| survey::run(servers, self.uplinks.clone()).boxed());
+            self.attempted = self.surveying.is_some().then_some(now);
+        }
+        outdated.is_some_and(|survey| survey.block.is_some())
+    }
+
+    /// Runs the survey. Ready when it has ended, and the latest verdict has its result.
+    pub(super) fn poll_survey(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        let Some(surveying) = &mut self.surveying else { return Poll::Pending };
+        let found = std::task::ready!(surveying.poll_unpin(cx));
+        self.surveying = None;
+        if let (Some(survey), Some(verdict)) = (found, &mut self.latest) {
+            self.survey = found;
+            self.attempted = None;
+            self.is_unreported = true;
+            if self.withheld.is_some() {
+                self.evidence.observe(survey.last);
+                self.conclude(false, true, Instant::now());
+            } else if let Some(block) = survey.block {
+                verdict.allocation = Allocation::Block(block);
+                logs::info!("the NAT: {}", verdict.display(survey.last.at));
+            } else {
+                verdict.observations.push(survey.last);
+            }
+        }
+        Poll::Ready(())
+    }
+
+    /// Whether the NAT may have one port for all destinations, which is worth keeping.
+    pub(super) fn may_be_independent(&self) -> bool {
+        self.survey.is_none_or(|survey| survey.is_independent)
+    }
+
+    /// Reports the latest verdict again if it is still fresh.
+    pub(super) fn repeat(&mut self, now: Instant) {
+        self.is_unreported |= self.latest.as_ref().is_some_and(|latest| latest.is_fresh(now));
+    }
+
+    pub(super) fn fresh_until(&self) -> Option<Instant> {
+        self.evidence.fresh_until()
+    }
+
+    /// `false`: the receiver was dropped.
+    pub(super) fn report(&mut self, events: &Sender<Event>) -> bool {
+        match self.try_report(events) {
+            Ok(()) | Err(TrySendError::Full(_)) => true,
+            Err(TrySendError::Closed(_)) => false,
+        }
+    }
+
+    fn try_report(&mut self, events: &Sender<Event>) -> Result<(), TrySendError<Event>> {
+        let family = self.family;
+        if self.reported != self.external
+            && let Some(addr) = self.reported
+        {
+            events.try_send(Event::Expired { addr, family })?;
+            self.reported = None;
+        }
+        if self.reported.is_none()
+            && let Some(addr) = self.external
+        {
+            events.try_send(Event::External { addr, family })?;
+            self.reported = Some(addr);
+        }
+        if self.is_unreported
+            && self.surveying.is_none()
+            && let Some(verdict) = &self.latest
+        {
+            events.try_send(Event::Verdict(Box::new(verdict.clone())))?;
+            self.is_unreported = false;
+        }
+        Ok(())
+    }
+
+    /// An external address is only useful if it is the same for all destinations.
+    fn set_external(&mut self, verdict: &Verdict) {
+        let is_useful = !verdict.mapping.depends_on_destination();
+        self.external = verdict.external.first().copied().filter(|_| is_useful);
+    }
+}

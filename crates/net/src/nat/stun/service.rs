@@ -1,0 +1,208 @@
+//! STUN for a node: the servers that it uses, the verdicts on its NAT, and the STUN server of a relay.
+
+use std::{
+    net::{IpAddr, SocketAddr},
+    time::Instant,
+};
+
+use futures::future::BoxFuture;
+use heapless::LinearMap;
+use libp2p::{Multiaddr, core::ConnectedPoint, multiaddr::Protocol, swarm::ConnectionId};
+use warren_base::{
+    faults::{Kind, faults},
+    logs,
+};
+
+use super::{
+    Family, ServerName,
+    driver::{self, Handle, Serve},
+    verdict::Verdict,
+};
+use crate::{
+    address::needs_zone,
+    named_hosts::{Health, HostKind, HostState, NamedHost},
+    nat::{
+        Action, Settings, limits,
+        report::{NatSummary, StunCounts},
+    },
+    protocols::Streams,
+    scope,
+    transport::{self, Datagrams},
+};
+
+pub use super::driver::Event;
+
+pub struct StunService {
+    /// The client and, on a relay, the server. `None` without QUIC.
+    driver: Option<Handle>,
+    /// Servers that the operator named.
+    named: Vec<ServerName>,
+    /// All servers that are used.
+    current: Vec<ServerName>,
+    /// The latest verdict on the NAT of each family.
+    verdicts: LinearMap<Family, Verdict, { limits::FAMILIES }>,
+}
+
+impl StunService {
+    /// `datagrams`: those of STUN at the sockets of QUIC.
+    pub(crate) fn from_settings(
+        settings: &Settings<'_>,
+        datagrams: Option<Datagrams>,
+        streams: &Streams,
+    ) -> Self {
+        let named = settings.stun_servers.to_vec();
+        let driver = datagrams.and_then(|datagrams| start(settings, datagrams, streams));
+        StunService { driver, current: named.clone(), named, verdicts: LinearMap::new() }
+    }
+
+    /// Waits for the next event.
+    pub async fn next(&mut self) -> Event {
+        if let Some(driver) = &self.driver
+            && let Ok(event) = driver.events.recv().await
+        {
+            return event;
+        }
+        // There is no driver, or it has ended with its sockets.
+        std::future::pending().await
+    }
+
+    /// Handles an event of [`Self::next`].
+    pub(crate) fn record(&mut self, event: Event, actions: &mut Vec<Action>) {
+        match event {
+            Event::External { addr, .. } => logs::info!("the external UDP address of this node is {addr}"),
+            Event::Expired { addr, .. } => {
+                logs::info!("the external UDP address of this node is no longer {addr}");
+            }
+            Event::Verdict(verdict) => {
+                actions.push(Action::Nat(NatSummary::of(&verdict)));
+                // There is room for each family.
+                let _ = self.verdicts.insert(verdict.family, *verdict);
+            }
+        }
+    }
+
+    /// There is a connection, or no longer.
+    pub fn on_connection(&self, id: ConnectionId, endpoint: &ConnectedPoint, is_open: bool) {
+        if let (Some(driver), Some(ip)) = (&self.driver, scope::ip_of(endpoint.get_remote_address())) {
+            driver.on_connection(id, ip, is_open);
+        }
+    }
+
+    /// Checks the NAT again now: a punch, which needs to know its present state, may be about to begin.
+    pub fn refresh(&self) {
+        if let Some(driver) = &self.driver {
+            driver.request_fresh();
+        }
+    }
+
+    /// Another network may have another NAT.
+    pub fn on_listeners_changed(&self) {
+        if let Some(driver) = &self.driver {
+            driver.addresses_changed();
+        }
+    }
+
+    /// The operator names other servers.
+    pub fn reconfigure(&mut self, settings: &Settings<'_>) {
+        self.named = settings.stun_servers.to_vec();
+    }
+
+    /// Uses the named servers and these peers as STUN servers: a relay offers STUN at its QUIC port.
+    pub fn ask_peers<'a>(&mut self, peers: impl Iterator<Item = &'a Multiaddr>) {
+        let Some(driver) = &self.driver else { return };
+        let mut servers = self.named.clone();
+        for server in peers.filter_map(server_at) {
+            if !servers.contains(&server) && servers.len() < limits::STUN_SERVER_NAMES {
+                servers.push(server);
+            }
+        }
+        if servers != self.current {
+            driver.set_servers(servers.clone(), self.named.len());
+            self.current = servers;
+        }
+    }
+
+    /// The servers that the operator named, and how they do.
+    pub fn named_servers(&self, now: Instant) -> Vec<NamedHost> {
+        let unused = |name: &ServerName| {
+            let host = Health::new(now).report(HostKind::Stun, name.to_string(), None, now);
+            NamedHost { state: HostState::Unused, ..host }
+        };
+        match &self.driver {
+            Some(driver) => driver.named.report(now),
+            None => self.named.iter().map(unused).collect(),
+        }
+    }
+
+    /// What kinds of NAT there are, IPv4 first.
+    pub fn summaries(&self) -> Vec<NatSummary> {
+        Family::ALL.iter().filter_map(|family| self.verdicts.get(family)).map(NatSummary::of).collect()
+    }
+
+    /// Asks the driver for its counters. `None` if it does not run.
+    pub fn counts(&self) -> BoxFuture<'static, Option<StunCounts>> {
+        let counters = self.driver.as_ref().map(Handle::counters);
+        Box::pin(async { Some(counters?.await?.summary()) })
+    }
+
+    /// Whether the NAT is known to admit, at this address, only packets from IP addresses that this node has sent to
+    /// (RFC 4787, section 5): in a test, the response from the server's second IP address did not arrive.
+    pub fn is_address_dependent(&self, addr: &Multiaddr) -> bool {
+        let Some(seen) = quic_socket(addr).map(SocketAddr::from) else { return false };
+        let of_port = self.verdicts.values().find(|verdict| verdict.external.contains(&seen));
+        of_port.is_some_and(Verdict::is_address_dependent)
+    }
+}
+
+fn start(settings: &Settings<'_>, datagrams: Datagrams, streams: &Streams) -> Option<Handle> {
+    let with = driver::Config {
+        servers: settings.stun_servers.to_vec(),
+        named: settings.stun_servers.len(),
+        serve: settings.is_relay.then(|| serve(settings)),
+        ..driver::Config::default()
+    };
+    let made = driver::new(datagrams, with);
+    let why = made.as_ref().err().map(|e| format!("cannot find out this node's external address: {e}"));
+    faults!(settings.faults, Kind::Unavailable).set(&"STUN", why);
+    let (driver, handle) = made.ok()?;
+    streams.spawn(driver);
+    Some(handle)
+}
+
+/// The STUN server of a relay: at the port of QUIC and at the next one, since clients need a second port to find out
+/// whether their NAT's behaviour depends on ports. For that, the server reports the addresses of both, which a wildcard
+/// address does not reveal.
+fn serve(settings: &Settings<'_>) -> Serve {
+    let own = transport::local_networks().unwrap_or_default();
+    let ip_for = |family: Family| {
+        let external = settings.external.iter().filter_map(scope::ip_of);
+        let own = own.iter().map(|(ip, _)| *ip);
+        let of_family = |ip: &IpAddr| Family::of((*ip, 0).into()) == family && !needs_zone(*ip);
+        let usable = external.chain(own).filter(of_family);
+        // A public address before a private one, and a loopback address last.
+        usable.min_by_key(|ip| (ip.is_loopback(), !scope::is_public(*ip)))
+    };
+    let mut serve = Serve::default();
+    for (bound, port) in settings.listen.iter().filter_map(quic_socket) {
+        let ip = if bound.is_unspecified() { ip_for(Family::of((bound, 0).into())) } else { Some(bound) };
+        // If the system chose the port, clients do not know the next one.
+        let (Some(ip), Some(beside)) = (ip, port.checked_add(1).filter(|_| port > 0)) else { continue };
+        serve.beside.push((bound, beside).into());
+        serve.seen.extend([port, beside].map(|port| ((bound, port).into(), (ip, port).into())));
+    }
+    serve
+}
+
+/// The IP address and UDP port of a QUIC address.
+fn quic_socket(addr: &Multiaddr) -> Option<(IpAddr, u16)> {
+    let parts: Vec<Protocol<'_>> = addr.iter().collect();
+    match parts[..] {
+        [_, Protocol::Udp(port), Protocol::QuicV1, ..] => Some((scope::ip_of(addr)?, port)),
+        _ => None,
+    }
+}
+
+/// The STUN server of a peer with this address, if it is a QUIC address.
+fn server_at(addr: &Multiaddr) -> Option<ServerName> {
+    quic_socket(addr).map(|(ip, port)| ServerName { host: ip.to_string(), port })
+}

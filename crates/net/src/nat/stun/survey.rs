@@ -1,0 +1,243 @@
+//! Finds out whether a NAT with a port for each destination takes them from a [`Block`], and whether it reuses them.
+//!
+//! New sockets send a request to each of two servers, in rounds. The first round is small, and ends the survey unless
+//! it shows a block. The others go on until two sockets have the same external port, or until that is unlikely.
+//!
+//! It also stands in for the test of mapping that the [client](super::client) withholds.
+
+use std::{
+    net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket},
+    time::Instant,
+};
+
+use warren_base::{delay::Delay, logs, random};
+
+use super::{
+    block::Block,
+    message::{self, TransactionId},
+    verdict::{Mapping, Observation, Verdict},
+};
+use crate::{
+    nat::limits,
+    transport::{
+        egress::{Egress, UplinkTable},
+        limits::DATAGRAM_BYTES,
+    },
+};
+
+/// What a survey has found.
+#[derive(Clone, Copy)]
+pub(super) struct Survey {
+    pub(super) block: Option<Block>,
+    /// Each socket had one port for both servers.
+    pub(super) is_independent: bool,
+    /// The latest mapping: a sequential NAT goes on from there.
+    pub(super) last: Observation,
+}
+
+/// Two observations whose servers saw different ports, if the ports may be those of a block. While the mapping is unknown,
+/// a `withheld` address takes the place of the second server.
+pub(super) fn servers(verdict: &Verdict, withheld: Option<SocketAddr>) -> Option<[Observation; 2]> {
+    let first = *verdict.observations.first().filter(|first| first.mapped.is_ipv4())?;
+    if let (Some(server), Mapping::Unknown(_)) = (withheld, verdict.mapping) {
+        return Some([first, Observation { server, number: u32::MAX, ..first }]);
+    }
+    let second = *verdict.observations.iter().find(|seen| {
+        seen.local == first.local && seen.mapped.ip() == first.mapped.ip() && seen.mapped != first.mapped
+    })?;
+    Block::around(&[first.mapped.port(), second.mapped.port()]).map(|_| [first, second])
+}
+
+/// Surveys the NAT. `None`: too few requests had a response.
+pub(super) async fn run(servers: [Observation; 2], uplinks: UplinkTable) -> Option<Survey> {
+    let mut samples = Samples::default();
+    while let count @ 1.. = samples.next_round() {
+        let mut round = Round::send(count, &servers, &uplinks)?;
+        while round.mapped.contains(&0) && Instant::now() < round.until {
+            Delay::new(limits::SURVEY_POLL).await;
+            round.receive(&servers);
+        }
+        let before = samples.external.len();
+        samples.sent += round.mapped.len();
+        for (n, port) in round.mapped.iter().enumerate().filter(|(_, port)| **port != 0) {
+            samples.add(round.sockets[n / 2].local_addr().ok()?.port(), n % 2 == 0, *port);
+        }
+        // A server limits its responses, or the block is used up.
+        if samples.external.len() - before <= count {
+            break;
+        }
+    }
+    logs::debug!("{} of {} requests of the survey had a response", samples.external.len(), samples.sent);
+    let mut last = servers[1];
+    let port = *samples.external.get(limits::SURVEY_FIRST_SOCKETS..)?.last()?;
+    let is_independent = samples.is_independent();
+    if !is_independent {
+        last.mapped.set_port(port);
+    }
+    Some(Survey { block: samples.block(), is_independent, last })
+}
+
+/// A new non-blocking socket, for which the NAT has no mapping.
+///
+/// # Errors
+/// Those of the kernel.
+pub fn socket(to: IpAddr) -> std::io::Result<UdpSocket> {
+    socket_by(to, &UplinkTable::default())
+}
+
+/// The same for a node: the socket uses the uplink that leads to `to`.
+pub(crate) fn socket_by(to: IpAddr, uplinks: &UplinkTable) -> std::io::Result<UdpSocket> {
+    let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
+    if let Egress::Uplink(exit) = uplinks.lookup(to, None) {
+        socket2::SockRef::from(&socket).bind_device_by_index_v4(Some(exit.interface))?;
+    }
+    socket.set_nonblocking(true)?;
+    Ok(socket)
+}
+
+/// The mappings so far, in the order of their requests. Pure.
+#[derive(Default)]
+struct Samples {
+    /// The local port, and whether the request went to the first server.
+    local: Vec<(u16, bool)>,
+    external: Vec<u16>,
+    /// Requests, with or without a response.
+    sent: usize,
+    reuses_ports: bool,
+}
+
+impl Samples {
+    /// No NAT gives two sockets one port towards the same server, so such a claim does not count.
+    fn add(&mut self, local: u16, is_first: bool, external: u16) {
+        let mut earlier = self.local.iter().zip(&self.external);
+        self.reuses_ports |=
+            earlier.any(|(other, port)| *port == external && other.0 != local && other.1 != is_first);
+        self.local.push((local, is_first));
+        self.external.push(external);
+    }
+
+    fn is_independent(&self) -> bool {
+        let has_both = |n: &usize| self.local[n - 1].0 == self.local[*n].0;
+        let mut seconds = (1..self.local.len()).filter(has_both).peekable();
+        seconds.peek().is_some() && seconds.all(|n| self.external[n - 1] == self.external[n])
+    }
+
+    fn block(&self) -> Option<Block> {
+        let block = Block::around(&self.external).filter(|_| !self.is_independent())?;
+        // Other hosts leave gaps between sequential ports, and a gateway may reorder requests.
+        let is_sequential = block.size <= limits::STUN_SPREAD
+            || self.external.iter().is_sorted()
+            || self.external.iter().rev().is_sorted();
+        (!is_sequential).then_some(Block { reuses_ports: self.reuses_ports, ..block })
+    }
+
+    /// The sockets of the next round. 0: the survey has ended.
+    fn next_round(&self) -> usize {
+        match self.block() {
+            _ if self.sent == 0 => limits::SURVEY_FIRST_SOCKETS,
+            Some(block) if !self.reuses_ports || self.sent < 2 * limits::SURVEY_SOCKETS => {
+                (block.samples().saturating_sub(self.sent) / 2).min(limits::SURVEY_SOCKETS)
+            }
+            _ => 0,
+        }
+    }
+}
+
+/// Requests that wait for their responses. Request `n` goes from socket `n / 2` to server `n % 2`.
+struct Round {
+    sockets: Vec<UdpSocket>,
+    /// The ID of all requests, except for the first byte, which is their number.
+    id: TransactionId,
+    /// The external port by request. 0: no response yet.
+    mapped: Vec<u16>,
+    until: Instant,
+}
+
+impl Round {
+    fn send(count: usize, servers: &[Observation; 2], uplinks: &UplinkTable) -> Option<Round> {
+        let (mut id, mut sockets): (TransactionId, _) = (random::bytes().ok()?, Vec::new());
+        for n in 0..2 * count {
+            if n % 2 == 0 {
+                sockets.push(socket_by(servers[0].server.ip(), uplinks).ok()?);
+            }
+            id[0] = n as u8;
+            // A request that cannot be sent counts as lost.
+            let _ = sockets[n / 2].send_to(&message::request(id, None)?, servers[n % 2].server);
+        }
+        let until = Instant::now() + limits::SURVEY_PATIENCE;
+        Some(Round { sockets, id, mapped: vec![0; 2 * count], until })
+    }
+
+    fn receive(&mut self, servers: &[Observation; 2]) {
+        let mut buffer = [0; DATAGRAM_BYTES];
+        for turn in 0..self.mapped.len() {
+            if let Ok((len, from)) = self.sockets[turn / 2].recv_from(&mut buffer)
+                && let Ok(response) = message::decode(&buffer[..len])
+                && let (n, Some(mapped)) = (usize::from(response.id[0]), response.mapped)
+                && (n / 2 == turn / 2 && response.id[1..] == self.id[1..])
+                && (from == servers[n % 2].server && mapped.ip() == servers[0].mapped.ip())
+            {
+                self.mapped[n] = mapped.port();
+            }
+        }
+        // With more than half of the responses, both servers have responded.
+        if self.mapped.iter().filter(|port| **port != 0).count() > self.sockets.len() {
+            self.until = self.until.min(Instant::now() + limits::SURVEY_STRAGGLERS);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Surveys a NAT that gives request `n` this port.
+    fn survey(mut port: impl FnMut(usize) -> u16) -> Samples {
+        let mut samples = Samples::default();
+        while let count @ 1.. = samples.next_round() {
+            (samples.sent..samples.sent + 2 * count)
+                .for_each(|n| samples.add(n as u16 / 2, n % 2 == 0, port(n)));
+            samples.sent += 2 * count;
+        }
+        samples
+    }
+
+    #[test]
+    fn one_round_shows_that_there_is_no_block() {
+        let mut random = fastrand::Rng::with_seed(1);
+        let (up, down) = (|n| 5000 + 9 * n as u16, |n| 5000 - 9 * n as u16);
+        for samples in [survey(up), survey(down), survey(|_| random.u16(1024..))] {
+            assert_eq!((samples.block(), samples.sent), (None, 2 * limits::SURVEY_FIRST_SOCKETS));
+        }
+    }
+
+    #[test]
+    fn one_port_for_each_socket_is_no_block() {
+        let samples = survey(|n| [9000, 9200, 9100, 9050][n / 2]);
+        assert!(samples.is_independent() && samples.block().is_none());
+        assert!(!survey(|n| 9000 + n.min(6) as u16).is_independent());
+    }
+
+    #[test]
+    fn a_server_that_repeats_a_port_shows_no_reuse() {
+        let samples = survey(|n| if n % 2 == 0 { 9000 } else { 9240 - n as u16 });
+        assert!(!samples.block().expect("a block").reuses_ports);
+    }
+
+    #[test]
+    fn only_a_nat_that_reuses_ports_is_seen_to() {
+        let mut random = fastrand::Rng::with_seed(1);
+        for size in [240, 1000, 2048] {
+            let orders = [(); 2].map(|()| {
+                let mut ports: Vec<u16> = (9000..9000 + size).collect();
+                random.shuffle(&mut ports);
+                ports
+            });
+            let reusing = survey(|n| orders[n % 2][n / 2]).block().expect("a block");
+            assert!(reusing.reuses_ports && reusing.size > size * 3 / 4, "{reusing:?}");
+            let exclusive = survey(|n| orders[0][n]);
+            let block = exclusive.block().expect("a block");
+            assert!(!block.reuses_ports && exclusive.sent <= block.samples());
+        }
+    }
+}

@@ -1,0 +1,332 @@
+//! Chooses the egress of IPv4 to the Internet: the best uplink that works, or a NAT64 if there is no uplink.
+//!
+//! The kernel keeps using a route whose cable is pulled, or whose provider is dead. It reports the first. The second shows
+//! when packets stay unanswered; then `probe` tries one uplink after the other. Sockets follow by `egress`.
+
+mod probe;
+
+use std::{
+    fs,
+    net::{IpAddr, SocketAddr},
+    num::NonZeroU32,
+    task::{Context, Poll},
+    time::Instant,
+};
+
+use futures::{FutureExt, future::BoxFuture};
+use libp2p::Multiaddr;
+use warren_base::{backoff::Backoff, delay::Delay, logs};
+
+use self::probe::{Examination, ProbeTarget};
+use super::{
+    Settings, limits,
+    report::quic_addr,
+    uplink_report::{UplinkInfo, UplinkState},
+};
+use crate::{
+    scope,
+    transport::{
+        egress::{self, Egress, Exit, Table, UplinkTable},
+        nat64,
+        netlink::{
+            uplinks::{Changes, routes},
+            without::{INTERNET, source},
+        },
+    },
+};
+
+/// Between examinations that find no working uplink.
+const RETRY: Backoff = Backoff::with_doublings(limits::UPLINK_RETRY, limits::UPLINK_DOUBLINGS as u32);
+
+pub struct Uplinks {
+    /// `None`: the kernel does not report changes.
+    changes: Option<Changes>,
+    /// The addresses of bootstrap peers and relays, and what they resolve to.
+    named: Vec<Multiaddr>,
+    targets: Vec<ProbeTarget>,
+    /// Examinations in a row that found no working uplink.
+    failures: u8,
+    /// The best first.
+    links: Vec<UplinkEntry>,
+    /// One whose route has gone. Its connections must not send by another uplink: in that NAT they would take the external
+    /// port that the next punch needs.
+    former: Option<Exit>,
+    /// This machine's address, if it has IPv6 only.
+    ipv6_only: Option<IpAddr>,
+    /// The prefix of a NAT64 according to the router, with its expiry; and according to DNS.
+    advertised: Option<(nat64::Prefix, Instant)>,
+    resolved: Option<nat64::Prefix>,
+    /// What is in use. [`Egress::Kernel`]: nothing that is known here.
+    egress: Egress,
+    /// Fires when the routes are to be read.
+    settle: Option<Delay>,
+    /// The routes were too many, or could not be read.
+    lacks_routes: bool,
+    examination: Option<BoxFuture<'static, Examination>>,
+    /// Another examination is needed, after the pause behind the last one.
+    is_suspect: bool,
+    pause: Option<Delay>,
+    /// The sockets of the node follow this table.
+    table: UplinkTable,
+}
+
+struct UplinkEntry {
+    exit: Exit,
+    name: String,
+    /// Never [`UplinkState::Active`].
+    state: UplinkState,
+}
+
+/// The egress has changed, or more is known about it.
+pub struct UplinkChange {
+    /// Peers see this node at another address now.
+    pub has_moved: bool,
+}
+
+impl Uplinks {
+    /// `None`: the operator has chosen the addresses of the node, and with them its egress.
+    pub(crate) fn from_settings(settings: &Settings<'_>, table: &UplinkTable) -> Option<Self> {
+        let is_any = |addr| scope::ip_of(addr).is_some_and(|ip| ip.is_ipv4() && ip.is_unspecified());
+        let mut uplinks = (egress::IS_BUILT && settings.listen.iter().any(is_any))
+            .then(|| Self::steering(table.clone()))?;
+        uplinks.reconfigure(settings);
+        Some(uplinks)
+    }
+
+    /// Watches the uplinks, and steers the sockets that belong to no node.
+    pub fn start() -> Self {
+        Self::steering(UplinkTable::default())
+    }
+
+    pub(crate) fn steering(table: UplinkTable) -> Self {
+        let mut uplinks = Uplinks {
+            // The connection manager logs the same failure.
+            changes: Changes::new().ok(),
+            named: Vec::new(),
+            targets: Vec::new(),
+            failures: 0,
+            links: Vec::new(),
+            former: None,
+            ipv6_only: None,
+            advertised: None,
+            resolved: None,
+            egress: Egress::Kernel,
+            settle: None,
+            lacks_routes: false,
+            examination: None,
+            is_suspect: false,
+            pause: None,
+            table,
+        };
+        uplinks.choose();
+        uplinks
+    }
+
+    pub fn reconfigure(&mut self, settings: &Settings<'_>) {
+        let mut named: Vec<_> = settings.relays.iter().map(|(_, addr)| addr.clone()).collect();
+        named.extend_from_slice(settings.bootstrap);
+        if named != self.named {
+            self.named = named;
+            self.targets.clear();
+        }
+        self.start_over();
+    }
+
+    fn start_over(&mut self) {
+        self.examination = None;
+        self.pause = None;
+        self.failures = 0;
+        self.is_suspect = true;
+    }
+
+    /// A dial has failed, or a peer is lost. Over TCP, that is the only sign of a dead uplink.
+    pub fn suspect(&mut self) {
+        self.is_suspect = true;
+    }
+
+    /// Whether IPv4 peers are out of reach until a NAT64 is found.
+    pub fn lacks_nat64(&self) -> bool {
+        self.ipv6_only.is_some() && self.egress == Egress::Kernel
+    }
+
+    /// The named peers by IPv4: a connection to them by name or by IPv6 does not tell the external IPv4 address.
+    pub fn stun_servers(&self) -> Vec<Multiaddr> {
+        self.targets.iter().filter(|target| target.is_quic).map(|target| quic_addr(target.addr)).collect()
+    }
+
+    pub fn infos(&self) -> Vec<UplinkInfo> {
+        let mut infos = Vec::new();
+        for UplinkEntry { exit, name, state } in &self.links {
+            let state = if self.egress == Egress::Uplink(*exit) { UplinkState::Active } else { *state };
+            infos.push(UplinkInfo { name: name.clone(), addr: exit.ip.to_string(), state });
+        }
+        if let Egress::Nat64(prefix) = self.egress {
+            infos.push(UplinkInfo {
+                name: UplinkInfo::NAT64.into(),
+                addr: prefix.to_string(),
+                state: UplinkState::Active,
+            });
+        }
+        infos
+    }
+
+    pub fn poll(&mut self, cx: &mut Context<'_>) -> Poll<UplinkChange> {
+        self.poll_kernel(cx);
+        if self.settle.take_if(|delay| delay.poll_unpin(cx).is_ready()).is_some() {
+            return Poll::Ready(self.choose());
+        }
+        self.is_suspect |= self.table.take_suspicion(cx);
+        if self.is_suspect
+            && self.examination.is_none()
+            && (self.links.len() > 1 || self.ipv6_only.is_some())
+            && self.pause.as_mut().is_none_or(|pause| pause.poll_unpin(cx).is_ready())
+        {
+            self.examine();
+        }
+        match self.examination.as_mut().map(|examination| examination.poll_unpin(cx)) {
+            Some(Poll::Ready(found)) => Poll::Ready(self.on_examined(found)),
+            _ => Poll::Pending,
+        }
+    }
+
+    fn poll_kernel(&mut self, cx: &mut Context<'_>) {
+        let mut on_option = |option: &[u8]| {
+            // A router withdraws a former prefix beside the present one.
+            if let Some((prefix, lifetime)) = nat64::Prefix::of_option(option)
+                && (!lifetime.is_zero() || self.advertised.is_some_and(|(known, _)| known == prefix))
+            {
+                self.advertised = Some((prefix, Instant::now() + lifetime));
+                return self.ipv6_only.is_some()
+                    && (lifetime.is_zero() || self.egress != Egress::Nat64(prefix));
+            }
+            false
+        };
+        let is_uplink = |interface| self.links.iter().any(|link| link.exit.interface.get() == interface);
+        let settle = if self.lacks_routes { limits::UPLINK_SETTLE_LONG } else { limits::UPLINK_SETTLE };
+        while let Some(Poll::Ready(changed)) =
+            self.changes.as_mut().map(|changes| changes.poll(cx, &is_uplink, &mut on_option))
+        {
+            self.settle.get_or_insert_with(|| Delay::new(settle));
+            self.changes.take_if(|_| changed.is_err());
+        }
+    }
+
+    fn examine(&mut self) {
+        let connected = self.links.iter().filter(|link| link.state != UplinkState::Down);
+        let solicitations = if self.lacks_nat64() { limits::NAT64_SOLICITATIONS } else { 1 };
+        let examination = Examination {
+            named: self.named.clone(),
+            targets: self.targets.clone(),
+            interfaces: connected.map(|link| link.exit.interface).collect(),
+            active: if let Egress::Uplink(exit) = self.egress { Some(exit.interface) } else { None },
+            needs_advertisement: self.ipv6_only.is_some() && self.failures < solicitations,
+            needs_nat64: self.ipv6_only.is_some(),
+            ..Examination::default()
+        };
+        self.examination = Some(examination.run(self.table.clone()).boxed());
+    }
+
+    fn on_examined(&mut self, found: Examination) -> UplinkChange {
+        self.examination = None;
+        self.targets = found.targets;
+        self.resolved = found.nat64.or(self.resolved);
+        // If no uplink works, the peers may be at fault, and all stays as it is.
+        if let Some(working) = self.links.iter().position(|link| Some(link.exit.interface) == found.working) {
+            for (place, link) in
+                self.links.iter_mut().enumerate().filter(|(_, link)| link.state != UplinkState::Down)
+            {
+                link.state = if place < working { UplinkState::Silent } else { UplinkState::Standby };
+            }
+        }
+        self.is_suspect = self.links.iter().any(|link| link.state == UplinkState::Silent);
+        self.failures = if found.working.is_some() { 0 } else { self.failures.saturating_add(1) };
+        let retry = RETRY.nth(self.failures.saturating_sub(1).into());
+        let is_well = found.has_answer && !self.is_suspect;
+        self.pause = Some(Delay::new(if is_well { limits::UPLINK_PAUSE } else { retry }));
+        self.choose()
+    }
+
+    /// Reads the routes, and tells the sockets which egress to use.
+    fn choose(&mut self) -> UplinkChange {
+        let routes = routes();
+        self.lacks_routes = routes.routed.is_empty();
+        let [kernel, ipv6] = INTERNET.map(|ip| source(SocketAddr::new(ip, 1)).ok());
+        let ipv6_only = ipv6.filter(|_| kernel.is_none());
+        let links = self.links_of(&routes.defaults, kernel);
+        let is_same = |(a, b): (&UplinkEntry, &UplinkEntry)| a.exit == b.exit && a.state == b.state;
+        if ipv6_only != self.ipv6_only
+            || links.len() != self.links.len()
+            || !links.iter().zip(&self.links).all(is_same)
+        {
+            self.start_over();
+        }
+        if ipv6.is_none() {
+            // The next network has another NAT64.
+            self.advertised = None;
+            self.resolved = None;
+        }
+        let mut exits: Vec<Exit> = links.iter().map(|link| link.exit).collect();
+        let is_gone =
+            |old: &Exit| exits.iter().all(|exit| exit.ip != old.ip && exit.interface != old.interface);
+        self.former = self.links.iter().map(|link| link.exit).chain(self.former).find(is_gone);
+        exits.extend(self.former);
+        self.links = links;
+        self.ipv6_only = ipv6_only;
+        let advertised = self.advertised.filter(|(_, expiry)| Instant::now() < *expiry);
+        let nat64 = advertised.map(|(prefix, _)| prefix).or(self.resolved).filter(|_| ipv6_only.is_some());
+        let first = |state| self.links.iter().find(|link| link.state == state);
+        let exit = first(UplinkState::Standby).or(first(UplinkState::Silent)).map(|link| link.exit);
+        let egress = exit.map(Egress::Uplink).or(nat64.map(Egress::Nat64)).unwrap_or(Egress::Kernel);
+        let is_other = |exit: &Exit| kernel != Some(exit.ip.into());
+        self.table.set(Table {
+            default: if exit.as_ref().is_none_or(is_other) { egress } else { Egress::Kernel },
+            active: exit.map(|exit| exit.ip.into()),
+            exits: if exits.len() > 1 { exits } else { Vec::new() },
+            routed: routes.routed,
+        });
+        let before = std::mem::replace(&mut self.egress, egress);
+        let has_moved =
+            egress != before && egress != Egress::Kernel && (before != Egress::Kernel || nat64.is_some());
+        if has_moved {
+            self.infos().iter().for_each(|uplink| logs::info!("uplink {uplink}"));
+        }
+        UplinkChange { has_moved }
+    }
+
+    /// `kernel`: the source address that the kernel chooses. If it is none of an uplink, the administrator sends all into
+    /// a VPN, and no packet may pass that by.
+    fn links_of(&self, defaults: &[(u32, bool)], kernel: Option<IpAddr>) -> Vec<UplinkEntry> {
+        let mut links: Vec<UplinkEntry> = Vec::new();
+        for (interface, has_carrier) in defaults.iter().take(limits::UPLINKS) {
+            let Some((exit, name)) = exit_at(*interface) else { continue };
+            let state = match self.links.iter().find(|link| link.exit == exit).map(|link| link.state) {
+                _ if !has_carrier => UplinkState::Down,
+                Some(UplinkState::Silent) => UplinkState::Silent,
+                _ => UplinkState::Standby,
+            };
+            if links.iter().all(|link| link.exit != exit) {
+                // Rules may prefer another uplink than the metrics do.
+                let place = if kernel == Some(exit.ip.into()) { 0 } else { links.len() };
+                links.insert(place, UplinkEntry { exit, name, state });
+            }
+        }
+        if links.first().map(|link| link.exit.ip.into()) != kernel {
+            links.clear();
+        }
+        links
+    }
+}
+
+/// The address and name of an interface. `None`: it is one of a VPN, or sockets cannot be bound to it.
+fn exit_at(interface: u32) -> Option<(Exit, String)> {
+    let interface = NonZeroU32::new(interface)?;
+    let socket =
+        probe::connect(interface, ProbeTarget { addr: SocketAddr::new(INTERNET[0], 1), is_quic: true })
+            .ok()?;
+    let ip = *socket.local_addr().ok()?.as_socket_ipv4()?.ip();
+    let name = rustix::net::netdevice::index_to_name(&socket, interface.get()).ok()?;
+    let read = |file: &str| fs::read_to_string(format!("/sys/class/net/{name}/{file}")).ok();
+    // TUN and TAP; and `ARPHRD_NONE` without hardware, which is WireGuard and not a modem.
+    let is_vpn = read("tun_flags").is_some() || read("type")? == "65534\n" && read("device/uevent").is_none();
+    (!is_vpn).then_some((Exit { interface, ip }, name))
+}

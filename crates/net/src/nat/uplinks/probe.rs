@@ -1,0 +1,152 @@
+//! Asks the network: which uplink reaches the peers that the operator named, and whether there is a NAT64.
+
+use std::{
+    io,
+    net::{IpAddr, Ipv6Addr, SocketAddr, SocketAddrV6},
+    num::NonZeroU32,
+};
+
+use libp2p::{Multiaddr, multiaddr::Protocol};
+use socket2::{Domain, Socket, Type};
+use warren_base::delay::Delay;
+
+use crate::{
+    nat::limits,
+    scope,
+    transport::{dns, egress::UplinkTable, nat64, netlink::routes::gateways},
+};
+
+/// A public IPv4 address of a named peer.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct ProbeTarget {
+    pub(super) addr: SocketAddr,
+    pub(super) is_quic: bool,
+}
+
+/// What an examination needs, and what it finds.
+#[derive(Default)]
+pub(super) struct Examination {
+    /// The addresses to look up if no target answers.
+    pub(super) named: Vec<Multiaddr>,
+    /// Those of earlier lookups stay, since the name server may be behind the uplink that has died.
+    pub(super) targets: Vec<ProbeTarget>,
+    /// The interfaces to try, the best first.
+    pub(super) interfaces: Vec<NonZeroU32>,
+    /// The one in use.
+    pub(super) active: Option<NonZeroU32>,
+    /// The first of them that works.
+    pub(super) working: Option<NonZeroU32>,
+    /// A target has answered.
+    pub(super) has_answer: bool,
+    pub(super) needs_advertisement: bool,
+    pub(super) needs_nat64: bool,
+    pub(super) nat64: Option<nat64::Prefix>,
+}
+
+impl Examination {
+    pub(super) async fn run(mut self, uplinks: UplinkTable) -> Self {
+        if self.needs_advertisement {
+            // Without the privilege, the router's next advertisement comes within minutes.
+            let _ = solicit_router();
+        }
+        if self.needs_nat64 {
+            self.nat64 = dns::of_family(nat64::WELL_KNOWN_NAME, true).await.iter().find_map(|ip| match ip {
+                IpAddr::V6(ip) => nat64::Prefix::of_well_known(*ip),
+                IpAddr::V4(_) => None,
+            });
+        }
+        // The known targets come first: a lookup by a dead uplink would delay the change to the next one.
+        loop {
+            self.probe(&uplinks).await;
+            let known = self.targets.clone();
+            while !self.has_answer
+                && let Some(addr) = self.named.pop()
+            {
+                let addrs = dns::resolve(addr, Default::default()).await.unwrap_or_default();
+                // Each target goes to the front, so the first record is added last.
+                for addr in addrs.iter().rev() {
+                    self.add_target(addr);
+                }
+            }
+            if self.targets.iter().all(|target| known.contains(target)) {
+                return self;
+            }
+        }
+    }
+
+    /// A later uplink may cost money, and gets no packet while an earlier one works. The earlier ones are probed along
+    /// with it, so a target that was only away for a moment causes no change.
+    async fn probe(&mut self, uplinks: &UplinkTable) {
+        if self.targets.is_empty() {
+            return;
+        }
+        let mut sockets = Vec::new();
+        uplinks.take_received();
+        for interface in &self.interfaces {
+            for target in &self.targets {
+                sockets.extend(
+                    connect(*interface, *target).ok().map(|socket| (socket, target.is_quic, *interface)),
+                );
+            }
+            for _ in 0..limits::UPLINK_PROBES {
+                sockets.iter().filter(|(_, is_quic, _)| *is_quic).for_each(|(socket, ..)| ask(socket));
+                Delay::new(limits::UPLINK_PROBE_PACE).await;
+                if let Some((.., first)) =
+                    sockets.iter().find(|(socket, is_quic, _)| has_answered(socket, *is_quic))
+                {
+                    self.working = Some(*first);
+                    self.has_answer = true;
+                    return;
+                }
+            }
+            // Other peers get through, so the targets are at fault.
+            if self.active == Some(*interface) && uplinks.take_received() {
+                self.working = self.active;
+                return;
+            }
+        }
+    }
+
+    fn add_target(&mut self, addr: &Multiaddr) {
+        if let Some(ip) = scope::ip_of(addr).filter(|ip| ip.is_ipv4() && scope::is_public(*ip))
+            && let Some(Protocol::Tcp(port) | Protocol::Udp(port)) = addr.iter().nth(1)
+            && let target = (ProbeTarget { addr: SocketAddr::new(ip, port), is_quic: scope::is_quic(addr) })
+            && !self.targets.contains(&target)
+        {
+            self.targets.insert(0, target);
+            self.targets.truncate(limits::UPLINK_TARGETS);
+        }
+    }
+}
+
+/// A socket that uses one interface, and connects to the target. One for QUIC has sent nothing yet.
+pub(super) fn connect(interface: NonZeroU32, target: ProbeTarget) -> io::Result<Socket> {
+    let kind = if target.is_quic { Type::DGRAM } else { Type::STREAM };
+    let socket = Socket::new_raw(Domain::IPV4, kind.nonblocking().cloexec(), None)?;
+    socket.bind_device_by_index_v4(Some(interface))?;
+    // It is in progress, or the target never answers.
+    let _ = socket.connect(&target.addr.into());
+    Ok(socket)
+}
+
+/// Each QUIC server answers a reserved version with its own, and keeps no state (RFC 9000, sections 6.1 and 15).
+fn ask(socket: &Socket) {
+    let mut packet = [0; 1200];
+    packet[..6].copy_from_slice(&[0xc0, 0x1a, 0x2a, 0x3a, 0x4a, 8]);
+    // As if it were lost.
+    let _ = socket.send(&packet);
+}
+
+fn has_answered(socket: &Socket, is_quic: bool) -> bool {
+    if is_quic { socket.recv(&mut []).is_ok() } else { socket.peer_addr().is_ok() }
+}
+
+/// Asks for a router advertisement (RFC 4861, section 4.1): the kernel does not keep PREF64 of earlier ones.
+fn solicit_router() -> io::Result<()> {
+    let [_, Some(gateway)] = gateways()? else { return Ok(()) };
+    let socket =
+        Socket::new_raw(Domain::IPV6, Type::RAW.nonblocking().cloexec(), Some(socket2::Protocol::ICMPV6))?;
+    socket.set_multicast_hops_v6(255)?;
+    let routers = SocketAddrV6::new(Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 2), 0, 0, gateway.interface);
+    socket.send_to(&[133, 0, 0, 0, 0, 0, 0, 0], &routers.into()).map(drop)
+}

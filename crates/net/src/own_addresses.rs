@@ -1,0 +1,230 @@
+//! Which of its own addresses a node tells others. A container host has hundreds, most of which no other machine can
+//! reach, and a message has space for a few.
+
+use libp2p::{
+    Multiaddr,
+    core::transport::ListenerId,
+    multiaddr::Protocol,
+    swarm::{
+        ExpiredListenAddr, ExternalAddrExpired, FromSwarm, NewListenAddr, behaviour::ExternalAddrConfirmed,
+    },
+};
+
+use super::{outward::Outward, scope};
+
+/// The addresses of a node, as a protocol of the swarm learns them.
+pub struct OwnAddresses {
+    /// How many the protocol learns, and how many bytes of them: each takes three more in a message.
+    most: usize,
+    most_bytes: usize,
+    /// The best first.
+    known: Vec<OwnAddress>,
+}
+
+#[derive(Debug)]
+struct OwnAddress {
+    addr: Multiaddr,
+    /// Smaller for a better address.
+    rank: (u8, bool),
+    /// The node listens there.
+    is_listener: bool,
+    /// It is confirmed, or the operator has named it.
+    is_external: bool,
+    /// The protocol has learnt it.
+    is_told: bool,
+}
+
+/// Sorts the addresses of this node: those first that most peers can reach.
+pub fn rank(addr: &Multiaddr) -> u8 {
+    let is_whole = || matches!(addr.iter().last(), Some(Protocol::P2p(_)));
+    match scope::ip_of(addr) {
+        Some(ip) if scope::is_public(ip) => 0,
+        Some(ip) if scope::is_local(ip) => 2,
+        Some(_) => 4,
+        // A name, which the operator has given.
+        None if !scope::is_circuit(addr) => 0,
+        None if is_whole() => 1,
+        // What a relay lists beside the address at which this node reserved.
+        None => 3,
+    }
+}
+
+/// The address by which other homes reach a reservation that was made within the relay's own network, if the relay lists one.
+pub(crate) fn from_outside(reservation: &Multiaddr, listeners: &[Multiaddr]) -> Option<Multiaddr> {
+    let is_inside = |addr: &Multiaddr| scope::next_hop(addr).is_some_and(|ip| !scope::is_public(ip));
+    let relay = scope::relay_of(reservation).filter(|_| is_inside(reservation))?;
+    let Protocol::P2p(local) = reservation.iter().last()? else { return None };
+    let listed = listeners.iter().filter(|addr| scope::relay_of(addr) == Some(relay));
+    let mut outside = listed.filter(|addr| !is_inside(addr) && !scope::is_for_browsers(addr));
+    outside.next()?.clone().with_p2p(local).ok()
+}
+
+impl OwnAddresses {
+    pub fn new(most: usize, most_bytes: usize) -> Self {
+        OwnAddresses { most, most_bytes, known: Vec::new() }
+    }
+
+    /// The best addresses.
+    pub fn iter(&self) -> impl Iterator<Item = &Multiaddr> {
+        self.known.iter().take(self.room()).map(|own| &own.addr)
+    }
+
+    /// Those of them at which the node listens.
+    pub(crate) fn listeners(&self) -> impl Iterator<Item = &Multiaddr> {
+        self.known.iter().filter(|own| own.is_told && own.is_listener).map(|own| &own.addr)
+    }
+
+    /// Whether an address is among the best ones, and confirmed.
+    pub(crate) fn is_external(&self, addr: &Multiaddr) -> bool {
+        self.known.iter().any(|own| own.is_told && own.is_external && own.addr == *addr)
+    }
+
+    /// Whether the protocol learns all addresses.
+    pub fn is_complete(&self) -> bool {
+        self.room() == self.known.len()
+    }
+
+    /// How many of the known addresses there is room for.
+    fn room(&self) -> usize {
+        let mut bytes = 0;
+        let fits = |own: &&OwnAddress| {
+            bytes += own.addr.len() + 3;
+            bytes <= self.most_bytes
+        };
+        self.known.iter().take(self.most).take_while(fits).count()
+    }
+
+    /// Handles an event of the swarm: calls `tell` with it or, if it is about an address of this node, with the events that
+    /// the protocol gets in its place.
+    pub fn on_swarm_event(&mut self, event: FromSwarm<'_>, mut tell: impl FnMut(FromSwarm<'_>)) {
+        let (addr, is_listener, is_new) = match &event {
+            FromSwarm::NewListenAddr(new) => (new.addr, true, true),
+            FromSwarm::ExpiredListenAddr(old) => (old.addr, true, false),
+            FromSwarm::ExternalAddrConfirmed(new) => (new.addr, false, true),
+            FromSwarm::ExternalAddrExpired(old) => (old.addr, false, false),
+            _ => return tell(event),
+        };
+        let at = self.known.iter().position(|own| own.addr == *addr).unwrap_or_else(|| {
+            // Of the addresses in local networks, that in the direction of the Internet is in the network with the most peers.
+            let rank = (rank(addr), !scope::ip_of(addr).is_some_and(|ip| Outward::now().has(ip)));
+            let at = self.known.partition_point(|own| own.rank <= rank);
+            let addr = addr.clone();
+            let is_told = false;
+            self.known.insert(at, OwnAddress { addr, rank, is_listener: false, is_external: false, is_told });
+            at
+        });
+        let Some(own) = self.known.get_mut(at) else { return };
+        *if is_listener { &mut own.is_listener } else { &mut own.is_external } = is_new;
+        if own.is_told {
+            tell(event);
+        }
+        self.known.retain(|own| own.is_listener || own.is_external);
+        self.choose(&mut tell);
+    }
+
+    /// Withdraws the addresses that there is no room for any more, and tells those that there is room for now.
+    fn choose(&mut self, tell: &mut impl FnMut(FromSwarm<'_>)) {
+        let room = self.room();
+        for own in self.known.iter_mut().skip(room).filter(|own| own.is_told) {
+            own.is_told = false;
+            own.tell(tell);
+        }
+        for own in self.known.iter_mut().take(room).filter(|own| !own.is_told) {
+            own.is_told = true;
+            own.tell(tell);
+        }
+    }
+}
+
+impl OwnAddress {
+    fn tell(&self, tell: &mut impl FnMut(FromSwarm<'_>)) {
+        // Protocols do not distinguish listeners.
+        let addr = &self.addr;
+        let listener_id = ListenerId::next();
+        if self.is_listener {
+            tell(match self.is_told {
+                true => FromSwarm::NewListenAddr(NewListenAddr { listener_id, addr }),
+                false => FromSwarm::ExpiredListenAddr(ExpiredListenAddr { listener_id, addr }),
+            });
+        }
+        if self.is_external {
+            tell(match self.is_told {
+                true => FromSwarm::ExternalAddrConfirmed(ExternalAddrConfirmed { addr }),
+                false => FromSwarm::ExternalAddrExpired(ExternalAddrExpired { addr }),
+            });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{connections::limits, tests::addr};
+
+    /// What a protocol knows that learns the addresses in this order, each at a listener.
+    fn told(own: &mut OwnAddresses, told: &mut Vec<Multiaddr>, is_new: bool, addr: &Multiaddr) {
+        let listener_id = ListenerId::next();
+        let event = match is_new {
+            true => FromSwarm::NewListenAddr(NewListenAddr { listener_id, addr }),
+            false => FromSwarm::ExpiredListenAddr(ExpiredListenAddr { listener_id, addr }),
+        };
+        own.on_swarm_event(event, |event| match event {
+            FromSwarm::NewListenAddr(new) => told.push(new.addr.clone()),
+            FromSwarm::ExpiredListenAddr(old) => told.retain(|addr| addr != old.addr),
+            _ => panic!("another event"),
+        });
+    }
+
+    #[test]
+    fn the_best_addresses_are_told_whenever_they_come() {
+        let (mut own, mut known) = (OwnAddresses::new(8, 1000), Vec::new());
+        told(&mut own, &mut known, true, &addr("/ip4/127.0.0.1/tcp/1"));
+        for n in 0..200 {
+            told(&mut own, &mut known, true, &addr(&format!("/ip4/172.17.{n}.1/tcp/1")));
+        }
+        let public = addr("/ip4/203.0.113.1/tcp/1");
+        told(&mut own, &mut known, true, &public);
+        assert!(known.len() == 8 && known.contains(&public), "{known:?}");
+        told(&mut own, &mut known, false, &public);
+        assert!(known.len() == 8 && !known.contains(&public), "another one takes its place");
+        for n in 0..200 {
+            told(&mut own, &mut known, false, &addr(&format!("/ip4/172.17.{n}.1/tcp/1")));
+        }
+        assert_eq!(known, [addr("/ip4/127.0.0.1/tcp/1")]);
+    }
+
+    #[test]
+    fn an_address_that_is_both_takes_one_place() {
+        let (mut own, addr) = (OwnAddresses::new(2, 1000), addr("/ip4/203.0.113.1/tcp/1"));
+        let mut events = Vec::new();
+        let mut pass = |event| own.on_swarm_event(event, |event| events.push(format!("{event:?}")));
+        pass(FromSwarm::NewListenAddr(NewListenAddr { listener_id: ListenerId::next(), addr: &addr }));
+        pass(FromSwarm::ExternalAddrConfirmed(ExternalAddrConfirmed { addr: &addr }));
+        assert_eq!(events.len(), 2, "{events:?}");
+        assert_eq!(own.iter().count(), 1);
+    }
+
+    #[test]
+    fn a_message_with_the_addresses_of_a_container_host_can_be_read() {
+        let (mut own, mut known) =
+            (OwnAddresses::new(usize::MAX, limits::IDENTIFY_ADDRESS_BYTES), Vec::new());
+        for n in 0..500u16 {
+            told(&mut own, &mut known, true, &addr(&format!("/ip6/fd00::{n:x}/udp/4001/quic-v1")));
+        }
+        let bytes: usize = known.iter().map(|addr| addr.len() + 3).sum();
+        assert!(bytes <= limits::IDENTIFY_ADDRESS_BYTES && known.len() > 64, "{} addresses", known.len());
+        assert!(!own.is_complete());
+    }
+
+    #[test]
+    fn a_relay_in_the_same_home_is_also_announced_by_its_name() {
+        let (relay, local) = (libp2p::PeerId::random(), libp2p::PeerId::random());
+        let listed = |host: &str| addr(&format!("/{host}/tcp/1/p2p/{relay}/p2p-circuit"));
+        let reserved = |host: &str| listed(host).with(Protocol::P2p(local));
+        let (inside, name) = ("ip4/192.168.1.2", "dns4/relay.example.net");
+        let listeners = [inside, name].map(listed);
+        assert_eq!(from_outside(&reserved(inside), &listeners), Some(reserved(name)));
+        assert_eq!(from_outside(&reserved(inside), &listeners[..1]), None);
+        assert_eq!(from_outside(&reserved(name), &listeners), None);
+    }
+}

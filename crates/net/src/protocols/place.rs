@@ -1,0 +1,63 @@
+//! Where the peer at the other end of a connection is, for the shares of networks. Pure.
+
+use std::net::IpAddr;
+
+use libp2p::{Multiaddr, core::ConnectedPoint};
+
+use crate::{
+    address::Host,
+    scope::{self, Networks},
+    shares::Origin,
+};
+
+/// The place of a peer. One behind a relay is where the relay is: only the relay knows more.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Place {
+    ip: Option<IpAddr>,
+    is_relayed: bool,
+}
+
+impl Place {
+    /// From the two addresses of a connection.
+    pub(super) fn new(local: &Multiaddr, remote: &Multiaddr) -> Self {
+        let circuit = [local, remote].into_iter().find(|addr| scope::is_circuit(addr));
+        let host = Host::read(&mut circuit.unwrap_or(remote).iter());
+        Place { ip: host.map(|host| host.ip.to_canonical()), is_relayed: circuit.is_some() }
+    }
+
+    pub(super) fn of(endpoint: &ConnectedPoint) -> Self {
+        match endpoint {
+            ConnectedPoint::Dialer { address, .. } => Self::new(address, address),
+            ConnectedPoint::Listener { local_addr, send_back_addr } => Self::new(local_addr, send_back_addr),
+        }
+    }
+
+    /// The peer's origin. Anybody may come through a relay, also through one in a network of this machine.
+    pub(crate) fn origin(self, networks: &Networks) -> Origin {
+        self.ip.filter(|ip| self.is_relayed || !networks.is_neighbour(*ip))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_peer_behind_a_relay_is_where_the_relay_is() {
+        let relay = "12D3KooWDpJ7As7BWAwRMfu1VU2WCqNjvq387JEYKDBj4kx6nXTN";
+        let addr = |text: String| text.parse::<Multiaddr>().expect("valid");
+        let [own, public, home] =
+            ["10.0.0.1", "203.0.113.5", "10.0.0.9"].map(|ip| addr(format!("/ip4/{ip}/tcp/1")));
+        let circuit = |relay_addr: &Multiaddr| addr(format!("{relay_addr}/p2p/{relay}/p2p-circuit"));
+        let peer = addr(format!("/p2p/{relay}"));
+        let networks = Networks::new([([10, 0, 0, 1].into(), 24)], &[]);
+        let origin = |local: &Multiaddr, remote: &Multiaddr| {
+            Place::new(local, remote).origin(&networks).map(|ip| ip.to_string())
+        };
+        let (inbound, outbound) = (circuit(&public), circuit(&home));
+        assert_eq!(origin(&own, &public).as_deref(), Some("203.0.113.5"));
+        assert_eq!(origin(&own, &home), None, "a neighbour is exempt");
+        assert_eq!(origin(&inbound, &peer).as_deref(), Some("203.0.113.5"));
+        assert_eq!(origin(&outbound, &outbound).as_deref(), Some("10.0.0.9"), "anybody may be behind it");
+    }
+}

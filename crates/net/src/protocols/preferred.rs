@@ -1,0 +1,108 @@
+//! Which of several connections to a peer a protocol uses.
+//!
+//! One of them may have died unnoticed, and one may serve a single purpose, as AutoNAT's does. So it is the one over which the
+//! peer last identified itself. libp2p's behaviours take any ([`libp2p::swarm::NotifyHandler::Any`]), at random.
+
+use libp2p::{
+    PeerId,
+    swarm::{ConnectionId, FromSwarm},
+};
+use warren_base::flat::FlatMap;
+
+use super::place::Place;
+use crate::{scope::Networks, shares::Origin};
+
+/// The connections of each peer, the one to use last.
+#[derive(Default)]
+pub struct Preferred(FlatMap<PeerId, Vec<(ConnectionId, Place)>>);
+
+impl Preferred {
+    pub fn on_swarm_event(&mut self, event: &FromSwarm<'_>) {
+        match event {
+            // It is not known yet what a new one is good for.
+            FromSwarm::ConnectionEstablished(made) => {
+                let connection = (made.connection_id, Place::of(made.endpoint));
+                self.0.get_or_insert(made.peer_id, Vec::new()).insert(0, connection);
+            }
+            FromSwarm::ConnectionClosed(closed) => {
+                if let Some(ids) = self.0.get_mut(&closed.peer_id) {
+                    ids.retain(|(id, _)| *id != closed.connection_id);
+                    if ids.is_empty() {
+                        self.0.remove(&closed.peer_id);
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// A peer identified itself over this connection.
+    pub fn on_identified(&mut self, peer: &PeerId, connection: ConnectionId) {
+        if let Some(ids) = self.0.get_mut(peer)
+            && let Some(at) = ids.iter().position(|(id, _)| *id == connection)
+        {
+            ids[at..].rotate_left(1);
+        }
+    }
+
+    pub(crate) fn peers(&self) -> impl Iterator<Item = &PeerId> {
+        self.0.keys()
+    }
+
+    /// The connection to use.
+    pub fn get(&self, peer: &PeerId) -> Option<ConnectionId> {
+        self.0.get(peer)?.last().map(|(id, _)| *id)
+    }
+
+    /// Where a connected peer is. Only `v0_2` asks, which the unit tests are built without.
+    #[cfg_attr(test, allow(dead_code))]
+    pub fn origin(&self, peer: &PeerId, networks: &Networks) -> Origin {
+        self.0.get(peer)?.last()?.1.origin(networks)
+    }
+
+    /// Whether a peer has this connection.
+    pub(crate) fn has(&self, peer: &PeerId, connection: ConnectionId) -> bool {
+        self.0.get(peer).is_some_and(|ids| ids.iter().any(|(id, _)| *id == connection))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use libp2p::{
+        core::ConnectedPoint,
+        swarm::{ConnectionClosed, behaviour::ConnectionEstablished},
+    };
+
+    use super::*;
+
+    #[test]
+    fn the_connection_with_the_latest_identification_is_used() {
+        let (mut preferred, peer_id) = (Preferred::default(), PeerId::random());
+        let [old, new, other] = [1, 2, 3].map(ConnectionId::new_unchecked);
+        let addr = libp2p::Multiaddr::empty();
+        let endpoint = &ConnectedPoint::Listener { local_addr: addr.clone(), send_back_addr: addr };
+        for (connection_id, is_identified) in [(old, true), (new, true), (other, false)] {
+            preferred.on_swarm_event(&FromSwarm::ConnectionEstablished(ConnectionEstablished {
+                peer_id,
+                connection_id,
+                endpoint,
+                failed_addresses: &[],
+                other_established: 0,
+            }));
+            if is_identified {
+                preferred.on_identified(&peer_id, connection_id);
+            }
+        }
+        assert_eq!(preferred.get(&peer_id), Some(new), "not the old one, nor the one that says nothing");
+        for (connection_id, next) in [(new, Some(old)), (old, Some(other)), (other, None)] {
+            preferred.on_swarm_event(&FromSwarm::ConnectionClosed(ConnectionClosed {
+                peer_id,
+                connection_id,
+                endpoint,
+                cause: None,
+                remaining_established: 0,
+            }));
+            assert_eq!(preferred.get(&peer_id), next);
+        }
+    }
+}

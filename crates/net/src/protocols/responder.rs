@@ -1,0 +1,143 @@
+//! The server's side of a protocol of requests and responses, each behind its length.
+
+use std::{io, time::Duration};
+
+use futures::{AsyncReadExt, AsyncWriteExt, FutureExt, future::BoxFuture};
+use libp2p::{Stream, StreamProtocol};
+use smol::future;
+use warren_base::{delay::Delay, protobuf::write_varint, timeout::io_timeout};
+
+use super::{Caller, Protocol, StreamEvent, Streams, frame};
+use crate::limits;
+
+/// Streams that wait for a further request at once. Each holds a task and no buffer. Peers and networks share these slots as
+/// they share those for requests; a stream that gets none is closed after its response.
+const IDLE_STREAMS: usize = 512;
+
+/// How long a stream waits for a further request. Go's rendezvous client polls every two minutes.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(5 * 60);
+
+/// Pause before the next request of a stream is read. It bounds the work for requests that are refused, or have no response.
+const REQUEST_PAUSE: Duration = Duration::from_millis(10);
+
+/// Names the slots of idle streams. It is never offered to peers.
+const IDLE: StreamProtocol = StreamProtocol::new("/idle");
+
+pub struct Responder {
+    /// The streams on which a request is being read or answered.
+    active: Protocol<Option<Step>>,
+    /// The streams between two requests, in slots of their own so that they keep no request from being served.
+    /// `None`: a stream has only one request.
+    idle: Option<Protocol<Option<Step>>>,
+}
+
+/// A request that waits for [`Responder::respond`].
+pub struct Request {
+    pub caller: Caller,
+    pub bytes: Vec<u8>,
+    stream: Box<Stream>,
+}
+
+/// The result of a task, unless its stream has ended.
+enum Step {
+    Received(Request),
+    Answered(Caller, Box<Stream>),
+    /// The first byte of a further request has arrived.
+    Resumed(Caller, Box<Stream>, u8),
+}
+
+impl Responder {
+    /// Serves one request on each stream.
+    pub fn new(streams: &Streams, name: StreamProtocol, is_offered: bool) -> Self {
+        let mut active =
+            Protocol::new(streams, name, limits::RESPONSES, false).with_share(limits::RESPONSES_PER_PEER);
+        active.offer(is_offered);
+        Responder { active, idle: None }
+    }
+
+    /// Serves any number of requests on each stream, one after the other.
+    pub fn keeping_streams(self, streams: &Streams) -> Self {
+        let idle = Protocol::new(streams, IDLE, IDLE_STREAMS, false).with_share(limits::RESPONSES_PER_PEER);
+        Responder { idle: Some(idle), ..self }
+    }
+
+    pub async fn next(&mut self) -> Request {
+        loop {
+            let event = match &mut self.idle {
+                Some(idle) => future::or(self.active.next(), idle.next()).await,
+                None => self.active.next().await,
+            };
+            match event {
+                StreamEvent::Inbound(caller, stream) => self.read(caller, stream, None),
+                StreamEvent::Done(Some(Step::Resumed(caller, stream, first))) => {
+                    self.read(caller, stream, Some(first));
+                }
+                StreamEvent::Done(Some(Step::Received(request))) => return request,
+                StreamEvent::Done(Some(Step::Answered(caller, stream))) => self.keep_or_close(caller, stream),
+                StreamEvent::Done(None) => {}
+            }
+        }
+    }
+
+    /// An empty response is not sent.
+    pub fn respond(
+        &mut self,
+        Request { caller, mut stream, .. }: Request,
+        response: BoxFuture<'static, Vec<u8>>,
+    ) {
+        let write = async move {
+            let mut message = response.await;
+            let mut framed = Vec::new();
+            if !message.is_empty() {
+                write_varint(&mut framed, message.len() as u64);
+            }
+            framed.append(&mut message);
+            frame::write_encoded(&mut *stream, framed).await?;
+            Ok(Some(Step::Answered(caller, stream)))
+        };
+        self.serve(caller, write.boxed());
+    }
+
+    /// Reads a request, whose `first` byte may have been read already.
+    fn read(&mut self, caller: Caller, mut stream: Box<Stream>, first: Option<u8>) {
+        let read = async move {
+            let mut whole = first.as_slice().chain(&mut *stream);
+            let bytes = frame::read_bytes(&mut whole, limits::RESPONDER_BYTES).await?;
+            Ok(Some(Step::Received(Request { caller, bytes, stream })))
+        };
+        self.serve(caller, read.boxed());
+    }
+
+    fn keep_or_close(&mut self, caller: Caller, mut stream: Box<Stream>) {
+        if let Some(idle) = self.idle.as_mut().filter(|idle| idle.has_slot(caller)) {
+            let wait = io_timeout(IDLE_TIMEOUT, wait_for_request(caller, stream));
+            return idle.serve_for(IDLE_TIMEOUT, caller, wait.map(Result::unwrap_or_default), None);
+        }
+        let close = async move {
+            stream.close().await?;
+            // A reset could overtake the response, so this waits for the client's end.
+            stream.read(&mut [0]).await.map(|_| None)
+        };
+        self.serve(caller, close.boxed());
+    }
+
+    fn serve(&mut self, caller: Caller, step: BoxFuture<'static, io::Result<Option<Step>>>) {
+        // The client notices a failure by itself.
+        self.active.serve(
+            caller,
+            io_timeout(limits::RESPONSE_STEP, step).map(Result::unwrap_or_default),
+            None,
+        );
+    }
+}
+
+/// Waits until a further request begins, or the client has closed its end.
+async fn wait_for_request(caller: Caller, mut stream: Box<Stream>) -> io::Result<Option<Step>> {
+    let mut first = [0];
+    if stream.read(&mut first).await? == 0 {
+        stream.close().await?;
+        return Ok(None);
+    }
+    Delay::new(REQUEST_PAUSE).await;
+    Ok(Some(Step::Resumed(caller, stream, first[0])))
+}

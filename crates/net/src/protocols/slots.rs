@@ -1,0 +1,178 @@
+//! The slots of a protocol for the streams of peers, and which stream makes way for a later one. Pure.
+//!
+//! A peer that opens streams and is silent would otherwise keep all others from being served.
+
+use std::time::{Duration, Instant};
+
+use libp2p::PeerId;
+
+use crate::{
+    limits,
+    shares::{Origin, displaced},
+};
+
+/// The peer that opened a stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Caller {
+    pub peer: PeerId,
+    /// Where it is. A peer behind a relay is where the relay is: only the relay knows more.
+    pub origin: Origin,
+}
+
+/// Names a slot that is or was in use. Wraps.
+pub(super) type SlotId = u32;
+
+/// Up to `most` slots, each with a `T` that ends the use of the slot when it is dropped.
+pub(super) struct Slots<T> {
+    most: usize,
+    /// The most of one peer.
+    pub(super) share: usize,
+    /// The oldest first.
+    taken: Vec<Taken<T>>,
+    next: SlotId,
+}
+
+struct Taken<T> {
+    id: SlotId,
+    caller: Caller,
+    /// From then on it makes way for any other one when no slot is free.
+    due: Instant,
+    content: T,
+}
+
+impl<T> Slots<T> {
+    pub(super) fn new(most: usize) -> Self {
+        Slots { most, share: limits::STREAMS_PER_PEER, taken: Vec::new(), next: 0 }
+    }
+
+    /// Takes a slot. `None`: there is none for this peer, and `content` is dropped. `patience`: see [`Protocol::serve_for`].
+    ///
+    /// [`Protocol::serve_for`]: super::Protocol::serve_for
+    pub(super) fn take(
+        &mut self,
+        caller: Caller,
+        content: T,
+        patience: Duration,
+        now: Instant,
+    ) -> Option<SlotId> {
+        if let Some(at) = self.successor(caller, now)? {
+            self.taken.remove(at);
+        }
+        let id = self.next;
+        self.next = id.wrapping_add(1);
+        self.taken.push(Taken { id, caller, due: now + patience, content });
+        Some(id)
+    }
+
+    /// Whether [`Self::take`] succeeds.
+    pub(super) fn has_one(&self, caller: Caller, now: Instant) -> bool {
+        self.successor(caller, now).is_some()
+    }
+
+    /// The index of the slot that makes way for one more of a peer; `Some(None)`: none has to. `None`: the peer is
+    /// refused.
+    ///
+    /// A peer with its share gives up its own oldest one: that may belong to a connection that has died. When all slots
+    /// are taken, networks share them, and a slow stream makes way for any other one.
+    fn successor(&self, caller: Caller, now: Instant) -> Option<Option<usize>> {
+        let mut own = self.taken.iter().enumerate().filter(|(_, taken)| taken.caller.peer == caller.peer);
+        let oldest = own.next();
+        if let Some((at, _)) = oldest
+            && 1 + own.count() >= self.share
+        {
+            return Some(Some(at));
+        }
+        if self.taken.len() < self.most {
+            return Some(None);
+        }
+        let taken = self.taken.iter().enumerate().map(|(at, taken)| (at, taken.caller.origin, 1));
+        let is_slow = |taken: &Taken<T>| now >= taken.due;
+        displaced((caller.origin, 1), taken).or_else(|| self.taken.iter().position(is_slow)).map(Some)
+    }
+
+    /// Frees a slot. `None`: it is free already.
+    pub(super) fn free(&mut self, id: SlotId) -> Option<T> {
+        let at = self.taken.iter().position(|taken| taken.id == id)?;
+        Some(self.taken.remove(at).content)
+    }
+
+    /// Frees the oldest slot.
+    pub(super) fn pop(&mut self) -> Option<(Caller, T)> {
+        let first = (!self.taken.is_empty()).then(|| self.taken.remove(0))?;
+        Some((first.caller, first.content))
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.taken.is_empty()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn caller(ip: &str) -> Caller {
+        Caller { peer: PeerId::random(), origin: ip.parse().ok() }
+    }
+
+    /// The peers that hold slots.
+    fn holders(slots: &Slots<()>) -> Vec<PeerId> {
+        slots.taken.iter().map(|taken| taken.caller.peer).collect()
+    }
+
+    #[test]
+    fn a_peer_has_a_small_share_and_keeps_its_latest_streams() {
+        let (mut slots, now) = (Slots::new(8), Instant::now());
+        let (greedy, other) = (caller("198.51.100.1"), caller("198.51.100.2"));
+        let ids: Vec<SlotId> =
+            (0..20).filter_map(|_| slots.take(greedy, (), limits::STREAM_PATIENCE, now)).collect();
+        assert_eq!((ids.len(), slots.taken.len()), (20, limits::STREAMS_PER_PEER));
+        assert!(slots.free(ids[0]).is_none() && slots.free(ids[19]).is_some());
+        assert!(slots.take(other, (), limits::STREAM_PATIENCE, now).is_some());
+    }
+
+    #[test]
+    fn a_network_with_many_peers_makes_way_for_others() {
+        let (mut slots, now) = (Slots::new(8), Instant::now());
+        let first = caller("192.0.2.1");
+        slots.take(first, (), limits::STREAM_PATIENCE, now);
+        for host in 0..100 {
+            slots.take(caller(&format!("198.51.100.{host}")), (), limits::STREAM_PATIENCE, now);
+        }
+        assert_eq!(holders(&slots).len(), 8);
+        let later = [caller("203.0.113.1"), caller("192.0.2.2"), caller("a neighbour")];
+        assert!(later.iter().all(|caller| slots.take(*caller, (), limits::STREAM_PATIENCE, now).is_some()));
+        let held = holders(&slots);
+        assert!(held.contains(&first.peer) && later.iter().all(|caller| held.contains(&caller.peer)));
+    }
+
+    /// All peers behind one relay, and all in this machine's own network, are in one place.
+    #[test]
+    fn a_slow_stream_makes_way_in_the_same_network() {
+        for ip in ["198.51.100.1", "a neighbour"] {
+            let (mut slots, now) = (Slots::new(8), Instant::now());
+            let silent: Vec<Caller> = (0..8).map(|_| caller(ip)).collect();
+            silent
+                .iter()
+                .for_each(|caller| assert!(slots.take(*caller, (), limits::STREAM_PATIENCE, now).is_some()));
+            assert!(
+                slots.take(caller(ip), (), limits::STREAM_PATIENCE, now).is_none(),
+                "they may be about to finish"
+            );
+            assert!(
+                slots.take(caller(ip), (), limits::STREAM_PATIENCE, now + limits::STREAM_PATIENCE).is_some()
+            );
+            assert!(!holders(&slots).contains(&silent[0].peer));
+        }
+    }
+
+    #[test]
+    fn the_oldest_is_the_next() {
+        let (mut slots, now) = (Slots::new(4), Instant::now());
+        let both = [caller("192.0.2.1"), caller("198.51.100.2")];
+        both.iter()
+            .for_each(|caller| assert!(slots.take(*caller, (), limits::STREAM_PATIENCE, now).is_some()));
+        assert_eq!([slots.pop(), slots.pop(), slots.pop()], [Some((both[0], ())), Some((both[1], ())), None]);
+        assert!(slots.is_empty());
+    }
+}

@@ -1,0 +1,394 @@
+//! Opens and accepts the streams of protocols that need no connection handler of their own.
+//!
+//! A stream is opened on the [`preferred`](super::preferred) connection of a peer, or on a given one. Inbound streams wait in
+//! [`Slots`] until their subsystem accepts them, so that no peer occupies all of these.
+
+use std::{
+    collections::VecDeque,
+    convert::Infallible,
+    future::{Ready, ready},
+    io,
+    sync::Arc,
+    task::{Context, Poll, Waker},
+    time::Instant,
+};
+
+use futures::{
+    StreamExt,
+    channel::{mpsc, oneshot},
+};
+use libp2p::{
+    InboundUpgrade, Multiaddr, PeerId, Stream, StreamProtocol,
+    core::{Endpoint, UpgradeInfo, transport::PortUse, upgrade::ReadyUpgrade},
+    swarm::{
+        ConnectionDenied, ConnectionHandler, ConnectionHandlerEvent, ConnectionId, FromSwarm,
+        NetworkBehaviour, NotifyHandler, StreamUpgradeError, SubstreamProtocol, ToSwarm,
+        handler::{ConnectionEvent, DialUpgradeError, FullyNegotiatedInbound, FullyNegotiatedOutbound},
+    },
+};
+use warren_base::{flat::FlatSet, logs, mutex::Mutex};
+
+use super::{
+    exchanges::Exchanges,
+    place::Place,
+    preferred::Preferred,
+    slots::{Caller, Slots},
+};
+use crate::{limits, resolved::ResolvedNames, scope::Networks};
+
+/// Where the result of a request goes.
+type Reply = oneshot::Sender<io::Result<Stream>>;
+
+/// A request for a stream.
+#[derive(Debug)]
+pub struct OpenStream {
+    name: StreamProtocol,
+    reply: Reply,
+    /// The peer seems to have refused it once.
+    is_repeated: bool,
+}
+
+/// A request whose protocol is being negotiated.
+pub struct Opening {
+    request: OpenStream,
+    deadline: Instant,
+}
+
+impl Opening {
+    /// Returns the request if it has to be repeated.
+    ///
+    /// A peer ends the stream if it could not answer in time, or is closing the connection. libp2p reports that as a refusal,
+    /// which callers take as final. So only a second refusal counts: a connection that is closing gives none.
+    fn fail(self, error: StreamUpgradeError<Infallible>, now: Instant) -> Option<OpenStream> {
+        let error = match error {
+            StreamUpgradeError::NegotiationFailed if now < self.deadline => {
+                if !self.request.is_repeated {
+                    return Some(OpenStream { is_repeated: true, ..self.request });
+                }
+                io::Error::new(io::ErrorKind::Unsupported, "the peer does not support this protocol")
+            }
+            StreamUpgradeError::Timeout | StreamUpgradeError::NegotiationFailed => {
+                io::ErrorKind::TimedOut.into()
+            }
+            StreamUpgradeError::Io(e) => e,
+        };
+        // The caller may not wait any more.
+        let _ = self.request.reply.send(Err(error));
+        None
+    }
+}
+
+/// The connection that a stream is for.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum StreamTarget {
+    Peer(PeerId),
+    Connection(PeerId, ConnectionId),
+}
+
+/// Requests streams, and offers protocols.
+#[derive(Clone)]
+pub struct Control {
+    requests: mpsc::Sender<(StreamTarget, OpenStream)>,
+    offers: Offers,
+}
+
+/// The protocols that this node offers, each with its inbound streams that wait.
+type Offers = Arc<Mutex<Offered>>;
+
+#[derive(Default)]
+struct Offered {
+    protocols: Vec<OfferedProtocol>,
+    /// The networks of this machine: peers in them are exempt from shares.
+    networks: Networks,
+    /// Connected peers that the operator named, which are exempt, too.
+    named: FlatSet<PeerId>,
+    exchanges: Exchanges,
+}
+
+struct OfferedProtocol {
+    name: StreamProtocol,
+    waiting: Slots<Stream>,
+    /// Says that a stream waits.
+    signal: Waker,
+}
+
+impl Offered {
+    fn find(&mut self, name: &StreamProtocol) -> Option<&mut OfferedProtocol> {
+        self.protocols.iter_mut().find(|offer| offer.name == *name)
+    }
+}
+
+impl Control {
+    /// # Errors
+    /// [`io::ErrorKind::NotConnected`]; [`io::ErrorKind::Unsupported`] if the peer does not support the protocol.
+    pub(super) async fn open(mut self, target: StreamTarget, name: StreamProtocol) -> io::Result<Stream> {
+        let (reply, result) = oneshot::channel();
+        let request = OpenStream { name, reply, is_repeated: false };
+        // A cloned sender always has room for one more.
+        self.requests.try_send((target, request)).map_err(io::Error::other)?;
+        result.await.unwrap_or(Err(io::ErrorKind::NotConnected.into()))
+    }
+
+    /// Offers a protocol until [`Self::withdraw`]. `signal` is woken when [`Self::accept`] has a stream. `share`: the
+    /// streams of one peer that may wait.
+    pub(super) fn offer(&self, name: StreamProtocol, signal: Waker, share: usize) {
+        self.withdraw(&name);
+        let mut waiting = Slots::new(limits::INBOUND_STREAMS * share / limits::STREAMS_PER_PEER);
+        waiting.share = share;
+        let offer = OfferedProtocol { name, waiting, signal };
+        self.offers.lock().protocols.push(offer);
+    }
+
+    pub(super) fn withdraw(&self, name: &StreamProtocol) {
+        self.offers.lock().protocols.retain(|offer| offer.name != *name);
+    }
+
+    /// Says whether a protocol has tasks.
+    pub(super) fn set_busy(&self, name: &StreamProtocol, is_busy: bool) {
+        self.offers.lock().exchanges.set_busy(name, is_busy);
+    }
+
+    pub(super) fn has_exchange_on(&self, connection: ConnectionId) -> bool {
+        self.offers.lock().exchanges.uses(connection)
+    }
+
+    /// The next inbound stream of an offered protocol.
+    pub(super) fn accept(&self, name: &StreamProtocol) -> Option<(Caller, Stream)> {
+        self.offers.lock().find(name)?.waiting.pop()
+    }
+}
+
+/// The part in the swarm.
+pub struct Behaviour {
+    requests: mpsc::Receiver<(StreamTarget, OpenStream)>,
+    control: Control,
+    connections: Preferred,
+    resolved: ResolvedNames,
+}
+
+impl Default for Behaviour {
+    fn default() -> Self {
+        let (sender, requests) = mpsc::channel(0);
+        let control = Control { requests: sender, offers: Offers::default() };
+        Behaviour { requests, control, connections: Preferred::default(), resolved: ResolvedNames::default() }
+    }
+}
+
+impl Behaviour {
+    pub fn control(&self) -> Control {
+        self.control.clone()
+    }
+
+    /// A peer identified itself over this connection.
+    pub fn on_identified(&mut self, peer: &PeerId, connection: ConnectionId) {
+        self.connections.on_identified(peer, connection);
+    }
+
+    /// The operator named this connected peer.
+    pub fn on_named(&mut self, peer: PeerId) {
+        self.control.offers.lock().named.insert(peer);
+    }
+
+    /// Peers that are dialled by name count for the shares of the networks in which they have answered.
+    pub fn set_resolved_names(&mut self, resolved: ResolvedNames) {
+        self.resolved = resolved;
+    }
+
+    /// The networks of this machine.
+    pub fn set_networks(&mut self, networks: Networks) {
+        self.control.offers.lock().networks = networks;
+    }
+
+    fn find(&self, target: StreamTarget) -> Option<(PeerId, ConnectionId)> {
+        match target {
+            StreamTarget::Peer(peer) => Some((peer, self.connections.get(&peer)?)),
+            StreamTarget::Connection(peer, id) => self.connections.has(&peer, id).then_some((peer, id)),
+        }
+    }
+}
+
+impl NetworkBehaviour for Behaviour {
+    type ConnectionHandler = Handler;
+    type ToSwarm = Infallible;
+
+    fn handle_established_inbound_connection(
+        &mut self,
+        id: ConnectionId,
+        peer: PeerId,
+        local: &Multiaddr,
+        remote: &Multiaddr,
+    ) -> Result<Handler, ConnectionDenied> {
+        Ok(Handler::new(peer, id, Place::new(local, remote), self.control.offers.clone()))
+    }
+
+    fn handle_established_outbound_connection(
+        &mut self,
+        id: ConnectionId,
+        peer: PeerId,
+        addr: &Multiaddr,
+        _: Endpoint,
+        _: PortUse,
+    ) -> Result<Handler, ConnectionDenied> {
+        let answered = self.resolved.get(addr, peer);
+        let addr = answered.as_ref().unwrap_or(addr);
+        Ok(Handler::new(peer, id, Place::new(addr, addr), self.control.offers.clone()))
+    }
+
+    fn on_swarm_event(&mut self, event: FromSwarm<'_>) {
+        self.connections.on_swarm_event(&event);
+        if let FromSwarm::ConnectionClosed(closed) = event {
+            let mut offers = self.control.offers.lock();
+            offers.exchanges.on_closed(closed.connection_id);
+            if closed.remaining_established == 0 {
+                offers.named.remove(&closed.peer_id);
+            }
+        }
+    }
+
+    fn on_connection_handler_event(&mut self, _: PeerId, _: ConnectionId, event: Infallible) {
+        match event {}
+    }
+
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<ToSwarm<Infallible, OpenStream>> {
+        while let Poll::Ready(Some((target, request))) = self.requests.poll_next_unpin(cx) {
+            // Otherwise the request is dropped, which its caller notices.
+            if let Some((peer_id, id)) = self.find(target) {
+                self.control.offers.lock().exchanges.on_stream(&request.name, id);
+                let handler = NotifyHandler::One(id);
+                return Poll::Ready(ToSwarm::NotifyHandler { peer_id, handler, event: request });
+            }
+        }
+        Poll::Pending
+    }
+}
+
+/// The part in each connection.
+pub struct Handler {
+    peer: PeerId,
+    connection: ConnectionId,
+    place: Place,
+    offers: Offers,
+    requests: VecDeque<OpenStream>,
+}
+
+impl Handler {
+    fn new(peer: PeerId, connection: ConnectionId, place: Place, offers: Offers) -> Self {
+        Handler { peer, connection, place, offers, requests: VecDeque::new() }
+    }
+
+    fn on_inbound(&mut self, stream: Stream, name: &StreamProtocol) {
+        let mut offers = self.offers.lock();
+        let origin = self.place.origin(&offers.networks).filter(|_| !offers.named.contains(&self.peer));
+        let caller = Caller { peer: self.peer, origin };
+        // If the protocol is not offered any more, or its streams are not accepted as fast as they come, the peer notices
+        // that this one is dropped.
+        let Some(offer) = offers.find(name) else { return };
+        match offer.waiting.take(caller, stream, limits::STREAM_PATIENCE, Instant::now()) {
+            Some(_) => {
+                offer.signal.wake_by_ref();
+                offers.exchanges.set_busy(name, true);
+                offers.exchanges.on_stream(name, self.connection);
+            }
+            None => logs::debug!("refused a stream of {name} from {}", self.peer),
+        }
+    }
+}
+
+impl ConnectionHandler for Handler {
+    type FromBehaviour = OpenStream;
+    type ToBehaviour = Infallible;
+    type InboundProtocol = OfferedNames;
+    type OutboundProtocol = ReadyUpgrade<StreamProtocol>;
+    type InboundOpenInfo = ();
+    type OutboundOpenInfo = Opening;
+
+    fn listen_protocol(&self) -> SubstreamProtocol<OfferedNames> {
+        let names = self.offers.lock().protocols.iter().map(|offer| offer.name.clone()).collect();
+        SubstreamProtocol::new(OfferedNames(names), ())
+    }
+
+    fn poll(
+        &mut self,
+        _: &mut Context<'_>,
+    ) -> Poll<ConnectionHandlerEvent<ReadyUpgrade<StreamProtocol>, Opening, Infallible>> {
+        if let Some(request) = self.requests.pop_front() {
+            let protocol = SubstreamProtocol::new(ReadyUpgrade::new(request.name.clone()), request);
+            let deadline = Instant::now() + *protocol.timeout();
+            let protocol = protocol.map_info(|request| Opening { request, deadline });
+            return Poll::Ready(ConnectionHandlerEvent::OutboundSubstreamRequest { protocol });
+        }
+        Poll::Pending
+    }
+
+    fn on_behaviour_event(&mut self, request: OpenStream) {
+        if !request.reply.is_canceled() {
+            self.requests.push_back(request);
+        }
+    }
+
+    fn on_connection_event(
+        &mut self,
+        event: ConnectionEvent<OfferedNames, ReadyUpgrade<StreamProtocol>, (), Opening>,
+    ) {
+        match event {
+            ConnectionEvent::FullyNegotiatedInbound(FullyNegotiatedInbound {
+                protocol: (stream, name),
+                ..
+            }) => self.on_inbound(stream, &name),
+            // The caller may not wait any more.
+            ConnectionEvent::FullyNegotiatedOutbound(FullyNegotiatedOutbound { protocol, info }) => {
+                let _ = info.request.reply.send(Ok(protocol));
+            }
+            ConnectionEvent::DialUpgradeError(DialUpgradeError { info, error }) => {
+                if let Some(request) = info.fail(error, Instant::now()) {
+                    self.on_behaviour_event(request);
+                }
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Negotiates one of the offered protocols.
+pub struct OfferedNames(Vec<StreamProtocol>);
+
+impl UpgradeInfo for OfferedNames {
+    type Info = StreamProtocol;
+    type InfoIter = std::vec::IntoIter<StreamProtocol>;
+
+    fn protocol_info(&self) -> Self::InfoIter {
+        self.0.clone().into_iter()
+    }
+}
+
+impl InboundUpgrade<Stream> for OfferedNames {
+    type Output = (Stream, StreamProtocol);
+    type Error = Infallible;
+    type Future = Ready<Result<Self::Output, Infallible>>;
+
+    fn upgrade_inbound(self, stream: Stream, name: StreamProtocol) -> Self::Future {
+        ready(Ok((stream, name)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn only_a_negotiation_that_fails_twice_in_time_is_a_refusal() {
+        let began = Instant::now();
+        let deadline = began + Duration::from_secs(10);
+        for (now, kind) in [(began, io::ErrorKind::Unsupported), (deadline, io::ErrorKind::TimedOut)] {
+            let (reply, result) = oneshot::channel();
+            let fail =
+                |request, now| Opening { request, deadline }.fail(StreamUpgradeError::NegotiationFailed, now);
+            let request = OpenStream { name: StreamProtocol::new("/any"), reply, is_repeated: false };
+            assert!(fail(fail(request, began).expect("a second try"), now).is_none());
+            let result = smol::future::block_on(result).expect("a reply");
+            assert_eq!(result.err().map(|e| e.kind()), Some(kind));
+        }
+    }
+}

@@ -1,0 +1,26 @@
+//! Circuit relay v2: peers that cannot be dialled reserve a slot at a relay, and others reach them through circuits.
+//!
+//! Source: libp2p/specs, relay/circuit-v2.md.
+
+pub mod attestation;
+pub mod client;
+#[cfg(any(test, feature = "fuzzing"))]
+pub mod fuzzing;
+pub mod limits;
+mod proto;
+pub mod rendezvous;
+
+pub mod reservations;
+pub mod server;
+pub mod settings;
+
+use libp2p::StreamProtocol;
+
+pub use self::attestation::Attestor;
+pub use self::settings::RelayLimits;
+
+/// A client asks a relay for a reservation or a circuit on a stream of this protocol.
+pub const HOP: StreamProtocol = StreamProtocol::new("/libp2p/circuit/relay/0.2.0/hop");
+
+/// A relay offers a circuit to a peer that has a reservation on a stream of this protocol.
+pub const STOP: StreamProtocol = StreamProtocol::new("/libp2p/circuit/relay/0.2.0/stop");

@@ -1,0 +1,137 @@
+//! The client of circuit relay v2. It makes reservations at relays, through which peers reach this node, and it makes
+//! circuits to peers that have a reservation at a relay.
+//!
+//! ```text
+//!   Transport ── TransportRequest ──▶ Behaviour ── HopRequest ──▶ Handler, on a direct connection to a relay
+//!       ▲  dial: a circuit                │  dials the relay,        │  HOP: RESERVE, CONNECT (from this node)
+//!       │  listen: a reservation          │  keeps reservations      │  STOP: CONNECT (from the relay)
+//!       └───────── ListenerEvent ─────────┴────── HandlerEvent ──────┘
+//! ```
+//! A reservation belongs to a listener of the swarm at `<relay>/p2p-circuit`. The relay sends its expiry by *its* wall
+//! clock. Nothing here depends on that clock: it may be wrong by years, as may this node's own one on a router without
+//! a battery. It is a hint for when to renew, if it is plausible. [`reservations`](super::reservations) decides how
+//! many there are and when they are renewed.
+//!
+//! Source: libp2p/specs, relay/circuit-v2.md.
+
+mod behaviour;
+mod handler;
+mod transport;
+mod wire;
+
+use std::io;
+
+use futures::channel::{mpsc, oneshot};
+use libp2p::{Multiaddr, PeerId, Stream, core::transport::ListenerId, multiaddr::Protocol};
+
+pub use self::{
+    behaviour::{Behaviour, Event},
+    transport::Transport,
+};
+use super::{limits, proto};
+
+/// The two parts, for the node `local`. The transport's streams are raw: the caller secures and multiplexes them.
+pub fn new(local: PeerId) -> (Transport, Behaviour) {
+    let (requests, receiver) = mpsc::channel(limits::CIRCUIT_REQUESTS);
+    (Transport::new(requests), Behaviour::new(local, receiver))
+}
+
+/// Why there is no circuit or no reservation.
+#[derive(thiserror::Error)]
+pub enum Error {
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error("'{addr}' {why}")]
+    Address { addr: Multiaddr, why: &'static str },
+    #[error("the peer is not a relay")]
+    NotARelay,
+    #[error("the relay cannot be reached: {0}")]
+    Unreachable(String),
+    #[error("the relay refuses: {0}")]
+    Refused(proto::Status),
+    #[error("the relay sent an unexpected message of type {0}")]
+    UnexpectedMessage(u32),
+    #[error("the relay's message lacks a peer, a status or a reservation")]
+    Incomplete,
+    #[error("the relay did not answer within {} s", limits::CIRCUIT_TIMEOUT.as_secs())]
+    Timeout,
+    #[error("the connection to the relay was closed")]
+    Closed,
+}
+
+crate::debug_as_display!(Error);
+
+/// What the transport requests of the behaviour. Dropping a sender refuses the request.
+enum TransportRequest {
+    Listen { listener: ListenerId, relay: Relay, to: mpsc::Sender<ListenerEvent> },
+    Dial { relay: Relay, peer: PeerId, reply: DialReply },
+}
+
+/// Where the result of a dial goes.
+type DialReply = oneshot::Sender<Result<Stream, Error>>;
+
+/// What the behaviour reports to a listener.
+enum ListenerEvent {
+    /// The relay made a reservation. Peers reach this node at these addresses.
+    Reserved(Vec<Multiaddr>),
+    /// There is no reservation.
+    Refused(Error),
+    Circuit {
+        local_addr: Multiaddr,
+        peer: PeerId,
+        stream: Stream,
+    },
+}
+
+/// A relay and its address.
+#[derive(Clone, Debug, PartialEq)]
+struct Relay {
+    peer: PeerId,
+    /// With the peer ID at the end.
+    addr: Multiaddr,
+}
+
+impl Relay {
+    /// The relay's address for circuits: `<relay>/p2p-circuit`.
+    fn circuit(&self) -> Multiaddr {
+        self.addr.clone().with(Protocol::P2pCircuit)
+    }
+}
+
+/// Parses `<relay>/p2p-circuit` and the peer ID after it, if any. `None`: it is another kind of address.
+///
+/// # Errors
+/// [`Error::Address`] if it is incomplete.
+fn parse(addr: &Multiaddr) -> Option<Result<(Relay, Option<PeerId>), Error>> {
+    let is_circuit = |part: &Protocol| *part == Protocol::P2pCircuit;
+    let mut parts = addr.iter();
+    let relay: Multiaddr = parts.by_ref().take_while(|part| !is_circuit(part)).collect();
+    if relay.len() == addr.len() {
+        return None;
+    }
+    let wrong = |why| Some(Err(Error::Address { addr: addr.clone(), why }));
+    let rest: Vec<Protocol> = parts.collect();
+    let mut peers = relay.iter().filter_map(peer_of);
+    let (Some(peer), None) = (peers.next(), peers.next()) else {
+        return wrong("does not name one relay by its peer ID");
+    };
+    if relay.iter().last().and_then(peer_of).is_none() || relay.iter().count() == 1 {
+        return wrong("lacks the address of the relay");
+    }
+    let relay = Relay { peer, addr: relay };
+    match rest[..] {
+        [] => Some(Ok((relay, None))),
+        [Protocol::P2p(target)] => Some(Ok((relay, Some(target)))),
+        _ => wrong("has no valid peer ID after /p2p-circuit"),
+    }
+}
+
+fn peer_of(part: Protocol<'_>) -> Option<PeerId> {
+    match part {
+        Protocol::P2p(peer) => Some(peer),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,162 @@
+//! The part in the swarm's transport: addresses with `/p2p-circuit` in them.
+
+use std::{
+    collections::VecDeque,
+    pin::Pin,
+    task::{Context, Poll, Waker},
+};
+
+use futures::{
+    FutureExt, SinkExt, StreamExt,
+    channel::{mpsc, oneshot},
+    future::{self, BoxFuture, Ready},
+};
+use libp2p::{
+    Multiaddr, Stream,
+    core::transport::{DialOpts, ListenerId, TransportError, TransportEvent},
+    multiaddr::Protocol,
+};
+use warren_base::task::wake;
+
+use super::{Error, ListenerEvent, TransportRequest, parse};
+use crate::relay::limits;
+
+/// Dials through relays, and listens at them. Needs its [`Behaviour`](super::Behaviour) in the same swarm.
+pub struct Transport {
+    requests: mpsc::Sender<TransportRequest>,
+    /// Requests that are not sent to the behaviour yet.
+    unsent: VecDeque<TransportRequest>,
+    /// One for each relay.
+    listeners: Vec<Listener>,
+    waker: Option<Waker>,
+}
+
+type Event = TransportEvent<Ready<Result<Stream, Error>>, Error>;
+
+struct Listener {
+    id: ListenerId,
+    /// `None` when it is closed.
+    receiver: Option<mpsc::Receiver<ListenerEvent>>,
+    events: VecDeque<Event>,
+}
+
+impl Transport {
+    pub(super) fn new(requests: mpsc::Sender<TransportRequest>) -> Self {
+        Transport { requests, unsent: VecDeque::new(), listeners: Vec::new(), waker: None }
+    }
+
+    fn poll_requests(&mut self, cx: &mut Context<'_>) {
+        while !self.unsent.is_empty() {
+            let Poll::Ready(ready) = self.requests.poll_ready(cx) else { return };
+            let Some(request) = self.unsent.pop_front() else { return };
+            // Without a behaviour there is also no listener for the response.
+            if ready.is_ok() {
+                let _ = self.requests.start_send(request);
+            }
+        }
+    }
+}
+
+impl libp2p::Transport for Transport {
+    type Output = Stream;
+    type Error = Error;
+    type ListenerUpgrade = Ready<Result<Stream, Error>>;
+    type Dial = BoxFuture<'static, Result<Stream, Error>>;
+
+    fn listen_on(&mut self, id: ListenerId, addr: Multiaddr) -> Result<(), TransportError<Error>> {
+        let relay = match parse(&addr) {
+            None => return Err(TransportError::MultiaddrNotSupported(addr)),
+            Some(Ok((relay, None))) => relay,
+            Some(Ok((_, Some(_)))) => {
+                let why = "ends with a peer ID: to listen at the relay, end the address with /p2p-circuit";
+                return Err(TransportError::Other(Error::Address { addr, why }));
+            }
+            Some(Err(e)) => return Err(TransportError::Other(e)),
+        };
+        let (to, receiver) = mpsc::channel(limits::CIRCUIT_BACKLOG);
+        self.unsent.push_back(TransportRequest::Listen { listener: id, relay, to });
+        self.listeners.push(Listener { id, receiver: Some(receiver), events: VecDeque::new() });
+        wake(&mut self.waker);
+        Ok(())
+    }
+
+    fn remove_listener(&mut self, id: ListenerId) -> bool {
+        let open = |listener: &&mut Listener| listener.id == id && listener.receiver.is_some();
+        let found = self.listeners.iter_mut().find(open);
+        let is_found = found.map(|listener| listener.close(Ok(()))).is_some();
+        wake(&mut self.waker);
+        is_found
+    }
+
+    fn dial(&mut self, addr: Multiaddr, opts: DialOpts) -> Result<Self::Dial, TransportError<Error>> {
+        // A dial with the listener's role is for a direct connection, which a circuit helps to make.
+        if opts.role.is_listener() {
+            return Err(TransportError::MultiaddrNotSupported(addr));
+        }
+        let (relay, peer) = match parse(&addr) {
+            None => return Err(TransportError::MultiaddrNotSupported(addr)),
+            Some(Ok((relay, Some(peer)))) => (relay, peer),
+            Some(Ok((_, None))) => {
+                let why = "lacks the peer behind the relay: add /p2p/<peer ID>";
+                return Err(TransportError::Other(Error::Address { addr, why }));
+            }
+            Some(Err(e)) => return Err(TransportError::Other(e)),
+        };
+        let mut requests = self.requests.clone();
+        let dial = async move {
+            let (reply, answer) = oneshot::channel();
+            requests.send(TransportRequest::Dial { relay, peer, reply }).await.map_err(|_| Error::Closed)?;
+            answer.await.unwrap_or(Err(Error::Closed))
+        };
+        Ok(dial.boxed())
+    }
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Event> {
+        self.poll_requests(cx);
+        for n in 0..self.listeners.len() {
+            if let Poll::Ready(event) = self.listeners[n].poll(cx) {
+                match event {
+                    TransportEvent::ListenerClosed { .. } => drop(self.listeners.swap_remove(n)),
+                    // So that the first listener is not always polled first.
+                    _ => self.listeners.rotate_left(1),
+                }
+                return Poll::Ready(event);
+            }
+        }
+        self.waker = Some(cx.waker().clone());
+        Poll::Pending
+    }
+}
+
+impl Listener {
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Event> {
+        loop {
+            if let Some(event) = self.events.pop_front() {
+                return Poll::Ready(event);
+            }
+            // A closed listener has reported that already, and is removed.
+            let Some(receiver) = &mut self.receiver else { return Poll::Pending };
+            match std::task::ready!(receiver.poll_next_unpin(cx)) {
+                Some(ListenerEvent::Reserved(addrs)) => {
+                    let new = |listen_addr| TransportEvent::NewAddress { listener_id: self.id, listen_addr };
+                    self.events.extend(addrs.into_iter().map(new));
+                }
+                Some(ListenerEvent::Circuit { local_addr, peer, stream }) => {
+                    self.events.push_back(TransportEvent::Incoming {
+                        listener_id: self.id,
+                        upgrade: future::ready(Ok(stream)),
+                        local_addr,
+                        send_back_addr: Protocol::P2p(peer).into(),
+                    });
+                }
+                Some(ListenerEvent::Refused(e)) => self.close(Err(e)),
+                None => self.close(Err(Error::Closed)),
+            }
+        }
+    }
+
+    fn close(&mut self, reason: Result<(), Error>) {
+        self.receiver = None;
+        self.events.push_back(TransportEvent::ListenerClosed { listener_id: self.id, reason });
+    }
+}

@@ -1,0 +1,254 @@
+//! A rendezvous point: peers register their signed addresses in a namespace, and others discover them there. Pure.
+//!
+//! ```proto
+//! message Message {
+//!   uint32 type = 1;  // the tag of the one further field, less 2
+//!   Register         { string ns = 1; bytes record = 2; uint64 ttl = 3; }               = 2;
+//!   RegisterResponse { uint32 status = 1; uint64 ttl = 3; }                             = 3;
+//!   Unregister       { string ns = 1; }                                                 = 4;
+//!   Discover         { string ns = 1; uint64 limit = 2; bytes cookie = 3; }             = 5;
+//!   DiscoverResponse { repeated Register all = 1; bytes cookie = 2; uint32 status = 3; } = 6;
+//! }
+//! ```
+//! A cookie is the number of the next registration to send, in 8 bytes, followed by the namespace. rust-libp2p expects that form.
+//! Source: libp2p/specs, rendezvous/README.md.
+
+#[cfg(test)]
+mod tests;
+
+use std::time::{Duration, Instant};
+
+use libp2p::{
+    PeerId, StreamProtocol,
+    core::{PeerRecord, SignedEnvelope},
+};
+use warren_base::{
+    flat::FlatMap,
+    protobuf::{Fields, write_bytes, write_number},
+    rate_limit::Bucket,
+};
+
+use super::limits;
+use crate::{protocols::Caller, scope::Prefix, shares::has_slot};
+
+pub const PROTOCOL: StreamProtocol = StreamProtocol::new("/rendezvous/1.0.0");
+
+/// The types of requests. That of a response is one more.
+pub(super) const REGISTER: u64 = 0;
+pub(super) const UNREGISTER: u64 = 2;
+pub(super) const DISCOVER: u64 = 3;
+
+#[derive(Default)]
+pub struct RendezvousPoint {
+    /// In the order of their numbers.
+    registrations: Vec<Registration>,
+    /// The numbers of the first registration and of the next. They begin at random, so that a cookie from before a restart hides nothing.
+    first: u64,
+    next: u64,
+    peers: FlatMap<PeerId, Bucket>,
+    owners: FlatMap<Prefix, Bucket>,
+    /// The registrations and the discoveries that were past a limit. They wrap around.
+    refused: [u32; 2],
+}
+
+struct Registration {
+    number: u64,
+    caller: Caller,
+    namespace: Box<[u8]>,
+    record: Box<[u8]>,
+    /// The record is signed in rust-libp2p's own domain, and not in that of go-libp2p and js-libp2p.
+    is_legacy: bool,
+    until: Instant,
+}
+
+/// The statuses other than OK.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Rejection {
+    Namespace = 100,
+    Record = 101,
+    Ttl = 102,
+    Cookie = 103,
+    NotAuthorized = 200,
+    Unavailable = 400,
+}
+
+impl RendezvousPoint {
+    pub fn new(random: u32) -> Self {
+        let first = u64::from(random) << 31;
+        RendezvousPoint { first, next: first, ..Self::default() }
+    }
+
+    pub fn registrations(&self, now: Instant) -> usize {
+        self.registrations.iter().filter(|one| now < one.until).count()
+    }
+
+    pub fn refused(&self) -> [u32; 2] {
+        self.refused
+    }
+
+    /// Returns the response, which is empty if the request has none. `most`: the limit of all registrations.
+    pub fn on_request(&mut self, caller: Caller, bytes: &[u8], most: usize, now: Instant) -> Vec<u8> {
+        self.registrations.retain(|one| now < one.until);
+        let kind = Fields(bytes).number(1).unwrap_or(REGISTER);
+        let request = Fields(Fields(bytes).bytes(kind.saturating_add(2)));
+        let mut response = Vec::new();
+        let (result, status_tag, refused) = match kind {
+            REGISTER => (self.register(caller, request, most, &mut response, now), 1, &mut self.refused[0]),
+            DISCOVER => (self.discover(caller, request, &mut response, now), 3, &mut self.refused[1]),
+            UNREGISTER => {
+                self.remove(&caller.peer, request.bytes(1));
+                return Vec::new();
+            }
+            _ => return Vec::new(),
+        };
+        *refused = refused.wrapping_add((result == Err(Rejection::Unavailable)).into());
+        write_number(&mut response, status_tag, result.map_or_else(|rejection| rejection as u64, |()| 0));
+        message(kind + 1, &response)
+    }
+
+    fn register(
+        &mut self,
+        caller: Caller,
+        request: Fields<'_>,
+        most: usize,
+        response: &mut Vec<u8>,
+        now: Instant,
+    ) -> Result<(), Rejection> {
+        self.admit(caller, now)?;
+        let namespace = namespace(request)?;
+        let record = request.bytes(2);
+        let ttl = match request.number(3).unwrap_or(0) {
+            _ if namespace.is_empty() => return Err(Rejection::Namespace),
+            0 => limits::REGISTRATION_SECONDS,
+            ttl @ ..=limits::REGISTRATION_SECONDS_MOST => ttl,
+            _ => return Err(Rejection::Ttl),
+        };
+        let (signer, is_legacy) = verify(record).ok_or(Rejection::Record)?;
+        if signer != caller.peer {
+            return Err(Rejection::NotAuthorized);
+        }
+        let others = || self.registrations.iter().filter(|one| !one.is_of(&caller.peer, namespace));
+        let own = others().filter(|one| one.caller.peer == caller.peer).count();
+        // A renewal from another address needs a place in that network's share.
+        let has_place = self
+            .registrations
+            .iter()
+            .any(|one| one.is_of(&caller.peer, namespace) && one.caller.origin == caller.origin)
+            || has_slot(caller.origin, most, others().map(|one| one.caller.origin));
+        if own >= limits::REGISTRATIONS_PER_PEER || !has_place {
+            return Err(Rejection::Unavailable);
+        }
+        self.remove(&caller.peer, namespace);
+        self.registrations.push(Registration {
+            number: self.next,
+            caller,
+            namespace: namespace.into(),
+            record: record.into(),
+            is_legacy,
+            until: now + Duration::from_secs(ttl),
+        });
+        self.next += 1;
+        write_number(response, 3, ttl);
+        Ok(())
+    }
+
+    /// An empty namespace stands for all.
+    fn discover(
+        &mut self,
+        caller: Caller,
+        request: Fields<'_>,
+        response: &mut Vec<u8>,
+        now: Instant,
+    ) -> Result<(), Rejection> {
+        self.admit(caller, now)?;
+        let namespace = namespace(request)?;
+        let cookie = request.bytes(3);
+        let mut next = match cookie.split_first_chunk() {
+            Some((number, rest)) if rest.is_empty() || rest == namespace => u64::from_be_bytes(*number),
+            None if cookie.is_empty() => self.first,
+            _ => return Err(Rejection::Cookie),
+        };
+        if next > self.next {
+            next = self.first;
+        }
+        let mut left = request.number(2).filter(|limit| *limit > 0).unwrap_or(u64::MAX);
+        // rust-libp2p rejects a whole response for one record of the other domain.
+        let needs_legacy =
+            self.registrations.iter().any(|one| one.caller.peer == caller.peer && one.is_legacy);
+        for one in self.registrations.iter().filter(|one| one.is_legacy || !needs_legacy) {
+            if left == 0 || response.len() >= limits::DISCOVERY_BYTES {
+                break;
+            }
+            if one.number >= next && (namespace.is_empty() || *one.namespace == *namespace) {
+                write_bytes(
+                    response,
+                    1,
+                    &register(&one.namespace, &one.record, (one.until - now).as_secs().max(1)),
+                );
+                next = one.number + 1;
+                left = left - 1;
+            }
+        }
+        write_bytes(response, 2, &[&next.to_be_bytes(), namespace].concat());
+        Ok(())
+    }
+
+    /// Counts a request against the rates of its peer and of its network.
+    fn admit(&mut self, Caller { peer, origin }: Caller, now: Instant) -> Result<(), Rejection> {
+        let is_admitted = limits::RENDEZVOUS_PEER.admit_key(&mut self.peers, limits::RELAY_OWNERS, peer, now)
+            && origin.is_none_or(|ip| {
+                limits::RENDEZVOUS_OWNER.admit_key(
+                    &mut self.owners,
+                    limits::RELAY_OWNERS,
+                    Prefix::of_owner(ip),
+                    now,
+                )
+            });
+        if is_admitted { Ok(()) } else { Err(Rejection::Unavailable) }
+    }
+
+    fn remove(&mut self, peer: &PeerId, namespace: &[u8]) {
+        self.registrations.retain(|one| !one.is_of(peer, namespace));
+    }
+}
+
+impl Registration {
+    fn is_of(&self, peer: &PeerId, namespace: &[u8]) -> bool {
+        self.caller.peer == *peer && *self.namespace == *namespace
+    }
+}
+
+pub(super) fn message(kind: u64, inner: &[u8]) -> Vec<u8> {
+    let mut message = Vec::new();
+    write_number(&mut message, 1, kind);
+    write_bytes(&mut message, kind + 2, inner);
+    message
+}
+
+pub(super) fn register(namespace: &[u8], record: &[u8], ttl: u64) -> Vec<u8> {
+    let mut register = Vec::new();
+    write_bytes(&mut register, 1, namespace);
+    write_bytes(&mut register, 2, record);
+    write_number(&mut register, 3, ttl);
+    register
+}
+
+fn namespace(request: Fields<'_>) -> Result<&[u8], Rejection> {
+    let name = request.bytes(1);
+    if name.len() <= limits::NAMESPACE_BYTES && str::from_utf8(name).is_ok() {
+        Ok(name)
+    } else {
+        Err(Rejection::Namespace)
+    }
+}
+
+/// The peer whose valid record this is, and whether it is a legacy record.
+fn verify(record: &[u8]) -> Option<(PeerId, bool)> {
+    if record.len() > limits::PEER_RECORD_BYTES {
+        return None;
+    }
+    let readers = [PeerRecord::from_signed_envelope, PeerRecord::from_signed_envelope_interop];
+    readers.iter().zip([true, false]).find_map(|(read, is_legacy)| {
+        Some((read(SignedEnvelope::from_protobuf_encoding(record).ok()?).ok()?.peer_id(), is_legacy))
+    })
+}

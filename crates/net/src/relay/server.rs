@@ -1,0 +1,423 @@
+//! The server of circuit relay v2: peers that cannot be dialled get a reservation, and others reach them through
+//! circuits. The relay cannot read what a circuit carries.
+//!
+//! ```text
+//!   source ──HOP: CONNECT target──▶ relay ──STOP: CONNECT source──▶ target, which has a reservation
+//!   source ◀────────────── the two streams, joined ───────────────▶ target
+//! ```
+//! libp2p's own server refuses to renew reservations while it is full, leaves circuits open that nothing can close,
+//! lets one peer be the end of any number of circuits, has no limits per network, and can be made to panic. So this is
+//! another one. Source: libp2p/specs, relay/circuit-v2.md. Vouchers, which no client checks, are left out.
+//!
+//! A node that is no `warren relay` serves the members of its private rooms, and only while it has an external address.
+//! Other peers do not even see the protocol; identify tells a member when it appears.
+
+mod budget;
+mod circuit;
+mod handler;
+mod message;
+mod quota;
+
+use std::{
+    collections::{HashMap, HashSet, VecDeque},
+    net::IpAddr,
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll, Waker},
+    time::Instant,
+};
+
+use libp2p::{
+    Multiaddr, PeerId,
+    core::{Endpoint, transport::PortUse},
+    multiaddr::Protocol,
+    swarm::{
+        CloseConnection, ConnectionDenied, ConnectionId, FromSwarm, NetworkBehaviour, NotifyHandler, Stream,
+        THandler, THandlerInEvent, THandlerOutEvent, ToSwarm,
+    },
+};
+use warren_base::{delay::Delay, logs, task::wake};
+
+pub use self::budget::Standing;
+use self::{
+    budget::SharedBudgets,
+    handler::{CircuitOffer, Handler, HandlerCommand, HandlerEvent},
+    message::HopRequest,
+    quota::{CircuitId, PeerBuckets, Quota, QuotaRefusal},
+};
+use super::{RelayLimits as Limits, limits, proto::Status};
+use crate::{
+    own_addresses::OwnAddresses,
+    scope::{self, Networks},
+    unread::Budget,
+};
+
+/// The relay.
+pub struct Behaviour {
+    local: PeerId,
+    limits: Limits,
+    /// It serves only the peers that [`Self::set_member`] names.
+    is_for_members: bool,
+    quota: Quota,
+    /// The reservations and the circuits that were past a limit. They wrap around.
+    refused: [u32; 2],
+    budgets: SharedBudgets,
+    /// Connected peers.
+    peers: HashMap<PeerId, PeerState>,
+    /// The streams of sources whose target has not answered yet.
+    pending: HashMap<CircuitId, Stream>,
+    /// Peers with a reservation or a circuit, as last reported to the node.
+    active: HashSet<PeerId>,
+    /// The networks of this machine: peers in them do not count.
+    networks: Networks,
+    own: OwnAddresses,
+    /// The unread bytes of a circuit wait here.
+    unread: Option<Arc<Budget>>,
+    /// For the swarm. Each one follows from an event of a handler.
+    queue: VecDeque<ToSwarm<Event, HandlerCommand>>,
+    /// Fires when the next reservation expires.
+    timer: Delay,
+    waker: Option<Waker>,
+}
+
+/// A connected peer.
+#[derive(Default)]
+struct PeerState {
+    connections: HashMap<ConnectionId, Option<IpAddr>>,
+    buckets: PeerBuckets,
+    standing: Standing,
+    /// A private room of this node lists it.
+    is_member: bool,
+    /// Its connections offer the protocol of a relay for members.
+    is_offered: bool,
+}
+
+/// What the node needs to know.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Event {
+    /// A peer has a reservation or is an end of a circuit, and was not before.
+    Holds(PeerId),
+    /// A peer has neither any more.
+    Lost(PeerId),
+}
+
+impl Behaviour {
+    pub fn new(local: PeerId, limits: Limits) -> Self {
+        Self {
+            local,
+            limits,
+            is_for_members: false,
+            quota: Quota::new(limits),
+            refused: [0; 2],
+            budgets: SharedBudgets::new(&limits),
+            peers: HashMap::new(),
+            pending: HashMap::new(),
+            active: HashSet::new(),
+            networks: Networks::default(),
+            own: OwnAddresses::new(limits::RELAY_ADDRESSES, limits::CIRCUIT_MESSAGE_BYTES / 2),
+            unread: None,
+            queue: VecDeque::new(),
+            timer: Delay::never(),
+            waker: None,
+        }
+    }
+
+    /// A relay for the members of private rooms.
+    pub fn for_members(local: PeerId) -> Self {
+        Self { is_for_members: true, ..Self::new(local, Limits::FOR_MEMBERS) }
+    }
+
+    pub fn is_for_members(&self) -> bool {
+        self.is_for_members
+    }
+
+    /// Whether a private room of this node lists a connected peer. One that is no longer listed loses its reservation
+    /// and its circuits with its connections.
+    pub fn set_member(&mut self, peer: PeerId, is_member: bool) {
+        let Some(known) = self.peers.get_mut(&peer).filter(|_| self.is_for_members) else { return };
+        known.standing = known.standing.max(Standing::Member);
+        if std::mem::replace(&mut known.is_member, is_member) && !is_member && self.active.contains(&peer) {
+            self.queue
+                .push_back(ToSwarm::CloseConnection { peer_id: peer, connection: CloseConnection::All });
+        }
+        self.update_offers();
+    }
+
+    /// Tells the handlers whose peers are served from now on, or no longer.
+    fn update_offers(&mut self) {
+        let is_dialable = self.own.iter().next().is_some();
+        for (peer, known) in &mut self.peers {
+            let is_offered = is_dialable && known.is_member;
+            if std::mem::replace(&mut known.is_offered, is_offered) != is_offered {
+                for id in known.connections.keys() {
+                    let handler = NotifyHandler::One(*id);
+                    let event = HandlerCommand::Serve(is_offered);
+                    self.queue.push_back(ToSwarm::NotifyHandler { peer_id: *peer, handler, event });
+                }
+            }
+        }
+        wake(&mut self.waker);
+    }
+
+    /// The handler of a new connection. There are no circuits over circuits.
+    fn handler(&self, is_relayed: bool) -> Handler {
+        Handler::new(self.limits, !is_relayed && !self.is_for_members)
+    }
+
+    /// Changes the limits. Existing reservations and circuits stay; the limits of a circuit apply to peers that connect
+    /// from now on.
+    pub fn set_limits(&mut self, limits: Limits) {
+        self.limits = limits;
+        self.quota.set_limits(limits);
+        self.budgets.set_limits(&limits);
+    }
+
+    /// Each circuit adds to this budget.
+    pub fn set_unread(&mut self, budget: Arc<Budget>) {
+        self.unread = Some(budget);
+    }
+
+    fn on_circuits(&self) {
+        self.unread.iter().for_each(|budget| budget.set_circuits(self.quota.circuits()));
+    }
+
+    /// A connected peer has this standing from now on, or a better one already.
+    pub fn set_standing(&mut self, peer: &PeerId, standing: Standing) {
+        if let Some(known) = self.peers.get_mut(peer) {
+            known.standing = known.standing.max(standing);
+        }
+    }
+
+    /// The networks of this machine: peers in them do not count.
+    pub fn set_networks(&mut self, networks: Networks) {
+        self.networks = networks;
+    }
+
+    /// Whether a peer has a reservation or is an end of a circuit.
+    pub fn has(&self, peer: &PeerId) -> bool {
+        self.active.contains(peer)
+    }
+
+    /// Whether there is a circuit between two peers, in either direction.
+    pub fn joins(&self, one: PeerId, other: PeerId) -> bool {
+        self.quota.has_circuit(one, other)
+    }
+
+    /// Whether a circuit leads over a connection.
+    pub fn has_circuit_over(&self, peer: PeerId, connection: ConnectionId) -> bool {
+        !self.quota.circuits_over((peer, connection)).is_empty()
+    }
+
+    /// The numbers of reservations and circuits.
+    pub fn given(&self) -> [u32; 2] {
+        [self.quota.reservations() as u32, self.quota.circuits() as u32]
+    }
+
+    pub fn refused(&self) -> [u32; 2] {
+        self.refused
+    }
+
+    /// How many peers have a reservation or a circuit.
+    pub fn holders(&self) -> usize {
+        self.active.len()
+    }
+
+    fn on_request(&mut self, peer: PeerId, connection: ConnectionId, stream: Stream, request: HopRequest) {
+        let now = Instant::now();
+        self.expire(now);
+        let Some(known) = self.peers.get_mut(&peer) else { return };
+        let ip = known.connections.get(&connection).copied().flatten();
+        let origin = ip.filter(|ip| !self.networks.is_neighbour(*ip));
+        let allowed = match self.is_for_members && !known.is_offered {
+            true => Err(QuotaRefusal::NotServed),
+            false => self.quota.admit((&peer, &request), &mut known.buckets, origin, now),
+        };
+        let response = match request {
+            HopRequest::Reserve => {
+                allowed.and_then(|()| self.quota.reserve((peer, connection), origin, now)).map(|()| {
+                    let addrs = self.addresses();
+                    message::reserved(addrs, limits::RELAY_RESERVATION, &self.limits)
+                })
+            }
+            HopRequest::Connect(target) => {
+                let own = self.quota.connection_of(&target);
+                let open = self.peers.get(&target).map(|peer| &peer.connections);
+                let to = open.and_then(|open| {
+                    own.filter(|id| open.contains_key(id)).or_else(|| open.keys().next().copied())
+                });
+                match allowed.and_then(|()| self.quota.connect((peer, connection), origin, target, to)) {
+                    Ok(circuit) => return self.offer(circuit, peer, stream),
+                    Err(refusal) => Err(refusal),
+                }
+            }
+        };
+        let bytes = response.unwrap_or_else(|refusal| {
+            logs::debug!(
+                "refused a request of {peer} ({refusal:?}); there are {} reservations and {} circuits",
+                self.quota.reservations(),
+                self.quota.circuits()
+            );
+            let refused = &mut self.refused[usize::from(matches!(request, HopRequest::Connect(_)))];
+            *refused = refused.wrapping_add((status(refusal) == Status::RESOURCE_LIMIT_EXCEEDED).into());
+            message::refused(status(refusal))
+        });
+        self.notify_handler(peer, connection, HandlerCommand::Respond(stream, bytes));
+        self.report([peer]);
+    }
+
+    /// Offers a new circuit to its target.
+    fn offer(&mut self, circuit: CircuitId, source: PeerId, stream: Stream) {
+        let Some([_, (target, connection)]) = self.quota.ends(circuit) else { return };
+        self.pending.insert(circuit, stream);
+        self.on_circuits();
+        self.notify_handler(target, connection, HandlerCommand::Offer(CircuitOffer { circuit, source }));
+        self.report([source, target]);
+    }
+
+    fn on_offer_answered(&mut self, circuit: CircuitId, target: Option<Stream>) {
+        let Some(target) = target else { return self.close(circuit) };
+        let Some([(peer, connection), _]) = self.quota.ends(circuit) else { return };
+        if let Some(source) = self.pending.remove(&circuit) {
+            let standing = self.peers.get(&peer).map(|known| known.standing).unwrap_or_default();
+            let meter = Box::new(self.budgets.meter(self.quota.origin(circuit), standing));
+            self.notify_handler(peer, connection, HandlerCommand::Forward { circuit, source, target, meter });
+        }
+    }
+
+    /// A circuit has ended, or its target did not accept it.
+    fn close(&mut self, circuit: CircuitId) {
+        let Some([source, target]) = self.quota.close(circuit) else { return };
+        self.on_circuits();
+        if let Some(stream) = self.pending.remove(&circuit) {
+            let bytes = message::refused(Status::CONNECTION_FAILED);
+            self.notify_handler(source.0, source.1, HandlerCommand::Respond(stream, bytes));
+        }
+        self.report([source.0, target.0]);
+    }
+
+    fn expire(&mut self, now: Instant) {
+        let expired = self.quota.expire(now);
+        self.report(expired);
+    }
+
+    fn on_disconnected(&mut self, peer: PeerId, connection: ConnectionId) {
+        for circuit in self.quota.circuits_over((peer, connection)) {
+            self.close(circuit);
+        }
+        if let Some(known) = self.peers.get_mut(&peer) {
+            known.connections.remove(&connection);
+            if known.connections.is_empty() {
+                self.peers.remove(&peer);
+                self.quota.remove_reservation(&peer);
+            }
+        }
+        self.report([peer]);
+    }
+
+    /// Reports to the node which of these peers have a reservation or a circuit now, and which have neither any more.
+    fn report(&mut self, peers: impl IntoIterator<Item = PeerId>) {
+        for peer in peers {
+            let event = match self.quota.has(&peer) {
+                true => self.active.insert(peer).then_some(Event::Holds(peer)),
+                false => self.active.remove(&peer).then_some(Event::Lost(peer)),
+            };
+            self.queue.extend(event.map(ToSwarm::GenerateEvent));
+        }
+        wake(&mut self.waker);
+    }
+
+    fn notify_handler(&mut self, peer_id: PeerId, connection: ConnectionId, command: HandlerCommand) {
+        let handler = NotifyHandler::One(connection);
+        self.queue.push_back(ToSwarm::NotifyHandler { peer_id, handler, event: command });
+        wake(&mut self.waker);
+    }
+
+    /// The addresses of this relay, each with its peer ID.
+    fn addresses(&self) -> impl Iterator<Item = Multiaddr> {
+        let with_peer = |addr: &Multiaddr| match addr.iter().last() {
+            Some(Protocol::P2p(_)) => Some(addr.clone()),
+            _ => addr.clone().with_p2p(self.local).ok(),
+        };
+        self.own.iter().filter_map(with_peer)
+    }
+}
+
+impl NetworkBehaviour for Behaviour {
+    type ConnectionHandler = Handler;
+    type ToSwarm = Event;
+
+    fn handle_established_inbound_connection(
+        &mut self,
+        _: ConnectionId,
+        _: PeerId,
+        local: &Multiaddr,
+        remote: &Multiaddr,
+    ) -> Result<THandler<Self>, ConnectionDenied> {
+        Ok(self.handler(scope::is_circuit(local) || scope::is_circuit(remote)))
+    }
+
+    fn handle_established_outbound_connection(
+        &mut self,
+        _: ConnectionId,
+        _: PeerId,
+        addr: &Multiaddr,
+        _: Endpoint,
+        _: PortUse,
+    ) -> Result<THandler<Self>, ConnectionDenied> {
+        Ok(self.handler(scope::is_circuit(addr)))
+    }
+
+    fn on_swarm_event(&mut self, event: FromSwarm<'_>) {
+        match event {
+            // A reservation of this node is no address at which it relays.
+            FromSwarm::ExternalAddrConfirmed(confirmed) if scope::is_circuit(confirmed.addr) => {}
+            FromSwarm::ExternalAddrConfirmed(_) | FromSwarm::ExternalAddrExpired(_) => {
+                self.own.on_swarm_event(event, |_| ());
+                self.update_offers();
+            }
+            FromSwarm::ConnectionEstablished(made) => {
+                let peer = self.peers.entry(made.peer_id).or_default();
+                // There are no circuits over another relay, in either direction.
+                if !made.endpoint.is_relayed() {
+                    let ip = scope::ip_of(made.endpoint.get_remote_address());
+                    peer.connections.insert(made.connection_id, ip);
+                    if peer.is_offered {
+                        self.notify_handler(made.peer_id, made.connection_id, HandlerCommand::Serve(true));
+                    }
+                }
+            }
+            FromSwarm::ConnectionClosed(closed) => self.on_disconnected(closed.peer_id, closed.connection_id),
+            _ => {}
+        }
+    }
+
+    fn on_connection_handler_event(&mut self, peer: PeerId, id: ConnectionId, event: THandlerOutEvent<Self>) {
+        match event {
+            HandlerEvent::Request(stream, request) => self.on_request(peer, id, stream, request),
+            HandlerEvent::OfferAnswered(circuit, stream) => self.on_offer_answered(circuit, stream),
+            HandlerEvent::Ended(circuit) => self.close(circuit),
+        }
+    }
+
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<ToSwarm<Event, THandlerInEvent<Self>>> {
+        loop {
+            if let Some(event) = self.queue.pop_front() {
+                return Poll::Ready(event);
+            }
+            self.timer.set(self.quota.next_timeout());
+            if Pin::new(&mut self.timer).poll(cx).is_pending() {
+                self.waker = Some(cx.waker().clone());
+                return Poll::Pending;
+            }
+            self.expire(Instant::now());
+        }
+    }
+}
+
+fn status(refusal: QuotaRefusal) -> Status {
+    match refusal {
+        QuotaRefusal::Full | QuotaRefusal::RateLimited => Status::RESOURCE_LIMIT_EXCEEDED,
+        QuotaRefusal::NoReservation => Status::NO_RESERVATION,
+        QuotaRefusal::Itself | QuotaRefusal::NotServed => Status::PERMISSION_DENIED,
+    }
+}

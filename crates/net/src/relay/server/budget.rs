@@ -1,0 +1,242 @@
+//! What the circuits of one network may carry in an hour. After that they are slow: enough for chat, and too little for
+//! unknown peers that use the relay as a tunnel.
+
+use std::{
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll, ready},
+    time::{Duration, Instant},
+};
+
+use warren_base::{
+    delay::Delay,
+    flat::FlatMap,
+    logs,
+    mutex::Mutex,
+    rate_limit::{self, Bucket, Rate},
+};
+
+use crate::{
+    relay::{RelayLimits as Limits, limits},
+    scope::Prefix,
+    shares::Origin,
+};
+
+const HOUR: Duration = Duration::from_secs(60 * 60);
+
+/// Unit of the rates.
+const KIB: usize = 1024;
+
+const SLOW: Rate = Rate { burst: limits::RELAY_SLOW_BURST, interval: limits::RELAY_SLOW_INTERVAL };
+
+/// How a relay treats the circuits of a peer.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Standing {
+    #[default]
+    Stranger,
+    /// It is in a room of this relay. Members of a network have a budget of their own, which is larger: strangers cannot use
+    /// it up, and anybody can become a member.
+    Member,
+    /// The operator named the peer: it has no limit.
+    Named,
+}
+
+/// The budgets of all networks. Pure.
+#[derive(Debug)]
+struct Budgets {
+    /// KiB in an hour.
+    rate: Rate,
+    used: FlatMap<Account, Bucket>,
+}
+
+/// The strangers of a network, or its members.
+type Account = (Prefix, Standing);
+
+/// How many KiB of a peer count as one.
+fn part(standing: Standing) -> u32 {
+    if standing == Standing::Member { limits::RELAY_MEMBER_PART } else { 1 }
+}
+
+impl Budgets {
+    fn new(limits: &Limits) -> Self {
+        Budgets { rate: rate(limits), used: FlatMap::default() }
+    }
+
+    /// Takes `kib` from the budget of an account if it has as much.
+    fn take(&mut self, account: Account, kib: u32, now: Instant) -> bool {
+        let kib = kib.div_ceil(part(account.1));
+        let used = self.rate.take_many(self.used.get(&account).copied(), kib, now);
+        if let Some(used) = used {
+            rate_limit::store(&mut self.used, limits::RELAY_OWNERS, account, used);
+        }
+        used.is_some()
+    }
+}
+
+fn rate(limits: &Limits) -> Rate {
+    let burst = u32::try_from(limits.network_bytes / KIB as u64).unwrap_or(u32::MAX).max(1);
+    Rate { burst, interval: HOUR / burst }
+}
+
+/// The budgets, for the relay and its circuits.
+#[derive(Clone, Debug)]
+pub(super) struct SharedBudgets(Arc<Mutex<Budgets>>);
+
+impl SharedBudgets {
+    pub(super) fn new(limits: &Limits) -> Self {
+        SharedBudgets(Arc::new(Mutex::new(Budgets::new(limits))))
+    }
+
+    /// Takes effect at once. What was used counts as the same part of the new budget.
+    pub(super) fn set_limits(&self, limits: &Limits) {
+        self.0.lock().rate = rate(limits);
+    }
+
+    /// The meter of a circuit that a peer at `origin` requested.
+    pub(super) fn meter(&self, origin: Origin, standing: Standing) -> Meter {
+        let account = origin.filter(|_| standing != Standing::Named);
+        Meter {
+            budgets: self.clone(),
+            account: account.map(|ip| (Prefix::of_owner(ip), standing)),
+            slow: None,
+            rest: 0,
+            pause: Delay::never(),
+        }
+    }
+}
+
+/// Counts what a circuit carries, and slows it down.
+#[derive(Debug)]
+pub struct Meter {
+    budgets: SharedBudgets,
+    /// `None`: the circuit has no limit but its own.
+    account: Option<Account>,
+    /// What the circuit carried since the budget is used up.
+    slow: Option<Bucket>,
+    /// Bytes that are not counted yet: less than a KiB.
+    rest: usize,
+    pause: Delay,
+}
+
+impl Meter {
+    pub(super) fn is_of_stranger(&self) -> bool {
+        matches!(self.account, Some((_, Standing::Stranger)))
+    }
+
+    /// Waits until the circuit may carry more, and returns how many bytes, up to `most`.
+    pub(super) fn poll(&mut self, most: usize, cx: &mut Context<'_>) -> Poll<usize> {
+        loop {
+            match self.room(most, Instant::now()) {
+                Ok(room) => return Poll::Ready(room),
+                Err(due) => self.pause.set(Some(due)),
+            }
+            ready!(Pin::new(&mut self.pause).poll(cx));
+        }
+    }
+
+    /// The bytes that the circuit may carry now, or when it may carry some.
+    fn room(&self, most: usize, now: Instant) -> Result<usize, Instant> {
+        let Some(account) = self.account else { return Ok(most) };
+        let budgets = self.budgets.0.lock();
+        let whole = most.div_ceil(KIB) as u32 + 1;
+        let used = budgets.used.get(&account).copied();
+        if budgets.rate.take_many(used, whole, now).is_some() {
+            return Ok(most);
+        }
+        match (1..=SLOW.burst).rev().find(|kib| SLOW.take_many(self.slow, *kib, now).is_some()) {
+            Some(kib) => Ok(most.min(kib as usize * KIB)),
+            None => Err(self.slow.map_or(now, |full| full - SLOW.interval * (SLOW.burst - 1))),
+        }
+    }
+
+    /// The circuit has carried as many bytes, no more than [`Self::poll`] returned.
+    pub(super) fn count(&mut self, bytes: usize) {
+        if self.account.is_some() {
+            self.count_at(bytes, Instant::now());
+        }
+    }
+
+    fn count_at(&mut self, bytes: usize, now: Instant) {
+        let Some(account) = self.account else { return };
+        // Whole units of the account, so that small messages are not rounded up.
+        let unit = part(account.1) as usize * KIB;
+        let all = self.rest + bytes;
+        self.rest = all % unit;
+        let kib = ((all - self.rest) / KIB) as u32;
+        if kib > 0 && !self.budgets.0.lock().take(account, kib, now) {
+            if self.slow.is_none() {
+                logs::debug!("the circuits of {} have used up their budget, and are slow", account.0);
+            }
+            self.slow = SLOW.take_many(self.slow, kib, now).or(Some(now + SLOW.interval * SLOW.burst));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::origin as ip;
+
+    const MIB: usize = 1024 * KIB;
+
+    fn budgets(mib: u64) -> SharedBudgets {
+        SharedBudgets::new(&Limits { network_bytes: mib << 20, ..Limits::default() })
+    }
+
+    /// Carries as much as it may until `end`, and returns the bytes.
+    fn carry(meter: &mut Meter, start: Instant, end: Instant) -> usize {
+        let (mut now, mut carried) = (start, 0);
+        while now <= end && carried < 1000 * MIB {
+            match meter.room(limits::RELAY_BUFFER, now) {
+                Ok(room) => {
+                    assert!(room > 0);
+                    meter.count_at(room, now);
+                    carried += room;
+                }
+                Err(due) => {
+                    assert!(due > now);
+                    now = due;
+                }
+            }
+        }
+        carried
+    }
+
+    #[test]
+    fn the_circuits_of_a_network_are_slow_once_its_budget_is_used_up() {
+        let (budgets, now) = (budgets(8), Instant::now());
+        let mut first = budgets.meter(ip("203.0.113.1"), Standing::Stranger);
+        let at_once = carry(&mut first, now, now);
+        assert!((8 * MIB - 32 * KIB..=8 * MIB + 32 * KIB).contains(&at_once), "{at_once}");
+        let mut second = budgets.meter(ip("203.0.113.99"), Standing::Stranger);
+        let minute = now + Duration::from_secs(60);
+        let slow = carry(&mut second, now, minute);
+        // 4 KiB/s, and what the budget grows by.
+        assert!((200 * KIB..500 * KIB).contains(&slow), "{slow}");
+        let mut other = budgets.meter(ip("198.51.100.1"), Standing::Stranger);
+        assert!(carry(&mut other, now, now) > 7 * MIB, "another network");
+        assert!(carry(&mut first, now + HOUR, now + HOUR) > 7 * MIB, "an hour later");
+    }
+
+    #[test]
+    fn members_have_a_larger_budget_of_their_own_and_named_peers_no_limit() {
+        let (budgets, now) = (budgets(8), Instant::now());
+        let meter = |standing| budgets.meter(ip("203.0.113.1"), standing);
+        carry(&mut meter(Standing::Stranger), now, now);
+        let members = carry(&mut meter(Standing::Member), now, now);
+        let most = limits::RELAY_MEMBER_PART as usize * 8 * MIB;
+        assert!((most - MIB..=most + MIB).contains(&members), "{members}");
+        assert!(carry(&mut meter(Standing::Named), now, now) >= 1000 * MIB);
+        assert!(carry(&mut budgets.meter(None, Standing::Stranger), now, now) >= 1000 * MIB, "a neighbour");
+    }
+
+    #[test]
+    fn small_amounts_are_not_rounded_up() {
+        let (budgets, now) = (budgets(1), Instant::now());
+        let mut chat = budgets.meter(ip("203.0.113.1"), Standing::Stranger);
+        (0..3000).for_each(|_| chat.count_at(300, now));
+        assert_eq!(chat.slow, None, "900 kB");
+        (0..1000).for_each(|_| chat.count_at(300, now));
+        assert!(chat.slow.is_some());
+    }
+}

@@ -1,0 +1,248 @@
+//! The quota of a relay: its reservations and circuits, and whether a peer gets one more. Pure.
+//!
+//! Networks share the slots ([`crate::shares`]): a network gets one more only while more are free than it has. So a peer from
+//! another network finds a free slot: of 256 slots one hostile network leaves half, and five of them, one after the
+//! other, leave 8. A reservation is never taken away for a later peer.
+
+use std::{collections::HashMap, time::Instant};
+
+use libp2p::{PeerId, swarm::ConnectionId};
+use warren_base::{
+    flat::FlatMap,
+    rate_limit::{Bucket, Rate},
+};
+
+use super::message::HopRequest;
+use crate::{
+    relay::{RelayLimits as Limits, limits},
+    scope::Prefix,
+    shares::{Origin, has_slot},
+};
+
+const PEER: Rate = Rate { burst: limits::RELAY_BURST_PER_PEER, interval: limits::RELAY_INTERVAL_PER_PEER };
+const OWNER: Rate = Rate { burst: limits::RELAY_BURST_PER_OWNER, interval: limits::RELAY_INTERVAL_PER_OWNER };
+
+/// The number of a circuit.
+pub(super) type CircuitId = u32;
+
+/// One end of a circuit: a peer, and the connection that the circuit uses.
+pub(super) type End = (PeerId, ConnectionId);
+
+/// Why a request is refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum QuotaRefusal {
+    /// No slot is free, or none for this network.
+    Full,
+    /// The target has no reservation here.
+    NoReservation,
+    /// The target is the source itself.
+    Itself,
+    /// The peer or its network sent too many requests lately.
+    RateLimited,
+    /// The relay is for members, and the peer has just ceased to be one, or the relay to be dialable.
+    NotServed,
+}
+
+/// The token buckets of a peer. It has two, so that a peer that dials much can still be dialled.
+#[derive(Default)]
+pub(super) struct PeerBuckets {
+    reserve: Option<Bucket>,
+    connect: Option<Bucket>,
+}
+
+#[derive(Debug)]
+pub(super) struct Quota {
+    limits: Limits,
+    reservations: HashMap<PeerId, Reservation>,
+    circuits: HashMap<CircuitId, Circuit>,
+    next: CircuitId,
+    /// The token bucket of each network's owner, see [`Quota::allows_request`].
+    buckets: FlatMap<Prefix, Bucket>,
+}
+
+#[derive(Debug)]
+struct Reservation {
+    origin: Origin,
+    /// The connection of the latest RESERVE request, which inbound circuits use. The peer may have another connection
+    /// for a moment that serves only one purpose, such as AutoNAT's.
+    connection: ConnectionId,
+    until: Instant,
+}
+
+#[derive(Debug)]
+struct Circuit {
+    source: End,
+    target: End,
+    /// The IP address of the source, which requested the circuit.
+    origin: Origin,
+}
+
+impl Quota {
+    pub(super) fn new(limits: Limits) -> Self {
+        Self {
+            limits,
+            reservations: HashMap::new(),
+            circuits: HashMap::new(),
+            next: 0,
+            buckets: FlatMap::default(),
+        }
+    }
+
+    pub(super) fn set_limits(&mut self, limits: Limits) {
+        self.limits = limits;
+    }
+
+    pub(super) fn reservations(&self) -> usize {
+        self.reservations.len()
+    }
+
+    pub(super) fn circuits(&self) -> usize {
+        self.circuits.len()
+    }
+
+    /// Whether a peer has a reservation or is an end of a circuit.
+    pub(super) fn has(&self, peer: &PeerId) -> bool {
+        self.reservations.contains_key(peer)
+            || self.circuits.values().any(|circuit| circuit.source.0 == *peer || circuit.target.0 == *peer)
+    }
+
+    /// Whether there is a circuit between two peers, in either direction.
+    pub(super) fn has_circuit(&self, one: PeerId, other: PeerId) -> bool {
+        let ends = self.circuits.values().map(|circuit| (circuit.source.0, circuit.target.0));
+        ends.into_iter().any(|ends| ends == (one, other) || ends == (other, one))
+    }
+
+    /// Takes a token for a request. One for a target without a reservation needs none: the members of a room keep dialling
+    /// those that have left, and this refusal costs no more than that of the rate limit.
+    pub(super) fn admit(
+        &mut self,
+        (peer, request): (&PeerId, &HopRequest),
+        buckets: &mut PeerBuckets,
+        origin: Origin,
+        now: Instant,
+    ) -> Result<(), QuotaRefusal> {
+        let (bucket, origin) = match request {
+            // Others in its network cannot make a peer lose its reservation.
+            HopRequest::Reserve if self.reservations.contains_key(peer) => (&mut buckets.reserve, None),
+            HopRequest::Reserve => (&mut buckets.reserve, origin),
+            HopRequest::Connect(target) if self.reservations.contains_key(target) => {
+                (&mut buckets.connect, origin)
+            }
+            HopRequest::Connect(_) => return Err(QuotaRefusal::NoReservation),
+        };
+        self.allows_request(bucket, origin, now).then_some(()).ok_or(QuotaRefusal::RateLimited)
+    }
+
+    /// Whether a request is within the rate limits of its peer and of the network's owner. `bucket` is the peer's.
+    fn allows_request(&mut self, bucket: &mut Option<Bucket>, origin: Origin, now: Instant) -> bool {
+        let Some(own) = PEER.take(*bucket, now) else { return false };
+        if let Some(ip) = origin
+            && !OWNER.admit_key(&mut self.buckets, limits::RELAY_OWNERS, Prefix::of_owner(ip), now)
+        {
+            return false;
+        }
+        *bucket = Some(own);
+        true
+    }
+
+    /// Makes a reservation, or renews the one that the peer has, which always succeeds. Call [`Self::expire`] before.
+    pub(super) fn reserve(
+        &mut self,
+        (peer, connection): End,
+        origin: Origin,
+        now: Instant,
+    ) -> Result<(), QuotaRefusal> {
+        let until = now + limits::RELAY_RESERVATION;
+        if let Some(reservation) = self.reservations.get_mut(&peer) {
+            reservation.connection = connection;
+            reservation.until = until;
+            return Ok(());
+        }
+        let taken = self.reservations.values().map(|reservation| reservation.origin);
+        if !has_slot(origin, self.limits.reservations, taken) {
+            return Err(QuotaRefusal::Full);
+        }
+        self.reservations.insert(peer, Reservation { origin, connection, until });
+        Ok(())
+    }
+
+    /// The connection that circuits to a peer use, if it has a reservation.
+    pub(super) fn connection_of(&self, peer: &PeerId) -> Option<ConnectionId> {
+        Some(self.reservations.get(peer)?.connection)
+    }
+
+    /// Makes a circuit from a peer at `origin` to a connection of `target`.
+    pub(super) fn connect(
+        &mut self,
+        source: End,
+        origin: Origin,
+        target: PeerId,
+        connection: Option<ConnectionId>,
+    ) -> Result<CircuitId, QuotaRefusal> {
+        if source.0 == target {
+            return Err(QuotaRefusal::Itself);
+        }
+        let Some(connection) = connection.filter(|_| self.reservations.contains_key(&target)) else {
+            return Err(QuotaRefusal::NoReservation);
+        };
+        let all = self.circuits.values();
+        let from_source = all.clone().filter(|circuit| circuit.source.0 == source.0).count();
+        let to_target =
+            all.clone().filter(|circuit| circuit.target.0 == target).map(|circuit| circuit.origin);
+        if from_source >= self.limits.circuits_per_peer
+            || !has_slot(origin, self.limits.circuits_per_peer, to_target)
+            || !has_slot(origin, self.limits.circuits, all.map(|circuit| circuit.origin))
+        {
+            return Err(QuotaRefusal::Full);
+        }
+        while self.circuits.contains_key(&self.next) {
+            self.next = self.next.wrapping_add(1);
+        }
+        let id = self.next;
+        self.next = self.next.wrapping_add(1);
+        self.circuits.insert(id, Circuit { source, target: (target, connection), origin });
+        Ok(id)
+    }
+
+    /// Where the source of a circuit is.
+    pub(super) fn origin(&self, id: CircuitId) -> Origin {
+        self.circuits.get(&id)?.origin
+    }
+
+    /// The ends of a circuit, the source first.
+    pub(super) fn ends(&self, id: CircuitId) -> Option<[End; 2]> {
+        self.circuits.get(&id).map(|circuit| [circuit.source, circuit.target])
+    }
+
+    /// Removes a circuit and returns its ends.
+    pub(super) fn close(&mut self, id: CircuitId) -> Option<[End; 2]> {
+        self.circuits.remove(&id).map(|circuit| [circuit.source, circuit.target])
+    }
+
+    /// The circuits that use a connection.
+    pub(super) fn circuits_over(&self, end: End) -> Vec<CircuitId> {
+        let uses_it = |circuit: &Circuit| circuit.source == end || circuit.target == end;
+        self.circuits.iter().filter(|(_, circuit)| uses_it(circuit)).map(|(id, _)| *id).collect()
+    }
+
+    /// Removes the reservation of a peer that has disconnected.
+    pub(super) fn remove_reservation(&mut self, peer: &PeerId) {
+        self.reservations.remove(peer);
+    }
+
+    /// Removes the reservations that were not renewed, and returns their peers.
+    pub(super) fn expire(&mut self, now: Instant) -> Vec<PeerId> {
+        let expired = self.reservations.iter().filter(|(_, reservation)| reservation.until <= now);
+        let expired: Vec<PeerId> = expired.map(|(peer, _)| *peer).collect();
+        expired.iter().for_each(|peer| self.remove_reservation(peer));
+        expired
+    }
+
+    /// When [`Self::expire`] has something to do.
+    pub(super) fn next_timeout(&self) -> Option<Instant> {
+        self.reservations.values().map(|reservation| reservation.until).min()
+    }
+}
+
+#[cfg(test)]
+mod tests;

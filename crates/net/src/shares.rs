@@ -1,0 +1,146 @@
+//! Shares: how networks share what is limited, such as slots, connections, streams or bytes. Pure.
+//!
+//! Peer IDs cost nothing and IP addresses cost something, so shares belong to networks, not to peers: to the likely
+//! range of one owner ([`Prefix::of_owner`]), and within it to one home ([`Prefix::of_host`]). There are no fixed
+//! portions, since thousands of honest homes may be behind one carrier's network. What is free is given to any; only
+//! when little is left does it matter how much a network has already.
+
+use std::net::IpAddr;
+
+use warren_base::flat::FlatMap;
+
+use crate::scope::Prefix;
+
+/// The IP address of a peer. `None`: it is exempt, as a peer in a network of this machine is.
+pub type Origin = Option<IpAddr>;
+
+/// Whether a peer at `origin` gets one more of `most` slots when the peers at `taken` have one each: only while more
+/// slots are free than its network has. So each network takes at most half of what the others left, and one IP address a
+/// third.
+pub(crate) fn has_slot(origin: Origin, most: usize, taken: impl Iterator<Item = Origin>) -> bool {
+    let mut all = 0;
+    let mut of_owner = 0;
+    let mut of_host = 0;
+    let prefixes = origin.map(|ip| (Prefix::of_owner(ip), Prefix::of_host(ip)));
+    for other in taken {
+        all += 1;
+        if let (Some((owner, host)), Some(ip)) = (prefixes, other) {
+            of_owner += usize::from(owner.contains(ip));
+            of_host += usize::from(host.contains(ip));
+        }
+    }
+    let free = most.saturating_sub(all);
+    of_owner < free && 2 * of_host < free
+}
+
+/// Which holder makes way for `newcomer` when nothing is free, where holders can be displaced. `taken`: the holders with
+/// their sizes, the oldest first.
+///
+/// It is the largest holder, and of equal ones the youngest, in the network that has most. `None`: no network would have
+/// more than the newcomer's has then, so the newcomer is refused.
+pub(crate) fn displaced<K>(
+    newcomer: (Origin, usize),
+    mut taken: impl Iterator<Item = (K, Origin, usize)> + Clone,
+) -> Option<K> {
+    let mut shares = Shares::default();
+    for (_, origin, size) in taken.clone() {
+        shares.add(origin, size);
+    }
+    taken.nth(shares.displaced(newcomer)?).map(|(holder, _, _)| holder)
+}
+
+/// The network that has most of what is limited, where the holders at `taken` have one each. `None`: all are exempt.
+pub fn greatest(taken: impl Iterator<Item = Origin>) -> Option<Prefix> {
+    let mut shares = Shares::default();
+    for origin in taken {
+        shares.add(origin, 1);
+    }
+    shares.greatest().map(|(network, _)| *network)
+}
+
+/// What each network has. It knows holders by their numbers, so that the binary has it once.
+#[derive(Default)]
+struct Shares {
+    networks: FlatMap<Prefix, Share>,
+    /// Those that were added, also exempt ones.
+    holders: usize,
+}
+
+#[derive(Default)]
+struct Share {
+    sum: usize,
+    /// The size and the number of the holder that would make way.
+    largest: (usize, usize),
+}
+
+impl Shares {
+    fn add(&mut self, origin: Origin, size: usize) {
+        if let Some(ip) = origin {
+            let share = self.networks.get_or_insert(Prefix::of_owner(ip), Share::default());
+            share.sum = share.sum.saturating_add(size);
+            share.largest = share.largest.max((size, self.holders));
+        }
+        self.holders += 1;
+    }
+
+    fn greatest(&self) -> Option<(&Prefix, &Share)> {
+        self.networks.iter().max_by_key(|(_, share)| share.sum)
+    }
+
+    /// The number of the holder that makes way for a newcomer.
+    fn displaced(&self, (origin, size): (Origin, usize)) -> Option<usize> {
+        let (_, most) = self.greatest()?;
+        let own = |ip| self.networks.get(&Prefix::of_owner(ip)).map_or(0, |share| share.sum);
+        origin.is_none_or(|ip| most.sum > own(ip).saturating_add(size)).then_some(most.largest.1)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::origin as ip;
+
+    #[test]
+    fn each_network_takes_at_most_half_of_what_others_left() {
+        let mut taken = Vec::new();
+        let mut take_all = |network: &str| {
+            let before = taken.len();
+            for host in (0..=255).cycle().take(10_000) {
+                let origin = ip(&format!("{network}.{host}"));
+                if has_slot(origin, 256, taken.iter().copied()) {
+                    taken.push(origin);
+                }
+            }
+            taken.len() - before
+        };
+        assert_eq!([take_all("198.51.100"), take_all("203.0.113"), take_all("192.0.2")], [128, 64, 32]);
+        assert!(has_slot(None, 256, taken.into_iter()), "who is exempt needs only a free slot");
+    }
+
+    #[test]
+    fn the_youngest_of_the_network_with_most_makes_way() {
+        let taken = [("198.51.100.1", 1), ("203.0.113.1", 1), ("203.0.113.2", 1), ("198.51.100.9", 1)];
+        let taken = taken.iter().enumerate().map(|(at, (from, size))| (at, ip(from), *size));
+        assert_eq!(displaced((ip("192.0.2.1"), 1), taken.clone().take(3)), Some(2));
+        assert_eq!(
+            displaced((ip("192.0.2.1"), 1), taken.clone().skip(2)),
+            None,
+            "nobody has more than it would"
+        );
+        assert_eq!(displaced((ip("203.0.113.9"), 1), taken), None, "its own network has as much");
+    }
+
+    #[test]
+    fn the_largest_holder_makes_way_and_exempt_ones_stay() {
+        let taken = [
+            (1, None, 900),
+            (2, ip("203.0.113.1"), 300),
+            (3, ip("203.0.113.7"), 90),
+            (4, ip("192.0.2.1"), 200),
+        ];
+        assert_eq!(displaced((None, 0), taken.into_iter()), Some(2));
+        assert_eq!(displaced((ip("192.0.2.3"), 100), taken.into_iter()), Some(2));
+        assert_eq!(displaced((ip("192.0.2.3"), 200), taken.into_iter()), None);
+        assert_eq!(displaced((None, 1), taken.into_iter().take(1)), None);
+    }
+}

@@ -1,0 +1,71 @@
+//! Name resolution for the transport of a node, whose connections are authenticated and may lead through relays.
+
+use std::{
+    pin::Pin,
+    task::{Context, Poll},
+};
+
+use futures::{FutureExt, TryFutureExt};
+use libp2p::{
+    Multiaddr, PeerId,
+    core::{
+        muxing::StreamMuxerBox,
+        transport::{DialOpts, ListenerId, TransportError, TransportEvent},
+    },
+};
+
+use super::{Error, Transport, attempt::has_name};
+use crate::{resolved::ResolvedNames, scope};
+
+/// Wraps the transport of the node `local`, and notes in `resolved` where its dials by name connect.
+pub(crate) fn for_node<T>(inner: T, resolved: ResolvedNames, local: PeerId) -> ForNode<T> {
+    ForNode { transport: Transport::system(inner, resolved), local }
+}
+
+/// A [`Transport`] that goes on to a name's next address if one leads to the wrong peer, or to the node itself.
+pub(crate) struct ForNode<T> {
+    pub(super) transport: Transport<T>,
+    pub(super) local: PeerId,
+}
+
+impl<T> libp2p::Transport for ForNode<T>
+where
+    T: libp2p::Transport<Output = (PeerId, StreamMuxerBox)> + Send + Unpin + 'static,
+    T::Dial: Send,
+    T::Error: Send,
+{
+    type Output = T::Output;
+    type Error = Error<T::Error>;
+    type ListenerUpgrade = <Transport<T> as libp2p::Transport>::ListenerUpgrade;
+    type Dial = <Transport<T> as libp2p::Transport>::Dial;
+
+    fn listen_on(&mut self, id: ListenerId, addr: Multiaddr) -> Result<(), TransportError<Self::Error>> {
+        self.transport.listen_on(id, addr)
+    }
+
+    fn remove_listener(&mut self, id: ListenerId) -> bool {
+        self.transport.remove_listener(id)
+    }
+
+    fn dial(&mut self, addr: Multiaddr, opts: DialOpts) -> Result<Self::Dial, TransportError<Self::Error>> {
+        // A circuit needs no lookup while its relay is connected. Otherwise the relay client dials the relay by its name.
+        if scope::is_circuit(&addr) || !has_name(&addr) {
+            return match self.transport.with_inner(|inner| inner.dial(addr, opts)) {
+                Ok(dial) => Ok(dial.map_err(Error::Transport).boxed()),
+                Err(error) => Err(error.map(Error::Transport)),
+            };
+        }
+        let local = self.local;
+        let is_wanted = move |target: &Multiaddr, (peer, _): &T::Output| {
+            *peer != local && scope::peer_of(target).is_none_or(|wanted| wanted == *peer)
+        };
+        Ok(self.transport.dial_name(addr, opts, is_wanted))
+    }
+
+    fn poll(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<TransportEvent<Self::ListenerUpgrade, Self::Error>> {
+        Pin::new(&mut self.transport).poll(cx)
+    }
+}

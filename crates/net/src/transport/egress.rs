@@ -1,0 +1,313 @@
+//! How IPv4 packets leave this machine where the kernel's choice does not work: by another uplink, or through a NAT64.
+//!
+//! Sockets ask here, and everything above them sees plain IPv4. [`crate::nat::uplinks`] keeps the table. Each node
+//! passes its own [`UplinkTable`] to its sockets. A machine with one uplink pays the load of a flag for a packet.
+
+use std::{
+    io::{self, IoSlice},
+    net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket},
+    num::NonZeroU32,
+    sync::{
+        Arc, LazyLock, MutexGuard,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    task::{Context, Waker},
+    time::Instant,
+};
+
+use rustix::io::Errno;
+use socket2::{MsgHdr, SockRef};
+use warren_base::{mutex::Mutex, task::wake};
+
+use super::{limits, nat64};
+use crate::{features, scope};
+
+/// Builds without STUN leave all to the kernel.
+pub const IS_BUILT: bool = features::STUN;
+
+/// An interface with a default route, and this machine's address there.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Exit {
+    pub(crate) interface: NonZeroU32,
+    pub(crate) ip: Ipv4Addr,
+}
+
+/// Where a packet leaves this machine.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Egress {
+    #[default]
+    Kernel,
+    Uplink(Exit),
+    Nat64(nat64::Prefix),
+}
+
+#[derive(Default)]
+pub(crate) struct Table {
+    /// For packets that have no source address yet.
+    pub(crate) default: Egress,
+    /// The address of the uplink that they take.
+    pub(crate) active: Option<IpAddr>,
+    /// All uplinks, if there are several.
+    pub(crate) exits: Vec<Exit>,
+    /// Destinations with routes of their own.
+    pub(crate) routed: Vec<scope::Prefix>,
+}
+
+impl Table {
+    fn lookup(&self, to: IpAddr, source: Option<IpAddr>) -> Egress {
+        match source {
+            _ if !self.is_internet(to) => Egress::Kernel,
+            Some(ip) => self
+                .exits
+                .iter()
+                .find(|exit| exit.ip == ip)
+                .map_or(Egress::Kernel, |exit| Egress::Uplink(*exit)),
+            None => self.default,
+        }
+    }
+
+    /// A private address means another machine behind each uplink, and none behind a NAT64.
+    fn is_internet(&self, ip: IpAddr) -> bool {
+        ip.is_ipv4() && scope::is_public(ip) && !self.routed.iter().any(|network| network.contains(ip))
+    }
+}
+
+/// Notices that packets go out and none comes back. It needs no timer, since QUIC repeats what is not acknowledged.
+#[derive(Default)]
+struct Silence {
+    /// The first and the latest of the packets without an answer.
+    sent: Option<(Instant, Instant)>,
+}
+
+impl Silence {
+    /// Returns whether it has lasted too long. A packet that is not repeated was an acknowledgement, and does not count.
+    fn on_sent(&mut self, now: Instant) -> bool {
+        let repeated = self.sent.filter(|(_, latest)| now - *latest < limits::UPLINK_REPEAT);
+        let first = repeated.map_or(now, |(first, _)| first);
+        self.sent = Some((first, now));
+        now - first >= limits::UPLINK_SILENCE
+    }
+}
+
+#[derive(Default)]
+struct EgressState {
+    table: Table,
+    silence: Silence,
+    is_suspect: bool,
+    has_received: bool,
+    waker: Option<Waker>,
+}
+
+#[derive(Default)]
+struct Shared {
+    /// Whether the table has anything to say.
+    is_used: AtomicBool,
+    state: Mutex<EgressState>,
+}
+
+/// The [`Table`] of one node, and the signs of life of its uplink. A clone is the same table. Nodes that shared one would
+/// overwrite each other's choice, and take each other's signs of a dead uplink.
+#[derive(Clone)]
+pub struct UplinkTable(Arc<Shared>);
+
+/// The one table of all parts that a program makes without a node. Their released constructors take no table, and the sockets
+/// among them have to follow the program's `Uplinks`.
+impl Default for UplinkTable {
+    fn default() -> Self {
+        static STANDALONE: LazyLock<UplinkTable> = LazyLock::new(UplinkTable::separate);
+        STANDALONE.clone()
+    }
+}
+
+impl UplinkTable {
+    /// A table for one node.
+    pub(crate) fn separate() -> Self {
+        UplinkTable(Arc::default())
+    }
+
+    fn used(&self) -> Option<MutexGuard<'_, EgressState>> {
+        (IS_BUILT && self.0.is_used.load(Relaxed)).then(|| self.0.state.lock())
+    }
+
+    pub(crate) fn set(&self, table: Table) {
+        self.0.is_used.store(table.default != Egress::Kernel || !table.exits.is_empty(), Relaxed);
+        self.0.state.lock().table = table;
+    }
+
+    /// The egress of a packet. `source`: the address at which the packet arrived that this one answers.
+    pub(crate) fn lookup(&self, to: IpAddr, source: Option<IpAddr>) -> Egress {
+        self.used().map_or(Egress::Kernel, |shared| shared.table.lookup(to, source))
+    }
+
+    /// [`Table::exits`], if they are not the `known` ones.
+    pub(super) fn exits_unless(&self, known: &[Exit]) -> Option<Vec<Exit>> {
+        let shared = self.used();
+        let exits = shared.as_ref().map_or(&[][..], |shared| &shared.table.exits);
+        (exits != known).then(|| exits.to_vec())
+    }
+
+    /// The IPv4 peer behind an address of the NAT64.
+    pub(super) fn original(&self, from: SocketAddr) -> Option<SocketAddr> {
+        let (Egress::Nat64(prefix), IpAddr::V6(ip)) = (self.used()?.table.default, from.ip()) else {
+            return None;
+        };
+        let ip = prefix.extract(ip)?.into();
+        scope::is_public(ip).then_some(SocketAddr::new(ip, from.port()))
+    }
+
+    pub(super) fn on_sent(&self, to: IpAddr) {
+        if let Some(mut shared) = self.used()
+            && shared.table.is_internet(to)
+            && shared.silence.on_sent(Instant::now())
+        {
+            shared.is_suspect = true;
+            wake(&mut shared.waker);
+        }
+    }
+
+    /// `at`: the address of this machine at which the packet arrived.
+    pub(super) fn on_received(&self, from: IpAddr, at: Option<IpAddr>) {
+        if let Some(mut shared) = self.used()
+            && shared.table.is_internet(from)
+            && at == shared.table.active
+        {
+            shared.silence.sent = None;
+            shared.has_received = true;
+        }
+    }
+
+    /// Whether a datagram from the Internet has arrived by the active uplink since the last call.
+    pub(crate) fn take_received(&self) -> bool {
+        std::mem::take(&mut self.0.state.lock().has_received)
+    }
+
+    /// Whether the default egress has been silent since the last call. The task is woken when it is.
+    pub(crate) fn take_suspicion(&self, cx: &Context<'_>) -> bool {
+        self.used().is_some_and(|mut shared| {
+            shared.waker = Some(cx.waker().clone());
+            std::mem::take(&mut shared.is_suspect)
+        })
+    }
+}
+
+impl Exit {
+    /// Sends datagrams of `size` bytes by this uplink. quinn-udp can name the source address, but not the interface.
+    pub(super) fn send(
+        self,
+        socket: &UdpSocket,
+        bytes: &[u8],
+        size: usize,
+        to: SocketAddr,
+    ) -> io::Result<()> {
+        let mut control = self.control();
+        let are_several = bytes.len() > size;
+        if are_several {
+            // `SOL_UDP`, `UDP_SEGMENT` (udp(7)).
+            add_control(&mut control, [17, 103], &(size as u16).to_ne_bytes());
+        }
+        let addr = to.into();
+        let buffers = [IoSlice::new(bytes)];
+        let message = MsgHdr::new().with_addr(&addr).with_buffers(&buffers).with_control(&control);
+        match SockRef::from(socket).sendmsg(&message, 0) {
+            // The interface has no GSO.
+            Err(error)
+                if are_several && matches!(Errno::from_io_error(&error), Some(Errno::IO | Errno::INVAL)) =>
+            {
+                bytes.chunks(size).try_for_each(|one| self.send(socket, one, size, to))
+            }
+            sent => sent.map(drop),
+        }
+    }
+
+    /// The control message that chooses this uplink.
+    fn control(self) -> Vec<u8> {
+        let mut control = Vec::new();
+        // `IPPROTO_IP`, `IP_PKTINFO` (ip(7)).
+        add_control(
+            &mut control,
+            [0, 8],
+            [self.interface.get().to_ne_bytes(), self.ip.octets(), [0; 4]].as_flattened(),
+        );
+        control
+    }
+}
+
+/// Sends a datagram of no protocol that ends after `hops`. The TTL is that of this one datagram, not the socket's.
+pub(crate) fn send_opener(
+    socket: &UdpSocket,
+    exit: Option<Exit>,
+    to: SocketAddr,
+    hops: u8,
+) -> io::Result<()> {
+    let mut control = exit.map(Exit::control).unwrap_or_default();
+    // `IPPROTO_IP`, `IP_TTL` (ip(7)); `IPPROTO_IPV6`, `IPV6_HOPLIMIT` (ipv6(7)).
+    add_control(&mut control, if to.is_ipv4() { [0, 2] } else { [41, 52] }, &u32::from(hops).to_ne_bytes());
+    let addr = to.into();
+    let buffers = [IoSlice::new(&[0])];
+    let message = MsgHdr::new().with_addr(&addr).with_buffers(&buffers).with_control(&control);
+    SockRef::from(socket).sendmsg(&message, 0).map(drop)
+}
+
+/// Appends a `struct cmsghdr` and its data (cmsg(3)).
+pub fn add_control(control: &mut Vec<u8>, level_and_type: [u32; 2], data: &[u8]) {
+    control.extend_from_slice(&(size_of::<usize>() + 8 + data.len()).to_ne_bytes());
+    control.extend_from_slice(level_and_type.map(u32::to_ne_bytes).as_flattened());
+    control.extend_from_slice(data);
+    control.resize(control.len().next_multiple_of(size_of::<usize>()), 0);
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn only_packets_to_the_internet_are_steered_and_answers_keep_their_uplink() {
+        let ip = |text: &str| text.parse::<IpAddr>().expect("an address");
+        let lte = Exit { interface: NonZeroU32::MIN, ip: [10, 0, 2, 2].into() };
+        let routed = vec![scope::Prefix::of(ip("11.1.0.0"), 16)];
+        let mut table = Table { default: Egress::Uplink(lte), active: None, exits: vec![lte], routed };
+        assert!(table.lookup(ip("11.0.0.1"), None) == Egress::Uplink(lte));
+        assert!(table.lookup(ip("11.0.0.1"), Some(ip("10.0.1.2"))) == Egress::Kernel);
+        for to in ["11.1.0.1", "192.168.7.1", "127.0.0.1", "2001:db8::1"] {
+            assert!(table.lookup(ip(to), None) == Egress::Kernel, "{to}");
+        }
+        table.default = Egress::Kernel;
+        assert!(table.lookup(ip("11.0.0.1"), Some(ip("10.0.2.2"))) == Egress::Uplink(lte));
+    }
+
+    #[test]
+    #[cfg(feature = "stun")]
+    fn the_choice_of_a_node_steers_its_own_sockets_only() {
+        let lte = Egress::Uplink(Exit { interface: NonZeroU32::MIN, ip: [10, 0, 2, 2].into() });
+        let chosen = |uplinks: &UplinkTable| uplinks.lookup([11, 0, 0, 1].into(), None);
+        let (own, neighbour) = (UplinkTable::separate(), UplinkTable::separate());
+        let of_socket = own.clone();
+        own.set(Table { default: lte, ..Table::default() });
+        assert!(chosen(&of_socket) == lte && chosen(&neighbour) == Egress::Kernel);
+        of_socket.on_received([11, 0, 0, 1].into(), None);
+        assert!(!neighbour.take_received() && own.take_received());
+    }
+
+    #[test]
+    fn datagrams_leave_one_by_one_from_the_address_of_the_exit() -> io::Result<()> {
+        let (sender, receiver) = (UdpSocket::bind("127.0.0.1:0")?, UdpSocket::bind("127.0.0.1:0")?);
+        receiver.set_read_timeout(Some(Duration::from_secs(10)))?;
+        let loopback = Exit { interface: NonZeroU32::MIN, ip: [127, 0, 0, 7].into() };
+        loopback.send(&sender, &[1; 250], 100, receiver.local_addr()?)?;
+        for expected in [100, 100, 50] {
+            let (len, from) = receiver.recv_from(&mut [0; 300])?;
+            assert_eq!((len, from.ip()), (expected, loopback.ip.into()));
+        }
+        Ok(())
+    }
+
+    #[test]
+    fn repetitions_are_suspect_and_a_keep_alive_after_an_acknowledgement_is_not() {
+        let (mut silence, start) = (Silence { sent: None }, Instant::now());
+        let verdicts =
+            [0, 13_000, 13_300, 14_500].map(|ms| silence.on_sent(start + Duration::from_millis(ms)));
+        assert_eq!(verdicts, [false, false, false, true]);
+    }
+}

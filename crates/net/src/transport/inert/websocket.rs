@@ -1,0 +1,19 @@
+//! Replaces WebSocket in a build without it.
+
+use super::{
+    stack::{Making, Stack},
+    tcp,
+};
+
+pub(super) fn add(stack: &mut Stack, tcp: tcp::Transport) {
+    stack.add(tcp, Making::stream);
+}
+
+pub fn for_mqtt(
+    _: super::Unsecured,
+    _: &[u8],
+    _: Option<&[String]>,
+    _: &mut std::task::Context<'_>,
+) -> std::io::Result<super::Unsecured> {
+    Err(std::io::Error::new(std::io::ErrorKind::InvalidData, "this warren was built without WebSocket"))
+}

@@ -1,0 +1,92 @@
+//! Replaces QUIC in a build without it.
+
+use std::{sync::Arc, task::Context, time::SystemTime};
+
+use futures::future::{BoxFuture, ready};
+use libp2p::{Multiaddr, identity::Keypair};
+
+use super::{BuildError, Side, TransportSet, stack::Stack};
+
+#[derive(Clone)]
+pub enum Datagrams {}
+
+impl Datagrams {
+    pub(crate) fn strains(&self) -> super::gauge::Strains {
+        match *self {}
+    }
+
+    pub(crate) fn carriers(&self) -> Arc<Carriers> {
+        match *self {}
+    }
+}
+
+pub enum Carriers {}
+
+pub enum Carrier {}
+
+pub struct Route<'a> {
+    pub is_full: bool,
+    never: &'a Carrier,
+}
+
+impl Carrier {
+    pub(crate) fn new(carriers: &Arc<Carriers>, _: libp2p::PeerId, _: u32) -> Self {
+        match **carriers {}
+    }
+
+    pub(crate) fn receive(&self, _: &Context<'_>) -> Option<Vec<u8>> {
+        match *self {}
+    }
+
+    pub(crate) fn route(&mut self, _: u32, _: &Context<'_>) -> Option<Route<'_>> {
+        Some(Route { is_full: true, never: self })
+    }
+}
+
+impl Route<'_> {
+    pub(crate) fn send(&mut self, _: &[u8], _: &Context<'_>) -> bool {
+        match *self.never {}
+    }
+}
+
+#[derive(Default)]
+pub struct Chain;
+
+pub enum ServerConfig {}
+
+impl Chain {
+    pub(crate) fn read(_: &str) -> Option<Self> {
+        None
+    }
+
+    pub(crate) fn with_key(self, _: &str) -> Option<Arc<ServerConfig>> {
+        None
+    }
+}
+
+pub enum WebTransport {}
+
+impl WebTransport {
+    pub fn suffix(&self, _: SystemTime) -> Result<Multiaddr, &'static str> {
+        match *self {}
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum Error {}
+
+pub(super) fn add(
+    _: &mut Stack,
+    _: &Keypair,
+    _: TransportSet,
+) -> Result<(BoxFuture<'static, ()>, Option<Side>), BuildError> {
+    Ok((Box::pin(ready(())), None))
+}
+
+pub(super) fn prefer<T>(transport: T) -> T {
+    transport
+}
+
+pub(crate) fn refused_peer<'a>(_: &'a (dyn std::error::Error + 'static)) -> Option<&'a str> {
+    None
+}

@@ -1,0 +1,255 @@
+//! The common part of the transports' listeners: the addresses that they report to the swarm, and the order of polling.
+
+use std::{
+    collections::VecDeque,
+    io,
+    net::{IpAddr, SocketAddr},
+    task::{Context, Poll, Waker},
+};
+
+use libp2p::{
+    Multiaddr,
+    core::transport::{ListenerId, TransportEvent},
+};
+use warren_base::{flat::FlatSet, logs, task::wake};
+
+use super::{
+    interfaces::{AddressChange, Interfaces},
+    netlink::Assignment,
+};
+
+/// A listening socket of some transport. It listens until it is dropped.
+pub(crate) trait Listen {
+    /// The future that becomes a connection.
+    type Upgrade;
+    type Error;
+
+    /// What the socket is bound to; may be a wildcard.
+    fn bound(&self) -> SocketAddr;
+
+    /// An inbound connection, or why none can be accepted for now.
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Result<Incoming<Self::Upgrade>, Self::Error>>;
+
+    /// The transport's multiaddress for a socket address.
+    fn multiaddr(addr: SocketAddr) -> Multiaddr;
+
+    /// The transport's error for interfaces that can no longer be watched.
+    fn watch_error(source: io::Error) -> Self::Error;
+}
+
+/// An inbound connection.
+pub(crate) struct Incoming<U> {
+    pub(crate) upgrade: U,
+    /// The address of this node that was dialled.
+    pub(crate) local: SocketAddr,
+    pub(crate) remote: SocketAddr,
+}
+
+/// A listener's event for the swarm.
+pub(crate) type Event<L> = TransportEvent<<L as Listen>::Upgrade, <L as Listen>::Error>;
+
+/// All listeners of a transport.
+pub(crate) struct Listeners<L: Listen> {
+    listening: Vec<Listening<L>>,
+    /// Watched while there is a listener on an address that may change.
+    interfaces: Interfaces,
+    /// Events to return before anything is polled. As long as the list of the machine's addresses.
+    pub(super) events: VecDeque<Event<L>>,
+    /// The listener to poll first, so that a busy one does not starve the others.
+    first: usize,
+    /// The task that found nothing to do. It is woken when a listener is added or removed.
+    waker: Option<Waker>,
+}
+
+impl<L: Listen> Default for Listeners<L> {
+    fn default() -> Self {
+        Listeners {
+            listening: Vec::new(),
+            interfaces: Interfaces::default(),
+            events: VecDeque::new(),
+            first: 0,
+            waker: None,
+        }
+    }
+}
+
+impl<L: Listen> Listeners<L> {
+    /// Adds a listener. One on a wildcard address is announced with all addresses that the machine has and gets. The
+    /// address of any other one expires when the machine loses it; then it is of no use, and its owner removes it.
+    pub(crate) fn add(&mut self, id: ListenerId, listener: L) -> io::Result<()> {
+        let mut new = Listening { id, listener, announced: FlatSet::default() };
+        if new.is_wildcard() {
+            self.interfaces.watch()?;
+            self.events.extend(self.interfaces.up().filter_map(|ip| new.announce(ip)));
+        } else {
+            // If the kernel reports no changes, the loss of the address goes unnoticed.
+            if new.can_change()
+                && let Err(e) = self.interfaces.watch()
+            {
+                logs::debug!("cannot watch the address of a listener: {e}");
+            }
+            self.events.extend(new.announce(new.listener.bound().ip()));
+        }
+        self.listening.push(new);
+        wake(&mut self.waker);
+        Ok(())
+    }
+
+    /// Removes a listener and returns it. Its addresses expire, and [`TransportEvent::ListenerClosed`] comes last.
+    pub(crate) fn remove(&mut self, id: ListenerId) -> Option<L> {
+        let index = self.listening.iter().position(|ours| ours.id == id)?;
+        let mut old = self.listening.remove(index);
+        self.events.extend(old.expire_all());
+        self.events.push_back(TransportEvent::ListenerClosed { listener_id: id, reason: Ok(()) });
+        if !self.listening.iter().any(Listening::can_change) {
+            self.interfaces.unwatch();
+        }
+        wake(&mut self.waker);
+        Some(old.listener)
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &L> {
+        self.listening.iter().map(|ours| &ours.listener)
+    }
+
+    /// The listener whose port a connection to `remote` can come from.
+    pub(crate) fn matching(&self, remote: IpAddr) -> Option<&L> {
+        self.iter().find(|listener| can_reach(listener.bound().ip(), remote))
+    }
+
+    /// The next event. While the interfaces are watched, `changed` is called for each new or lost address.
+    pub(crate) fn poll(
+        &mut self,
+        cx: &mut Context<'_>,
+        mut changed: impl FnMut(&Self, IpAddr),
+    ) -> Poll<Event<L>> {
+        loop {
+            if let Some(event) = self.events.pop_front() {
+                return Poll::Ready(event);
+            }
+            let Poll::Ready(change) = self.interfaces.poll(cx) else { break };
+            if let Some(ip) = self.on_change(change) {
+                changed(self, ip);
+            }
+        }
+        let polled = self.poll_listening(cx);
+        if polled.is_pending() {
+            self.waker = Some(cx.waker().clone());
+        }
+        polled
+    }
+
+    /// Reports a change to the swarm. Returns the address that changed, if one did.
+    pub(super) fn on_change(&mut self, change: AddressChange) -> Option<IpAddr> {
+        let wildcards = self.listening.iter_mut().filter(|ours| ours.is_wildcard());
+        match change {
+            AddressChange::Up(ip) => {
+                self.events.extend(wildcards.filter_map(|ours| ours.announce(ip)));
+                Some(ip)
+            }
+            AddressChange::Down(ip) => {
+                self.events.extend(wildcards.filter_map(|ours| ours.expire(ip)));
+                Some(ip)
+            }
+            AddressChange::Removed(lost) => {
+                let here = self.listening.iter_mut().filter(|ours| ours.is_at(lost));
+                self.events.extend(here.filter_map(|ours| ours.expire(lost.ip)));
+                None
+            }
+            AddressChange::Lost(error) => {
+                for ours in wildcards {
+                    // Without a watcher, we would not notice that one of these is gone.
+                    self.events.extend(ours.expire_all());
+                    self.events.push_back(TransportEvent::ListenerError {
+                        listener_id: ours.id,
+                        error: L::watch_error(io::Error::new(error.kind(), error.to_string())),
+                    });
+                }
+                None
+            }
+        }
+    }
+
+    fn poll_listening(&mut self, cx: &mut Context<'_>) -> Poll<Event<L>> {
+        let count = self.listening.len();
+        for index in (0..count).map(|step| (self.first + step) % count) {
+            if let Poll::Ready(event) = self.listening[index].poll(cx) {
+                self.first = index + 1;
+                return Poll::Ready(event);
+            }
+        }
+        Poll::Pending
+    }
+}
+
+/// Whether a connection to `remote` can come from a socket bound to `local`.
+pub(crate) fn can_reach(local: IpAddr, remote: IpAddr) -> bool {
+    local.is_ipv4() == remote.is_ipv4()
+        && (local.is_unspecified() || local.is_loopback() == remote.is_loopback())
+}
+
+/// A listener and what was reported of it to the swarm.
+struct Listening<L> {
+    id: ListenerId,
+    listener: L,
+    /// Addresses announced and not expired: those of the machine for a wildcard, else the bound one.
+    announced: FlatSet<IpAddr>,
+}
+
+impl<L: Listen> Listening<L> {
+    fn is_wildcard(&self) -> bool {
+        self.listener.bound().ip().is_unspecified()
+    }
+
+    /// Whether the machine may lose the address, or get others that belong to this listener.
+    fn can_change(&self) -> bool {
+        !self.listener.bound().ip().is_loopback()
+    }
+
+    /// Whether it listens at this address alone.
+    fn is_at(&self, lost: Assignment) -> bool {
+        let bound = self.listener.bound();
+        let is_here = !matches!(bound, SocketAddr::V6(v6) if ![0, lost.index].contains(&v6.scope_id()));
+        bound.ip() == lost.ip && is_here
+    }
+
+    /// Announces an address, if it belongs to this listener and is new.
+    fn announce(&mut self, ip: IpAddr) -> Option<Event<L>> {
+        let bound = self.listener.bound().ip();
+        let ours = ip.is_ipv4() == bound.is_ipv4() && (bound.is_unspecified() || ip == bound);
+        (ours && self.announced.insert(ip))
+            .then(|| TransportEvent::NewAddress { listener_id: self.id, listen_addr: self.at(ip) })
+    }
+
+    /// Withdraws an announcement.
+    fn expire(&mut self, ip: IpAddr) -> Option<Event<L>> {
+        self.announced
+            .remove(&ip)
+            .then(|| TransportEvent::AddressExpired { listener_id: self.id, listen_addr: self.at(ip) })
+    }
+
+    /// Withdraws all announcements.
+    fn expire_all(&mut self) -> Vec<Event<L>> {
+        let ips: Vec<_> = self.announced.iter().copied().collect();
+        ips.into_iter().filter_map(|ip| self.expire(ip)).collect()
+    }
+
+    /// The bound address with another IP; port and zone stay.
+    fn at(&self, ip: IpAddr) -> Multiaddr {
+        let mut addr = self.listener.bound();
+        addr.set_ip(ip);
+        L::multiaddr(addr)
+    }
+
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Event<L>> {
+        self.listener.poll(cx).map(|polled| match polled {
+            Ok(Incoming { upgrade, local, remote }) => TransportEvent::Incoming {
+                listener_id: self.id,
+                upgrade,
+                local_addr: L::multiaddr(local),
+                send_back_addr: L::multiaddr(remote),
+            },
+            Err(error) => TransportEvent::ListenerError { listener_id: self.id, error },
+        })
+    }
+}

@@ -1,0 +1,113 @@
+//! The IPv6 addresses at which a NAT64 offers IPv4 hosts (RFC 6052), and the two sources of their prefix. Pure.
+
+use std::{
+    fmt,
+    net::{Ipv4Addr, Ipv6Addr},
+    time::Duration,
+};
+
+/// A name that has only the addresses 192.0.0.170 and 192.0.0.171, so that a DNS64 makes up others (RFC 7050).
+pub(crate) const WELL_KNOWN_NAME: &str = "ipv4only.arpa.";
+
+/// The lengths that a prefix can have, in bytes, in the order of their codes in RFC 8781, section 4.
+const LENGTHS: [u8; 6] = [12, 8, 7, 6, 5, 4];
+
+/// The type of the option PREF64.
+const PREF64: u8 = 38;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct Prefix {
+    /// Zero behind `len`.
+    bytes: [u8; 16],
+    len: u8,
+}
+
+impl Prefix {
+    /// The prefix of an address of [`WELL_KNOWN_NAME`].
+    pub(crate) fn of_well_known(ip: Ipv6Addr) -> Option<Self> {
+        let fits =
+            |prefix: &Self| matches!(prefix.extract(ip).map(|ip| ip.octets()), Some([192, 0, 0, 170 | 171]));
+        LENGTHS.iter().filter_map(|len| Self::new(&ip.octets(), *len)).find(fits)
+    }
+
+    /// The prefix in an option of a router advertisement, and its lifetime (RFC 8781).
+    pub fn of_option(option: &[u8]) -> Option<(Self, Duration)> {
+        let [PREF64, 2, high, low, prefix @ ..] = option else { return None };
+        let prefix = Self::new(prefix, *LENGTHS.get(usize::from(low & 7))?)?;
+        Some((prefix, Duration::from_secs(u16::from_be_bytes([*high, low & !7]).into())))
+    }
+
+    pub fn embed(self, ip: Ipv4Addr) -> Ipv6Addr {
+        let mut bytes = self.bytes;
+        for (n, byte) in ip.octets().into_iter().enumerate() {
+            bytes[self.place(n)] = byte;
+        }
+        bytes.into()
+    }
+
+    /// `None`: the address is not one of this NAT64.
+    pub fn extract(self, ip: Ipv6Addr) -> Option<Ipv4Addr> {
+        let embedded = Ipv4Addr::from([0, 1, 2, 3].map(|n| ip.octets()[self.place(n)]));
+        (self.embed(embedded) == ip).then_some(embedded)
+    }
+
+    /// `None`: loopback, mapped, link-local and multicast addresses lead to no translator.
+    fn new(from: &[u8], len: u8) -> Option<Self> {
+        let mut bytes = [0; 16];
+        bytes.get_mut(..len.into())?.copy_from_slice(from.get(..len.into())?);
+        (!matches!(bytes, [0, 0, ..] | [0xfe | 0xff, ..])).then_some(Prefix { bytes, len })
+    }
+
+    /// Where the `n`th byte of an IPv4 address goes. Byte 8 is reserved (RFC 6052, section 2.2).
+    fn place(self, n: usize) -> usize {
+        let place = usize::from(self.len) + n;
+        place + usize::from(self.len <= 8 && place >= 8)
+    }
+}
+
+impl fmt::Display for Prefix {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", Ipv6Addr::from(self.bytes), 8 * self.len)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn ip(text: &str) -> Ipv6Addr {
+        text.parse().expect("an address")
+    }
+
+    /// RFC 6052, section 2.4.
+    #[test]
+    fn prefixes_of_all_lengths_embed_and_are_discovered() {
+        let examples = [
+            "2001:db8:122:344::192.0.2.33",
+            "2001:db8:122:344:c0:2:2100::",
+            "2001:db8:122:3c0:0:221::",
+            "2001:db8:122:c000:2:2100::",
+            "2001:db8:1c0:2:21::",
+            "2001:db8:c000:221::",
+        ];
+        for (code, example) in (0..).zip(examples.map(ip)) {
+            let option = [&[PREF64, 2, 2, 0x58 | code], &example.octets()[..12]].concat();
+            let (prefix, lifetime) = Prefix::of_option(&option).expect("a prefix");
+            assert_eq!(lifetime.as_secs(), 600);
+            assert_eq!(prefix.extract(example), Some([192, 0, 2, 33].into()));
+            assert_eq!(prefix.extract(ip("2001:db9::1")), None);
+            assert!(Prefix::of_well_known(prefix.embed([192, 0, 0, 171].into())) == Some(prefix));
+        }
+    }
+
+    #[test]
+    fn other_answers_and_options_are_no_prefix() {
+        for answer in ["2001:db8::1", "::ffff:192.0.0.170", "ff02::192.0.0.170"] {
+            assert!(Prefix::of_well_known(ip(answer)).is_none(), "{answer}");
+        }
+        for head in [[25, 2, 1, 0], [PREF64, 3, 1, 0], [PREF64, 2, 1, 6]] {
+            assert!(Prefix::of_option(&[&head[..], &[0x20; 12]].concat()).is_none());
+        }
+        assert!(Prefix::of_option(&[PREF64, 2, 1, 0, 0x20]).is_none());
+    }
+}

@@ -1,0 +1,87 @@
+//! Makes a connection's first large message wait while the memory is exhausted.
+//!
+//! libp2p's Noise grows its buffer to twice the largest message, and never shrinks it. warren's own messages are small.
+
+use std::{
+    task::{Context, Poll, ready},
+    time::Instant,
+};
+
+use futures::FutureExt;
+use warren_base::{
+    delay::Delay,
+    memory::{self, Usage, limits::RETRY},
+};
+
+use crate::transport::limits::NOISE_LARGE_BYTES;
+
+/// Follows the lengths in front of the received messages.
+#[derive(Default)]
+pub(super) struct Growth {
+    /// The first byte of a length.
+    high: Option<u8>,
+    /// Of the present message: its length, and the bytes that have not arrived.
+    length: usize,
+    missing: usize,
+    /// A large message has arrived, so the buffer has grown.
+    is_over: bool,
+    pause: Option<Delay>,
+}
+
+impl Growth {
+    /// Ready when the connection may be read.
+    pub(super) fn poll_allowed(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        let is_exhausted = |usage: Option<Usage>| usage.is_some_and(|usage| usage.is_exhausted());
+        // Many connections can grow between two regular measurements.
+        while self.is_growing()
+            && (is_exhausted(memory::usage(Instant::now())) || is_exhausted(memory::measure()))
+        {
+            ready!(self.pause.get_or_insert_with(|| Delay::new(RETRY)).poll_unpin(cx));
+            self.pause = None;
+        }
+        Poll::Ready(())
+    }
+
+    pub(super) fn on_read(&mut self, mut bytes: &[u8]) {
+        while memory::IS_BUILT
+            && !self.is_over
+            && let [first, ..] = *bytes
+        {
+            let count = self.missing.clamp(1, bytes.len());
+            bytes = &bytes[count..];
+            if self.missing > 0 {
+                self.missing -= count;
+                self.is_over = self.missing == 0 && self.is_growing();
+            } else if let Some(high) = self.high.take() {
+                self.length = u16::from_be_bytes([high, first]).into();
+                self.missing = self.length;
+            } else {
+                self.high = Some(first);
+            }
+        }
+    }
+
+    fn is_growing(&self) -> bool {
+        !self.is_over && self.length > NOISE_LARGE_BYTES
+    }
+}
+
+#[cfg(feature = "bulk")]
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_first_large_message_waits_however_the_bytes_are_split() {
+        let message = |length: u16| [&length.to_be_bytes()[..], &vec![0xff; length.into()]].concat();
+        let bytes = [100, 0, 17_000, 60_000, 65_535].map(message).concat();
+        for size in [1, 3, 8192] {
+            let (mut growth, mut read) = (Growth::default(), 0);
+            for chunk in bytes.chunks(size) {
+                growth.on_read(chunk);
+                read += chunk.len();
+                assert_eq!(growth.is_growing(), (17_108..77_108).contains(&read), "{read} by {size}");
+            }
+        }
+    }
+}

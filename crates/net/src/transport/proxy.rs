@@ -1,0 +1,244 @@
+//! TCP through an HTTP proxy, by CONNECT (RFC 9110, section 9.3.6).
+//!
+//! Only an address that [`Proxy::address`] has made leads here. It has `/http` behind its port, and a name as `/sni`, which
+//! this node does not resolve: behind a proxy, often only the proxy can.
+
+use std::{
+    fmt, io,
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+};
+
+use futures::{AsyncReadExt, AsyncWriteExt};
+use libp2p::{Multiaddr, multiaddr::Protocol};
+use warren_base::{
+    base64,
+    spelling::{self, decode_percent},
+};
+
+use super::{Unsecured, dns, egress::UplinkTable, limits, tcp};
+use crate::{
+    features,
+    scope::{self, Prefix},
+    server_name::ServerName,
+};
+
+/// The smallest builds have no room for it.
+pub(crate) const IS_BUILT: bool = features::QUIC;
+
+/// The proxy of one node. The default is no proxy.
+#[derive(Clone, Default)]
+pub struct Proxy(Option<Arc<Setting>>);
+
+struct Setting {
+    url: String,
+    /// The hosts that are not reached through the proxy, as [`is_proxied`] reads them.
+    exempt: String,
+}
+
+/// The URL is left out, since it may have a password.
+impl fmt::Debug for Proxy {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Proxy").finish_non_exhaustive()
+    }
+}
+
+impl Proxy {
+    /// Takes the proxy from the usual variables. The program calls it; a node in another program uses no proxy.
+    pub fn from_environment() -> Self {
+        let first = |names: &[&str]| {
+            names.iter().find_map(|name| std::env::var(name).ok().filter(|value| !value.is_empty()))
+        };
+        if IS_BUILT
+            && let Some(url) = first(&["https_proxy", "HTTPS_PROXY", "all_proxy", "ALL_PROXY", "http_proxy"])
+        {
+            let exempt = first(&["no_proxy", "NO_PROXY"]).unwrap_or_default();
+            return Proxy(Some(Arc::new(Setting { url, exempt })));
+        }
+        Proxy(None)
+    }
+
+    /// The way through the proxy to a TCP address, if there is a proxy for its host.
+    pub fn address(&self, tcp: &Multiaddr) -> Option<Multiaddr> {
+        let (Setting { exempt, .. }, ServerName { host, port }) = (self.0.as_deref()?, ServerName::at(tcp)?);
+        if !is_proxied(&host, port, exempt) {
+            return None;
+        }
+        let host = scope::ip_of(tcp).map_or(Protocol::Sni(host.into()), Protocol::from);
+        let addr = Multiaddr::empty().with(host).with(Protocol::Tcp(port)).with(Protocol::Http);
+        Some(tcp.iter().skip(2).fold(addr, Multiaddr::with))
+    }
+
+    /// Where an address of [`Proxy::address`] leads.
+    pub(super) fn target(&self, addr: &Multiaddr) -> Option<ServerName> {
+        let mut parts = addr.iter();
+        match (parts.next()?, parts.next()?, parts.next()?) {
+            (Protocol::Sni(host), Protocol::Tcp(port), Protocol::Http) => {
+                Some(ServerName { host: host.into(), port })
+            }
+            (.., Protocol::Http) => ServerName::at(addr),
+            _ => None,
+        }
+        .filter(|target| {
+            self.0.as_deref().is_some_and(|setting| is_proxied(&target.host, target.port, &setting.exempt))
+        })
+    }
+
+    pub(super) async fn connect(self, target: ServerName, uplinks: UplinkTable) -> io::Result<Unsecured> {
+        let (proxy, headers) =
+            parse(self.0.as_deref().map_or("", |setting| &setting.url)).map_err(io::Error::other)?;
+        let ips = match proxy.host.parse() {
+            Ok(ip) => vec![ip],
+            Err(_) => dns::addresses(&proxy.host, Default::default()).await.map_err(io::Error::other)?,
+        };
+        let mut stream = Err(io::Error::from(io::ErrorKind::NotFound));
+        for ip in ips {
+            if stream.is_err() {
+                stream = tcp::connect_plain(SocketAddr::new(ip, proxy.port), limits::PROXY_CONNECT, &uplinks)
+                    .await;
+            }
+        }
+        let mut stream =
+            Unsecured::new(stream.map_err(|e| io::Error::other(format!("{proxy} cannot be reached: {e}")))?);
+        stream
+            .write_all(format!("CONNECT {target} HTTP/1.1\r\nHost: {target}\r\n{headers}\r\n").as_bytes())
+            .await?;
+        read_answer(&mut stream).await?;
+        Ok(stream)
+    }
+}
+
+/// Reads the head and not a byte more: what follows is the peer's.
+pub async fn read_answer(stream: &mut Unsecured) -> io::Result<()> {
+    let mut head = Vec::new();
+    let mut byte = [0];
+    while !head.ends_with(b"\n\r\n") && !head.ends_with(b"\n\n") && head.len() < limits::PROXY_HEAD_BYTES {
+        stream.read_exact(&mut byte).await?;
+        head.push(byte[0]);
+    }
+    let is_http = head.starts_with(b"HTTP/1.") && head.len() < limits::PROXY_HEAD_BYTES;
+    let status =
+        head.get(9..12).filter(|_| is_http).and_then(|digits| str::from_utf8(digits).ok()?.parse().ok());
+    Err(io::Error::other(match status {
+        Some(200..300u16) => return Ok(()),
+        Some(status @ (401 | 407)) => format!(
+            "status {status}, a missing or wrong password; set https_proxy to http://USER:PASSWORD@HOST:PORT"
+        ),
+        Some(403) => "status 403; many proxies allow only port 443".into(),
+        Some(status) => format!("status {status}"),
+        None => "its answer is not HTTP".into(),
+    }))
+}
+
+/// The proxy, and the header lines for it. The error has no password.
+pub fn parse(url: &str) -> Result<(ServerName, String), String> {
+    let (scheme, rest) = url.trim().split_once("://").unwrap_or(("http", url.trim()));
+    let (user, place) = rest.rsplit_once('@').unwrap_or(("", rest));
+    let is_host_first = user.split(':').nth(1).is_some_and(|port| port.parse::<u16>().is_ok());
+    let proxy = spelling::host_and_port(place)
+        // In HOST:PORT:USER:PASS@WORD, the end of the password would pass for a host.
+.filter(|(_, port)| port.is_some() || !is_host_first || user.matches(':').count() < 3).filter(|(host, _)| !host.is_empty() && scheme.eq_ignore_ascii_case("http"))
+        .and_then(|(host, port)| {
+            Some(ServerName { host, port: port.map_or(Ok(80), |port| port.parse()).ok()? })
+        })
+        .ok_or_else(|| {
+            // Lists of proxies have the password behind the port, so nothing behind the host is quoted.
+            let host = if is_host_first { rest } else { place }.split([':', ' ', ',', ';', '|']).next().unwrap_or_default();
+            format!("'{scheme}://{host}…' is no HTTP proxy; write http://HOST:PORT or http://USER:PASSWORD@HOST:PORT")
+        })?;
+    if user.is_empty() {
+        return Ok((proxy, String::new()));
+    }
+    let credentials = base64::encode(decode_percent(user).as_deref().unwrap_or(user).as_bytes());
+    Ok((proxy, format!("Proxy-Authorization: Basic {credentials}\r\n")))
+}
+
+/// `exempt`: `*`, or domains, addresses and networks with commas or blanks between them. An entry with a port covers only that one.
+pub fn is_proxied(host: &str, port: u16, exempt: &str) -> bool {
+    let ip = host.parse::<IpAddr>().ok();
+    let dotted = format!(".{host}").to_ascii_lowercase();
+    let covers = |entry: &str| match ip {
+        _ if entry == "*" => true,
+        Some(ip) => entry.parse::<Prefix>().is_ok_and(|network| network.contains(ip)),
+        None => dotted.ends_with(&format!(".{}", entry.trim_start_matches(['*', '.'])).to_ascii_lowercase()),
+    };
+    let own_port = format!(":{port}");
+    let covers_port =
+        |entry: &str| covers(entry.strip_suffix(&own_port).unwrap_or(entry).trim_matches(['[', ']']));
+    // A name from an invitation must not add to the request.
+    host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte) || ip.is_some())
+        && ip.is_none_or(scope::is_public)
+        && !exempt.split([',', ' ', '\t', '\n']).any(|entry| !entry.is_empty() && covers_port(entry))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_node_that_has_a_proxy_goes_through_it() {
+        let own = Proxy(Some(Arc::new(Setting { url: "gate:3128".into(), exempt: String::new() })));
+        let (neighbour, tcp) = (Proxy::default(), "/dns/relay.example/tcp/443".parse().expect("an address"));
+        let proxied = own.address(&tcp).expect("a way");
+        assert!(own.target(&proxied).is_some());
+        assert!(neighbour.address(&tcp).is_none() && neighbour.target(&proxied).is_none());
+    }
+
+    #[test]
+    fn a_proxy_is_read_as_people_write_it() {
+        let read = |url| parse(url).map(|(proxy, headers)| format!("{proxy} {headers}"));
+        for url in ["http://gate:3128", "gate:3128", " HTTP://gate:3128/ "] {
+            assert_eq!(read(url).as_deref(), Ok("gate:3128 "));
+        }
+        for url in ["http://a:b%40@[fd00::1]", "a:b@@[fd00::1]:80"] {
+            assert_eq!(read(url).as_deref(), Ok("[fd00::1]:80 Proxy-Authorization: Basic YTpiQA==\r\n"));
+        }
+        for url in [
+            "socks5://a:secret@gate:1080",
+            "https://gate",
+            "a:secret@gate:x",
+            "gate:3128:a:secret",
+            "gate:3128:a:b@secret",
+            "gate:3128@a:secret",
+        ] {
+            assert!(read(url).is_err_and(|why| why.contains("gate") && !why.contains("secret")), "{url}");
+        }
+    }
+
+    #[test]
+    fn private_exempt_and_malformed_hosts_are_not_proxied() {
+        let exempt = "example.org, *.Example.net,192.0.2.0/24, a.test:443 b.test:80 [2001:db8::2]:443";
+        for host in ["notexample.org", "relay.example.", "198.51.100.1", "2001:db8::1", "b.test"] {
+            assert!(is_proxied(host, 443, exempt) && !is_proxied(host, 443, "*"), "{host}");
+        }
+        for host in [
+            "example.org",
+            "a.example.NET",
+            "192.0.2.7",
+            "10.0.0.1",
+            "::1",
+            "a.test",
+            "2001:db8::2",
+            "a\r\nb",
+        ] {
+            assert!(!is_proxied(host, 443, exempt), "{host}");
+        }
+    }
+
+    #[test]
+    fn only_the_head_of_an_answer_is_taken() {
+        let rest = |answer: &str| {
+            let (mut stream, mut rest) =
+                (Unsecured::new(futures::io::Cursor::new(Vec::from(answer))), String::new());
+            smol::block_on(read_answer(&mut stream)).map_err(|e| e.to_string())?;
+            smol::block_on(stream.read_to_string(&mut rest)).expect("text");
+            Ok::<_, String>(rest)
+        };
+        assert_eq!(rest("HTTP/1.0 200 OK\r\nVia: a\r\n\r\npeer").as_deref(), Ok("peer"));
+        assert_eq!(rest("HTTP/1.1 204\n\npeer").as_deref(), Ok("peer"));
+        assert_eq!(rest("HTTP/1.1 502 Bad\r\n\r\n"), Err("status 502".into()));
+        for answer in ["", "\n\n", "SSH-2.0- 200\n\n", &"HTTP/1.1 200 OK\r\n".repeat(1000)] {
+            assert!(rest(answer).is_err());
+        }
+    }
+}

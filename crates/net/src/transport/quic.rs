@@ -1,0 +1,303 @@
+//! QUIC on [`async_io`]: a [`libp2p::Transport`] for programs that run on smol.
+//!
+//! - One UDP socket per listener carries its connections, the dials of its IP family, and other protocols that need the
+//!   same port: [`Transport::datagrams`] returns STUN and punch packets.
+//! - The [`Driver`] that comes with the transport sends and receives; it has to be spawned.
+//! - Listening on `/ip4/0.0.0.0` or `/ip6/::` announces every address of the machine, and goes on announcing and
+//!   expiring them as interfaces change. After a change, connections that we dialled migrate to the new address.
+//! - A dial with [`PortUse::Reuse`] comes from the listener's socket, so that a NAT gives the connection the external
+//!   port that peers know. Without a listener it comes from one socket per IP family, opened when it is first needed. A
+//!   dial with [`PortUse::New`] has its own socket.
+//! - A dial in the listener's role punches a hole for the other peer's dial, as DCUtR requires.
+//! - Security is libp2p's TLS 1.3 ([`tls`]): a connection comes with the peer's authenticated ID.
+//! - Floods of handshakes are answered with Retry, then limited. Garbage is dropped before it is copied.
+//!
+//! From the inside out: the `core` has all the logic as values, without clock, socket or task; the `socket` calls the
+//! kernel, the `demux` separates QUIC from other protocols, the `driver` is the loop between them; `connection` and
+//! `stream` are the interface to libp2p.
+//!
+//! ```
+//! use futures::future::poll_fn;
+//! use libp2p::{core::{Transport as _, transport::ListenerId}, identity::Keypair};
+//! use std::pin::Pin;
+//! use warren::transport::quic;
+//!
+//! # smol::block_on(async {
+//! let (mut transport, driver) = quic::Transport::new(&Keypair::generate_ed25519()).unwrap();
+//! smol::spawn(driver).detach();
+//! transport.listen_on(ListenerId::next(), "/ip4/127.0.0.1/udp/0/quic-v1".parse().unwrap()).unwrap();
+//! let event = poll_fn(|cx| Pin::new(&mut transport).poll(cx)).await;
+//! println!("listening on {}", event.into_new_address().unwrap());
+//! # });
+//! ```
+
+mod config;
+mod congestion;
+mod connecting;
+mod connection;
+mod core;
+mod dial;
+mod driver;
+mod endpoint;
+mod error;
+#[cfg(feature = "fuzzing")]
+#[doc(hidden)]
+pub mod fuzzing;
+mod listener;
+mod rhythm;
+mod session;
+mod side;
+mod socket;
+mod stream;
+#[cfg(test)]
+mod tests;
+pub mod tls;
+mod webtransport;
+
+use std::{
+    io,
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
+    pin::Pin,
+    sync::{Arc, Weak},
+    task::{Context, Poll},
+};
+
+use futures::future::{BoxFuture, FutureExt};
+use libp2p::{
+    Multiaddr, PeerId,
+    core::{
+        Endpoint as Role,
+        transport::{DialOpts, ListenerId, PortUse, TransportError, TransportEvent},
+    },
+    identity::Keypair,
+    multiaddr::Protocol,
+};
+use warren_base::logs;
+
+pub use self::endpoint::carrier::{Carrier, Carriers, Route};
+use self::{
+    config::Setup,
+    dial::DialSocket,
+    endpoint::{Endpoint, Lease, demux::Sockets},
+    socket::Socket,
+};
+pub use self::{
+    connecting::Connecting,
+    connection::Connection,
+    driver::Driver,
+    endpoint::demux::{DatagramKind, Datagrams, PUNCH_MAGIC},
+    error::Error,
+    side::SideSocket,
+    socket::Datagram,
+    stream::Stream,
+    webtransport::WebTransport,
+};
+use super::{egress::UplinkTable, handshakes::Handshakes, listeners::Listeners};
+use crate::{address, limits, unread::Budget};
+
+type Event = TransportEvent<Connecting, Error>;
+
+/// The QUIC transport. The [module](crate::transport::quic) describes its behaviour.
+pub struct Transport {
+    setup: Setup,
+    /// Passes new sockets to the driver.
+    driver: async_channel::Sender<Arc<Endpoint>>,
+    listeners: Listeners<Lease>,
+    /// Sockets of dials while there is no listener: IPv4, IPv6.
+    dialers: [Option<Lease>; 2],
+    /// Sockets without a listener that may still have connections.
+    former: Vec<Weak<Endpoint>>,
+    /// The queues for datagrams beside QUIC.
+    sockets: Arc<Sockets>,
+    webtransport: Option<Arc<WebTransport>>,
+}
+
+impl Transport {
+    /// A transport for the node with this key, and the future that drives it.
+    ///
+    /// # Errors
+    /// If the key cannot sign, or the system has no random numbers.
+    pub fn new(key: &Keypair) -> Result<(Self, Driver), Error> {
+        Transport::with_budget(
+            key,
+            Budget::new(limits::UNREAD_BYTES),
+            Handshakes::default(),
+            UplinkTable::default(),
+        )
+    }
+
+    /// The same with a budget of unread bytes and a pace of handshakes that other transports use, too.
+    pub(super) fn with_budget(
+        key: &Keypair,
+        budget: Arc<Budget>,
+        handshakes: Handshakes,
+        uplinks: UplinkTable,
+    ) -> Result<(Self, Driver), Error> {
+        // Unbounded: one for each listener and each dial with its own port, both limited by the swarm.
+        let (sender, receiver) = async_channel::unbounded();
+        let transport = Transport {
+            setup: Setup::new(key, budget, handshakes)?,
+            driver: sender,
+            listeners: Listeners::default(),
+            dialers: [None, None],
+            former: Vec::new(),
+            sockets: Arc::new(Sockets::new(uplinks)),
+            webtransport: None,
+        };
+        Ok((transport, Driver::new(receiver)))
+    }
+
+    /// Accepts WebTransport, too, on the sockets that are opened afterwards.
+    pub(super) fn add_webtransport(&mut self, key: &Keypair) -> Result<Arc<WebTransport>, Error> {
+        Ok(Arc::clone(self.webtransport.insert(self.setup.add_webtransport(key)?)))
+    }
+
+    /// All datagrams of one kind that the listening sockets receive, and a way to send from these sockets. The latest
+    /// caller for a kind receives them.
+    pub fn datagrams(&self, kind: DatagramKind) -> Datagrams {
+        self.sockets.register(kind)
+    }
+
+    fn listen(&mut self, id: ListenerId, addr: SocketAddr) -> io::Result<()> {
+        self.former.retain(|endpoint| endpoint.strong_count() > 0);
+        let former = self.former.iter().filter_map(Weak::upgrade).find(|former| former.local() == addr);
+        if former.is_some() {
+            // The socket keeps an address that this machine has lost, and this one would not get it.
+            UdpSocket::bind(with_any_port(addr))?;
+        }
+        let listener = match former.and_then(|former| former.resume_listening(&self.setup)) {
+            Some(listener) => listener,
+            None => self.open(addr, true)?,
+        };
+        let local = listener.local();
+        self.listeners.add(id, listener)?;
+        logs::debug!("listening on QUIC {local}");
+        Ok(())
+    }
+
+    /// Opens a socket and passes it to the driver.
+    fn open(&self, addr: SocketAddr, listening: bool) -> io::Result<Lease> {
+        self.drive(Endpoint::bind(&self.setup, addr, listening, &self.sockets)?)
+    }
+
+    fn drive(&self, endpoint: Arc<Endpoint>) -> io::Result<Lease> {
+        match self.driver.try_send(Arc::clone(&endpoint)) {
+            Ok(()) => Ok(Lease::new(endpoint)),
+            Err(_) => Err(io::Error::other(Error::NoDriver)),
+        }
+    }
+
+    /// The listener's socket that can reach `remote`.
+    fn listener_for(&self, remote: IpAddr) -> Option<&Arc<Endpoint>> {
+        self.listeners.matching(remote).map(Lease::endpoint)
+    }
+
+    /// The socket that has punched a path to `target`, if there is one.
+    fn punched(&self, target: &address::Endpoint, listening: bool) -> io::Result<Option<Lease>> {
+        let Some(socket) = self.sockets.take_punched(SocketAddr::new(target.ip, target.port)) else {
+            return Ok(None);
+        };
+        let socket = Socket::from_udp(socket, &self.sockets.uplinks)?;
+        self.drive(Endpoint::new(&self.setup, socket, listening, &self.sockets)).map(Some)
+    }
+
+    /// The socket for a dial of `target`.
+    fn source(&mut self, target: &address::Endpoint, port_use: PortUse) -> io::Result<DialSocket> {
+        let remote = target.ip;
+        if let Some(punched) = self.punched(target, false)? {
+            return Ok(DialSocket::Own(punched));
+        }
+        let (any, family) = match remote {
+            IpAddr::V4(_) => (SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)), 0),
+            IpAddr::V6(_) => (SocketAddr::from((Ipv6Addr::UNSPECIFIED, 0)), 1),
+        };
+        if self.driver.is_closed() {
+            return Err(io::Error::other(Error::NoDriver));
+        }
+        if let PortUse::New = port_use {
+            return Ok(DialSocket::Own(self.open(any, false)?));
+        }
+        if let Some(endpoint) = self.listener_for(remote) {
+            return Ok(DialSocket::Shared(Arc::clone(endpoint)));
+        }
+        let dialer = match self.dialers[family].take() {
+            Some(dialer) => dialer,
+            None => self.open(any, false)?,
+        };
+        Ok(DialSocket::Shared(Arc::clone(self.dialers[family].insert(dialer).endpoint())))
+    }
+}
+
+impl libp2p::Transport for Transport {
+    type Output = (PeerId, Connection);
+    type Error = Error;
+    type ListenerUpgrade = Connecting;
+    type Dial = BoxFuture<'static, Result<(PeerId, Connection), Error>>;
+
+    fn listen_on(&mut self, id: ListenerId, addr: Multiaddr) -> Result<(), TransportError<Error>> {
+        let Some(endpoint) = address::Endpoint::from_quic(&addr) else {
+            return Err(TransportError::MultiaddrNotSupported(addr));
+        };
+        endpoint
+            .resolve()
+            .and_then(|addr| self.listen(id, addr))
+            .map_err(|source| TransportError::Other(Error::Listen { addr: endpoint.to_string(), source }))
+    }
+
+    /// The addresses expire, and [`TransportEvent::ListenerClosed`] comes last. The connections stay, and so does their
+    /// port; it can be listened on again in the meantime.
+    fn remove_listener(&mut self, id: ListenerId) -> bool {
+        let removed = self.listeners.remove(id);
+        self.former.extend(removed.iter().map(|listener| Arc::downgrade(listener.endpoint())));
+        removed.is_some()
+    }
+
+    fn dial(&mut self, addr: Multiaddr, opts: DialOpts) -> Result<Self::Dial, TransportError<Error>> {
+        let Some(target) = address::Endpoint::from_quic(&addr).filter(address::Endpoint::is_dialable) else {
+            return Err(TransportError::MultiaddrNotSupported(addr));
+        };
+        let no_socket = |source| TransportError::Other(Error::Socket { addr: target.to_string(), source });
+        if self.setup.handshakes.is_shunned(target.ip) {
+            return Err(no_socket(io::Error::other("it has carried far less than TCP")));
+        }
+        if let Role::Listener = opts.role {
+            if let Some(punched) = self.punched(&target, true).map_err(no_socket)? {
+                return Ok(dial::accept(punched, target).boxed());
+            }
+            let Some(endpoint) = self.listener_for(target.ip) else {
+                return Err(TransportError::Other(Error::NoListener { addr: target.to_string() }));
+            };
+            return Ok(dial::punch(Arc::clone(endpoint), target).boxed());
+        }
+        let expected = addr.iter().find_map(|part| match part {
+            Protocol::P2p(peer) => Some(peer),
+            _ => None,
+        });
+        let config = self.setup.client(expected).map_err(TransportError::Other)?;
+        let source = self.source(&target, opts.port_use).map_err(no_socket)?;
+        Ok(dial::dial(source, target, config).boxed())
+    }
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Event> {
+        let Transport { listeners, dialers, .. } = &mut *self;
+        let mut polled = listeners.poll(cx, |listeners, changed| {
+            migrate_connections(listeners.iter().chain(dialers.iter().flatten()), changed);
+        });
+        if let Poll::Ready(Event::Incoming { upgrade, .. }) = &mut polled {
+            upgrade.webtransport = self.webtransport.clone();
+        }
+        polled
+    }
+}
+
+fn with_any_port(mut addr: SocketAddr) -> SocketAddr {
+    addr.set_port(0);
+    addr
+}
+
+/// The route of connections in the IP family of `changed` may be different now.
+fn migrate_connections<'a>(sockets: impl Iterator<Item = &'a Lease>, changed: IpAddr) {
+    for socket in sockets.filter(|socket| socket.local().is_ipv4() == changed.is_ipv4()) {
+        socket.local_address_changed();
+    }
+}

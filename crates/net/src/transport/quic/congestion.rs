@@ -1,0 +1,359 @@
+//! Congestion control that keeps queues short, stands random loss, and holds its own beside TCP. Pure.
+//!
+//! It decides once in a round trip, by the *least* delay of that round, which jitter and bunched acknowledgements hardly move.
+//!
+//! - **Alone**, it scales the window so that packets wait at most a quarter of the path's own round trip, as FAST TCP does.
+//! - **A queue that stays** although the window shrinks is another flow's, which only a loss will stop. Then it competes
+//!   as TCP does, and after a while yields again to see whether the other flow is still there.
+//! - **A loss in a short queue** makes it compete too, and from then on the window is at most CUBIC's. Behind PIE, CoDel,
+//!   a policer or a short buffer, such a loss is the only sign of another flow.
+//! - **Losses by chance** leave the window as it is, and several in a row lift that limit. [`losses`] tells the two kinds apart.
+//! - **A small window** is doubled for a moment in each cycle, in case another flow has taken the line. Three flows or more of
+//!   one node on a slow line take that for competition, and fill the queue as TCP would.
+//! - **A dip** of the window, every few seconds, empties the queue and shows the path's own round trip, which may change.
+
+mod cubic;
+mod losses;
+#[cfg(test)]
+mod tests;
+
+use std::{
+    any::Any,
+    sync::{Arc, OnceLock},
+    time::Instant,
+};
+
+use quinn_proto::{
+    Connection, RttEstimator,
+    congestion::{Controller, ControllerFactory},
+};
+
+use self::{
+    cubic::{BETA, Cubic},
+    losses::{Cause, Losses},
+};
+use crate::{limits, transport::limits::FULL_DATAGRAM_BYTES};
+
+/// Bytes of a full packet, about.
+const PACKET: f32 = 1400.0;
+
+/// RFC 9002, section 7.2.
+const FIRST_WINDOW: f32 = 12_000.0;
+
+/// Enough for two acknowledgements in a round trip.
+const LEAST_WINDOW: f32 = 4.5 * PACKET;
+
+/// A slow line, and a fast one that another flow has taken, look the same until this window is tried.
+const TRIAL_WINDOW: f32 = 24.0 * PACKET;
+
+/// The shortest queue that is aimed at, in seconds. Tasks and radios pause for as long.
+const LEAST_QUEUE: f32 = 0.004;
+
+/// The shortest round trip that a slow processor aims at, in seconds. Its own work looks like a queue, so on a short path
+/// it would send a few packets in each turn, and spend most of its time between the turns.
+const SLOW_ROUND_TRIP: f32 = 0.02;
+
+/// On a long path, the aim is this and a twelfth of the round trip.
+const LONG_QUEUE: f32 = 0.007;
+
+/// For how long a loss limits the window, in seconds. CUBIC regains the largest window in half of that.
+const LIMIT_SECONDS: f32 = 24.0;
+
+/// Rounds with a long queue after which it is another flow's.
+const PATIENCE: u8 = 3;
+
+/// The time from one dip to the next, and the least rounds.
+const CYCLE_SECONDS: u32 = 4;
+const CYCLE_ROUNDS: u8 = 12;
+
+/// The state of one path. Windows are bytes, and times are seconds.
+#[derive(Clone)]
+pub(super) struct Congestion {
+    window: f32,
+    /// The window in which the packets were sent that are now acknowledged.
+    earlier: f32,
+    /// The window to compete with. While this flow is alone, it follows `window` slowly.
+    fair: f32,
+    /// Congestion has caused a loss, so `fair` limits the window.
+    is_limited: bool,
+    cubic: Cubic,
+    /// The latest round has used the window.
+    is_used: bool,
+    /// The window doubles in each round.
+    is_starting: bool,
+    /// The round ends when a packet is acknowledged that was sent after this.
+    round: Instant,
+    acknowledged: f32,
+    least: f32,
+    /// The least round trip since each of the latest dips, the newest first.
+    bases: [f32; 3],
+    /// The most bytes that were acknowledged in a second, lately.
+    rate: f32,
+    /// Where the first cycle began, and the number of the present one.
+    origin: Instant,
+    cycle: u32,
+    /// Unit: rounds.
+    since_dip: u8,
+    /// Rounds in a row with a long queue. From [`PATIENCE`] on, it competes.
+    queued: u8,
+    /// It did so until the latest dip, or its start has ended early since.
+    has_competed: bool,
+    losses: Losses,
+    /// Packets that were sent before this do not shrink the window again.
+    shrunk: Instant,
+    /// The shortest round trip that is aimed at.
+    floor: f32,
+    /// When a full datagram was last acknowledged. quinn-proto reports the sizes of acknowledged packets only here.
+    full_acknowledged: Option<Instant>,
+}
+
+impl Congestion {
+    pub(super) fn new(origin: Instant, now: Instant) -> Self {
+        Congestion {
+            window: FIRST_WINDOW,
+            earlier: FIRST_WINDOW,
+            fair: 0.0,
+            is_limited: false,
+            cubic: Cubic::default(),
+            is_used: false,
+            is_starting: true,
+            round: now,
+            acknowledged: 0.0,
+            least: f32::MAX,
+            bases: [f32::MAX; 3],
+            rate: 0.0,
+            origin,
+            cycle: 0,
+            since_dip: 2,
+            queued: 0,
+            has_competed: false,
+            losses: Losses::new(now),
+            shrunk: now,
+            floor: 0.0,
+            full_acknowledged: None,
+        }
+    }
+
+    /// Returns when the peer of a connection last acknowledged a full datagram on the present path.
+    pub(super) fn last_full_acknowledgement(connection: &Connection) -> Option<Instant> {
+        connection.congestion_state().clone_box().into_any().downcast::<Self>().ok()?.full_acknowledged
+    }
+
+    fn on_acknowledged(&mut self, now: Instant, sent: Instant, bytes: f32) {
+        let round_trip = seconds(sent, now);
+        self.least = self.least.min(round_trip);
+        self.bases[0] = self.bases[0].min(round_trip);
+        self.acknowledged += bytes;
+        if let Some(sample) = self.losses.on_acknowledged(now, round_trip, bytes) {
+            self.losses.on_sample(now, sample, self.aim());
+        }
+        if sent >= self.round {
+            // A window that is not used says nothing about the path, and must not grow.
+            self.is_used = self.acknowledged >= self.window.min(self.earlier) / 3.0;
+            if self.is_used {
+                self.end_round(now);
+            }
+            self.round = now;
+            self.acknowledged = 0.0;
+            self.least = f32::MAX;
+        }
+    }
+
+    fn end_round(&mut self, now: Instant) {
+        let rate = self.acknowledged / seconds(self.round, now);
+        self.rate = (self.rate * 0.996).max(rate);
+        let base = self.base();
+        let aim = self.aim();
+        let packet = PACKET / self.rate;
+        let queue = self.least - base;
+        let earlier = std::mem::replace(&mut self.earlier, self.window);
+        self.since_dip = self.since_dip.saturating_add(1);
+        self.losses.on_round(now, queue, aim);
+        self.follow_tcp(now);
+        if self.since_dip <= 2 {
+            // These rounds show the dip.
+            return;
+        }
+        let slack = if self.window < self.fair * 0.7 { 0.0 } else { aim / 2.0 + packet };
+        // A flow that is alone has the whole rate as long as there is any queue.
+        let is_long = queue > aim + slack.max(2.0 * packet)
+            || self.has_competed && queue > aim / 2.0 && rate < self.rate * 0.6;
+        self.queued = match self.is_competing() {
+            true if self.is_limited || queue > aim / 4.0 => PATIENCE,
+            false if is_long => self.queued + 1,
+            _ => 0,
+        };
+        // What is right if the queue is this flow's own.
+        let fitting = self.window.min(rate * (base + aim));
+        let window = if self.is_starting && (queue < aim / 2.0 || self.window < TRIAL_WINDOW) {
+            2.0 * self.window
+        } else if std::mem::take(&mut self.is_starting) {
+            // The next round still shows how far the start went beyond this.
+            self.since_dip = 1;
+            // Beside another flow, a start ends early, and the rate falls again as this one yields.
+            self.has_competed = earlier < 3.0 * TRIAL_WINDOW;
+            self.fair = self.fair.max(earlier.min(2.0 * TRIAL_WINDOW));
+            fitting
+        } else if self.is_competing() {
+            self.fair
+        } else {
+            let from = if queue < aim / 2.0 { self.window } else { (self.window + earlier) / 2.0 };
+            let window =
+                if is_long { fitting } else { from * ((base + aim) / self.least).min(1.25) + PACKET };
+            if self.is_limited { window.min(self.fair) } else { window }
+        };
+        self.window = window.min(4.0 * self.acknowledged).max(LEAST_WINDOW);
+        if !self.is_limited {
+            self.fair = (self.fair * if self.queued == 0 { 0.99 } else { 1.0 }).max(fitting);
+        }
+        self.fair = self.fair.min(limits::BULK_WINDOW as f32);
+        // While losses keep the queue short, a dip would only give the line away.
+        let is_short =
+            self.is_limited && if self.is_competing() { queue < 1.5 * aim } else { queue < aim / 4.0 };
+        let cycle = now.saturating_duration_since(self.origin).as_secs() as u32 / CYCLE_SECONDS;
+        if std::mem::replace(&mut self.cycle, cycle) != cycle && self.since_dip >= CYCLE_ROUNDS && !is_short {
+            self.bases = [f32::MAX, self.bases[0], self.bases[1]];
+            (self.since_dip, self.has_competed) = (0, self.is_competing());
+            self.is_starting |= !self.has_competed
+                && !self.is_limited
+                && self.window < TRIAL_WINDOW
+                && packet > LEAST_QUEUE / 2.0;
+            if self.has_competed {
+                self.window = fitting.max(LEAST_WINDOW);
+                self.rate = rate;
+                self.queued = PATIENCE - 1;
+            }
+        }
+    }
+
+    /// Lets the window to compete with grow for a round, if it is in use.
+    fn follow_tcp(&mut self, now: Instant) {
+        let calm = seconds(self.shrunk, now);
+        self.is_limited &= calm < LIMIT_SECONDS;
+        let growth = if self.is_limited && self.window >= self.fair * BETA {
+            self.cubic.grow(seconds(self.round, now))
+        } else if self.is_competing() {
+            // More than CUBIC's growth, which makes up for the rounds in which it yields.
+            PACKET * (0.6 + (5.0 + 1.5 * calm * calm) * self.least)
+        } else {
+            0.0
+        };
+        self.fair += growth.min(PACKET + self.fair / 16.0);
+    }
+
+    /// Answers a loss by congestion.
+    fn shrink(&mut self, now: Instant, sent: Instant, cause: Cause) {
+        let is_yielding = self.since_dip <= 2;
+        if self.is_starting || self.losses.is_deep(sent) || is_yielding && !self.is_limited {
+            // A start overruns any line, and in a deep buffer the queue shows other flows. Neither calls for a limit.
+            self.is_limited = false;
+            if self.is_competing() || self.is_starting || cause == Cause::Overrun {
+                self.fair *= 0.8;
+                let alone = self.window.min(self.earlier) * 0.8;
+                self.cut(now, if self.is_competing() { self.fair } else { alone });
+            }
+            return;
+        }
+        let claimed = if self.queued > 0 { self.fair } else { self.window };
+        self.fair = self.cubic.shrink(claimed).max(LEAST_WINDOW);
+        self.is_limited = true;
+        if is_yielding {
+            self.cut(now, self.fair.min(self.window));
+        } else {
+            self.cut(now, self.fair);
+            self.queued = PATIENCE;
+        }
+    }
+
+    /// Takes this flow's own packets out of the queue, and leaves the line full.
+    fn drain(&mut self, now: Instant) {
+        self.cut(now, (self.rate * self.base()).min(self.window * 0.97));
+        self.fair = self.window;
+        self.is_limited = true;
+    }
+
+    fn cut(&mut self, now: Instant, window: f32) {
+        self.window = window.max(LEAST_WINDOW);
+        self.earlier = self.window;
+        self.is_starting = false;
+        self.shrunk = now;
+    }
+
+    /// The path's own round trip.
+    fn base(&self) -> f32 {
+        self.bases[0].min(self.bases[1]).min(self.bases[2])
+    }
+
+    /// How long packets are to wait while this flow is alone.
+    fn aim(&self) -> f32 {
+        let base = self.base();
+        let least = LEAST_QUEUE.max(self.floor - base).max(3.0 * PACKET / self.rate);
+        (base / 4.0).min(base / 12.0 + LONG_QUEUE).max(least)
+    }
+
+    fn is_competing(&self) -> bool {
+        self.queued >= PATIENCE
+    }
+}
+
+impl Controller for Congestion {
+    fn on_ack(&mut self, now: Instant, sent: Instant, bytes: u64, _: bool, _: &RttEstimator) {
+        if bytes >= FULL_DATAGRAM_BYTES as u64 {
+            self.full_acknowledged = Some(now);
+        }
+        self.on_acknowledged(now, sent, bytes as f32);
+    }
+
+    fn on_congestion_event(&mut self, now: Instant, sent: Instant, is_persistent: bool, lost: u64) {
+        if is_persistent {
+            *self = Congestion {
+                window: LEAST_WINDOW,
+                floor: self.floor,
+                full_acknowledged: self.full_acknowledged,
+                ..Congestion::new(self.origin, now)
+            };
+        }
+        match self.losses.judge(now, sent, lost as f32) {
+            Cause::LossyLink => self.is_limited = false,
+            _ if sent <= self.shrunk => {}
+            cause @ Cause::Overrun => self.shrink(now, sent, cause),
+            cause @ Cause::Congestion if self.is_used => self.shrink(now, sent, cause),
+            Cause::Unclear if self.is_used => self.drain(now),
+            Cause::Congestion | Cause::Unclear | Cause::Chance => {}
+        }
+    }
+
+    fn on_mtu_update(&mut self, _: u16) {}
+
+    fn window(&self) -> u64 {
+        (if self.since_dip == 0 { LEAST_WINDOW.max(self.window * 0.6) } else { self.window }) as u64
+    }
+
+    fn clone_box(&self) -> Box<dyn Controller> {
+        Box::new(self.clone())
+    }
+
+    fn initial_window(&self) -> u64 {
+        FIRST_WINDOW as u64
+    }
+
+    fn into_any(self: Box<Self>) -> Box<dyn Any> {
+        self
+    }
+}
+
+/// Makes a [`Congestion`] for each path. All dip and yield together, or they would compete with each other on their common uplink.
+#[derive(Default)]
+pub(super) struct Factory(OnceLock<Instant>);
+
+impl ControllerFactory for Factory {
+    fn build(self: Arc<Self>, now: Instant, _: u16) -> Box<dyn Controller> {
+        let floor = if super::tls::has_aes() { 0.0 } else { SLOW_ROUND_TRIP };
+        Box::new(Congestion { floor, ..Congestion::new(*self.0.get_or_init(|| now), now) })
+    }
+}
+
+/// Never zero.
+fn seconds(from: Instant, to: Instant) -> f32 {
+    to.saturating_duration_since(from).as_secs_f32().max(1e-6)
+}

@@ -1,0 +1,81 @@
+//! A connection during its handshake.
+
+use std::{
+    fmt, io,
+    net::SocketAddr,
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll, ready},
+};
+
+use futures::{FutureExt, future::BoxFuture};
+use libp2p::PeerId;
+use warren_base::timeout::io_timeout;
+
+use super::{
+    Error,
+    connection::Connection,
+    endpoint::ConnectionGuard,
+    session, tls,
+    webtransport::{self, WebTransport},
+};
+use crate::{features, transport::limits};
+
+/// A handshake in progress. Dropping it aborts the handshake.
+#[must_use = "dropping it aborts the handshake"]
+pub struct Connecting {
+    remote: SocketAddr,
+    /// `None` after the handshake.
+    connection: Option<ConnectionGuard>,
+    /// For a client that asks for it.
+    pub(super) webtransport: Option<Arc<WebTransport>>,
+    /// Its handshake, which follows that of TLS.
+    session: Option<BoxFuture<'static, io::Result<(PeerId, Connection)>>>,
+}
+
+impl Connecting {
+    pub(super) fn new(remote: SocketAddr, connection: ConnectionGuard) -> Self {
+        Connecting { remote, connection: Some(connection), webtransport: None, session: None }
+    }
+}
+
+impl Future for Connecting {
+    type Output = Result<(PeerId, Connection), Error>;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        let addr = self.remote;
+        if let Some(session) = &mut self.session {
+            return session.poll_unpin(cx).map_err(Error::Session);
+        }
+        let Some(connection) = &self.connection else { return Poll::Ready(Err(Error::Gone)) };
+        let connected = connection.with(|state| state.poll_connected(cx).map_ok(|()| state.peer_chain()));
+        if features::WEBTRANSPORT
+            && matches!(connected, Some(Poll::Ready(Ok(_))))
+            && connection.with(|state| state.alpn()).flatten().as_deref() == Some(webtransport::ALPN)
+            && let (Some(server), Some(connection)) = (self.webtransport.take(), self.connection.take())
+        {
+            let session = session::accept(server, Connection::new(connection, addr.ip()), addr).boxed();
+            self.session = Some(io_timeout(limits::QUIC_HANDSHAKE_TIMEOUT, session).boxed());
+            return self.poll(cx);
+        }
+        let result = match connected {
+            None => Err(Error::Gone),
+            Some(polled) => match ready!(polled) {
+                Err(source) => Err(Error::Handshake { addr, source }),
+                Ok(chain) => {
+                    tls::peer_id(&chain.unwrap_or_default()).map_err(|source| Error::Peer { addr, source })
+                }
+            },
+        };
+        let connection = self.connection.take();
+        Poll::Ready(result.and_then(|peer| {
+            Ok((peer, Connection::new(connection.ok_or(Error::Gone)?, addr.ip()).carrying(peer)))
+        }))
+    }
+}
+
+impl fmt::Debug for Connecting {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Connecting").field("remote", &self.remote).finish_non_exhaustive()
+    }
+}

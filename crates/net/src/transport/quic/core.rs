@@ -1,0 +1,411 @@
+//! The endpoint as values: datagrams and times go in, datagrams, a deadline and events come out.
+//!
+//! No clock, no socket, no task. A task that waits for a connection or a stream leaves its `Waker` with the
+//! [`ConnectionState`], which is all that the core knows of its environment. So everything can be tested with a
+//! simulated network and clock.
+//!
+//! ```text
+//!   handle_datagram(now, ..) ─▶ ┌──────────────────────────┐ ─▶ poll_transmit(now, ..)
+//!   handle_timeout(now)      ─▶ │ quinn_proto::Endpoint    │ ─▶ poll_timeout()
+//!   connect(now, ..)         ─▶ │ connections, their timers│ ─▶ poll_incoming()
+//!   with(id, |state| ..)    ◀─▶ └──────────────────────────┘ ─▶ wakers of waiting tasks
+//! ```
+
+mod connection;
+mod filter;
+mod silent;
+mod unread;
+
+use std::{
+    collections::{BTreeSet, HashMap, VecDeque},
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+    time::Instant,
+};
+
+use bytes::BytesMut;
+use quinn_proto::{
+    ConnectError, ConnectionHandle, DatagramEvent, EcnCodepoint, Endpoint, Incoming, ServerConfig, Transmit,
+};
+use warren_base::logs;
+
+pub(super) use self::connection::ConnectionState;
+use self::{connection::Silence, filter::Filter, silent::SilentAddresses};
+use super::config::{DialConfig, Keys, TokenClock, listeners_offer};
+use crate::{
+    shares,
+    transport::{handshakes::Handshakes, limits},
+};
+
+/// Identifies a connection for as long as the program runs. quinn-proto reuses its handles; a stream that outlives its
+/// connection must not refer to another one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) struct Id(u64);
+
+/// The metadata of a datagram.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Meta {
+    pub(super) from: SocketAddr,
+    /// The destination address, if the kernel reports it.
+    pub(super) local_ip: Option<IpAddr>,
+    pub(super) ecn: Option<EcnCodepoint>,
+}
+
+/// An inbound connection that is still in its handshake.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct PendingInbound {
+    pub(super) id: Id,
+    pub(super) remote: SocketAddr,
+    pub(super) local_ip: Option<IpAddr>,
+}
+
+/// Counters of what was dropped or refused.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Drops {
+    /// Datagrams that cannot be for this endpoint.
+    pub(super) garbage: u32,
+    /// Handshakes answered with a Retry.
+    pub(super) retried: u32,
+    /// Handshakes refused or ignored.
+    pub(super) refused: u32,
+    /// Responses dropped because the queue was full.
+    pub(super) replies: u32,
+}
+
+pub(super) struct Core {
+    endpoint: Endpoint,
+    /// Boxed: each has some kilobytes, and a table keeps its largest size, with up to half of its places empty.
+    connections: HashMap<Id, Box<ConnectionState>>,
+    /// The connections by quinn-proto's handles, until they are drained.
+    handles: HashMap<ConnectionHandle, Id>,
+    next_id: u64,
+    /// The next deadline of each connection that has one. The first is the endpoint's.
+    timers: BTreeSet<(Instant, Id)>,
+    /// Connections that may have something to send; each at most once.
+    ready: VecDeque<Id>,
+    /// Responses that belong to no connection: Retry, refusal, version negotiation, stateless reset.
+    replies: VecDeque<(Transmit, Vec<u8>)>,
+    /// Inbound connections that were not polled yet, limited by [`Self::admit`].
+    arrivals: VecDeque<PendingInbound>,
+    /// Inbound connections still in their handshake.
+    half_open: usize,
+    filter: Filter,
+    silent: SilentAddresses,
+    token_clock: Arc<TokenClock>,
+    /// The pace of inbound handshakes, which other sockets and TCP share.
+    handshakes: Handshakes,
+    drops: Drops,
+}
+
+impl Core {
+    /// `mtu_discovery`: the socket never sends fragments.
+    pub(super) fn new(keys: &Keys, server: Option<Arc<ServerConfig>>, mtu_discovery: bool) -> Self {
+        Core {
+            endpoint: Endpoint::new(keys.endpoint_config(), server, mtu_discovery, None),
+            connections: HashMap::new(),
+            handles: HashMap::new(),
+            next_id: 0,
+            timers: BTreeSet::new(),
+            ready: VecDeque::new(),
+            replies: VecDeque::new(),
+            arrivals: VecDeque::new(),
+            half_open: 0,
+            filter: Filter::new(keys),
+            silent: SilentAddresses::default(),
+            token_clock: Arc::clone(&keys.token_clock),
+            handshakes: Handshakes::default(),
+            drops: Drops::default(),
+        }
+    }
+
+    pub(super) fn set_handshakes(&mut self, handshakes: Handshakes) {
+        self.handshakes = handshakes;
+    }
+
+    /// Starts or stops accepting connections. Existing ones stay.
+    pub(super) fn accept(&mut self, server: Option<Arc<ServerConfig>>) {
+        self.endpoint.set_server_config(server);
+    }
+
+    /// Dials a connection. It belongs to the caller until [`Self::release`].
+    pub(super) fn connect(
+        &mut self,
+        now: Instant,
+        config: DialConfig,
+        remote: SocketAddr,
+    ) -> Result<Id, ConnectError> {
+        // libp2p sends no server name; the rustls API requires one, and the TLS configuration omits it.
+        let (handle, quic) = self.endpoint.connect(now, config.quic, remote, "libp2p")?;
+        let silence = Silence::new(config.offer, self.silent.restraint(remote, now));
+        Ok(self.insert(ConnectionState::dialled(handle, quic, silence, now)))
+    }
+
+    pub(super) fn handle_datagram(&mut self, now: Instant, meta: Meta, bytes: &[u8]) {
+        if self.silent.on_datagram(meta.from) {
+            for (id, dial) in &mut self.connections {
+                if dial.remote() == meta.from
+                    && dial.end_restraint()
+                    && !std::mem::replace(&mut dial.is_ready, true)
+                {
+                    self.ready.push_back(*id);
+                }
+            }
+        }
+        let is_known = || self.connections.values().any(|connection| connection.remote() == meta.from);
+        if !self.filter.is_plausible(bytes, is_known) {
+            self.drops.garbage = self.drops.garbage.wrapping_add(1);
+            return;
+        }
+        self.token_clock.set(now);
+        let mut answer = Vec::new();
+        let Meta { from, local_ip, ecn } = meta;
+        match self.endpoint.handle(now, from, local_ip, ecn, BytesMut::from(bytes), &mut answer) {
+            Some(DatagramEvent::ConnectionEvent(handle, event)) => {
+                let Some(&id) = self.handles.get(&handle) else { return };
+                if let Some(connection) = self.connections.get_mut(&id) {
+                    connection.handle_datagram(now, event, bytes.len());
+                    // Of many datagrams in a row, only the first moves its timer: that follows again when it has sent.
+                    if connection.is_ready && !connection.is_half_open() {
+                        return connection.poll_events();
+                    }
+                }
+                self.mark_ready(id);
+                self.process_events(id);
+            }
+            Some(DatagramEvent::NewConnection(incoming)) => self.admit(now, incoming, answer),
+            Some(DatagramEvent::Response(transmit)) => self.reply(transmit, answer),
+            None => {}
+        }
+    }
+
+    /// Handles expired timers, at most one for each connection, so that the loop ends.
+    pub(super) fn handle_timeout(&mut self, now: Instant) {
+        for _ in 0..self.timers.len() {
+            let Some(&(due, id)) = self.timers.first().filter(|(due, _)| *due <= now) else { return };
+            self.timers.remove(&(due, id));
+            if let Some(connection) = self.connections.get_mut(&id) {
+                connection.handle_timeout(now);
+            }
+            self.mark_ready(id);
+            self.process_events(id);
+        }
+    }
+
+    /// When to call [`Self::handle_timeout`].
+    pub(super) fn poll_timeout(&self) -> Option<Instant> {
+        self.timers.first().map(|(due, _)| *due)
+    }
+
+    /// Writes the next datagram into `buf`, or up to `segments` of the same size for one connection. They take turns.
+    pub(super) fn poll_transmit(
+        &mut self,
+        now: Instant,
+        segments: usize,
+        buf: &mut Vec<u8>,
+    ) -> Option<Transmit> {
+        if let Some((transmit, bytes)) = self.replies.pop_front() {
+            buf.extend_from_slice(&bytes);
+            return Some(transmit);
+        }
+        while let Some(id) = self.ready.pop_front() {
+            let Some(connection) = self.connections.get_mut(&id) else { continue };
+            if let Some(transmit) = connection.poll_transmit(now, segments, buf) {
+                self.ready.push_back(id);
+                return Some(transmit);
+            }
+            connection.is_ready = false;
+            self.process_events(id);
+        }
+        None
+    }
+
+    /// Whether [`Self::poll_transmit`] may return a datagram.
+    pub(super) fn wants_transmit(&self) -> bool {
+        !self.ready.is_empty() || !self.replies.is_empty()
+    }
+
+    /// An inbound connection. It belongs to the caller until [`Self::release`].
+    pub(super) fn poll_incoming(&mut self) -> Option<PendingInbound> {
+        self.arrivals.pop_front()
+    }
+
+    pub(super) fn has_incoming(&self) -> bool {
+        !self.arrivals.is_empty()
+    }
+
+    /// Calls `act` with a connection's state. `None`: the connection is gone, and so is its error.
+    pub(super) fn with<R>(&mut self, id: Id, act: impl FnOnce(&mut ConnectionState) -> R) -> Option<R> {
+        let connection = self.connections.get_mut(&id)?;
+        let result = act(connection);
+        if connection.take_dirty() {
+            self.mark_ready(id);
+        }
+        Some(result)
+    }
+
+    /// The caller does not use this connection any more. It is closed if it still exists.
+    pub(super) fn release(&mut self, id: Id) {
+        if let Some(connection) = self.connections.get_mut(&id) {
+            connection.note_end(&mut self.silent);
+            connection.release();
+            self.mark_ready(id);
+            self.process_events(id);
+        }
+    }
+
+    /// The machine's addresses have changed: established connections that we dialled send a packet at once, so that the
+    /// peer learns the new address (RFC 9000, section 9; only the client migrates).
+    pub(super) fn local_address_changed(&mut self) {
+        let migrated = self.connections.iter_mut().filter_map(|(id, state)| state.migrate().then_some(*id));
+        let ids: Vec<Id> = migrated.collect();
+        for id in ids {
+            self.mark_ready(id);
+        }
+    }
+
+    /// Nothing will be sent or received any more: wakes all waiting tasks.
+    pub(super) fn end(&mut self) {
+        for connection in self.connections.values_mut() {
+            connection.end();
+        }
+        self.timers.clear();
+        self.ready.clear();
+    }
+
+    /// Whether there is no connection left, not even one that only answers late packets after its close.
+    pub(super) fn is_empty(&self) -> bool {
+        self.connections.is_empty()
+    }
+
+    #[cfg(test)]
+    pub(super) fn drops(&self) -> Drops {
+        self.drops
+    }
+
+    /// The number of connections and of timers.
+    #[cfg(test)]
+    pub(super) fn size(&self) -> (usize, usize) {
+        assert!(self.handles.len() <= self.connections.len() && self.half_open <= self.connections.len());
+        (self.connections.len(), self.timers.len())
+    }
+
+    /// Decides about a handshake. It costs memory ([`limits::QUIC_HALF_OPEN`]) and a signature: the first few are
+    /// accepted, then the client has to prove that it receives packets at its address (RFC 9000, section 8.1). Only
+    /// then it matters what its network has already.
+    fn admit(&mut self, now: Instant, incoming: Incoming, mut answer: Vec<u8>) {
+        // Finished handshakes that were not polled yet count as well.
+        let pending = self.half_open.max(self.arrivals.len());
+        let are_many = pending >= limits::QUIC_RETRY_ABOVE || self.handshakes.are_many(now);
+        if are_many && !incoming.remote_address_validated() {
+            self.drops.retried = self.drops.retried.wrapping_add(1);
+            return match self.endpoint.retry(incoming, &mut answer) {
+                Ok(transmit) => self.reply(transmit, answer),
+                Err(error) => self.endpoint.ignore(error.into_incoming()),
+            };
+        }
+        let ip = incoming.remote_address().ip();
+        let has_place = |core: &mut Core| {
+            core.arrivals.len() < limits::QUIC_HALF_OPEN
+                && (core.half_open < limits::QUIC_HALF_OPEN || core.displace(ip))
+        };
+        if self.handshakes.is_shunned(ip) || !(self.handshakes.may_begin(ip, now) && has_place(self)) {
+            self.drops.refused = self.drops.refused.wrapping_add(1);
+            // The peer tries TCP sooner after a refusal.
+            let transmit = self.endpoint.refuse(incoming, &mut answer);
+            return self.reply(transmit, answer);
+        }
+        let remote = incoming.remote_address();
+        let local_ip = incoming.local_ip();
+        match self.endpoint.accept(incoming, now, &mut answer, None) {
+            Ok((handle, quic)) => {
+                let silence = Silence::new(listeners_offer(&self.handshakes), None);
+                let id = self.insert(ConnectionState::accepted(handle, quic, silence, now));
+                self.half_open += 1;
+                self.arrivals.push_back(PendingInbound { id, remote, local_ip });
+                self.process_events(id);
+            }
+            Err(error) => {
+                logs::trace!("cannot accept a handshake from {remote}: {}", error.cause);
+                if let Some(transmit) = error.response {
+                    self.reply(transmit, answer);
+                }
+            }
+        }
+    }
+
+    /// Ends a handshake of the network that has most of them, so that there is a place for a peer at `ip`. `false`: no
+    /// network has more than that peer's.
+    fn displace(&mut self, ip: IpAddr) -> bool {
+        let half_open = self.connections.iter().filter(|(_, connection)| connection.is_half_open());
+        let mut taken: Vec<_> =
+            half_open.map(|(id, state)| (*id, self.handshakes.origin(state.remote().ip()), 1)).collect();
+        taken.sort_unstable_by_key(|(id, ..)| *id);
+        let Some(id) = shares::displaced((self.handshakes.origin(ip), 1), taken.into_iter()) else {
+            return false;
+        };
+        if let Some(connection) = self.connections.get_mut(&id) {
+            connection.close();
+        }
+        self.mark_ready(id);
+        self.process_events(id);
+        true
+    }
+
+    fn reply(&mut self, transmit: Transmit, mut bytes: Vec<u8>) {
+        if self.replies.len() < limits::QUIC_REPLIES {
+            bytes.truncate(transmit.size);
+            self.replies.push_back((transmit, bytes));
+        } else {
+            self.drops.replies = self.drops.replies.wrapping_add(1);
+        }
+    }
+
+    fn insert(&mut self, connection: ConnectionState) -> Id {
+        let id = Id(self.next_id);
+        self.next_id += 1;
+        self.handles.insert(connection.handle, id);
+        self.connections.insert(id, Box::new(connection));
+        self.mark_ready(id);
+        id
+    }
+
+    /// Queues a connection for sending.
+    fn mark_ready(&mut self, id: Id) {
+        if let Some(connection) = self.connections.get_mut(&id)
+            && !std::mem::replace(&mut connection.is_ready, true)
+        {
+            self.ready.push_back(id);
+        }
+    }
+
+    /// Exchanges events between a connection and the endpoint, wakes the tasks that wait for them, and updates the
+    /// connection's timer. To be called after every input to the connection.
+    fn process_events(&mut self, id: Id) {
+        let Some(connection) = self.connections.get_mut(&id) else { return };
+        while let Some(event) = connection.poll_endpoint_event() {
+            if let Some(answer) = self.endpoint.handle_event(connection.handle, event) {
+                connection.handle_event(answer);
+            }
+        }
+        connection.poll_events();
+        if connection.take_end_of_handshake() {
+            self.half_open -= 1;
+        }
+        // By the time that a drained connection is released, a new one may have its handle.
+        if connection.is_drained && self.handles.get(&connection.handle) == Some(&id) {
+            self.handles.remove(&connection.handle);
+        }
+        let (before, after) = connection.next_deadline();
+        if before != after {
+            if let Some(due) = before {
+                self.timers.remove(&(due, id));
+            }
+            if let Some(due) = after {
+                self.timers.insert((due, id));
+            }
+        }
+        if connection.is_drained && connection.is_released {
+            self.connections.remove(&id);
+        }
+    }
+}

@@ -1,0 +1,582 @@
+//! One connection, and the tasks that wait for it.
+
+mod datagrams;
+mod http3;
+mod silence;
+mod strain;
+mod windows;
+
+use std::{
+    io,
+    net::SocketAddr,
+    task::{Context, Poll, Waker},
+    time::Instant,
+};
+
+use quinn_proto::{
+    Connection, ConnectionError, ConnectionEvent, ConnectionHandle, Dir, EndpointEvent, Event, FinishError,
+    ReadError, ReadableError, Side, StreamEvent, StreamId, Transmit, VarInt, WriteError,
+};
+use rustls::pki_types::CertificateDer;
+use warren_base::{
+    flat::{FlatMap, FlatSet},
+    logs,
+    rate_limit::Bucket,
+    task::wake,
+};
+
+pub(super) use self::silence::Silence;
+use self::windows::Bulk;
+use super::unread::Unread;
+use crate::{
+    features,
+    limits::BULK_WINDOW,
+    transport::{STREAM_PACE, limits, waiting::wait},
+    unread::Share,
+};
+
+/// The error code of every end without an error.
+const NO_ERROR: VarInt = VarInt::from_u32(0);
+
+pub(in crate::transport::quic) struct ConnectionState {
+    pub(super) handle: ConnectionHandle,
+    quic: Connection,
+    /// Deadline of the handshake.
+    handshake_by: Option<Instant>,
+    /// An inbound handshake that counts as half-open.
+    is_half_open: bool,
+    /// Why the connection has ended.
+    lost: Option<ConnectionError>,
+    close: Close,
+    /// Whether it is in the core's queue of connections that may send.
+    pub(super) is_ready: bool,
+    /// Whether there is something to send since the core's last check.
+    is_dirty: bool,
+    /// Whether quinn-proto has forgotten it.
+    pub(super) is_drained: bool,
+    /// Whether its owner has released it.
+    pub(super) is_released: bool,
+    /// The deadline in the core's timer table.
+    deadline: Option<Instant>,
+    /// The peer's latest address.
+    remote: SocketAddr,
+    has_moved: bool,
+    /// The size of the latest datagram, and when it was received.
+    datagram: usize,
+    received: Instant,
+    silence: Silence,
+    unread: Unread,
+    unreliable: datagrams::Unreliable,
+    bulk: Bulk,
+    /// `None` until the peer is known.
+    watch: Option<strain::Watch>,
+    /// What the budget knows of it. `None` until the handshake is complete.
+    share: Option<Share>,
+    /// Streams that this node reset for want of room, until they are dropped.
+    discarded: FlatSet<StreamId>,
+    /// Of the streams that the peer opens.
+    pace: Option<Bucket>,
+    waiters: Waiters,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Close {
+    No,
+    /// Requested; written data is sent first.
+    Requested,
+    /// CONNECTION_CLOSE is queued.
+    Queued,
+    Sent,
+}
+
+/// The waiting tasks. One for each purpose, as in the poll functions of libp2p and futures.
+#[derive(Default)]
+struct Waiters {
+    /// For the end of the handshake, a new address of the peer, or the end of the connection.
+    change: Option<Waker>,
+    /// For an inbound stream.
+    inbound: Option<Waker>,
+    /// For permission to open a stream.
+    outbound: Option<Waker>,
+    closed: Option<Waker>,
+    readers: FlatMap<StreamId, Waker>,
+    writers: FlatMap<StreamId, Waker>,
+}
+
+impl ConnectionState {
+    pub(super) fn dialled(
+        handle: ConnectionHandle,
+        quic: Connection,
+        silence: Silence,
+        now: Instant,
+    ) -> Self {
+        ConnectionState {
+            handle,
+            remote: quic.remote_address(),
+            quic,
+            handshake_by: Some(now + limits::QUIC_HANDSHAKE_TIMEOUT),
+            is_half_open: false,
+            lost: None,
+            close: Close::No,
+            is_ready: false,
+            is_dirty: false,
+            is_drained: false,
+            is_released: false,
+            deadline: None,
+            has_moved: false,
+            datagram: 0,
+            received: now,
+            silence,
+            unread: Unread::default(),
+            unreliable: Default::default(),
+            bulk: Bulk::new(),
+            watch: None,
+            share: None,
+            discarded: FlatSet::default(),
+            pace: None,
+            waiters: Waiters::default(),
+        }
+    }
+
+    pub(super) fn accepted(
+        handle: ConnectionHandle,
+        quic: Connection,
+        silence: Silence,
+        now: Instant,
+    ) -> Self {
+        ConnectionState { is_half_open: true, ..ConnectionState::dialled(handle, quic, silence, now) }
+    }
+
+    pub(in crate::transport::quic) fn remote(&self) -> SocketAddr {
+        self.remote
+    }
+
+    /// The peer's certificates. `None` before the handshake is complete.
+    pub(in crate::transport::quic) fn peer_chain(&self) -> Option<Vec<CertificateDer<'static>>> {
+        let identity = self.quic.crypto_session().peer_identity()?;
+        identity.downcast().ok().map(|chain| *chain)
+    }
+
+    /// Ready when the handshake is complete.
+    pub(in crate::transport::quic) fn poll_connected(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<(), ConnectionError>> {
+        match &self.lost {
+            Some(error) => Poll::Ready(Err(error.clone())),
+            None if self.handshake_by.is_none() => Poll::Ready(Ok(())),
+            None => wait(&mut self.waiters.change, cx),
+        }
+    }
+
+    /// Ready when the peer has a new address, or the connection is lost.
+    pub(in crate::transport::quic) fn poll_change(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<SocketAddr, ConnectionError>> {
+        match &self.lost {
+            Some(error) => Poll::Ready(Err(error.clone())),
+            None if std::mem::take(&mut self.has_moved) => Poll::Ready(Ok(self.remote)),
+            None => wait(&mut self.waiters.change, cx),
+        }
+    }
+
+    /// A stream that the peer opened. One that opens them too fast loses the connection.
+    pub(in crate::transport::quic) fn poll_inbound(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<StreamId, ConnectionError>> {
+        if let Some(stream) = self.quic.streams().accept(Dir::Bi) {
+            self.pace = STREAM_PACE.take(self.pace, self.received);
+            if self.pace.is_some() {
+                return Poll::Ready(Ok(stream));
+            }
+            logs::debug!("{} opens streams too fast", self.remote);
+            self.close();
+        }
+        match &self.lost {
+            Some(error) => Poll::Ready(Err(error.clone())),
+            None => wait(&mut self.waiters.inbound, cx),
+        }
+    }
+
+    /// A new stream, when the peer permits one more.
+    pub(in crate::transport::quic) fn poll_outbound(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<StreamId, ConnectionError>> {
+        if let Some(error) = &self.lost {
+            return Poll::Ready(Err(error.clone()));
+        }
+        match self.quic.streams().open(Dir::Bi) {
+            Some(stream) => Poll::Ready(Ok(stream)),
+            None => wait(&mut self.waiters.outbound, cx),
+        }
+    }
+
+    /// Closes the connection after written data is sent, as far as the peer's flow control permits it at once. Ready
+    /// when CONNECTION_CLOSE was sent; it is sent once.
+    pub(in crate::transport::quic) fn poll_close(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        if self.close == Close::Sent || (self.lost.is_some() && self.close == Close::No) {
+            return Poll::Ready(());
+        }
+        self.close();
+        wait(&mut self.waiters.closed, cx)
+    }
+
+    /// From now on, unread data counts.
+    pub(in crate::transport::quic) fn set_share(&mut self, share: Share) {
+        share.set(self.unread());
+        self.share = Some(share);
+    }
+
+    /// An upper bound of the data that this node has not read. Unit: bytes.
+    pub(in crate::transport::quic) fn unread(&self) -> usize {
+        // With a large window, the errors of several streams would add up to the whole budget.
+        self.unread.sum().max(self.bulk.backlog).min(BULK_WINDOW)
+    }
+
+    /// Discards the unread data of the stream with most, and resets it. `false`: there is none.
+    pub(in crate::transport::quic) fn end_largest_stream(&mut self) -> bool {
+        let Some(stream) = self.unread.largest() else { return self.end_backlog() };
+        self.clear_unread(stream);
+        logs::debug!("{} fills {stream}, which is not read in time: it is reset", self.remote);
+        // An error means that this direction has ended already.
+        let _ = self.quic.recv_stream(stream).stop(NO_ERROR);
+        let _ = self.quic.send_stream(stream).reset(NO_ERROR);
+        self.is_dirty = true;
+        self.discarded.insert(stream);
+        wake(&mut self.waiters.readers.remove(&stream));
+        wake(&mut self.waiters.writers.remove(&stream));
+        true
+    }
+
+    fn clear_unread(&mut self, stream: StreamId) {
+        let count = self.unread.clear(stream);
+        self.shrink_backlog(count);
+        self.count_unread();
+    }
+
+    fn count_unread(&self) {
+        if let Some(share) = &self.share {
+            share.set(self.unread());
+        }
+    }
+
+    /// Reads the available data. Zero bytes are the end of the stream, unless `buf` is empty.
+    pub(in crate::transport::quic) fn poll_read(
+        &mut self,
+        stream: StreamId,
+        cx: &mut Context<'_>,
+        buf: &mut [u8],
+    ) -> Poll<io::Result<usize>> {
+        if self.discarded.contains(&stream) {
+            return Poll::Ready(Err(reset("the stream was not read in time")));
+        }
+        let mut recv = self.quic.recv_stream(stream);
+        let mut chunks = match recv.read(true) {
+            Ok(chunks) => chunks,
+            Err(ReadableError::ClosedStream | ReadableError::IllegalOrderedRead) => {
+                return Poll::Ready(Ok(0));
+            }
+        };
+        let mut count = 0;
+        let end = loop {
+            if count == buf.len() {
+                break None;
+            }
+            match chunks.next(buf.len() - count) {
+                Ok(Some(chunk)) => {
+                    buf[count..count + chunk.bytes.len()].copy_from_slice(&chunk.bytes);
+                    count += chunk.bytes.len();
+                }
+                Ok(None) => break None,
+                Err(error) => break Some(error),
+            }
+        };
+        self.is_dirty |= chunks.finalize().should_transmit();
+        match count < buf.len() {
+            true => _ = self.unread.clear(stream),
+            false => self.unread.read(stream, count),
+        }
+        self.on_read(stream, count);
+        self.count_unread();
+        match (end, &self.lost) {
+            (Some(ReadError::Reset(_)), _) if count == 0 => {
+                Poll::Ready(Err(reset("the peer reset the stream")))
+            }
+            (Some(ReadError::Blocked), None) if count == 0 => {
+                wait_in(&mut self.waiters.readers, stream, cx);
+                Poll::Pending
+            }
+            // Data that arrived before the end of the connection is read first.
+            (Some(ReadError::Blocked), Some(error)) if count == 0 => Poll::Ready(Err(error.clone().into())),
+            _ => Poll::Ready(Ok(count)),
+        }
+    }
+
+    pub(in crate::transport::quic) fn poll_write(
+        &mut self,
+        stream: StreamId,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        if let Some(error) = &self.lost {
+            return Poll::Ready(Err(error.clone().into()));
+        }
+        if self.must_yield(stream) {
+            cx.waker().wake_by_ref();
+            return Poll::Pending;
+        }
+        match self.write(stream, bytes) {
+            Ok(count) => {
+                self.is_dirty = true;
+                Poll::Ready(Ok(count))
+            }
+            Err(WriteError::Blocked) => {
+                wait_in(&mut self.waiters.writers, stream, cx);
+                Poll::Pending
+            }
+            Err(WriteError::Stopped(_)) => Poll::Ready(Err(reset("the peer stopped reading"))),
+            Err(WriteError::ClosedStream) => Poll::Ready(Err(io::ErrorKind::BrokenPipe.into())),
+        }
+    }
+
+    /// Ends the writing direction, after the written data.
+    pub(in crate::transport::quic) fn finish(&mut self, stream: StreamId) -> io::Result<()> {
+        if let Some(error) = &self.lost {
+            return Err(error.clone().into());
+        }
+        self.end_stream(stream);
+        Ok(())
+    }
+
+    /// Drops both directions of a stream. Written data still arrives, and its end after it: protocols such as Kademlia
+    /// drop a stream right after their last message.
+    pub(in crate::transport::quic) fn drop_stream(&mut self, stream: StreamId, reading: bool, writing: bool) {
+        self.waiters.readers.remove(&stream);
+        self.waiters.writers.remove(&stream);
+        self.discarded.remove(&stream);
+        self.forget_bulk(stream);
+        self.clear_unread(stream);
+        // An error means that this direction has ended already.
+        if reading && self.quic.recv_stream(stream).stop(NO_ERROR).is_ok() {
+            self.is_dirty = true;
+        }
+        if writing {
+            self.end_stream(stream);
+        }
+    }
+
+    fn end_stream(&mut self, stream: StreamId) {
+        let mut send = self.quic.send_stream(stream);
+        self.is_dirty |= match send.finish() {
+            Ok(()) => true,
+            // A peer that stopped reading still needs the end of the stream: it waits for it (RFC 9000, section 3.5).
+            Err(FinishError::Stopped(_)) => send.reset(NO_ERROR).is_ok(),
+            Err(FinishError::ClosedStream) => false,
+        };
+    }
+
+    pub(super) fn take_dirty(&mut self) -> bool {
+        std::mem::take(&mut self.is_dirty)
+    }
+
+    /// An event of a datagram of so many bytes.
+    pub(super) fn handle_datagram(&mut self, now: Instant, event: ConnectionEvent, bytes: usize) {
+        self.received = now;
+        self.datagram = bytes;
+        self.quic.handle_event(event);
+        self.listen(now);
+        if let Some(watch) = &mut self.watch {
+            watch.on_received(bytes);
+        }
+    }
+
+    pub(super) fn handle_event(&mut self, event: ConnectionEvent) {
+        self.quic.handle_event(event);
+    }
+
+    pub(super) fn handle_timeout(&mut self, now: Instant) {
+        self.deadline = None;
+        self.quic.handle_timeout(now);
+        self.poll_keep_alive(now);
+        if self.handshake_by.is_some_and(|by| by <= now) {
+            self.set_lost(ConnectionError::TimedOut);
+            self.close();
+        }
+    }
+
+    pub(super) fn poll_endpoint_event(&mut self) -> Option<EndpointEvent> {
+        if self.is_drained {
+            return None;
+        }
+        let event = self.quic.poll_endpoint_events()?;
+        self.is_drained = event.is_drained();
+        Some(event)
+    }
+
+    pub(super) fn poll_transmit(
+        &mut self,
+        now: Instant,
+        segments: usize,
+        buf: &mut Vec<u8>,
+    ) -> Option<Transmit> {
+        self.read_gauge(now);
+        loop {
+            if let Some(transmit) = self.next_datagrams(now, segments, buf) {
+                if let Some(watch) = &mut self.watch {
+                    watch.on_sent(&transmit, now);
+                }
+                return Some(transmit);
+            }
+            match self.close {
+                Close::Requested => {
+                    self.quic.close(now, NO_ERROR, bytes::Bytes::new());
+                    self.close = Close::Queued;
+                }
+                Close::Queued => {
+                    self.close = Close::Sent;
+                    wake(&mut self.waiters.closed);
+                    return None;
+                }
+                Close::No | Close::Sent => return None,
+            }
+        }
+    }
+
+    /// Handles the events of quinn-proto.
+    pub(super) fn poll_events(&mut self) {
+        self.follow_congestion();
+        while let Some(event) = self.quic.poll() {
+            self.on_event(event);
+        }
+        if features::DATAGRAMS {
+            self.poll_datagrams();
+        }
+        if self.remote != self.quic.remote_address() {
+            self.remote = self.quic.remote_address();
+            self.has_moved = true;
+            wake(&mut self.waiters.change);
+        }
+    }
+
+    /// True once, when an inbound handshake has succeeded or failed.
+    pub(super) fn take_end_of_handshake(&mut self) -> bool {
+        let ended = self.is_half_open && (self.handshake_by.is_none() || self.lost.is_some());
+        self.is_half_open &= !ended;
+        ended
+    }
+
+    pub(super) fn is_half_open(&self) -> bool {
+        self.is_half_open
+    }
+
+    /// The deadline that the core knows, and the current one.
+    pub(super) fn next_deadline(&mut self) -> (Option<Instant>, Option<Instant>) {
+        let before = self.deadline;
+        let own = self
+            .handshake_by
+            .into_iter()
+            .chain(self.silence_deadline())
+            .min()
+            .filter(|_| self.lost.is_none());
+        self.deadline = match self.is_drained {
+            true => None,
+            false => self.quic.poll_timeout().into_iter().chain(own).min(),
+        };
+        (before, self.deadline)
+    }
+
+    pub(super) fn release(&mut self) {
+        self.is_released = true;
+        // The budget can no longer end its streams.
+        if self.share.as_ref().is_some_and(|share| share.budget().is_crowded()) {
+            while self.end_largest_stream() {}
+        }
+        if self.lost.is_none() {
+            self.close();
+        }
+    }
+
+    /// Ends the connection without notifying the peer.
+    pub(super) fn end(&mut self) {
+        self.set_lost(ConnectionError::LocallyClosed);
+        self.is_drained = true;
+        self.deadline = None;
+        self.close = Close::Sent;
+        wake(&mut self.waiters.closed);
+    }
+
+    /// Whether this connection can migrate to another address.
+    pub(super) fn migrate(&mut self) -> bool {
+        let can = self.quic.side() == Side::Client && self.handshake_by.is_none() && self.lost.is_none();
+        if can {
+            self.quic.local_address_changed();
+        }
+        can
+    }
+
+    fn on_event(&mut self, event: Event) {
+        match event {
+            _ if features::WEBTRANSPORT && self.discard_http3(&event) => {}
+            Event::Connected => {
+                self.handshake_by = None;
+                self.begin_keep_alive();
+                wake(&mut self.waiters.change);
+            }
+            Event::ConnectionLost { reason } => self.on_lost(reason),
+            Event::Stream(StreamEvent::Opened { .. }) => wake(&mut self.waiters.inbound),
+            Event::Stream(StreamEvent::Available { .. }) => wake(&mut self.waiters.outbound),
+            Event::Stream(StreamEvent::Readable { id }) => {
+                self.unread.receive(id, self.datagram, self.window());
+                self.count_unread();
+                self.on_readable();
+                wake(&mut self.waiters.readers.remove(&id));
+            }
+            Event::Stream(
+                StreamEvent::Writable { id } | StreamEvent::Stopped { id, .. } | StreamEvent::Finished { id },
+            ) => wake(&mut self.waiters.writers.remove(&id)),
+            Event::HandshakeDataReady | Event::DatagramReceived | Event::DatagramsUnblocked => {}
+        }
+    }
+
+    pub(super) fn close(&mut self) {
+        if self.close == Close::No {
+            self.close = Close::Requested;
+            self.is_dirty = true;
+            self.set_lost(ConnectionError::LocallyClosed);
+        }
+    }
+
+    /// Only the first reason is kept.
+    fn set_lost(&mut self, reason: ConnectionError) {
+        if self.lost.is_none() {
+            self.lost = Some(reason);
+            self.waiters.wake_all();
+        }
+    }
+}
+
+impl Waiters {
+    /// All tasks but the one that waits for the close to be sent.
+    fn wake_all(&mut self) {
+        for waker in [&mut self.change, &mut self.inbound, &mut self.outbound] {
+            wake(waker);
+        }
+        for wakers in [&mut self.readers, &mut self.writers] {
+            std::mem::take(wakers).values().for_each(Waker::wake_by_ref);
+        }
+    }
+}
+
+fn reset(why: &'static str) -> io::Error {
+    io::Error::new(io::ErrorKind::ConnectionReset, why)
+}
+
+fn wait_in(wakers: &mut FlatMap<StreamId, Waker>, stream: StreamId, cx: &Context<'_>) {
+    match wakers.get_mut(&stream) {
+        Some(waker) => waker.clone_from(cx.waker()),
+        None => wakers.insert(stream, cx.waker().clone()),
+    }
+}

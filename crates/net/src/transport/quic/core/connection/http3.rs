@@ -1,0 +1,44 @@
+//! What only HTTP/3 needs of a connection: unidirectional streams and datagrams. Nothing that arrives in them matters.
+
+use quinn_proto::{Dir, Event, StreamEvent, StreamId, crypto::rustls::HandshakeData};
+
+use super::ConnectionState;
+
+impl ConnectionState {
+    /// The application protocol that TLS agreed on.
+    pub(in crate::transport::quic) fn alpn(&self) -> Option<Vec<u8>> {
+        self.quic.crypto_session().handshake_data()?.downcast::<HandshakeData>().ok()?.protocol
+    }
+
+    /// Sends a few bytes on a unidirectional stream that never ends. `false`: the peer does not permit that.
+    pub(in crate::transport::quic) fn open_control(&mut self, bytes: &[u8]) -> bool {
+        self.is_dirty = true;
+        let stream = self.quic.streams().open(Dir::Uni);
+        stream.is_some_and(|stream| self.quic.send_stream(stream).write(bytes) == Ok(bytes.len()))
+    }
+
+    /// Discards what an event announces. `false`: it is about something else.
+    pub(super) fn discard_http3(&mut self, event: &Event) -> bool {
+        match *event {
+            Event::DatagramReceived if !crate::features::DATAGRAMS => {
+                while self.quic.datagrams().recv().is_some() {}
+            }
+            Event::Stream(StreamEvent::Opened { dir: Dir::Uni }) => {
+                while let Some(stream) = self.quic.streams().accept(Dir::Uni) {
+                    self.discard(stream);
+                }
+            }
+            Event::Stream(StreamEvent::Readable { id }) if id.dir() == Dir::Uni => self.discard(id),
+            _ => return false,
+        }
+        true
+    }
+
+    /// Reads a stream: to stop it would be an error (RFC 9114, section 6.2.1).
+    fn discard(&mut self, stream: StreamId) {
+        if let Ok(mut chunks) = self.quic.recv_stream(stream).read(true) {
+            while let Ok(Some(_)) = chunks.next(usize::MAX) {}
+            self.is_dirty |= chunks.finalize().should_transmit();
+        }
+    }
+}

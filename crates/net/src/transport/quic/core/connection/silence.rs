@@ -1,0 +1,165 @@
+//! What a connection sends while its peer is silent: the pings and nudges of its [`Rhythm`], or what a [`Restraint`] allows.
+
+use std::time::Instant;
+
+use quinn_proto::{ConnectionError, Transmit, VarInt, coding::Codec};
+
+use super::ConnectionState;
+use crate::{
+    scope,
+    transport::{
+        limits,
+        quic::{
+            core::silent::{Door, Restraint, SilentAddresses},
+            rhythm::{Due, KeepAlive, Rhythm},
+        },
+    },
+};
+
+/// RFC 9000, section 18.2.
+const MAX_IDLE_TIMEOUT: u64 = 1;
+
+pub(in crate::transport::quic::core) struct Silence {
+    /// What this end has offered.
+    offer: Rhythm,
+    restraint: Option<Restraint>,
+    /// `None` during the handshake.
+    keep_alive: Option<KeepAlive>,
+    /// The frames that had arrived when the peer was last heard.
+    frames: u64,
+    /// The PATH_CHALLENGE frames that had arrived by then.
+    challenges: u64,
+    is_nudging: bool,
+    /// The peer's offer shows that it is a warren, which answers knocks.
+    has_door: bool,
+    door: Option<Door>,
+}
+
+impl Silence {
+    pub(in crate::transport::quic::core) fn new(offer: Rhythm, restraint: Option<Restraint>) -> Self {
+        Silence {
+            offer,
+            restraint,
+            keep_alive: None,
+            frames: 0,
+            challenges: 0,
+            is_nudging: false,
+            has_door: false,
+            door: None,
+        }
+    }
+}
+
+impl ConnectionState {
+    /// The handshake is complete.
+    pub(super) fn begin_keep_alive(&mut self) {
+        let theirs = self.offered_idle_ms().map_or(Rhythm::Usual, Rhythm::of_offer);
+        let has_nat = !self.quic.local_ip().is_some_and(|ip| ip.is_ipv4() && scope::is_public(ip));
+        let rhythm = self.silence.offer.agree(theirs);
+        let is_dialler = self.quic.side().is_client();
+        self.silence.has_door = theirs != Rhythm::Usual;
+        self.silence.keep_alive = Some(KeepAlive::new(rhythm, is_dialler, has_nat, self.received));
+    }
+
+    /// quinn-proto shows the peer's parameters only in their encoding.
+    fn offered_idle_ms(&self) -> Option<u64> {
+        let mut bytes = Vec::new();
+        self.quic.crypto_session().transport_parameters().ok()??.write(&mut bytes);
+        let number = |bytes: &mut &[u8]| VarInt::decode(bytes).ok().map(VarInt::into_inner);
+        let mut rest = &bytes[..];
+        loop {
+            let id = number(&mut rest)?;
+            let length = number(&mut rest)?;
+            if id == MAX_IDLE_TIMEOUT {
+                return number(&mut rest);
+            }
+            rest = rest.get(length as usize..)?;
+        }
+    }
+
+    /// A datagram was handled. Anybody on the path can forge one, so only its frames show that the peer is there.
+    pub(super) fn listen(&mut self, now: Instant) {
+        let Silence { keep_alive, frames, challenges, restraint, .. } = &mut self.silence;
+        *restraint = None;
+        if let Some(keep_alive) = keep_alive.as_mut().filter(|keep_alive| keep_alive.is_listening(now)) {
+            let received = self.quic.stats().frame_rx;
+            let count = received.acks + received.ping + received.stream + received.datagram;
+            if std::mem::replace(frames, count) != count {
+                keep_alive.on_heard(now);
+            }
+            if std::mem::replace(challenges, received.path_challenge) != received.path_challenge {
+                keep_alive.on_moved(now);
+            }
+        }
+    }
+
+    pub(super) fn silence_deadline(&self) -> Option<Instant> {
+        match self.silence.restraint {
+            Some(Restraint::Knocks { due, .. }) => Some(due),
+            _ => Some(self.silence.keep_alive.as_ref()?.next_timeout(self.quic.rtt())),
+        }
+    }
+
+    pub(super) fn poll_keep_alive(&mut self, now: Instant) {
+        let keep_alive = self.silence.keep_alive.as_mut().filter(|_| self.lost.is_none());
+        match keep_alive.and_then(|keep_alive| keep_alive.poll(now, self.quic.rtt())) {
+            Some(Due::Nudge) => self.silence.is_nudging = true,
+            Some(Due::Ping) => self.quic.ping(),
+            Some(Due::Lost) => {
+                // As after the idle timeout of QUIC, the peer is told nothing.
+                self.silence.restraint = Some(Restraint::Nothing);
+                self.set_lost(ConnectionError::TimedOut);
+                self.close();
+            }
+            None => {}
+        }
+    }
+
+    /// The next datagrams of QUIC, or a nudge or a knock. `buf` is empty.
+    pub(super) fn next_datagrams(
+        &mut self,
+        now: Instant,
+        segments: usize,
+        buf: &mut Vec<u8>,
+    ) -> Option<Transmit> {
+        let Silence { restraint, keep_alive, is_nudging, has_door, door, .. } = &mut self.silence;
+        let size = match restraint {
+            Some(Restraint::Knocks { door, since, due }) if *due <= now && self.lost.is_none() => {
+                *due = now + (now - *since) + limits::QUIC_PING_AGAIN;
+                buf.extend_from_slice(door);
+                limits::QUIC_KNOCK_BYTES
+            }
+            Some(Restraint::Knocks { .. } | Restraint::Nothing) => return None,
+            _ if std::mem::take(is_nudging) => limits::QUIC_NUDGE_BYTES,
+            _ => {
+                let transmit = self.quic.poll_transmit(now, segments, buf)?;
+                *restraint = restraint.and(Some(Restraint::Nothing));
+                keep_alive.iter_mut().for_each(|keep_alive| keep_alive.on_sent(now));
+                if *has_door && door.is_none() {
+                    *door = buf.first_chunk().copied().filter(|door: &Door| door[0] & 0x80 == 0);
+                }
+                return Some(transmit);
+            }
+        };
+        buf.resize(size, 0);
+        Some(Transmit {
+            destination: self.remote,
+            ecn: None,
+            size,
+            segment_size: None,
+            src_ip: self.quic.local_ip(),
+        })
+    }
+
+    /// The address has answered. Returns whether this is a dial that has waited for that.
+    pub(in crate::transport::quic::core) fn end_restraint(&mut self) -> bool {
+        self.lost.is_none() && self.silence.restraint.take().is_some()
+    }
+
+    pub(in crate::transport::quic::core) fn note_end(&self, silent: &mut SilentAddresses) {
+        let is_unanswered = self.quic.side().is_client()
+            && self.datagram == 0
+            && matches!(self.lost, Some(ConnectionError::TimedOut));
+        silent.on_ended(self.remote, self.silence.door, is_unanswered);
+    }
+}

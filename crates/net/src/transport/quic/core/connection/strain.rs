@@ -1,0 +1,108 @@
+//! Reads the gauge of a connection whenever that is awake anyway.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Instant,
+};
+
+use libp2p::PeerId;
+use quinn_proto::{ConnectionError, Transmit};
+
+use super::ConnectionState;
+use crate::transport::{
+    gauge::{Gauge, Strain, Strains, Symptom},
+    limits::{FULL_DATAGRAM_BYTES, LARGE_DATAGRAM_BYTES},
+    quic::congestion::Congestion,
+};
+
+pub(super) struct Watch {
+    gauge: Gauge,
+    peer: PeerId,
+    strains: Strains,
+    is_void: Arc<AtomicBool>,
+    /// The bytes in large datagrams. Both totals wrap.
+    large_sent: u32,
+    large_received: u32,
+    last_full_sent: Option<Instant>,
+}
+
+impl Watch {
+    pub(super) fn on_received(&mut self, datagram_bytes: usize) {
+        if datagram_bytes >= LARGE_DATAGRAM_BYTES {
+            self.large_received = self.large_received.wrapping_add(datagram_bytes as u32);
+        }
+    }
+
+    pub(super) fn on_sent(&mut self, transmit: &Transmit, now: Instant) {
+        let datagram_bytes = transmit.segment_size.unwrap_or(transmit.size);
+        if datagram_bytes >= LARGE_DATAGRAM_BYTES {
+            self.large_sent = self.large_sent.wrapping_add(transmit.size as u32);
+        }
+        if datagram_bytes >= FULL_DATAGRAM_BYTES {
+            self.last_full_sent = Some(now);
+        }
+    }
+}
+
+impl ConnectionState {
+    pub(in crate::transport::quic) fn watch(&mut self, peer: PeerId, strains: Strains) {
+        self.watch = Some(Watch {
+            gauge: Gauge::new(self.received),
+            peer,
+            strains,
+            is_void: Arc::default(),
+            large_sent: 0,
+            large_received: 0,
+            last_full_sent: None,
+        });
+    }
+
+    pub(super) fn read_gauge(&mut self, now: Instant) {
+        let Some(watch) = &mut self.watch else { return };
+        let was_void = watch.is_void.load(Relaxed);
+        if self.lost.is_some() || !watch.gauge.is_due(now) && !was_void {
+            return;
+        }
+        let stats = self.quic.stats();
+        let counters = [
+            stats.udp_tx.bytes as u32,
+            stats.udp_rx.bytes as u32,
+            stats.path.lost_bytes as u32,
+            watch.large_sent,
+            watch.large_received,
+            stats.frame_rx.acks as u32,
+        ];
+        // A link that drops only full datagrams still delivers the small ones, whose acknowledgements prove nothing.
+        let stays_void = was_void
+            && watch.last_full_sent.is_some()
+            && Congestion::last_full_acknowledgement(&self.quic) <= watch.last_full_sent;
+        if !stays_void && watch.gauge.is_passing(counters) {
+            watch.is_void.store(false, Relaxed);
+        }
+        if watch.gauge.is_due(now)
+            && let Some(symptom) = watch.gauge.read(counters, now)
+        {
+            watch.is_void.store(stays_void || symptom == Symptom::Void, Relaxed);
+            self.report(symptom);
+        }
+    }
+
+    /// A reset shows that the peer has given the connection up, and that its word of that has not arrived. If large
+    /// packets vanish on the way here, this node sees no other symptom.
+    pub(super) fn on_lost(&mut self, reason: ConnectionError) {
+        if matches!(reason, ConnectionError::Reset) && self.lost.is_none() {
+            self.report(Symptom::Void);
+        }
+        self.set_lost(reason);
+    }
+
+    fn report(&self, symptom: Symptom) {
+        if let Some(Watch { peer, strains, is_void, .. }) = &self.watch {
+            let ip = self.remote.ip().to_canonical();
+            strains.report(Strain { peer: *peer, ip, symptom, is_void: Arc::clone(is_void) });
+        }
+    }
+}

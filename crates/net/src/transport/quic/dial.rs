@@ -1,0 +1,132 @@
+//! Outbound connections: those that we dial, and those that the other peer dials through a hole that we punch.
+
+use std::{net::SocketAddr, sync::Arc, time::Duration};
+
+use futures::future::poll_fn;
+use libp2p::PeerId;
+use rustix::net::{AddressFamily, SocketFlags, SocketType, connect, socket_with};
+use smol::future;
+use warren_base::{delay::Delay, logs, timeout::timeout};
+
+use super::{
+    Connecting, Connection, Error,
+    config::DialConfig,
+    endpoint::{ConnectionGuard, Endpoint, Lease},
+};
+use crate::{
+    address,
+    transport::{
+        egress::{Egress, UplinkTable},
+        limits,
+    },
+};
+
+/// The socket that a dial comes from.
+pub(super) enum DialSocket {
+    Shared(Arc<Endpoint>),
+    /// This dial's own socket, which is closed with the connection.
+    Own(Lease),
+}
+
+impl DialSocket {
+    fn endpoint(&self) -> &Arc<Endpoint> {
+        match self {
+            DialSocket::Shared(endpoint) => endpoint,
+            DialSocket::Own(lease) => lease.endpoint(),
+        }
+    }
+}
+
+/// Connects from `source` to `target`.
+pub(super) async fn dial(
+    source: DialSocket,
+    target: address::Endpoint,
+    config: DialConfig,
+) -> Result<(PeerId, Connection), Error> {
+    let remote = resolve(&target, &source.endpoint().socket.uplinks)?;
+    let connection = source
+        .endpoint()
+        .connect(config, remote)
+        .map_err(|source| Error::Dial { addr: target.to_string(), source })?;
+    drop(source);
+    Connecting::new(remote, connection).await
+}
+
+/// Waits for an inbound connection from `target`, and opens our NAT for it in the meantime: libp2p's DCUtR
+/// specification, section "The Protocol", requires random datagrams at random intervals, from the port that the other
+/// peer dials.
+///
+/// The datagrams resemble no protocol, so that no middlebox filters them.
+pub(super) async fn punch(
+    endpoint: Arc<Endpoint>,
+    target: address::Endpoint,
+) -> Result<(PeerId, Connection), Error> {
+    let remote = resolve(&target, &endpoint.socket.uplinks)?;
+    if !endpoint.expect_from(remote) {
+        return Err(Error::PunchUnderWay { addr: target.to_string() });
+    }
+    let expected = ExpectedConnection { endpoint: &endpoint, remote };
+    let late = async {
+        Delay::new(limits::PUNCH_TIMEOUT).await;
+        Err(Error::Punch { addr: target.to_string(), after: limits::PUNCH_TIMEOUT })
+    };
+    let arrived = async { Ok(expected.arrived().await) };
+    let connection = future::or(arrived, future::or(late, expected.send_noise())).await?;
+    Connecting::new(remote, connection).await
+}
+
+/// Waits for the one inbound connection of a socket that has punched a path to `target`. The swarm checks its peer ID.
+pub(super) async fn accept(socket: Lease, target: address::Endpoint) -> Result<(PeerId, Connection), Error> {
+    let after = limits::PUNCH_TIMEOUT;
+    let arrived = timeout(after, poll_fn(|cx| socket.endpoint().poll_incoming(cx))).await;
+    let (connection, arrival) = arrived.ok_or_else(|| Error::Punch { addr: target.to_string(), after })?;
+    Connecting::new(arrival.remote, connection).await
+}
+
+/// The target's address, if there is a route to it. Our sockets have many peers, so they are not connected and get no
+/// error for an unreachable target; a dial would wait in vain. A separate connected socket reports the error at once,
+/// and sends nothing.
+fn resolve(target: &address::Endpoint, uplinks: &UplinkTable) -> Result<SocketAddr, Error> {
+    let route = |remote: SocketAddr| {
+        if uplinks.lookup(remote.ip(), None) != Egress::Kernel {
+            return Ok(remote);
+        }
+        let family = if remote.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
+        let socket = socket_with(family, SocketType::DGRAM, SocketFlags::CLOEXEC, None)?;
+        connect(&socket, &remote)?;
+        Ok(remote)
+    };
+    target.resolve().and_then(route).map_err(|source| Error::Socket { addr: target.to_string(), source })
+}
+
+/// An inbound connection that the endpoint reserves for this dial.
+struct ExpectedConnection<'a> {
+    endpoint: &'a Arc<Endpoint>,
+    remote: SocketAddr,
+}
+
+impl ExpectedConnection<'_> {
+    async fn arrived(&self) -> ConnectionGuard {
+        poll_fn(|cx| self.endpoint.poll_expected(self.remote, cx)).await
+    }
+
+    /// Sends random datagrams until it is dropped.
+    async fn send_noise<T>(&self) -> T {
+        let [shortest, longest] = limits::PUNCH_INTERVAL.map(|interval| interval.as_millis() as u64);
+        let mut noise = [0; limits::PUNCH_BYTES];
+        loop {
+            fastrand::fill(&mut noise);
+            if let Err(error) = self.endpoint.socket.send_to(&noise, self.remote, None) {
+                // The next one may find a route.
+                logs::trace!("cannot send a punch packet to {}: {error}", self.remote);
+            }
+            Delay::new(Duration::from_millis(fastrand::u64(shortest..=longest))).await;
+        }
+    }
+}
+
+impl Drop for ExpectedConnection<'_> {
+    fn drop(&mut self) {
+        self.endpoint.cancel_expected(self.remote);
+    }
+}

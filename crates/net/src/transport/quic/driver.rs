@@ -1,0 +1,194 @@
+//! Moves datagrams between the sockets and their cores: one future for all sockets of a transport.
+
+use std::{
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll},
+    time::Instant,
+};
+
+use futures::{FutureExt, StreamExt, stream::FuturesUnordered};
+use quinn_proto::Transmit;
+use warren_base::{delay::Delay, logs};
+
+use super::{
+    endpoint::{Endpoint, EndpointState, demux::DatagramKind},
+    socket::Receiver,
+};
+use crate::{features, transport::limits};
+
+/// Has to run as long as the transport is used, as a task beside the swarm. Ends when the transport is dropped and the
+/// last connection has been closed and drained, which takes some round trips after its close.
+#[must_use = "nothing is sent or received unless this future runs"]
+pub struct Driver {
+    /// New sockets. There is one for each listener and each dial with its own port, which the swarm limits.
+    new: Pin<Box<async_channel::Receiver<Arc<Endpoint>>>>,
+    /// Polls only those that were woken.
+    running: FuturesUnordered<EndpointDriver>,
+}
+
+impl Driver {
+    pub(super) fn new(new: async_channel::Receiver<Arc<Endpoint>>) -> Self {
+        Driver { new: Box::pin(new), running: FuturesUnordered::new() }
+    }
+}
+
+impl Future for Driver {
+    type Output = ();
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
+        let is_last = loop {
+            match self.new.poll_next_unpin(cx) {
+                Poll::Ready(Some(endpoint)) => self.running.push(EndpointDriver::new(endpoint)),
+                Poll::Ready(None) => break true,
+                Poll::Pending => break false,
+            }
+        };
+        while let Poll::Ready(Some(())) = self.running.poll_next_unpin(cx) {}
+        if is_last && self.running.is_empty() { Poll::Ready(()) } else { Poll::Pending }
+    }
+}
+
+/// Drives one socket. Each poll is one turn: receive, timers, send, each of them limited.
+///
+/// To wait for the socket or the timer costs ten system calls and two switches between threads. So during a transfer, the
+/// driver does all other work before the call that may find the socket empty: by then the next datagram has often come.
+struct EndpointDriver {
+    endpoint: Arc<Endpoint>,
+    receiver: Receiver,
+    /// The datagrams to send, written by the core.
+    sending: Vec<u8>,
+    /// Describes `sending` while the socket is full.
+    unsent: Option<Transmit>,
+    timer: Delay,
+    /// Receive errors in a row.
+    errors: usize,
+    /// No datagrams are received until then.
+    pause: Option<Instant>,
+    /// For how many more turns a transfer is assumed.
+    busy_turns: u8,
+}
+
+impl EndpointDriver {
+    fn new(endpoint: Arc<Endpoint>) -> Self {
+        EndpointDriver {
+            receiver: Receiver::new(&endpoint.socket),
+            endpoint,
+            sending: Vec::new(),
+            unsent: None,
+            timer: Delay::never(),
+            errors: 0,
+            pause: None,
+            busy_turns: 0,
+        }
+    }
+
+    /// Receives up to a limit. `true`: there may be more.
+    fn receive(&mut self, state: &mut EndpointState, now: Instant, cx: &mut Context<'_>) -> bool {
+        if self.pause.is_some_and(|until| now < until) {
+            return false;
+        }
+        self.pause = None;
+        let Endpoint { socket, sockets, .. } = &*self.endpoint;
+        for _ in 0..limits::QUIC_RECEIVE_CALLS {
+            let mut count = 0;
+            let mut size = 0;
+            let polled = self.receiver.poll(socket, cx, |meta, bytes| {
+                count = count + 1;
+                size = size + bytes.len();
+                match DatagramKind::of(bytes) {
+                    Some(kind) => sockets.deliver(kind, meta, socket.local, bytes),
+                    None if features::MAINLINE && sockets.deliver_krpc(meta, socket.local, bytes) => {}
+                    None => state.core.handle_datagram(now, meta, bytes),
+                }
+            });
+            if size >= limits::QUIC_BUSY_BYTES {
+                self.busy_turns = limits::QUIC_BUSY_TURNS;
+            }
+            match polled {
+                Poll::Pending => return false,
+                Poll::Ready(Ok(())) => {
+                    self.errors = 0;
+                    if self.busy_turns > 0 && count < limits::QUIC_RECEIVE_BUFFERS {
+                        break;
+                    }
+                }
+                Poll::Ready(Err(error)) => {
+                    logs::debug!("receiving on UDP {}: {error}", socket.local);
+                    self.errors += 1;
+                    if self.errors >= limits::QUIC_RECEIVE_ERRORS {
+                        self.pause = Some(now + limits::QUIC_RECEIVE_PAUSE);
+                        return false;
+                    }
+                }
+            }
+        }
+        true
+    }
+
+    /// Sends up to a limit. `true`: there may be more, and the socket is not full.
+    fn send(&mut self, state: &mut EndpointState, now: Instant, cx: &mut Context<'_>) -> bool {
+        let socket = &self.endpoint.socket;
+        for _ in 0..limits::QUIC_SEND_CALLS {
+            if self.unsent.is_none() {
+                self.sending.clear();
+                self.unsent = state.core.poll_transmit(now, socket.segments(), &mut self.sending);
+            }
+            let Some(transmit) = &self.unsent else { return false };
+            if socket.poll_send(cx, transmit, &self.sending).is_pending() {
+                return false;
+            }
+            if transmit.size >= limits::QUIC_BUSY_BYTES {
+                self.busy_turns = limits::QUIC_BUSY_TURNS;
+            }
+            self.unsent = None;
+        }
+        true
+    }
+
+    /// Sets the timer to `due`. `true`: it has already passed.
+    fn arm(&mut self, due: Option<Instant>, cx: &mut Context<'_>) -> bool {
+        let Some(due) = due.into_iter().chain(self.pause).min() else { return false };
+        self.timer.set(Some(due));
+        self.timer.poll_unpin(cx).is_ready()
+    }
+}
+
+impl Drop for EndpointDriver {
+    /// Wakes all tasks that wait for this socket.
+    fn drop(&mut self) {
+        self.endpoint.lock().end();
+    }
+}
+
+impl Future for EndpointDriver {
+    type Output = ();
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
+        let this = &mut *self;
+        let endpoint = Arc::clone(&this.endpoint);
+        let mut state = endpoint.lock();
+        state.park_driver(cx);
+        this.busy_turns = this.busy_turns.saturating_sub(1);
+        if this.busy_turns > 0 && state.core.wants_transmit() {
+            // The later call of `send` tells whether there is more.
+            this.send(&mut state, Instant::now(), cx);
+        }
+        let now = Instant::now();
+        let mut again = this.receive(&mut state, now, cx);
+        state.core.handle_timeout(now);
+        again |= this.send(&mut state, now, cx);
+        state.wake_transport();
+        if this.unsent.is_none() && state.is_done() {
+            state.end();
+            return Poll::Ready(());
+        }
+        again = again || this.arm(state.core.poll_timeout(), cx);
+        drop(state);
+        endpoint.budget.enforce();
+        if again {
+            cx.waker().wake_by_ref();
+        }
+        Poll::Pending
+    }
+}

@@ -1,0 +1,345 @@
+//! One socket with its core, shared by the driver, the transport, connections and streams.
+
+pub(super) mod carrier;
+pub(super) mod demux;
+
+use std::{
+    io,
+    net::SocketAddr,
+    ops::Deref,
+    sync::{Arc, MutexGuard},
+    task::{Context, Poll, Waker},
+    time::Instant,
+};
+
+use quinn_proto::ConnectError;
+use warren_base::{flat::FlatMap, mutex::Mutex, task::wake};
+
+use self::demux::Sockets;
+use super::{
+    config::{DialConfig, Setup},
+    core::{ConnectionState, Core, Id, PendingInbound},
+    socket::Socket,
+};
+use crate::unread::Budget;
+
+/// A socket and its connections.
+///
+/// The state has one lock. The node runs on one thread, so it is never contended; it is there because libp2p moves
+/// connections and streams between tasks, which have to be `Send`.
+pub(super) struct Endpoint {
+    pub(super) socket: Arc<Socket>,
+    pub(super) sockets: Arc<Sockets>,
+    pub(super) budget: Arc<Budget>,
+    state: Mutex<EndpointState>,
+}
+
+pub(super) struct EndpointState {
+    pub(super) core: Core,
+    /// The driver's waker while it waits. The first caller with work for the driver takes it, so that the writes of a
+    /// turn wake it once, and share datagrams.
+    driver: Option<Waker>,
+    /// The transport's waker while it waits for connections.
+    transport: Option<Waker>,
+    /// Inbound connections that a hole punch waits for, by remote address. The swarm limits them.
+    expected: FlatMap<SocketAddr, Expected>,
+    /// No listener or dial uses the socket any more: the driver may end after the last connection.
+    is_closing: bool,
+    /// The driver has ended.
+    has_ended: bool,
+}
+
+/// A hole punch that waits for the other peer's dial.
+enum Expected {
+    Waiting(Option<Waker>),
+    Arrived(Id),
+}
+
+impl Endpoint {
+    /// Binds a socket. It accepts connections if it is `listening`.
+    pub(super) fn bind(
+        setup: &Setup,
+        addr: SocketAddr,
+        listening: bool,
+        sockets: &Arc<Sockets>,
+    ) -> io::Result<Arc<Self>> {
+        Ok(Self::new(setup, Socket::bind(addr, &sockets.uplinks)?, listening, sockets))
+    }
+
+    /// The same with an existing socket.
+    pub(super) fn new(setup: &Setup, socket: Socket, listening: bool, sockets: &Arc<Sockets>) -> Arc<Self> {
+        let socket = Arc::new(socket);
+        let server = listening.then(|| setup.server());
+        let mut core = Core::new(&setup.keys.of_socket(socket.local), server, socket.never_fragments());
+        core.set_handshakes(setup.handshakes.clone());
+        if listening {
+            sockets.add(&socket);
+        }
+        Arc::new(Endpoint {
+            socket,
+            sockets: Arc::clone(sockets),
+            budget: Arc::clone(&setup.budget),
+            state: Mutex::new(EndpointState {
+                core,
+                driver: None,
+                transport: None,
+                expected: FlatMap::default(),
+                is_closing: false,
+                has_ended: false,
+            }),
+        })
+    }
+
+    pub(super) fn local(&self) -> SocketAddr {
+        self.socket.local
+    }
+
+    /// A panic while the lock was held came from quinn-proto, and may be repeated.
+    pub(super) fn lock(&self) -> MutexGuard<'_, EndpointState> {
+        self.state.lock()
+    }
+
+    /// Dials a connection.
+    pub(super) fn connect(
+        self: &Arc<Self>,
+        config: DialConfig,
+        remote: SocketAddr,
+    ) -> Result<ConnectionGuard, ConnectError> {
+        let mut state = self.lock();
+        if state.has_ended {
+            // The listener was removed between the call of `dial` and the first poll of its future.
+            return Err(ConnectError::EndpointStopping);
+        }
+        let id = state.core.connect(Instant::now(), config, remote)?;
+        state.wake_driver();
+        drop(state);
+        Ok(self.guard(id))
+    }
+
+    /// An inbound connection that no caller of [`Self::expect_from`] waits for.
+    pub(super) fn poll_incoming(
+        self: &Arc<Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<(ConnectionGuard, PendingInbound)> {
+        let mut state = self.lock();
+        match state.next_arrival() {
+            Some(arrival) => {
+                drop(state);
+                Poll::Ready((self.guard(arrival.id), arrival))
+            }
+            None => {
+                state.transport = Some(cx.waker().clone());
+                Poll::Pending
+            }
+        }
+    }
+
+    /// Reserves the next connection from `remote` for [`Self::poll_expected`]. `false`: it is reserved already.
+    pub(super) fn expect_from(&self, remote: SocketAddr) -> bool {
+        let mut state = self.lock();
+        let is_free = !state.expected.contains_key(&remote);
+        if is_free {
+            state.expected.insert(remote, Expected::Waiting(None));
+        }
+        is_free
+    }
+
+    pub(super) fn poll_expected(
+        self: &Arc<Self>,
+        remote: SocketAddr,
+        cx: &mut Context<'_>,
+    ) -> Poll<ConnectionGuard> {
+        let mut state = self.lock();
+        match state.expected.get_mut(&remote) {
+            Some(Expected::Arrived(id)) => {
+                let id = *id;
+                state.expected.remove(&remote);
+                drop(state);
+                Poll::Ready(self.guard(id))
+            }
+            Some(Expected::Waiting(waker)) => {
+                *waker = Some(cx.waker().clone());
+                Poll::Pending
+            }
+            None => Poll::Pending,
+        }
+    }
+
+    /// Undoes [`Self::expect_from`].
+    pub(super) fn cancel_expected(&self, remote: SocketAddr) {
+        let mut state = self.lock();
+        if let Some(Expected::Arrived(id)) = state.expected.remove(&remote) {
+            state.core.release(id);
+            state.wake_driver();
+        }
+    }
+
+    /// Listens again on a socket that connections of an earlier listener keep open.
+    pub(super) fn resume_listening(self: &Arc<Self>, setup: &Setup) -> Option<Lease> {
+        let mut state = self.lock();
+        if !state.is_closing || state.has_ended {
+            return None;
+        }
+        state.core.accept(Some(setup.server()));
+        state.is_closing = false;
+        drop(state);
+        self.sockets.add(&self.socket);
+        Some(Lease::new(Arc::clone(self)))
+    }
+
+    /// The socket has no user any more. Its connections continue until they end, and the socket with them.
+    fn close(&self) {
+        let mut state = self.lock();
+        state.core.accept(None);
+        state.is_closing = true;
+        while let Some(arrival) = state.next_arrival() {
+            state.core.release(arrival.id);
+        }
+        state.wake_driver();
+    }
+
+    pub(super) fn local_address_changed(&self) {
+        let mut state = self.lock();
+        state.core.local_address_changed();
+        state.wake_driver();
+    }
+
+    fn guard(self: &Arc<Self>, id: Id) -> ConnectionGuard {
+        ConnectionGuard { endpoint: Arc::clone(self), id }
+    }
+}
+
+impl EndpointState {
+    /// Whether the driver has nothing left to do.
+    pub(super) fn is_done(&self) -> bool {
+        self.is_closing && self.core.is_empty() && !self.core.wants_transmit()
+    }
+
+    /// The driver has ended, because it was done or because it was dropped.
+    pub(super) fn end(&mut self) {
+        self.has_ended = true;
+        self.core.end();
+    }
+
+    /// From now on, callers with work for the driver call [`Self::wake_driver`].
+    pub(super) fn park_driver(&mut self, cx: &Context<'_>) {
+        match &mut self.driver {
+            Some(waker) => waker.clone_from(cx.waker()),
+            None => self.driver = Some(cx.waker().clone()),
+        }
+    }
+
+    /// Wakes the transport if there are inbound connections.
+    pub(super) fn wake_transport(&mut self) {
+        if self.core.has_incoming()
+            && let Some(waker) = self.transport.take()
+        {
+            waker.wake();
+        }
+    }
+
+    fn wake_driver(&mut self) {
+        wake(&mut self.driver);
+    }
+
+    fn next_arrival(&mut self) -> Option<PendingInbound> {
+        loop {
+            let arrival = self.core.poll_incoming()?;
+            match self.expected.get_mut(&arrival.remote) {
+                Some(expected @ Expected::Waiting(_)) => {
+                    let before = std::mem::replace(expected, Expected::Arrived(arrival.id));
+                    if let Expected::Waiting(Some(waker)) = before {
+                        waker.wake();
+                    }
+                }
+                _ => return Some(arrival),
+            }
+        }
+    }
+}
+
+/// The use of a socket by a listener or by dials. After it is dropped, the socket closes with its last connection.
+pub(super) struct Lease(Arc<Endpoint>);
+
+impl Lease {
+    pub(super) fn new(endpoint: Arc<Endpoint>) -> Self {
+        Lease(endpoint)
+    }
+
+    pub(super) fn endpoint(&self) -> &Arc<Endpoint> {
+        &self.0
+    }
+}
+
+impl Deref for Lease {
+    type Target = Endpoint;
+
+    fn deref(&self) -> &Endpoint {
+        &self.0
+    }
+}
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        self.0.sockets.remove(&self.0.socket);
+        self.0.close();
+    }
+}
+
+/// An owned connection. Dropping it closes the connection.
+pub(super) struct ConnectionGuard {
+    endpoint: Arc<Endpoint>,
+    id: Id,
+}
+
+impl ConnectionGuard {
+    /// Calls `act` with the connection's state. `None`: the connection is gone.
+    pub(super) fn with<R>(&self, act: impl FnOnce(&mut ConnectionState) -> R) -> Option<R> {
+        self.reference().with(act)
+    }
+
+    pub(super) fn budget(&self) -> &Arc<Budget> {
+        &self.endpoint.budget
+    }
+
+    pub(super) fn carriers(&self) -> &Arc<super::Carriers> {
+        &self.endpoint.sockets.carriers
+    }
+
+    /// Has the connection's symptoms reported from now on.
+    pub(super) fn watch(&self, peer: libp2p::PeerId) {
+        self.with(|state| state.watch(peer, self.endpoint.sockets.strains.clone()));
+    }
+
+    /// For the streams, which may outlive the connection.
+    pub(super) fn reference(&self) -> ConnectionRef {
+        ConnectionRef { endpoint: Arc::clone(&self.endpoint), id: self.id }
+    }
+}
+
+impl Drop for ConnectionGuard {
+    fn drop(&mut self) {
+        let mut state = self.endpoint.lock();
+        state.core.release(self.id);
+        state.wake_driver();
+    }
+}
+
+/// A reference to a connection that may be gone.
+#[derive(Clone)]
+pub(super) struct ConnectionRef {
+    endpoint: Arc<Endpoint>,
+    id: Id,
+}
+
+impl ConnectionRef {
+    /// Calls `act` with the connection's state. `None`: the connection is gone.
+    pub(super) fn with<R>(&self, act: impl FnOnce(&mut ConnectionState) -> R) -> Option<R> {
+        let mut state = self.endpoint.lock();
+        let result = state.core.with(self.id, act);
+        if state.core.wants_transmit() {
+            state.wake_driver();
+        }
+        result
+    }
+}

@@ -1,0 +1,184 @@
+//! Carries the datagrams of forwarded UDP ports as QUIC datagrams (RFC 9221): a lost one delays no other.
+//!
+//! libp2p knows only streams, so a tunnel finds the connections of its peer here. Numbers are big-endian.
+//!
+//! ```text
+//! tag: 4      names the receiving tunnel
+//! part: 4     0: whole. Odd: the first half of what fits no packet, as WireGuard's with its usual MTU. The next number: the rest
+//! bytes
+//! ```
+
+use std::{
+    collections::VecDeque,
+    sync::{Arc, MutexGuard, Weak},
+    task::{Context, Waker},
+};
+
+use libp2p::PeerId;
+use warren_base::{mutex::Mutex, task::wake};
+
+use super::ConnectionRef;
+use crate::transport::limits;
+
+const HEADER_BYTES: usize = 8;
+
+/// The connections of a transport, and the tunnels that take datagrams.
+#[derive(Default)]
+pub struct Carriers(Mutex<Table>);
+
+#[derive(Default)]
+struct Table {
+    connections: Vec<(PeerId, Weak<ConnectionRef>)>,
+    inboxes: Vec<Inbox>,
+}
+
+struct Inbox {
+    /// The peer and the tag.
+    owner: (PeerId, u32),
+    queue: VecDeque<Vec<u8>>,
+    /// The memory that the queue takes.
+    bytes: usize,
+    /// A first half, and its number.
+    half: (u32, Vec<u8>),
+    waker: Option<Waker>,
+}
+
+/// What one tunnel sends and receives by.
+pub struct Carrier {
+    carriers: Arc<Carriers>,
+    owner: (PeerId, u32),
+    /// The number of the last part.
+    part: u32,
+}
+
+/// The way to the other end of a tunnel, for one turn of its task.
+pub struct Route<'a> {
+    part: &'a mut u32,
+    connection: Arc<ConnectionRef>,
+    tag: u32,
+    /// The task is woken when that ends.
+    pub is_full: bool,
+}
+
+impl Carriers {
+    /// The connection is used while the result lives.
+    pub(in crate::transport::quic) fn add(
+        self: &Arc<Self>,
+        peer: PeerId,
+        connection: ConnectionRef,
+    ) -> Arc<ConnectionRef> {
+        let carriers = self.clone();
+        connection.with(|state| state.set_receiver(Box::new(move |bytes| _ = carriers.deliver(peer, bytes))));
+        let connection = Arc::new(connection);
+        let mut table = self.table();
+        table.connections.retain(|(_, other)| other.strong_count() > 0);
+        table.connections.push((peer, Arc::downgrade(&connection)));
+        connection
+    }
+
+    /// Nothing is kept for a peer without a tunnel.
+    fn deliver(&self, peer: PeerId, bytes: &[u8]) -> Option<()> {
+        let (tag, rest) = bytes.split_first_chunk()?;
+        let (part, bytes) = rest.split_first_chunk()?;
+        let mut table = self.table();
+        let inbox = table.inboxes.iter_mut().find(|inbox| inbox.owner == (peer, u32::from_be_bytes(*tag)))?;
+        let datagram = match u32::from_be_bytes(*part) {
+            0 => bytes.to_vec(),
+            part if part % 2 == 1 => {
+                inbox.half = (part, bytes.to_vec());
+                return None;
+            }
+            part if part - 1 == inbox.half.0 => [&std::mem::take(&mut inbox.half).1, bytes].concat(),
+            _ => return None,
+        };
+        inbox.bytes += cost(&datagram);
+        inbox.queue.push_back(datagram);
+        while inbox.bytes > limits::CARRIER_QUEUE_BYTES {
+            inbox.pop()?;
+        }
+        wake(&mut inbox.waker);
+        Some(())
+    }
+
+    fn table(&self) -> MutexGuard<'_, Table> {
+        self.0.lock()
+    }
+}
+
+impl Inbox {
+    fn pop(&mut self) -> Option<Vec<u8>> {
+        self.queue.pop_front().inspect(|datagram| self.bytes -= cost(datagram))
+    }
+}
+
+/// The memory that a datagram takes in a queue.
+fn cost(datagram: &[u8]) -> usize {
+    datagram.len() + 2 * size_of::<Vec<u8>>()
+}
+
+impl Carrier {
+    /// Receives what the peer sends to this tag.
+    pub fn new(carriers: &Arc<Carriers>, peer: PeerId, tag: u32) -> Self {
+        let owner = (peer, tag);
+        let inbox = Inbox { owner, queue: VecDeque::new(), bytes: 0, half: Default::default(), waker: None };
+        carriers.table().inboxes.push(inbox);
+        Carrier { carriers: carriers.clone(), owner, part: 0 }
+    }
+
+    /// `None`: the task is woken at the next datagram.
+    pub fn receive(&self, cx: &Context<'_>) -> Option<Vec<u8>> {
+        let mut table = self.carriers.table();
+        let inbox = table.inboxes.iter_mut().find(|inbox| inbox.owner == self.owner)?;
+        inbox.waker = Some(cx.waker().clone());
+        inbox.pop()
+    }
+
+    /// By the connection on which the peer was last heard. `None`: there is none by QUIC.
+    pub fn route(&mut self, tag: u32, cx: &Context<'_>) -> Option<Route<'_>> {
+        let mut all = Vec::new();
+        let mut best = None;
+        // A socket's lock is never taken under that of the table.
+        for (_, connection) in
+            self.carriers.table().connections.iter().filter(|(peer, _)| *peer == self.owner.0)
+        {
+            all.push(connection.clone());
+        }
+        for connection in all.iter().filter_map(Weak::upgrade) {
+            let heard = connection.with(|state| state.heard()).flatten();
+            if heard > best.as_ref().map(|(heard, _)| *heard) {
+                best = heard.map(|heard| (heard, connection));
+            }
+        }
+        let connection = best?.1;
+        let is_full = connection.with(|state| state.is_full_of_datagrams(cx))?;
+        Some(Route { part: &mut self.part, connection, tag, is_full })
+    }
+}
+
+impl Drop for Carrier {
+    fn drop(&mut self) {
+        self.carriers.table().inboxes.retain(|inbox| inbox.owner != self.owner);
+    }
+}
+
+impl Route<'_> {
+    /// `false`: the bytes fit not even two packets.
+    pub fn send(&mut self, bytes: &[u8], cx: &Context<'_>) -> bool {
+        let sent = self.connection.with(|state| {
+            let most =
+                state.datagram_bytes()?.checked_sub(HEADER_BYTES).filter(|most| bytes.len() <= 2 * most)?;
+            let mut send = |part: u32, bytes: &[u8]| {
+                state.send_datagram([&self.tag.to_be_bytes(), &part.to_be_bytes(), bytes].concat())
+            };
+            if bytes.len() <= most {
+                send(0, bytes);
+            } else {
+                *self.part = self.part.checked_add(2).unwrap_or(2);
+                send(*self.part - 1, &bytes[..bytes.len() / 2]);
+                send(*self.part, &bytes[bytes.len() / 2..]);
+            }
+            Some(state.is_full_of_datagrams(cx))
+        });
+        sent.flatten().inspect(|is_full| self.is_full = *is_full).is_some()
+    }
+}

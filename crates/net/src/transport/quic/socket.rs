@@ -1,0 +1,289 @@
+//! One UDP socket, with the kernel's features that make QUIC cheap: many datagrams per system call (GSO, GRO), the
+//! destination address of a datagram, and ECN.
+
+use std::{
+    io::{self, IoSliceMut},
+    net::{IpAddr, Ipv6Addr, SocketAddr, UdpSocket},
+    sync::OnceLock,
+    task::{Context, Poll, ready},
+};
+
+use futures::task::AtomicWaker;
+use quinn_proto::{EcnCodepoint, Transmit};
+use quinn_udp::{RecvMeta, UdpSocketState};
+use rustix::io::Errno;
+use socket2::{Domain, Protocol, Type};
+use warren_base::{logs, memory};
+
+use super::core::Meta;
+use crate::transport::{
+    egress::{self, Egress, UplinkTable},
+    limits,
+    meter::{self, Way},
+    readiness::Polled,
+};
+
+/// Bytes of a datagram's buffer without GRO: more than an Ethernet frame carries.
+const DATAGRAM_BYTES: usize = 1500;
+
+/// Bytes of a buffer with GRO: the most that the kernel merges.
+const MERGED_BYTES: usize = 64 * 1024;
+
+/// A datagram that is not QUIC.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Datagram {
+    pub from: SocketAddr,
+    /// The bound address of the socket that received it.
+    pub to: SocketAddr,
+    /// The address of this machine to which it was sent, if the kernel reports it. A response has to come from there, or
+    /// NATs and clients drop it; the kernel would choose the address by the route.
+    pub local_ip: Option<IpAddr>,
+    pub bytes: Vec<u8>,
+}
+
+impl Datagram {
+    pub(super) fn new(meta: Meta, to: SocketAddr, bytes: &[u8]) -> Self {
+        Datagram { from: meta.from, to, local_ip: meta.local_ip, bytes: bytes.into() }
+    }
+}
+
+/// The socket. Sending needs no exclusive access, so that the protocols beside QUIC can use it too.
+pub(super) struct Socket {
+    io: Polled<UdpSocket>,
+    state: UdpSocketState,
+    /// Its bound address; the IP may be a wildcard.
+    pub(super) local: SocketAddr,
+    /// The IPv6 socket that carries the datagrams of this IPv4 socket through a NAT64, from the first such datagram on.
+    translated: OnceLock<Box<Socket>>,
+    /// The receiver, which has to learn of that socket.
+    receiver: AtomicWaker,
+    pub(super) uplinks: UplinkTable,
+}
+
+impl Socket {
+    /// Unlike TCP there is no lingering state: the port is either free or in use.
+    pub(super) fn bind(addr: SocketAddr, uplinks: &UplinkTable) -> io::Result<Self> {
+        let socket = socket2::Socket::new_raw(
+            Domain::for_address(addr),
+            Type::DGRAM.nonblocking().cloexec(),
+            Some(Protocol::UDP),
+        )?;
+        if addr.is_ipv6() {
+            // `::` means all IPv6 addresses and leaves the IPv4 port to another listener.
+            socket.set_only_v6(true)?;
+        }
+        // The kernel grants at most `net.core.rmem_max`, and with less than this only loses more.
+        let _ = socket.set_recv_buffer_size(
+            limits::QUIC_SOCKET_BYTES.min(memory::budget() / memory::limits::BUFFER_PART),
+        );
+        socket.bind(&addr.into())?;
+        Self::from_udp(socket.into(), uplinks)
+    }
+
+    /// Wraps a non-blocking socket that is already bound.
+    pub(super) fn from_udp(socket: UdpSocket, uplinks: &UplinkTable) -> io::Result<Self> {
+        let state = UdpSocketState::new((&socket).into())?;
+        let io = Polled::unchanged(socket)?;
+        let local = io.get_ref().local_addr()?;
+        Ok(Socket {
+            io,
+            state,
+            local,
+            translated: OnceLock::new(),
+            receiver: AtomicWaker::new(),
+            uplinks: uplinks.clone(),
+        })
+    }
+
+    /// Whether our datagrams are never fragmented, which MTU discovery requires.
+    pub(super) fn never_fragments(&self) -> bool {
+        !self.state.may_fragment()
+    }
+
+    /// How many datagrams one call of [`Self::send`] can send.
+    pub(super) fn segments(&self) -> usize {
+        self.state.max_gso_segments().clamp(1, limits::QUIC_SEGMENTS)
+    }
+
+    /// Sends what `transmit` describes. `false`: the socket is full.
+    ///
+    /// Any other failure concerns this one datagram (no route, a firewall, too long for the path), and QUIC handles it
+    /// like a datagram that was lost on its way.
+    pub(super) fn send(&self, transmit: &Transmit, bytes: &[u8]) -> bool {
+        let transmit = quinn_udp::Transmit {
+            destination: transmit.destination,
+            ecn: transmit.ecn.and_then(|ecn| quinn_udp::EcnCodepoint::from_bits(ecn as u8)),
+            contents: &bytes[..transmit.size],
+            segment_size: transmit.segment_size,
+            src_ip: transmit.src_ip,
+        };
+        // A nudge gets no answer, which is no sign of a dead uplink.
+        if transmit.contents.len() > limits::QUIC_NUDGE_BYTES {
+            self.uplinks.on_sent(transmit.destination.ip());
+        }
+        match self.try_send(&transmit) {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => return false,
+            // This is how MTU discovery finds the interface's own limit.
+            Err(error) if Errno::from_io_error(&error) == Some(Errno::MSGSIZE) => {}
+            Err(error) => logs::trace!("cannot send a datagram to {}: {error}", transmit.destination),
+            Ok(()) => {}
+        }
+        true
+    }
+
+    /// Sends one datagram that is not QUIC. `source`: the address of this machine from which it comes. Without it, the
+    /// kernel chooses one by the route.
+    pub(super) fn send_to(&self, bytes: &[u8], to: SocketAddr, source: Option<IpAddr>) -> io::Result<()> {
+        let transmit = quinn_udp::Transmit {
+            destination: to,
+            ecn: None,
+            contents: bytes,
+            segment_size: None,
+            src_ip: source,
+        };
+        self.try_send(&transmit)
+    }
+
+    /// See [`egress::send_opener`]. It takes the way that QUIC takes.
+    pub(super) fn send_opener(&self, to: SocketAddr, hops: u8) -> io::Result<()> {
+        let is_free = self.local.ip().is_unspecified();
+        let (socket, exit, to) = match (self.uplinks.lookup(to.ip(), None), to.ip()) {
+            (Egress::Uplink(exit), _) if is_free => (self, Some(exit), to),
+            (Egress::Nat64(prefix), IpAddr::V4(ip)) if is_free => {
+                (self.translated()?, None, (prefix.embed(ip), to.port()).into())
+            }
+            _ => (self, None, to),
+        };
+        egress::send_opener(socket.io.get_ref(), exit, to, hops)
+    }
+
+    fn try_send(&self, transmit: &quinn_udp::Transmit<'_>) -> io::Result<()> {
+        self.route(transmit)?;
+        let to = transmit.destination.ip();
+        let bytes = transmit.contents.len();
+        meter::count(Way::Out, to, meter::UDP, bytes, transmit.segment_size.unwrap_or(bytes));
+        Ok(())
+    }
+
+    fn route(&self, transmit: &quinn_udp::Transmit<'_>) -> io::Result<()> {
+        let to = transmit.destination;
+        let is_free = self.local.ip().is_unspecified();
+        match (self.uplinks.lookup(to.ip(), transmit.src_ip), to.ip()) {
+            (Egress::Uplink(exit), _) if is_free => exit.send(
+                self.io.get_ref(),
+                transmit.contents,
+                transmit.segment_size.unwrap_or(usize::MAX),
+                to,
+            ),
+            (Egress::Nat64(prefix), IpAddr::V4(ip)) if is_free => {
+                let destination = (prefix.embed(ip), to.port()).into();
+                let sent = self.translated()?.route(&quinn_udp::Transmit { destination, ..*transmit });
+                // Callers would wait for the wrong socket, so a full one loses the datagram.
+                sent.map_err(io::Error::other)
+            }
+            _ => self.state.try_send(self.io.get_ref().into(), transmit),
+        }
+    }
+
+    fn translated(&self) -> io::Result<&Socket> {
+        if let Some(socket) = self.translated.get() {
+            return Ok(socket);
+        }
+        let new = Box::new(Socket::bind((Ipv6Addr::UNSPECIFIED, 0).into(), &self.uplinks)?);
+        let socket = self.translated.get_or_init(|| new);
+        self.receiver.wake();
+        Ok(socket)
+    }
+
+    /// Responds to the sender of `request` from the address at which the request arrived, if the socket has it.
+    pub(super) fn respond(&self, request: &Datagram, bytes: &[u8]) -> io::Result<()> {
+        self.send_to(bytes, request.from, request.local_ip.filter(|_| self.local.ip().is_unspecified()))
+    }
+
+    /// As [`Self::send`], and pending while the socket is full.
+    pub(super) fn poll_send(&self, cx: &mut Context<'_>, transmit: &Transmit, bytes: &[u8]) -> Poll<()> {
+        let send =
+            |_: &UdpSocket| self.send(transmit, bytes).then_some(()).ok_or(io::ErrorKind::WouldBlock.into());
+        // If the reactor fails, the datagrams are lost like any others.
+        self.io.poll_write(cx, send).map(drop)
+    }
+}
+
+/// The receiving side of a [`Socket`], with its buffers.
+pub(super) struct Receiver {
+    buffers: Box<[u8]>,
+    /// Bytes of each buffer; they are contiguous.
+    each: usize,
+    metas: [RecvMeta; limits::QUIC_RECEIVE_BUFFERS],
+    /// Calls until it has all its buffers.
+    until_all: u32,
+}
+
+impl Receiver {
+    pub(super) fn new(socket: &Socket) -> Self {
+        let each = if socket.state.gro_segments() > 1 { MERGED_BYTES } else { DATAGRAM_BYTES };
+        Receiver {
+            buffers: vec![0; each].into(),
+            until_all: limits::QUIC_CALLS_OF_ONE_BUFFER,
+            each,
+            metas: [RecvMeta::default(); limits::QUIC_RECEIVE_BUFFERS],
+        }
+    }
+
+    /// Receives with one system call for a socket, and passes each datagram to `take`.
+    pub(super) fn poll(
+        &mut self,
+        socket: &Socket,
+        cx: &mut Context<'_>,
+        mut take: impl FnMut(Meta, &[u8]),
+    ) -> Poll<io::Result<()>> {
+        if egress::IS_BUILT {
+            socket.receiver.register(cx.waker());
+        }
+        let own = self.receive(socket, false, cx, &mut take)?;
+        match socket.translated.get() {
+            Some(translated) if self.receive(translated, true, cx, &mut take)?.is_ready() => {
+                Poll::Ready(Ok(()))
+            }
+            _ => own.map(Ok),
+        }
+    }
+
+    fn receive(
+        &mut self,
+        socket: &Socket,
+        is_translated: bool,
+        cx: &mut Context<'_>,
+        take: &mut dyn FnMut(Meta, &[u8]),
+    ) -> Poll<io::Result<()>> {
+        let buffers = self.buffers.len() / self.each;
+        let count = ready!(socket.io.poll_read(cx, |udp| {
+            let mut slices = self.buffers.chunks_exact_mut(self.each).map(IoSliceMut::new);
+            let mut slices: [_; limits::QUIC_RECEIVE_BUFFERS] =
+                std::array::from_fn(|_| slices.next().unwrap_or_else(|| IoSliceMut::new(&mut [])));
+            socket.state.recv(udp.into(), &mut slices[..buffers], &mut self.metas)
+        }))?;
+        for (buffer, meta) in self.buffers.chunks_exact(self.each).zip(&self.metas).take(count) {
+            let ecn = meta.ecn.and_then(|ecn| EcnCodepoint::from_bits(ecn as u8));
+            let (from, local_ip) = match is_translated.then(|| socket.uplinks.original(meta.addr)) {
+                None => (meta.addr, meta.dst_ip),
+                Some(Some(from)) => (from, None),
+                // Only the NAT64 knows this port.
+                Some(None) => continue,
+            };
+            socket.uplinks.on_received(from.ip(), local_ip);
+            meter::count(Way::In, from.ip(), meter::UDP, meta.len, meta.stride);
+            let meta_of_each = Meta { from, local_ip, ecn };
+            // An empty datagram has no stride, and is ignored.
+            for datagram in buffer[..meta.len.min(self.each)].chunks(meta.stride.max(1)) {
+                take(meta_of_each, datagram);
+            }
+        }
+        self.until_all = self.until_all.saturating_sub(1);
+        if self.until_all == 0 && buffers == 1 {
+            // The kernel allocates zeroed pages when they are touched.
+            self.buffers = vec![0; self.each * limits::QUIC_RECEIVE_BUFFERS].into();
+        }
+        Poll::Ready(Ok(()))
+    }
+}

@@ -1,0 +1,161 @@
+use std::{
+    fmt, io,
+    pin::Pin,
+    sync::Weak,
+    task::{Context, Poll, Waker, ready},
+};
+
+use futures::io::{AsyncRead, AsyncWrite};
+use quinn_proto::StreamId;
+use warren_base::mutex::Mutex;
+
+use super::{Error, core::ConnectionState, endpoint::ConnectionRef};
+use crate::{features, transport::limits, unread::bulk};
+
+/// A stream of a QUIC connection.
+///
+/// Its two directions end independently: closing the stream ends what we write, and what the peer still writes can be
+/// read. Dropping it ends both: written data arrives, and the peer is asked to stop sending.
+pub struct Stream {
+    connection: ConnectionRef,
+    id: StreamId,
+    /// The end of the inbound direction was read.
+    is_read: bool,
+    /// The end of the outbound direction was written.
+    is_written: bool,
+    /// What is left to read of the header of a stream of WebTransport, and to write.
+    unread_header: &'static [u8],
+    unwritten_header: &'static [u8],
+    /// Where a stream of WebTransport waits for its end when it is dropped.
+    lingering: Weak<Lingering>,
+}
+
+impl Stream {
+    pub(super) fn new(connection: ConnectionRef, id: StreamId) -> Self {
+        Stream {
+            connection,
+            id,
+            is_read: false,
+            is_written: false,
+            unread_header: &[],
+            unwritten_header: &[],
+            lingering: Weak::new(),
+        }
+    }
+
+    /// Makes it a stream of WebTransport, which its initiator begins with a header.
+    pub(super) fn in_session(mut self, is_inbound: bool, lingering: Weak<Lingering>) -> Self {
+        self.lingering = lingering;
+        *if is_inbound { &mut self.unread_header } else { &mut self.unwritten_header } = STREAM_HEADER;
+        self
+    }
+
+    /// Passes the header, before anything else is read or written.
+    fn poll_header(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        while !self.unwritten_header.is_empty() {
+            let count = ready!(self.write_raw(cx, self.unwritten_header))?;
+            self.unwritten_header = &self.unwritten_header[count..];
+        }
+        while let [expected, rest @ ..] = self.unread_header {
+            let mut byte = [0];
+            if ready!(self.read_raw(cx, &mut byte))? == 0 || byte != [*expected] {
+                return Poll::Ready(Err(io::Error::other("the stream is not of the session")));
+            }
+            self.unread_header = rest;
+        }
+        Poll::Ready(Ok(()))
+    }
+
+    fn read_raw(&self, cx: &mut Context<'_>, buf: &mut [u8]) -> Poll<io::Result<usize>> {
+        self.with(|state| state.poll_read(self.id, cx, buf))?
+    }
+
+    fn write_raw(&self, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+        self.with(|state| state.poll_write(self.id, cx, buf))?
+    }
+
+    fn with<R>(&self, act: impl FnOnce(&mut ConnectionState) -> R) -> io::Result<R> {
+        self.connection.with(act).ok_or_else(|| Error::Gone.into())
+    }
+}
+
+impl AsyncRead for Stream {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut [u8]) -> Poll<io::Result<usize>> {
+        if self.is_read || buf.is_empty() {
+            return Poll::Ready(Ok(0));
+        }
+        ready!(self.poll_header(cx))?;
+        let polled = self.read_raw(cx, buf);
+        self.is_read = matches!(polled, Poll::Ready(Ok(0) | Err(_)));
+        polled
+    }
+}
+
+impl AsyncWrite for Stream {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+        if self.is_written {
+            return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
+        }
+        ready!(self.poll_header(cx))?;
+        self.write_raw(cx, buf)
+    }
+
+    /// Nothing to wait for: the connection has all written data already, and sends it as flow control permits.
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if bulk::is_marking() {
+            self.connection.with(|state| state.mark_bulk(self.id));
+        }
+        Poll::Ready(Ok(()))
+    }
+
+    /// The end is sent after the written data, even if the stream is dropped.
+    fn poll_close(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if !self.is_written {
+            self.with(|state| state.finish(self.id))??;
+            self.is_written = true;
+        }
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl Drop for Stream {
+    fn drop(&mut self) {
+        let reading = !self.is_read;
+        let writing = !self.is_written;
+        let lingering = self.lingering.upgrade().filter(|_| features::WEBTRANSPORT && reading);
+        // A connection that is gone has no streams.
+        let _ = self.with(|state| state.drop_stream(self.id, reading && lingering.is_none(), writing));
+        if let Some(lingering) = lingering {
+            let mut rest = Stream::new(self.connection.clone(), self.id);
+            rest.is_written = true;
+            lingering.add(rest);
+        }
+    }
+}
+
+impl fmt::Debug for Stream {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Stream").field("id", &self.id).finish_non_exhaustive()
+    }
+}
+
+/// Each stream begins with the signal 0x41 and the session's ID. That is the ID of the request's stream, the first one.
+pub(super) const STREAM_HEADER: &[u8] = &[0x40, 0x41, 0];
+
+/// Dropped streams that the browser has yet to end. If Firefox is asked to stop sending on a stream, it also discards what it has
+/// received there, such as the answer to its question.
+#[derive(Default)]
+pub(super) struct Lingering(Mutex<Vec<Stream>>);
+
+impl Lingering {
+    /// Those on which more than the end arrives are asked to stop after all, and so is the oldest of too many.
+    pub(super) fn add(&self, stream: Stream) {
+        let mut streams = self.0.lock();
+        streams.push(stream);
+        let cx = &mut Context::from_waker(Waker::noop());
+        streams.retain_mut(|stream| Pin::new(stream).poll_read(cx, &mut [0]).is_pending());
+        if streams.len() > limits::WEBTRANSPORT_LINGERING {
+            streams.remove(0);
+        }
+    }
+}

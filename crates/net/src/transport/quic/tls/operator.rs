@@ -1,0 +1,87 @@
+//! TLS 1.3 with the operator's own certificate, from PEM files, for clients that are no peers. Only P-256 can sign:
+//! other kinds of keys would add their code to the program.
+
+use std::sync::Arc;
+
+use rustls::{
+    ServerConfig,
+    pki_types::{CertificateDer, alg_id},
+    server::NoServerSessionStorage,
+    sign::CertifiedKey,
+    version::TLS13,
+};
+use warren_base::base64;
+
+use super::{
+    SingleCertificate,
+    der::{self, INTEGER, Malformed, OCTET_STRING, Reader, SEQUENCE},
+    own::P256,
+    provider,
+};
+
+/// A server's certificate on P-256, and those of its issuers.
+#[derive(Default)]
+pub struct Chain {
+    certificates: Vec<CertificateDer<'static>>,
+    public_key: Vec<u8>,
+}
+
+impl Chain {
+    pub fn read(pem: &str) -> Option<Self> {
+        let mut rest = pem;
+        let mut certificates = Vec::new();
+        while rest.contains("-----BEGIN CERTIFICATE") {
+            certificates.push(CertificateDer::from(block(&mut rest, "CERTIFICATE-----")?));
+        }
+        let public_key = public_key(certificates.first()?).ok()?.to_vec();
+        Some(Chain { certificates, public_key })
+    }
+
+    /// `None`: the text does not have the key of the first certificate, or has it encrypted.
+    pub fn with_key(self, mut pem: &str) -> Option<Arc<ServerConfig>> {
+        let key =
+            P256::from_parts(secret_key(&block(&mut pem, "PRIVATE KEY-----")?).ok()?, &self.public_key)?;
+        let certified = Arc::new(CertifiedKey::new(self.certificates, Arc::new(key)));
+        let mut config = ServerConfig::builder_with_provider(Arc::new(provider::provider()))
+            .with_protocol_versions(&[&TLS13])
+            .ok()?
+            .with_no_client_auth()
+            .with_cert_resolver(Arc::new(SingleCertificate(certified)));
+        config.ignore_client_order = !provider::has_aes();
+        config.send_tls13_tickets = 0;
+        config.session_storage = Arc::new(NoServerSessionStorage {});
+        Some(Arc::new(config))
+    }
+}
+
+/// Takes the next block of PEM (RFC 7468) whose first and last line end with `label`.
+fn block(text: &mut &str, label: &str) -> Option<Vec<u8>> {
+    let (inside, rest) = text.split_once(label)?.1.split_once(label)?;
+    *text = rest;
+    let mut digits = String::from(inside.split_once('-')?.0);
+    digits.retain(|digit| !digit.is_ascii_whitespace());
+    base64::decode(&digits)
+}
+
+/// RFC 5280, section 4.1.
+fn public_key(certificate: &[u8]) -> Result<&[u8], Malformed> {
+    let mut body = Reader::new(certificate).inside(SEQUENCE)?.inside(SEQUENCE)?;
+    body.optional(der::context(0))?;
+    // Serial number, algorithm, issuer, dates and subject.
+    for tag in [INTEGER, SEQUENCE, SEQUENCE, SEQUENCE, SEQUENCE] {
+        body.contents(tag)?;
+    }
+    let mut key = body.inside(SEQUENCE)?;
+    if key.contents(SEQUENCE)? == &*alg_id::ECDSA_P256 { key.bits() } else { Err(Malformed) }
+}
+
+/// Of an `ECPrivateKey` (RFC 5915), bare or inside PKCS #8.
+fn secret_key(encoded: &[u8]) -> Result<&[u8], Malformed> {
+    let mut key = Reader::new(encoded).inside(SEQUENCE)?;
+    key.contents(INTEGER)?;
+    if key.optional(SEQUENCE)?.is_some() {
+        key = key.inside(OCTET_STRING)?.inside(SEQUENCE)?;
+        key.contents(INTEGER)?;
+    }
+    key.contents(OCTET_STRING)
+}

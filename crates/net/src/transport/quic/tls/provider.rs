@@ -1,0 +1,105 @@
+//! The cryptography of a handshake: the part of rustls' support for ring that libp2p peers use.
+
+use std::sync::Arc;
+
+use libp2p::identity::ed25519;
+use rustls::{
+    SignatureScheme, SupportedCipherSuite,
+    crypto::{
+        CryptoProvider, GetRandomFailed, KeyProvider, SecureRandom, WebPkiSupportedAlgorithms,
+        ring::{
+            cipher_suite::{TLS13_AES_128_GCM_SHA256, TLS13_CHACHA20_POLY1305_SHA256},
+            kx_group::{SECP256R1, X25519},
+        },
+    },
+    pki_types::{
+        AlgorithmIdentifier, InvalidSignature, PrivateKeyDer, SignatureVerificationAlgorithm, alg_id,
+    },
+    sign::SigningKey,
+};
+use warren_base::random;
+use webpki::ring::ECDSA_P256_SHA256;
+
+/// The accepted keys and signatures of a certificate.
+///
+/// TLS 1.3 requires P-256, and all of libp2p uses it, except jvm-libp2p, which may use Ed25519. The specification
+/// allows more; P-384 would cost 37 kB and RSA 10 kB at least (x86_64), without a peer that needs them.
+pub(super) static SIGNATURES: WebPkiSupportedAlgorithms = WebPkiSupportedAlgorithms {
+    all: &[ECDSA_P256_SHA256, &Ed25519],
+    mapping: &[
+        (SignatureScheme::ECDSA_NISTP256_SHA256, &[ECDSA_P256_SHA256]),
+        (SignatureScheme::ED25519, &[&Ed25519]),
+    ],
+};
+
+/// The implementation for host keys, which is in the program anyway: that of ring would cost 63 kB (x86_64).
+#[derive(Debug)]
+struct Ed25519;
+
+impl SignatureVerificationAlgorithm for Ed25519 {
+    fn verify_signature(&self, key: &[u8], message: &[u8], signature: &[u8]) -> Result<(), InvalidSignature> {
+        let key = ed25519::PublicKey::try_from_bytes(key).map_err(|_| InvalidSignature)?;
+        if key.verify(message, signature) { Ok(()) } else { Err(InvalidSignature) }
+    }
+
+    fn public_key_alg_id(&self) -> AlgorithmIdentifier {
+        alg_id::ED25519
+    }
+
+    fn signature_alg_id(&self) -> AlgorithmIdentifier {
+        alg_id::ED25519
+    }
+}
+
+pub(super) fn provider() -> CryptoProvider {
+    CryptoProvider {
+        cipher_suites: cipher_suites(),
+        kx_groups: vec![X25519, SECP256R1],
+        signature_verification_algorithms: SIGNATURES,
+        secure_random: &Ring,
+        key_provider: &Ring,
+    }
+}
+
+/// Whether AES costs this machine less than ChaCha20.
+#[cfg(target_arch = "x86_64")]
+pub(crate) fn has_aes() -> bool {
+    std::arch::is_x86_feature_detected!("aes") && std::arch::is_x86_feature_detected!("pclmulqdq")
+}
+
+/// Whether AES costs this machine less than ChaCha20. True on a Raspberry Pi 5, false on a Pi 4.
+#[cfg(target_arch = "aarch64")]
+pub(crate) fn has_aes() -> bool {
+    std::arch::is_aarch64_feature_detected!("aes") && std::arch::is_aarch64_feature_detected!("pmull")
+}
+
+/// Whether AES costs this machine less than ChaCha20. In software it never does.
+#[cfg(not(any(target_arch = "x86_64", target_arch = "aarch64")))]
+pub(crate) fn has_aes() -> bool {
+    false
+}
+
+fn cipher_suites() -> Vec<SupportedCipherSuite> {
+    if has_aes() {
+        vec![TLS13_AES_128_GCM_SHA256, TLS13_CHACHA20_POLY1305_SHA256]
+    } else {
+        vec![TLS13_CHACHA20_POLY1305_SHA256, TLS13_AES_128_GCM_SHA256]
+    }
+}
+
+/// rustls does not export its own, except in a provider with all algorithms.
+#[derive(Debug)]
+struct Ring;
+
+impl SecureRandom for Ring {
+    fn fill(&self, buffer: &mut [u8]) -> Result<(), GetRandomFailed> {
+        random::fill(buffer).map_err(|_| GetRandomFailed)
+    }
+}
+
+impl KeyProvider for Ring {
+    /// Never called, as [`super::own`] makes the only key.
+    fn load_private_key(&self, _key: PrivateKeyDer<'static>) -> Result<Arc<dyn SigningKey>, rustls::Error> {
+        Err(rustls::Error::General("keys are made, not loaded".into()))
+    }
+}

@@ -1,0 +1,122 @@
+//! The server of [libp2p's WebTransport], on the sockets of QUIC: a client that asks for the ALPN `h3` gets it.
+//!
+//! - Up to the end of TLS it is a QUIC connection like others, so it has their admission, windows and budget.
+//! - Time is divided into periods of [`limits::CERTIFICATE_DAYS`]. The certificate of each follows from the node's key, so
+//!   it is the same after a restart. An address has the hashes of the present one and the next.
+//! - Only a page that knows such a hash can connect, so its `Origin` is not checked.
+//! - This node does not dial WebTransport: each peer that listens for it has QUIC.
+//!
+//! [libp2p's WebTransport]: https://github.com/libp2p/specs/blob/master/webtransport/README.md
+
+use std::{collections::HashSet, fmt, sync::Arc, time::SystemTime};
+
+use libp2p::{Multiaddr, identity::Keypair, multiaddr::Protocol, multihash::Multihash};
+use rustls::{
+    server::{ClientHello, ResolvesServerCert},
+    sign::CertifiedKey,
+};
+use warren_base::{hash::sha256, mutex::Mutex};
+
+use super::tls;
+use crate::transport::{handshakes::Handshakes, limits, noise};
+
+pub(super) const ALPN: &[u8] = b"h3";
+
+/// The multihash code of SHA-256.
+const SHA_256: u64 = 0x12;
+
+const DAY_SECONDS: u64 = 86_400;
+
+/// The certificates of a node. They are renewed when they are needed, so no timer wakes it.
+pub struct WebTransport {
+    key: Keypair,
+    pub(super) handshakes: Handshakes,
+    /// For clients that ask for libp2p's ALPN.
+    native: Arc<dyn ResolvesServerCert>,
+    latest: Mutex<Option<Arc<Period>>>,
+}
+
+struct Period {
+    /// Counted from 1970.
+    number: u64,
+    certificate: Arc<CertifiedKey>,
+    suffix: Multiaddr,
+    /// Confirms the hashes of the certificates of this period, the one before and [`limits::CERTIFICATES_AHEAD`].
+    noise: Arc<noise::Config>,
+}
+
+impl WebTransport {
+    pub(super) fn new(key: &Keypair, handshakes: Handshakes, native: Arc<dyn ResolvesServerCert>) -> Self {
+        WebTransport { key: key.clone(), handshakes, native, latest: Mutex::new(None) }
+    }
+
+    /// What follows `/quic-v1` in an address at this time: `/webtransport/certhash/PRESENT/certhash/NEXT`.
+    ///
+    /// # Errors
+    /// Why WebTransport is not offered.
+    pub fn suffix(&self, now: SystemTime) -> Result<Multiaddr, &'static str> {
+        self.period(now).map(|period| period.suffix.clone())
+    }
+
+    /// What secures a session at this time.
+    pub(super) fn noise(&self, now: SystemTime) -> Result<Arc<noise::Config>, &'static str> {
+        self.period(now).map(|period| Arc::clone(&period.noise))
+    }
+
+    fn period(&self, now: SystemTime) -> Result<Arc<Period>, &'static str> {
+        let seconds = now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
+        if seconds < limits::CLOCK_FLOOR {
+            return Err(
+                "no WebTransport: the clock is in the past, and browsers check the dates of a certificate; set it",
+            );
+        }
+        let number = seconds / (limits::CERTIFICATE_DAYS * DAY_SECONDS);
+        let mut latest = self.latest.lock();
+        if latest.as_ref().is_none_or(|period| period.number != number) {
+            *latest = self.renew(number).map(Arc::new);
+        }
+        latest.clone().ok_or("no WebTransport: no certificate can be derived from this node's key")
+    }
+
+    fn renew(&self, number: u64) -> Option<Period> {
+        let (_, before) = self.certificate(number - 1)?;
+        let (certificate, present) = self.certificate(number)?;
+        let (_, next) = self.certificate(number + 1)?;
+        let suffix = Multiaddr::empty()
+            .with(Protocol::WebTransport)
+            .with(Protocol::Certhash(present))
+            .with(Protocol::Certhash(next));
+        let mut confirmed = HashSet::from([before, present, next]);
+        for ahead in 2..=limits::CERTIFICATES_AHEAD {
+            confirmed.insert(self.certificate(number + ahead)?.1);
+        }
+        let noise = noise::Config::new(&self.key).ok()?.with_webtransport_certhashes(confirmed);
+        Some(Period { number, certificate, suffix, noise: Arc::new(noise) })
+    }
+
+    /// It is valid for a day more at each end, for clocks that differ.
+    fn certificate(&self, number: u64) -> Option<(Arc<CertifiedKey>, Multihash<64>)> {
+        let secret = self.key.derive_secret(format!("warren webtransport {number}").as_bytes())?;
+        let start = number * limits::CERTIFICATE_DAYS;
+        let certificate =
+            tls::browser::certificate(&secret, start - 1, start + limits::CERTIFICATE_DAYS + 1)?;
+        let hash = Multihash::wrap(SHA_256, &sha256(certificate.cert.first()?)).ok()?;
+        Some((Arc::new(certificate), hash))
+    }
+}
+
+impl ResolvesServerCert for WebTransport {
+    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        if hello.alpn()?.any(|protocol| protocol == tls::ALPN) {
+            return self.native.resolve(hello);
+        }
+        Some(Arc::clone(&self.period(SystemTime::now()).ok()?.certificate))
+    }
+}
+
+impl fmt::Debug for WebTransport {
+    /// Without the keys.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("WebTransport")
+    }
+}

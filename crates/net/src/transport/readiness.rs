@@ -1,0 +1,122 @@
+//! Files for tasks that poll many things.
+
+use std::{
+    io,
+    os::fd::AsFd,
+    sync::Arc,
+    task::{Context, Poll, ready},
+};
+
+use async_io::Async;
+use socket2::Socket;
+use warren_base::bell::Bell;
+
+/// An [`Async`] that remembers that a call has blocked, and makes the next one only after an event of the reactor.
+/// Otherwise each wake-up of a task would cost a system call for each of its files. One task at a time can wait in each
+/// direction.
+#[derive(Debug)]
+pub struct Polled<T> {
+    io: Async<T>,
+    readable: Bell,
+    writable: Bell,
+}
+
+pub type PolledSocket = Polled<Arc<Socket>>;
+
+type PollReady<T> = fn(&Async<T>, &mut Context<'_>) -> Poll<io::Result<()>>;
+
+impl<T: AsFd> Polled<T> {
+    /// Makes the file non-blocking.
+    pub fn new(file: T) -> io::Result<Self> {
+        rustix::io::ioctl_fionbio(&file, true)?;
+        Self::unchanged(file)
+    }
+
+    /// For a file that is non-blocking already, or must stay blocking.
+    pub fn unchanged(file: T) -> io::Result<Self> {
+        Ok(Polled { io: Async::new_nonblocking(file)?, readable: Bell::new(), writable: Bell::new() })
+    }
+
+    pub fn get_ref(&self) -> &T {
+        self.io.get_ref()
+    }
+
+    /// Repeats a call that reads until it neither blocks nor is interrupted.
+    pub fn poll_read<R>(
+        &self,
+        cx: &mut Context<'_>,
+        call: impl FnMut(&T) -> io::Result<R>,
+    ) -> Poll<io::Result<R>> {
+        self.poll(&self.readable, Async::poll_readable, cx, call)
+    }
+
+    /// The same for a call that writes.
+    pub fn poll_write<R>(
+        &self,
+        cx: &mut Context<'_>,
+        call: impl FnMut(&T) -> io::Result<R>,
+    ) -> Poll<io::Result<R>> {
+        self.poll(&self.writable, Async::poll_writable, cx, call)
+    }
+
+    fn poll<R>(
+        &self,
+        bell: &Bell,
+        poll_ready: PollReady<T>,
+        cx: &mut Context<'_>,
+        mut call: impl FnMut(&T) -> io::Result<R>,
+    ) -> Poll<io::Result<R>> {
+        ready!(bell.poll(cx));
+        let result = loop {
+            match call(self.get_ref()) {
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                    if let Err(error) = ready!(self.register(bell, poll_ready)) {
+                        break Err(error);
+                    }
+                }
+                result => break result,
+            }
+        };
+        bell.keep_ready();
+        Poll::Ready(result)
+    }
+
+    fn register(&self, bell: &Bell, poll_ready: PollReady<T>) -> Poll<io::Result<()>> {
+        let cx = &mut Context::from_waker(&bell.waker);
+        // The first poll may only report the event that led to this call.
+        ready!(poll_ready(&self.io, cx))?;
+        poll_ready(&self.io, cx)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{
+        io::{Read, Write},
+        os::unix::net::UnixStream,
+        task::Waker,
+    };
+
+    use smol::future::{block_on, poll_fn};
+
+    use super::*;
+
+    #[test]
+    fn a_call_that_blocked_is_repeated_only_after_an_event() {
+        let (ours, mut theirs) = UnixStream::pair().expect("sockets");
+        let (ours, mut calls) = (Polled::new(ours).expect("a socket"), 0);
+        let mut read = |cx: &mut Context<'_>| {
+            ours.poll_read(cx, |mut socket| {
+                calls += 1;
+                socket.read(&mut [0])
+            })
+        };
+        for _ in 0..3 {
+            assert!((0..5).all(|_| read(&mut Context::from_waker(Waker::noop())).is_pending()));
+            theirs.write_all(b"x").expect("written");
+            assert_eq!(block_on(poll_fn(&mut read)).expect("read"), 1);
+        }
+        assert_eq!(calls, 6);
+    }
+}

@@ -1,0 +1,199 @@
+//! Several transports as one, whose connections are all authenticated and multiplexed.
+//!
+//! libp2p's combinators do the same with a dozen layers of types, each with its own copy of every method.
+
+use std::{
+    io,
+    net::Ipv4Addr,
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll, ready},
+};
+
+use futures::{AsyncRead, AsyncWrite, FutureExt, TryFutureExt, future::BoxFuture};
+use libp2p::{
+    Multiaddr, PeerId, Transport,
+    core::{
+        muxing::StreamMuxerBox,
+        transport::{DialOpts, ListenerId, TransportError, TransportEvent},
+    },
+    multiaddr::Protocol,
+};
+use warren_base::timeout::timeout_or;
+
+use super::{
+    Outbound, Unsecured, handshakes::Handshakes, limits, noise, proxy, traffic::Traffic, upgrade::upgrade,
+    yamux,
+};
+use crate::{features, scope, unread::Budget};
+
+type Connecting = BoxFuture<'static, io::Result<(PeerId, StreamMuxerBox)>>;
+
+/// The first of its transports that knows an address gets it.
+pub(super) struct Stack {
+    transports: Vec<Box<dyn Member>>,
+    noise: Arc<noise::Config>,
+    pub(super) budget: Arc<Budget>,
+    pub(super) handshakes: Handshakes,
+    /// Counts the bytes of each connection.
+    pub(super) traffic: Option<Traffic>,
+    /// Only then is a proxy of use.
+    pub(super) has_tcp: bool,
+    pub(super) outbound: Outbound,
+}
+
+/// A connection that a transport is making.
+pub(super) enum Making {
+    /// It needs Noise and yamux.
+    Stream(BoxFuture<'static, io::Result<Unsecured>>),
+    /// It has its own security, streams and timeouts.
+    Connection(Connecting),
+}
+
+impl Making {
+    /// For a transport that makes byte streams.
+    pub(super) fn stream<S>(made: BoxFuture<'static, io::Result<S>>) -> Self
+    where
+        S: AsyncRead + AsyncWrite + Send + 'static,
+    {
+        Making::Stream(made.map_ok(Unsecured::new).boxed())
+    }
+}
+
+impl Stack {
+    pub(super) fn new(noise: noise::Config, budget: Arc<Budget>, outbound: Outbound) -> Self {
+        Stack {
+            transports: Vec::new(),
+            noise: Arc::new(noise),
+            budget,
+            handshakes: Handshakes::default(),
+            traffic: None,
+            has_tcp: false,
+            outbound,
+        }
+    }
+
+    /// `making` says what kind of connection the transport makes.
+    pub(super) fn add<T>(&mut self, transport: T, making: fn(Made<T>) -> Making)
+    where
+        T: Transport<Error: Send + Sync, Dial: Send, ListenerUpgrade: Send> + Send + Unpin + 'static,
+    {
+        self.transports.push(Box::new(Added { transport, making }));
+    }
+
+    /// `addr`: where the packets come from, which is a relay for a circuit.
+    fn finish(&self, making: Making, addr: &Multiaddr, is_dialer: bool) -> Connecting {
+        let connecting = match making {
+            Making::Stream(stream) => {
+                let ip = addr.iter().find_map(|part| match part {
+                    Protocol::Ip4(ip) => Some(ip.into()),
+                    Protocol::Ip6(ip) => Some(ip.into()),
+                    _ => None,
+                });
+                // A relay that was dialled by its name has none.
+                let origin = ip.unwrap_or(Ipv4Addr::UNSPECIFIED.into());
+                let yamux = yamux::Config { origin, budget: Arc::clone(&self.budget) };
+                let upgrade = upgrade(stream, Arc::clone(&self.noise), yamux, is_dialer);
+                let late = || Err(io::Error::other("Timeout has been reached"));
+                timeout_or(limits::HANDSHAKE_TIMEOUT, upgrade, late).boxed()
+            }
+            Making::Connection(connecting) => connecting,
+        };
+        let Some(traffic) = self.traffic.clone().filter(|_| features::WEB) else {
+            return connecting;
+        };
+        let is_relayed = scope::is_circuit(addr);
+        connecting.map_ok(move |(peer, muxer)| (peer, traffic.count(peer, muxer, is_relayed))).boxed()
+    }
+}
+
+impl Transport for Stack {
+    type Output = (PeerId, StreamMuxerBox);
+    type Error = io::Error;
+    type ListenerUpgrade = Connecting;
+    type Dial = Connecting;
+
+    fn listen_on(&mut self, id: ListenerId, mut addr: Multiaddr) -> Result<(), TransportError<io::Error>> {
+        for transport in &mut self.transports {
+            match transport.listen_on(id, addr) {
+                Err(TransportError::MultiaddrNotSupported(unknown)) => addr = unknown,
+                result => return result,
+            }
+        }
+        Err(TransportError::MultiaddrNotSupported(addr))
+    }
+
+    fn remove_listener(&mut self, id: ListenerId) -> bool {
+        self.transports.iter_mut().any(|transport| transport.remove_listener(id))
+    }
+
+    fn dial(&mut self, addr: Multiaddr, opts: DialOpts) -> Result<Connecting, TransportError<io::Error>> {
+        if proxy::IS_BUILT
+            && self.has_tcp
+            && let Some(target) = self.outbound.proxy.target(&addr)
+        {
+            let stream = self.outbound.proxy.clone().connect(target, self.outbound.uplinks.clone());
+            return Ok(self.finish(Making::Stream(stream.boxed()), &addr, true));
+        }
+        for transport in &mut self.transports {
+            match transport.dial(addr.clone(), opts) {
+                Err(TransportError::MultiaddrNotSupported(_)) => {}
+                // In a hole punch both ends dial, and one of them plays the listener.
+                making => return Ok(self.finish(making?, &addr, opts.role.is_dialer())),
+            }
+        }
+        Err(TransportError::MultiaddrNotSupported(addr))
+    }
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<TransportEvent<Connecting, io::Error>> {
+        let mut polled = self.transports.iter_mut().map(|transport| transport.poll(cx));
+        let Some(Poll::Ready(event)) = polled.find(Poll::is_ready) else { return Poll::Pending };
+        let from = match &event {
+            TransportEvent::Incoming { local_addr, .. } if scope::is_circuit(local_addr) => {
+                local_addr.clone()
+            }
+            TransportEvent::Incoming { send_back_addr, .. } => send_back_addr.clone(),
+            _ => Multiaddr::empty(),
+        };
+        Poll::Ready(event.map_upgrade(|making| self.handshakes.endable(self.finish(making, &from, false))))
+    }
+}
+
+/// What a transport makes, by a dial or by a listener.
+type Made<T> = BoxFuture<'static, io::Result<<T as Transport>::Output>>;
+
+/// A [`Transport`] without its types.
+trait Member: Send {
+    fn listen_on(&mut self, id: ListenerId, addr: Multiaddr) -> Result<(), TransportError<io::Error>>;
+    fn remove_listener(&mut self, id: ListenerId) -> bool;
+    fn dial(&mut self, addr: Multiaddr, opts: DialOpts) -> Result<Making, TransportError<io::Error>>;
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<TransportEvent<Making, io::Error>>;
+}
+
+struct Added<T: Transport> {
+    transport: T,
+    making: fn(Made<T>) -> Making,
+}
+
+impl<T> Member for Added<T>
+where
+    T: Transport<Error: Send + Sync, Dial: Send, ListenerUpgrade: Send> + Send + Unpin + 'static,
+{
+    fn listen_on(&mut self, id: ListenerId, addr: Multiaddr) -> Result<(), TransportError<io::Error>> {
+        self.transport.listen_on(id, addr).map_err(|error| error.map(io::Error::other))
+    }
+
+    fn remove_listener(&mut self, id: ListenerId) -> bool {
+        self.transport.remove_listener(id)
+    }
+
+    fn dial(&mut self, addr: Multiaddr, opts: DialOpts) -> Result<Making, TransportError<io::Error>> {
+        let dial = self.transport.dial(addr, opts).map_err(|error| error.map(io::Error::other))?;
+        Ok((self.making)(dial.map_err(io::Error::other).boxed()))
+    }
+
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<TransportEvent<Making, io::Error>> {
+        let event = ready!(Pin::new(&mut self.transport).poll(cx)).map_err(io::Error::other);
+        Poll::Ready(event.map_upgrade(|upgrade| (self.making)(upgrade.map_err(io::Error::other).boxed())))
+    }
+}

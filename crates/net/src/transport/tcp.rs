@@ -1,0 +1,169 @@
+//! TCP on [`async_io`]: a [`libp2p::Transport`] for programs that run on smol.
+//!
+//! - Listening on `/ip4/0.0.0.0` or `/ip6/::` announces every address of the machine, and goes on announcing and
+//!   expiring them as interfaces change. IPv6 link-local addresses are not announced, since a dial needs a zone, whose
+//!   name only the dialling machine knows. They are accepted with one: `/ip6zone/eth0/ip6/fe80::1/tcp/4001`.
+//! - Each IP family has its own port space: listening on `/ip6/::/tcp/N` leaves `/ip4/0.0.0.0/tcp/N` free.
+//! - A dial with [`PortUse::Reuse`] comes from the port of a listener, so that a NAT gives the connection the same
+//!   external port as inbound ones. If that is impossible, it comes from a new port.
+//! - A port belongs to one program. A second listener on it is refused, unless both belong to this transport.
+//! - Only [`remove_listener`](libp2p::Transport::remove_listener) ends a listener. When descriptors or memory run out,
+//!   it reports an error and pauses; the waiting connections are accepted later.
+//! - A connection whose link is dead ends within 30 s, silent or not. The kernel detects this with
+//!   keep-alives and `TCP_USER_TIMEOUT`, and wakes no task. It cannot detect a peer whose program hangs.
+//!
+//! ```
+//! use futures::future::poll_fn;
+//! use libp2p::core::{Transport as _, transport::ListenerId};
+//! use std::pin::Pin;
+//! use warren::transport::tcp;
+//!
+//! # smol::block_on(async {
+//! let mut transport = tcp::Transport::default();
+//! transport.listen_on(ListenerId::next(), "/ip4/127.0.0.1/tcp/0".parse().unwrap()).unwrap();
+//! let event = poll_fn(|cx| Pin::new(&mut transport).poll(cx)).await;
+//! println!("listening on {}", event.into_new_address().unwrap());
+//! # });
+//! ```
+
+mod dial;
+mod error;
+mod listener;
+mod socket;
+mod stream;
+#[cfg(test)]
+mod tests;
+
+pub use self::{dial::connect_plain, stream::GivenUp};
+
+use std::{
+    io,
+    net::{IpAddr, SocketAddr},
+    pin::Pin,
+    task::{Context, Poll},
+    time::Duration,
+};
+
+use futures::future::{BoxFuture, FutureExt, Ready};
+use libp2p::{
+    Multiaddr,
+    core::transport::{DialOpts, ListenerId, PortUse, TransportError, TransportEvent},
+};
+use warren_base::logs;
+
+use self::listener::Listener;
+pub use self::{error::Error, stream::Stream};
+use super::{egress::UplinkTable, handshakes::Handshakes, limits, listeners::Listeners};
+use crate::address::Endpoint;
+
+type Event = TransportEvent<Ready<Result<Stream, Error>>, Error>;
+
+/// Settings of a transport.
+#[derive(Clone, Debug)]
+pub struct Config {
+    /// Connections that the kernel may queue for a listener until they are accepted.
+    pub backlog: i32,
+    /// How long a dial may take.
+    pub dial_timeout: Duration,
+}
+
+impl Default for Config {
+    fn default() -> Self {
+        Config { backlog: limits::TCP_LISTEN_BACKLOG, dial_timeout: limits::TCP_DIAL_TIMEOUT }
+    }
+}
+
+/// The TCP transport. The [module](crate::transport::tcp) describes its behaviour.
+#[derive(Default)]
+pub struct Transport {
+    config: Config,
+    listeners: Listeners<Listener>,
+    handshakes: Handshakes,
+    uplinks: UplinkTable,
+    pub(super) given_up: GivenUp,
+}
+
+impl Transport {
+    pub fn new(config: Config) -> Self {
+        Transport { config, ..Transport::default() }
+    }
+
+    /// A transport that shares this state with the rest of its node.
+    pub(super) fn of_node(handshakes: Handshakes, uplinks: UplinkTable, given_up: GivenUp) -> Self {
+        Transport {
+            config: Config::default(),
+            listeners: Listeners::default(),
+            handshakes,
+            uplinks,
+            given_up,
+        }
+    }
+
+    fn listen(&mut self, id: ListenerId, addr: SocketAddr) -> io::Result<()> {
+        let shared = self.listeners.iter().any(|ours| {
+            ours.bound.port() == addr.port() && ours.bound.is_ipv4() == addr.is_ipv4() && addr.port() != 0
+        });
+        let listener = Listener::bind(
+            addr,
+            self.config.backlog,
+            shared,
+            self.handshakes.clone(),
+            &self.uplinks,
+            &self.given_up,
+        )?;
+        let bound = listener.bound;
+        self.listeners.add(id, listener)?;
+        logs::debug!("listening on TCP {bound}");
+        Ok(())
+    }
+
+    /// The port to dial `remote` from, if there is a listener to share it with.
+    fn port_for(&self, remote: IpAddr) -> Option<u16> {
+        self.listeners.matching(remote).map(|listener| listener.bound.port())
+    }
+}
+
+impl libp2p::Transport for Transport {
+    type Output = Stream;
+    type Error = Error;
+    type ListenerUpgrade = Ready<Result<Stream, Error>>;
+    type Dial = BoxFuture<'static, Result<Stream, Error>>;
+
+    fn listen_on(&mut self, id: ListenerId, addr: Multiaddr) -> Result<(), TransportError<Error>> {
+        let Some(endpoint) = Endpoint::from_tcp(&addr) else {
+            return Err(TransportError::MultiaddrNotSupported(addr));
+        };
+        endpoint
+            .resolve()
+            .and_then(|addr| self.listen(id, addr))
+            .map_err(|source| TransportError::Other(Error::Listen { addr: endpoint.to_string(), source }))
+    }
+
+    /// The addresses expire, the port is free at once, and [`TransportEvent::ListenerClosed`] comes last.
+    fn remove_listener(&mut self, id: ListenerId) -> bool {
+        self.listeners.remove(id).is_some()
+    }
+
+    fn dial(&mut self, addr: Multiaddr, opts: DialOpts) -> Result<Self::Dial, TransportError<Error>> {
+        let Some(target) = Endpoint::from_tcp(&addr).filter(Endpoint::is_dialable) else {
+            return Err(TransportError::MultiaddrNotSupported(addr));
+        };
+        let local_port = match opts.port_use {
+            PortUse::Reuse => self.port_for(target.ip),
+            PortUse::New => None,
+        };
+        Ok(dial::dial(
+            target,
+            local_port,
+            self.config.dial_timeout,
+            self.uplinks.clone(),
+            self.given_up.clone(),
+        )
+        .boxed())
+    }
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Event> {
+        // A TCP connection cannot move to another address.
+        self.listeners.poll(cx, |_, _| ())
+    }
+}

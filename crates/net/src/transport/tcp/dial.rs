@@ -1,0 +1,69 @@
+use std::{io, net::SocketAddr, time::Duration};
+
+use futures::future::BoxFuture;
+use warren_base::{delay::Delay, logs, timeout::io_timeout};
+
+use super::{Error, GivenUp, Stream, socket};
+use crate::{address::Endpoint, transport::egress::UplinkTable};
+
+/// Connects to `target`, from `local_port` if that is possible.
+///
+/// The future owns the socket: dropping it cancels the dial.
+pub(super) async fn dial(
+    target: Endpoint,
+    local_port: Option<u16>,
+    timeout: Duration,
+    uplinks: UplinkTable,
+    given_up: GivenUp,
+) -> Result<Stream, Error> {
+    let connected = async { connect(&target, local_port, &uplinks).await.map(Some) };
+    let late = async {
+        Delay::new(timeout).await;
+        Ok(None)
+    };
+    let addr = || target.to_string();
+    match smol::future::or(connected, late).await {
+        Ok(Some(stream)) if is_self_connected(&stream) => Err(Error::DialSelf { addr: addr() }),
+        Ok(Some(stream)) => Ok(stream.reset_if_in(given_up)),
+        Ok(None) => Err(Error::DialTimeout { addr: addr(), after: timeout }),
+        Err(source) => Err(Error::Dial { addr: addr(), source }),
+    }
+}
+
+/// A connection outside the transport, by the same uplink and with the same detection of a dead link.
+pub fn connect_plain(
+    addr: SocketAddr,
+    timeout: Duration,
+    uplinks: &UplinkTable,
+) -> BoxFuture<'static, io::Result<Stream>> {
+    let uplinks = uplinks.clone();
+    Box::pin(io_timeout(timeout, async move {
+        Stream::new(socket::connect(addr, None, &uplinks)?)?.connected().await
+    }))
+}
+
+async fn connect(target: &Endpoint, local_port: Option<u16>, uplinks: &UplinkTable) -> io::Result<Stream> {
+    let addr = target.resolve()?;
+    let socket = match socket::connect(addr, local_port, uplinks) {
+        // Port reuse is best effort. A connection between these two ends may exist already (or linger in TIME_WAIT), or
+        // another program may hold the port on another address.
+        Err(error) if local_port.is_some() && is_in_use(&error) => {
+            logs::debug!("dialling {target} from a new port: {error}");
+            socket::connect(addr, None, uplinks)?
+        }
+        socket => socket?,
+    };
+    Stream::new(socket)?.connected().await
+}
+
+fn is_in_use(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::AddrNotAvailable | io::ErrorKind::AddrInUse)
+}
+
+/// With TCP's simultaneous open a socket connects to itself if its source is its destination. This can happen when a
+/// node dials its own address from its listening port; such a connection is useless.
+fn is_self_connected(stream: &Stream) -> bool {
+    let socket = stream.get_ref();
+    // Without a peer address the connection is gone already, and the first read reports it.
+    matches!((socket.local_addr(), socket.peer_addr()), (Ok(local), Ok(peer)) if local == peer)
+}

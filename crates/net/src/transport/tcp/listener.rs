@@ -1,0 +1,196 @@
+use std::{
+    io,
+    net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream},
+    task::{Context, Poll, ready},
+    time::{Duration, Instant},
+};
+
+use futures::{FutureExt, future::Ready};
+use libp2p::Multiaddr;
+use rustix::io::Errno;
+use socket2::SockRef;
+use warren_base::{backoff::Backoff, delay::Delay, descriptors::Caller, logs};
+
+use super::{Error, GivenUp, Stream, socket};
+use crate::{
+    address::tcp_multiaddr,
+    transport::{
+        egress::{self, Exit, UplinkTable},
+        handshakes::Handshakes,
+        limits,
+        listeners::{Incoming, Listen},
+        readiness::Polled,
+    },
+};
+
+/// Between failures to accept.
+const RETRY: Backoff = Backoff { first: limits::TCP_ACCEPT_PAUSE, most: limits::TCP_ACCEPT_PAUSE_MAX };
+
+/// A listening socket.
+pub(super) struct Listener {
+    /// What the socket is bound to; may be a wildcard.
+    pub(super) bound: SocketAddr,
+    socket: Polled<TcpListener>,
+    /// Set while accepting waits until resources are free again.
+    pause: Option<Delay>,
+    /// How long the next pause is.
+    next_pause: Duration,
+    handshakes: Handshakes,
+    /// The uplinks of a machine that has several, and a listener that is bound to each, so that answers leave by it.
+    uplinks: Vec<Exit>,
+    at_uplinks: Vec<Listener>,
+    table: UplinkTable,
+    given_up: GivenUp,
+}
+
+impl Listener {
+    pub(super) fn bind(
+        addr: SocketAddr,
+        backlog: i32,
+        shared: bool,
+        handshakes: Handshakes,
+        table: &UplinkTable,
+        given_up: &GivenUp,
+    ) -> io::Result<Self> {
+        let socket = Polled::unchanged(socket::listen(addr, backlog, shared)?)?;
+        let bound = socket.get_ref().local_addr()?;
+        let next_pause = RETRY.first;
+        Ok(Listener {
+            bound,
+            socket,
+            pause: None,
+            next_pause,
+            handshakes,
+            uplinks: Vec::new(),
+            at_uplinks: Vec::new(),
+            table: table.clone(),
+            given_up: given_up.clone(),
+        })
+    }
+
+    fn follow_uplinks(&mut self) {
+        let Some(uplinks) = self.table.exits_unless(&self.uplinks) else { return };
+        self.at_uplinks.clear();
+        for exit in &uplinks {
+            let addr = (exit.ip, self.bound.port()).into();
+            let bound = Self::bind(
+                addr,
+                limits::TCP_LISTEN_BACKLOG,
+                true,
+                self.handshakes.clone(),
+                &self.table,
+                &self.given_up,
+            )
+            .and_then(|listener| {
+                SockRef::from(listener.socket.get_ref()).bind_device_by_index_v4(Some(exit.interface))?;
+                Ok(listener)
+            });
+            match bound {
+                Ok(listener) => self.at_uplinks.push(listener),
+                Err(error) => logs::debug!("no listener for the uplink of TCP {addr}: {error}"),
+            }
+        }
+        self.uplinks = uplinks;
+    }
+
+    fn poll_accept(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<(Stream, SocketAddr, SocketAddr)>> {
+        let mut skipped = 0;
+        let mut refused = 0;
+        loop {
+            let accepted = ready!(self.socket.poll_read(cx, TcpListener::accept));
+            if let Ok((_, remote)) = &accepted
+                && !self.handshakes.may_begin(remote.ip(), Instant::now())
+            {
+                // It closes here, before it has cost anything.
+                refused += 1;
+                if refused < limits::TCP_ACCEPT_SKIPS {
+                    continue;
+                }
+                cx.waker().wake_by_ref();
+                return Poll::Pending;
+            }
+            match accepted.and_then(opened) {
+                Ok(connection) => return Poll::Ready(Ok(connection)),
+                Err(error) if is_about_one_connection(&error) && skipped < limits::TCP_ACCEPT_SKIPS => {
+                    logs::debug!("a connection to {} failed before it was accepted: {error}", self.bound);
+                    skipped += 1;
+                }
+                Err(error) => return Poll::Ready(Err(error)),
+            }
+        }
+    }
+}
+
+impl Listen for Listener {
+    type Upgrade = Ready<Result<Stream, Error>>;
+    type Error = Error;
+
+    fn bound(&self) -> SocketAddr {
+        self.bound
+    }
+
+    /// Accepts one connection, or reports why none can be accepted for now.
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Result<Incoming<Self::Upgrade>, Error>> {
+        if egress::IS_BUILT && self.bound.ip() == Ipv4Addr::UNSPECIFIED {
+            self.follow_uplinks();
+            if let Some(ready) =
+                self.at_uplinks.iter_mut().map(|listener| listener.poll(cx)).find(Poll::is_ready)
+            {
+                return ready;
+            }
+        }
+        if let Some(pause) = &mut self.pause {
+            ready!(pause.poll_unpin(cx));
+            self.pause = None;
+        }
+        match ready!(self.poll_accept(cx)) {
+            Ok((stream, local, remote)) => {
+                self.next_pause = RETRY.first;
+                let stream = stream.reset_if_in(self.given_up.clone());
+                Poll::Ready(Ok(Incoming { upgrade: futures::future::ready(Ok(stream)), local, remote }))
+            }
+            Err(source) => {
+                // The connection stays in the backlog, so the next accept would fail at once.
+                self.pause = Some(Delay::new(RETRY.advance(&mut self.next_pause)));
+                Poll::Ready(Err(Error::Accept { addr: self.bound, source }))
+            }
+        }
+    }
+
+    fn multiaddr(addr: SocketAddr) -> Multiaddr {
+        tcp_multiaddr(addr)
+    }
+
+    fn watch_error(source: io::Error) -> Error {
+        Error::Watch(source)
+    }
+}
+
+fn opened((socket, remote): (TcpStream, SocketAddr)) -> io::Result<(Stream, SocketAddr, SocketAddr)> {
+    Caller::Network.admit(&socket)?;
+    let local = socket.local_addr()?;
+    Ok((Stream::new(socket)?, local, remote))
+}
+
+/// Errors that `accept` reports for a connection in the backlog, or for a firewall that forbids it; see accept(2). They
+/// do not concern the listener.
+fn is_about_one_connection(error: &io::Error) -> bool {
+    matches!(
+        Errno::from_io_error(error),
+        Some(
+            Errno::CONNABORTED
+                | Errno::CONNRESET
+                | Errno::INTR
+                | Errno::PERM
+                | Errno::PROTO
+                | Errno::NOPROTOOPT
+                | Errno::OPNOTSUPP
+                | Errno::NETDOWN
+                | Errno::NETUNREACH
+                | Errno::HOSTDOWN
+                | Errno::HOSTUNREACH
+                | Errno::NONET
+                | Errno::TIMEDOUT
+        )
+    )
+}

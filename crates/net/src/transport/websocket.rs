@@ -1,0 +1,195 @@
+//! WebSocket (RFC 6455) as [libp2p] uses it: one more byte stream below Noise and yamux, on the ports of TCP.
+//!
+//! - The first byte of an accepted connection tells HTTP from multistream-select. Admission, the pace of handshakes and
+//!   their time limit come before that, so they are those of TCP.
+//! - Listeners report their TCP addresses only; `connections/browsers.rs` derives those with `/ws`.
+//! - `/tls/ws` is not supported. A proxy can add TLS to a relay's port, and to that of `--web`: see `handover.rs`.
+//!
+//! [libp2p]: https://github.com/libp2p/specs/blob/master/websockets/README.md
+
+mod frames;
+#[cfg(any(test, feature = "fuzzing"))]
+pub mod fuzzing;
+mod handshake;
+
+use std::{
+    future::poll_fn,
+    io,
+    net::{IpAddr, SocketAddr, TcpStream},
+    pin::Pin,
+    task::{Context, Poll},
+};
+
+use futures::{AsyncReadExt, AsyncWriteExt, FutureExt, future::BoxFuture, io::BufReader};
+use libp2p::{
+    Multiaddr,
+    core::transport::{DialOpts, ListenerId, PortUse, TransportError, TransportEvent},
+    multiaddr::Protocol,
+};
+use rustix::net::sockopt;
+use warren_base::base64;
+
+use self::frames::Framed;
+use super::{
+    Unsecured,
+    handover::BEHIND_PROXY,
+    handshakes::Handshakes,
+    limits,
+    stack::{Making, Stack},
+    tcp,
+};
+use crate::{address::tcp_multiaddr, scope};
+
+type Upgrade = BoxFuture<'static, io::Result<Unsecured>>;
+
+/// TCP, with or without WebSocket.
+pub(super) fn add(stack: &mut Stack, tcp: tcp::Transport) {
+    stack.add(Transport { tcp, handshakes: stack.handshakes.clone() }, Making::Stream);
+}
+
+struct Transport {
+    tcp: tcp::Transport,
+    handshakes: Handshakes,
+}
+
+impl libp2p::Transport for Transport {
+    type Output = Unsecured;
+    type Error = io::Error;
+    type ListenerUpgrade = Upgrade;
+    type Dial = Upgrade;
+
+    fn listen_on(&mut self, id: ListenerId, addr: Multiaddr) -> Result<(), TransportError<io::Error>> {
+        self.tcp.listen_on(id, addr).map_err(|e| e.map(io::Error::other))
+    }
+
+    fn remove_listener(&mut self, id: ListenerId) -> bool {
+        self.tcp.remove_listener(id)
+    }
+
+    fn dial(&mut self, addr: Multiaddr, mut opts: DialOpts) -> Result<Upgrade, TransportError<io::Error>> {
+        let below: Multiaddr =
+            addr.iter().filter(|part| !matches!(part, Protocol::Ws(path) if path == "/")).collect();
+        let is_websocket = below != addr;
+        if is_websocket {
+            // The listener's port may have a plain connection to the same one.
+            opts.port_use = PortUse::New;
+        }
+        let dial = self.tcp.dial(below, opts).map_err(|e| match e {
+            TransportError::MultiaddrNotSupported(_) => TransportError::MultiaddrNotSupported(addr),
+            TransportError::Other(e) => TransportError::Other(io::Error::other(e)),
+        })?;
+        Ok(Box::pin(async move {
+            let stream = dial.await.map_err(io::Error::other)?;
+            if is_websocket { open(stream).await } else { Ok(Unsecured::new(stream)) }
+        }))
+    }
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<TransportEvent<Upgrade, io::Error>> {
+        while let Some((socket, remote)) = self.handshakes.take_over(cx) {
+            let Ok(local) = socket.local_addr() else { continue };
+            let handshakes = self.handshakes.clone();
+            let given_up = self.tcp.given_up.clone();
+            return Poll::Ready(TransportEvent::Incoming {
+                listener_id: ListenerId::next(),
+                upgrade: Box::pin(async move { adopt(socket, remote, &handshakes, given_up) }),
+                local_addr: tcp_multiaddr(local),
+                send_back_addr: tcp_multiaddr(remote),
+            });
+        }
+        Pin::new(&mut self.tcp).poll(cx).map(|mut event| {
+            if let TransportEvent::Incoming { send_back_addr: from, .. } = &mut event
+                && let Some(ip) = scope::ip_of(from).filter(IpAddr::is_loopback)
+                && let Some(counted) = from.replace(0, |_| Some(origin(ip, &self.handshakes).into()))
+            {
+                *from = counted;
+            }
+            let event =
+                event.map_upgrade(|stream| accept(stream.into_inner(), self.handshakes.clone()).boxed());
+            event.map_err(io::Error::other)
+        })
+    }
+}
+
+/// Where an inbound connection counts as coming from. Strangers behind a proxy must not get the exemptions of loopback.
+fn origin(ip: IpAddr, handshakes: &Handshakes) -> IpAddr {
+    if ip.is_loopback() && handshakes.has_proxy() { BEHIND_PROXY.into() } else { ip }
+}
+
+async fn open(mut stream: tcp::Stream) -> io::Result<Unsecured> {
+    let key = base64::encode(&[0; 16].map(|_| fastrand::u8(..)));
+    let request = handshake::request(stream.get_ref().peer_addr()?, &key);
+    stream.write_all(request.as_bytes()).await?;
+    let (io, head) = read_head(stream).await?;
+    handshake::check_response(&head, &key).map_err(io::Error::other)?;
+    Ok(Unsecured::new(Framed::new(Unsecured::new(io), true, limits::WEBSOCKET_FRAME_BYTES)))
+}
+
+async fn accept(stream: Result<tcp::Stream, tcp::Error>, handshakes: Handshakes) -> io::Result<Unsecured> {
+    let mut stream = stream.map_err(io::Error::other)?;
+    if poll_fn(|cx| stream.poll_peek(cx)).await? != Some(b'G') {
+        return Ok(Unsecured::new(stream));
+    }
+    let (mut io, head) = read_head(stream).await?;
+    let answer = handshake::answer(&head, Some(&handshakes.web_origins()), &handshake::LIBP2P);
+    let response =
+        answer.as_ref().map_or_else(handshake::UpgradeRefusal::response, handshake::Accepted::response);
+    io.get_mut().write_all(response.as_bytes()).await?;
+    if answer.map_err(|refusal| io::Error::other(refusal.why))?.is_browser {
+        let socket = io.get_ref().get_ref();
+        let mut remote = socket.peer_addr()?;
+        remote.set_ip(origin(remote.ip(), &handshakes));
+        note_browser(socket, remote, &handshakes)?;
+    }
+    Ok(Unsecured::new(Framed::new(Unsecured::new(io), false, limits::WEBSOCKET_FRAME_BYTES)))
+}
+
+/// The stream in a WebSocket that the server of `--web` has accepted.
+fn adopt(
+    socket: TcpStream,
+    remote: SocketAddr,
+    handshakes: &Handshakes,
+    given_up: tcp::GivenUp,
+) -> io::Result<Unsecured> {
+    socket.set_nodelay(true)?;
+    sockopt::set_socket_keepalive(&socket, true)?;
+    note_browser(&socket, remote, handshakes)?;
+    let stream = Unsecured::new(tcp::Stream::new(socket)?.reset_if_in(given_up));
+    Ok(Unsecured::new(Framed::new(stream, false, limits::WEBSOCKET_FRAME_BYTES)))
+}
+
+fn note_browser(socket: &TcpStream, remote: SocketAddr, handshakes: &Handshakes) -> io::Result<()> {
+    handshakes.on_browser(tcp_multiaddr(remote).with(Protocol::Ws("/".into())));
+    sockopt::set_tcp_keepidle(socket, limits::BROWSER_KEEP_IDLE)?;
+    Ok(sockopt::set_tcp_user_timeout(socket, limits::BROWSER_UNACKED.as_millis() as u32)?)
+}
+
+/// Answers the request of an MQTT client, and returns the stream in its frames. `origins`: as for [`handshake::answer`].
+pub fn for_mqtt(
+    mut io: Unsecured,
+    head: &[u8],
+    origins: Option<&[String]>,
+    cx: &mut Context<'_>,
+) -> io::Result<Unsecured> {
+    use futures::AsyncWrite as _;
+    let answer = handshake::answer(head, origins, &handshake::MQTT);
+    let response =
+        answer.as_ref().map_or_else(handshake::UpgradeRefusal::response, handshake::Accepted::response);
+    // A new connection takes these few bytes at once, and after an error the next read fails.
+    let _ = Pin::new(&mut io).poll_write(cx, response.as_bytes());
+    let _ = Pin::new(&mut io).poll_flush(cx);
+    answer.map_err(|refusal| io::Error::new(io::ErrorKind::InvalidData, refusal.why))?;
+    // The server bounds the packets.
+    Ok(Unsecured::new(Framed::new(io, false, u32::MAX)))
+}
+
+/// Reads up to the empty line, or [`limits::WEBSOCKET_HEAD_BYTES`]. What follows stays in the reader.
+async fn read_head(stream: tcp::Stream) -> io::Result<(BufReader<tcp::Stream>, Vec<u8>)> {
+    let mut io = BufReader::with_capacity(limits::WEBSOCKET_READ_BYTES, stream);
+    let mut head = Vec::new();
+    let mut byte = [0];
+    while !head.ends_with(b"\r\n\r\n") && head.len() < limits::WEBSOCKET_HEAD_BYTES {
+        io.read_exact(&mut byte).await?;
+        head.push(byte[0]);
+    }
+    Ok((io, head))
+}

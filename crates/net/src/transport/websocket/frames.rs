@@ -1,0 +1,228 @@
+//! A byte stream in binary frames (RFC 6455, section 5). Their borders mean nothing, so data is passed on as it arrives.
+
+use std::{
+    io,
+    pin::Pin,
+    task::{Context, Poll, ready},
+};
+
+use futures::{AsyncRead, AsyncWrite};
+
+use crate::transport::{Unsecured, limits};
+
+const CONTINUATION: u8 = 0;
+const TEXT: u8 = 1;
+const BINARY: u8 = 2;
+const CLOSE: u8 = 8;
+const PING: u8 = 9;
+const PONG: u8 = 10;
+
+/// In the first byte of a header.
+const FINAL: u8 = 0x80;
+/// In the second one.
+const MASKED: u8 = 0x80;
+/// The longest payload whose length fits into the second byte, and the longest of a control frame.
+const SHORT: usize = 125;
+
+/// A status code (section 7.4.1) and a reason.
+type End = (u16, &'static str);
+
+const NORMAL: End = (1000, "");
+const MALFORMED: End = (1002, "a WebSocket frame is malformed");
+const NOT_BINARY: End = (1003, "a WebSocket frame has text; only binary ones are accepted");
+const TOO_LONG: End = (1009, "a WebSocket frame is too long");
+
+/// An open WebSocket. One task has to read and write it: a read may send a pong.
+pub(super) struct Framed {
+    io: Unsecured,
+    /// Bytes of a received frame, at most.
+    most_bytes: u32,
+    /// A client masks its frames, a server does not.
+    is_client: bool,
+    /// The header that is being received, with the payload if that is of a control frame.
+    header: [u8; 6 + SHORT],
+    filled: usize,
+    /// Bytes of the current data frame that are still to come.
+    remaining: usize,
+    /// Its mask; the highest byte is for the next byte of data.
+    mask: u32,
+    /// The next data frame has to be a continuation.
+    is_fragmented: bool,
+    /// Frames that `io` has not taken yet.
+    unsent: Vec<u8>,
+    is_close_sent: bool,
+    is_close_received: bool,
+}
+
+impl Framed {
+    pub(super) fn new(io: Unsecured, is_client: bool, most_bytes: u32) -> Self {
+        Framed {
+            io,
+            most_bytes,
+            is_client,
+            header: [0; _],
+            filled: 0,
+            remaining: 0,
+            mask: 0,
+            is_fragmented: false,
+            unsent: Vec::new(),
+            is_close_sent: false,
+            is_close_received: false,
+        }
+    }
+
+    /// Handles the header if it is complete. Otherwise returns the length that it needs next.
+    fn on_header(&mut self) -> Result<Option<usize>, End> {
+        let [first, second, ..] = self.header[..self.filled] else { return Ok(Some(2)) };
+        // With the reserved bits, since no extension is agreed.
+        let opcode = first & !FINAL;
+        let is_final = first & FINAL != 0;
+        let short = usize::from(second & !MASKED);
+        let control_bytes = match opcode {
+            _ if (second & MASKED != 0) == self.is_client => return Err(MALFORMED),
+            TEXT => return Err(NOT_BINARY),
+            CONTINUATION | BINARY if self.is_fragmented == (opcode == CONTINUATION) => 0,
+            CLOSE | PING | PONG if is_final && short <= SHORT => short,
+            _ => return Err(MALFORMED),
+        };
+        let mask_at = match short {
+            126 => 4,
+            127 => 10,
+            _ => 2,
+        };
+        let payload_at = if self.is_client { mask_at } else { mask_at + 4 };
+        let end = payload_at + control_bytes;
+        if self.filled < end {
+            return Ok(Some(end));
+        }
+        let mut header = self.header;
+        self.filled = 0;
+        self.mask = big_endian(&header[mask_at..payload_at]) as u32;
+        match opcode {
+            CLOSE => {
+                self.is_close_received = true;
+                self.close(NORMAL);
+            }
+            // A peer that does not read gets no further pongs.
+            PING if self.unsent.len() < limits::WEBSOCKET_WRITE_BYTES => {
+                apply_mask(self.mask, &mut header[payload_at..end]);
+                self.queue(PONG, &header[payload_at..end]);
+            }
+            PING | PONG => {}
+            _ => {
+                let length = if short <= SHORT { short as u64 } else { big_endian(&header[2..mask_at]) };
+                if length > self.most_bytes.into() {
+                    return Err(TOO_LONG);
+                }
+                self.remaining = length as usize;
+                self.is_fragmented = !is_final;
+            }
+        }
+        Ok(None)
+    }
+
+    fn queue(&mut self, opcode: u8, payload: &[u8]) {
+        if self.is_close_sent {
+            return;
+        }
+        let out = &mut self.unsent;
+        let flag = if self.is_client { MASKED } else { 0 };
+        out.reserve(payload.len() + 8);
+        out.extend_from_slice(&[FINAL | opcode, flag | payload.len().min(SHORT + 1) as u8]);
+        if payload.len() > SHORT {
+            out.extend_from_slice(&(payload.len() as u16).to_be_bytes());
+        }
+        let mut mask = 0;
+        if self.is_client {
+            // It need not be secret: no attacker chooses the payload, which Noise has encrypted.
+            mask = fastrand::u32(..);
+            out.extend_from_slice(&mask.to_be_bytes());
+        }
+        let start = out.len();
+        out.extend_from_slice(payload);
+        apply_mask(mask, &mut out[start..]);
+    }
+
+    fn close(&mut self, (code, why): End) {
+        self.queue(CLOSE, &[&code.to_be_bytes(), why.as_bytes()].concat());
+        self.is_close_sent = true;
+    }
+
+    fn poll_send(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        while !self.unsent.is_empty() {
+            match ready!(Pin::new(&mut self.io).poll_write(cx, &self.unsent))? {
+                0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
+                // An idle connection keeps no buffer.
+                count => self.unsent = self.unsent[count..].to_vec(),
+            }
+        }
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl AsyncRead for Framed {
+    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut [u8]) -> Poll<io::Result<usize>> {
+        let this = self.get_mut();
+        for _ in 0..limits::WEBSOCKET_READS {
+            if this.is_close_received {
+                return Poll::Ready(Ok(0));
+            }
+            if this.remaining > 0 {
+                let most = buf.len().min(this.remaining);
+                let count = ready!(Pin::new(&mut this.io).poll_read(cx, &mut buf[..most]))?;
+                this.mask = apply_mask(this.mask, &mut buf[..count]);
+                this.remaining -= count;
+                return Poll::Ready(Ok(count));
+            }
+            let needed = this.on_header().inspect_err(|end| this.close(*end));
+            // Reading does not wait for a pong or a close frame, and the next write meets the same error.
+            let _ = this.poll_send(cx);
+            if let Some(end) = needed.map_err(|(_, why)| io::Error::new(io::ErrorKind::InvalidData, why))? {
+                match ready!(Pin::new(&mut this.io).poll_read(cx, &mut this.header[this.filled..end]))? {
+                    0 => return Poll::Ready(Ok(0)),
+                    count => this.filled += count,
+                }
+            }
+        }
+        cx.waker().wake_by_ref();
+        Poll::Pending
+    }
+}
+
+impl AsyncWrite for Framed {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+        ready!(self.poll_send(cx))?;
+        if self.is_close_sent {
+            return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
+        }
+        let count = buf.len().min(limits::WEBSOCKET_WRITE_BYTES);
+        self.queue(BINARY, &buf[..count]);
+        Poll::Ready(Ok(count))
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        ready!(self.poll_send(cx))?;
+        Pin::new(&mut self.io).poll_flush(cx)
+    }
+
+    fn poll_close(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.close(NORMAL);
+        ready!(self.poll_send(cx))?;
+        Pin::new(&mut self.io).poll_close(cx)
+    }
+}
+
+fn big_endian(bytes: &[u8]) -> u64 {
+    bytes.iter().fold(0, |number, byte| number << 8 | u64::from(*byte))
+}
+
+/// Returns the mask for the bytes that follow.
+fn apply_mask(mut mask: u32, bytes: &mut [u8]) -> u32 {
+    if mask != 0 {
+        for byte in bytes {
+            mask = mask.rotate_left(8);
+            *byte ^= mask as u8;
+        }
+    }
+    mask
+}

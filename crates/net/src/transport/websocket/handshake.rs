@@ -1,0 +1,145 @@
+//! The opening handshake (RFC 6455, section 4), and which pages may connect. Pure.
+
+use std::net::{IpAddr, SocketAddr};
+
+use httparse::{EMPTY_HEADER, Header, Status};
+use sha1::{Digest, Sha1};
+use warren_base::base64;
+
+use crate::{scope, transport::limits};
+
+const UPGRADE: &str = "Upgrade: websocket\r\nConnection: Upgrade\r\n";
+
+/// What a port speaks in its WebSockets.
+pub(super) struct Service {
+    /// The names that it has in `Sec-WebSocket-Protocol`.
+    protocols: &'static [&'static str],
+    /// For whoever opens the port as a page.
+    hint: &'static str,
+}
+
+pub(super) const LIBP2P: Service = Service {
+    protocols: &[],
+    hint: "this port is for libp2p over WebSocket; the page is at the port of --web",
+};
+
+pub(super) const MQTT: Service =
+    Service { protocols: &["mqtt", "mqttv3.1"], hint: "this port is for MQTT, also over WebSocket" };
+
+pub(super) struct Accepted {
+    /// The value of `Sec-WebSocket-Accept`, and the line with the subprotocol if there is one.
+    proof: String,
+    /// The request has an `Origin`.
+    pub(super) is_browser: bool,
+}
+
+pub(super) struct UpgradeRefusal {
+    status: u16,
+    pub(super) why: String,
+}
+
+impl Accepted {
+    pub(super) fn response(&self) -> String {
+        format!("HTTP/1.1 101 Switching Protocols\r\n{UPGRADE}Sec-WebSocket-Accept: {}\r\n\r\n", self.proof)
+    }
+}
+
+impl UpgradeRefusal {
+    pub(super) fn response(&self) -> String {
+        let UpgradeRefusal { status, why } = self;
+        format!(
+            "HTTP/1.1 {status} Refused\r\nSec-WebSocket-Version: 13\r\nContent-Type: text/plain\r\n\
+             Connection: close\r\n\r\n{why}\n"
+        )
+    }
+}
+
+pub(super) fn request(host: SocketAddr, key: &str) -> String {
+    format!(
+        "GET / HTTP/1.1\r\nHost: {host}\r\n{UPGRADE}Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: {key}\r\n\r\n"
+    )
+}
+
+pub(super) fn check_response(head: &[u8], key: &str) -> Result<(), String> {
+    let head = String::from_utf8_lossy(head);
+    let (status, rest) = head.split_once('\n').unwrap_or_default();
+    let mut fields = [EMPTY_HEADER; limits::WEBSOCKET_FIELDS];
+    let is_accepted = status.starts_with("HTTP/1.1 101")
+        && httparse::parse_headers(rest.as_bytes(), &mut fields).is_ok()
+        && field(&fields, "sec-websocket-accept") == Some(&proof(key));
+    is_accepted.then_some(()).ok_or_else(|| format!("it opens no WebSocket, and answers {:?}", brief(status)))
+}
+
+/// `allowed`: the origins that the operator named. `None`: all may connect.
+pub(super) fn answer(
+    head: &[u8],
+    allowed: Option<&[String]>,
+    service: &Service,
+) -> Result<Accepted, UpgradeRefusal> {
+    let refuse = |status, why: &str| Err(UpgradeRefusal { status, why: why.into() });
+    let mut fields = [EMPTY_HEADER; limits::WEBSOCKET_FIELDS];
+    let mut request = httparse::Request::new(&mut fields);
+    match request.parse(head) {
+        Ok(Status::Complete(_)) if request.method == Some("GET") => {}
+        Ok(Status::Partial) | Err(httparse::Error::TooManyHeaders) => {
+            return refuse(431, "the header of the request is too long");
+        }
+        _ => return refuse(400, "this is not a GET request of HTTP"),
+    }
+    let text = |name| field(request.headers, name).unwrap_or_default();
+    let key = text("sec-websocket-key");
+    if !text("upgrade").eq_ignore_ascii_case("websocket")
+        || text("sec-websocket-version") != "13"
+        || key.len() != 24
+    {
+        return refuse(426, service.hint);
+    }
+    let mut proof = proof(key);
+    let mut offered = text("sec-websocket-protocol").split(',').map(str::trim);
+    if let Some(protocol) = offered.find(|name| service.protocols.contains(name)) {
+        proof = proof + "\r\nSec-WebSocket-Protocol: " + protocol;
+    }
+    let is_named = |origin| allowed.is_none_or(|allowed| allowed.iter().any(|named| named == origin));
+    match field(request.headers, "origin") {
+        Some(origin) if !is_near(origin, text("host")) && !is_named(origin) => {
+            refuse(403, &format!("pages from {:?} may not connect; see --allow-origin", brief(origin)))
+        }
+        origin => Ok(Accepted { proof, is_browser: origin.is_some() }),
+    }
+}
+
+/// Whether a page is from the browser's machine, a local network, or the IP address that it dials. Any other could enter
+/// a home through its visitor's browser. A name proves nothing (DNS rebinding), nor does `null`, which each site can
+/// send from a sandboxed frame.
+fn is_near(origin: &str, host: &str) -> bool {
+    let Some(authority) = origin.strip_prefix("http://").or(origin.strip_prefix("https://")) else {
+        return false;
+    };
+    let name = without_port(authority);
+    match name.parse::<IpAddr>() {
+        Ok(ip) => ip.is_loopback() || scope::is_local(ip) || name == without_port(host),
+        Err(_) => name == "localhost",
+    }
+}
+
+fn without_port(authority: &str) -> &str {
+    let (rest, end) = authority.strip_prefix('[').map_or((authority, ':'), |rest| (rest, ']'));
+    rest.split_once(end).map_or(rest, |(name, _)| name)
+}
+
+/// A value that is not UTF-8 is empty.
+fn field<'a>(fields: &[Header<'a>], name: &str) -> Option<&'a str> {
+    let field = fields.iter().find(|field| field.name.eq_ignore_ascii_case(name))?;
+    Some(str::from_utf8(field.value).unwrap_or_default())
+}
+
+fn brief(text: &str) -> &str {
+    text[..text.floor_char_boundary(80)].trim()
+}
+
+/// RFC 6455, section 4.2.2.
+fn proof(key: &str) -> String {
+    base64::encode(
+        &Sha1::new().chain_update(key).chain_update("258EAFA5-E914-47DA-95CA-C5AB0DC85B11").finalize(),
+    )
+}

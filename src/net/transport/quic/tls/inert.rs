@@ -1,7 +1,0 @@
-//! Replaces the certificates for WebTransport in a build without it.
-
-use rustls::sign::CertifiedKey;
-
-pub(in crate::net::transport::quic) fn certificate(_: &[u8; 32], _: u64, _: u64) -> Option<CertifiedKey> {
-    None
-}
