@@ -20,10 +20,10 @@ pub use self::{
 };
 pub(crate) use self::{
     completions::proposals,
-    grammar::{Given, Grammar, Values, subcommand},
+    grammar::{Given, Grammar, Group, Values, subcommand},
     line::Line,
     options::node_grammar,
-    parser::{COMMAND_OPTIONS, PROGRAM_OPTIONS},
+    parser::{PROGRAM_OPTIONS, Parser, parse_options},
     spec::{Spec, Times, operand, switch, value},
     subcommands::{Ask, Completions, Ctl, Forward, Id, Invite, Nat, Page, Publish, Serve, Ssh, Subscribe},
     table::NodeOptions,

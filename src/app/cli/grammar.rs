@@ -12,6 +12,7 @@ pub(crate) struct Grammar {
     pub(crate) name: &'static str,
     /// What it does, in sentences.
     pub(crate) about: &'static str,
+    pub(crate) group: Group,
     /// Its options and operands.
     pub(crate) specs: &'static [Spec],
     /// Options that it has in common with others. They may also stand before its name, if the command there has them.
@@ -26,6 +27,16 @@ pub(crate) struct Grammar {
     pub(crate) has_help_word: bool,
     /// The noun of the feature that this build lacks for it.
     pub(crate) missing: Option<&'static str>,
+}
+
+/// The heading under which the help lists a subcommand.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Group {
+    Rooms,
+    Messages,
+    Machines,
+    Scripts,
+    Node,
 }
 
 /// The arguments that were given, each with its place among the rows. The value of a switch is empty.
@@ -44,11 +55,12 @@ pub(crate) struct Given {
     pub(crate) state_dir: Option<String>,
 }
 
-/// A subcommand that takes nothing.
+/// A subcommand that takes nothing, in [`Group::Node`].
 pub(crate) const fn subcommand(name: &'static str) -> Grammar {
     Grammar {
         name,
         about: "",
+        group: Group::Node,
         specs: &[],
         shared: &[],
         parser: NO_OPTIONS,
@@ -60,6 +72,10 @@ pub(crate) const fn subcommand(name: &'static str) -> Grammar {
 }
 
 impl Grammar {
+    pub(crate) const fn in_group(self, group: Group) -> Self {
+        Grammar { group, ..self }
+    }
+
     pub(crate) const fn with_help_word(self) -> Self {
         Grammar { has_help_word: true, ..self }
     }

@@ -3,7 +3,7 @@
 use argh::{CommandInfoWithArgs, FlagInfo, FlagInfoKind, Optionality, PositionalInfo, SubCommandInfo};
 
 use super::{
-    grammar::Grammar,
+    grammar::{Grammar, Group},
     spec::{Spec, Times},
 };
 
@@ -19,16 +19,13 @@ const WIDTH: usize = 80;
 /// Lines of `--help`. A terminal has 24, and the next prompt takes one.
 const HEIGHT: usize = 23;
 
-/// The headings of the commands of `warren` and `warren ctl`. The last group has all that no other group names.
-const GROUPS: [(&str, &str); 5] = [
-    (
-        "Rooms",
-        "invite join leave rooms members devices rename remove revoke approve recovery-code recover page",
-    ),
-    ("Messages", "send reply edit delete outbox attach save history search export msg inbox mute"),
-    ("Machines", "pair allow contacts ssh forward send-file files whois"),
-    ("Scripts", "pub sub listen serve ask rollout ctl completions"),
-    ("Node", ""),
+/// The groups of commands with their headings, in the order of the help.
+const GROUPS: [(Group, &str); 5] = [
+    (Group::Rooms, "Rooms"),
+    (Group::Messages, "Messages"),
+    (Group::Machines, "Machines"),
+    (Group::Scripts, "Scripts"),
+    (Group::Node, "Node"),
 ];
 
 /// What the program's own help ends with.
@@ -98,16 +95,12 @@ fn list_options(text: &mut String, grammar: &Grammar, is_whole: bool) {
 
 /// The short help has a row for each group, with the names of the commands that this build has.
 fn list_commands(text: &mut String, commands: &[Grammar], is_whole: bool) {
-    let group = |command: &Grammar| {
-        let named = GROUPS.iter().position(|(_, names)| names.split(' ').any(|name| name == command.name));
-        named.unwrap_or(GROUPS.len() - 1)
-    };
     if !is_whole && !commands.is_empty() {
         *text += "\nCommands:\n";
     }
-    for (at, &(mut title, _)) in GROUPS.iter().enumerate() {
+    for (group, mut title) in GROUPS {
         let mut names = Vec::new();
-        for command in commands.iter().filter(|command| group(command) == at) {
+        for command in commands.iter().filter(|command| command.group == group) {
             if is_whole {
                 row(text, &mut title, command.name, brief(command.about));
             } else if command.missing.is_none() {

@@ -1,12 +1,14 @@
-//! The structs that argh parses, made from the rows of the tables. An option of a command also has to be in
-//! [`COMMAND_OPTIONS`].
+//! Splits the words of a subcommand into options and operands. A table that a macro declares becomes a struct that argh
+//! parses. The table of commands is a value, from which no struct can be derived, so it uses [`parse_options`].
 
 use argh::EarlyExit;
 
-/// Runs argh on the words behind the name of a subcommand.
+use super::spec::{Spec, Times};
+
+/// Parses the words behind the name of a subcommand.
 pub(crate) type Parser = fn(&[&str]) -> Result<Parsed, EarlyExit>;
 
-/// What argh has found.
+/// What a [`Parser`] has found.
 pub(crate) struct Parsed {
     /// The field of each option, with a value for each occurrence.
     pub(super) options: Vec<(&'static str, Vec<String>)>,
@@ -70,35 +72,51 @@ pub(super) const NO_OPTIONS: Parser = parser! {};
 /// For the words before the subcommand.
 pub(crate) const PROGRAM_OPTIONS: Parser = parser! { version: bool = switch().short('V'); };
 
-/// For all commands of `warren ctl`. The row of a command in the table of commands says which of these it takes.
-pub(crate) const COMMAND_OPTIONS: Parser = parser! {
-    accept: Option<String> = value();
-    all: bool = switch();
-    cancel: Option<String> = value();
-    control: Option<String> = value();
-    copy: bool = switch();
-    count: Option<String> = value();
-    dir: Option<String> = value();
-    force: bool = switch();
-    json: bool = switch();
-    keep: Vec<String> = value();
-    keep_invitation: bool = switch();
-    name: Option<String> = value();
-    names: bool = switch();
-    new_code: bool = switch();
-    no_wait: bool = switch();
-    own: bool = switch();
-    peer: Option<String> = value();
-    remove: Vec<String> = value();
-    room: Vec<String> = value();
-    state_dir: Option<String> = value();
-    subject: Option<String> = value();
-    timeout: Option<String> = value();
-    undo: bool = switch();
-    wait: Option<String> = value();
-    yes: bool = switch();
-    words: Vec<String> = operand();
-};
+/// Parses words by a list of options, with the rules and the error texts of argh.
+///
+/// `known` may have several options of one name. They must agree on whether the option takes a value.
+pub(crate) fn parse_options(known: &[&Spec], words: &[&str]) -> Result<Parsed, EarlyExit> {
+    let mut options: Vec<(&'static str, Vec<String>)> = Vec::new();
+    let mut operands = Vec::new();
+    let mut words = words.iter().copied();
+    while let Some(word) = words.next() {
+        match word {
+            "-h" | "--help" | "--help-all" => {
+                return Err(EarlyExit { output: String::new(), status: Ok(()) });
+            }
+            "--" => operands.extend(words.by_ref().map(String::from)),
+            _ if !word.starts_with('-') => operands.push(word.into()),
+            _ => {
+                let Some(spec) = known.iter().find(|spec| spec.matches(word)) else {
+                    return Err(format!("Unrecognized argument: {word}\n").into());
+                };
+                // The options are sorted by name, so their order on the command line has no effect on the result.
+                let at = options.iter().take_while(|(field, _)| *field < spec.field).count();
+                if options.get(at).is_none_or(|(field, _)| *field != spec.field) {
+                    options.insert(at, (spec.field, Vec::new()));
+                }
+                let values = &mut options[at].1;
+                if spec.is_switch() {
+                    *values = vec![String::new()];
+                    continue;
+                }
+                let value =
+                    words.next().ok_or_else(|| format!("No value provided for option '{word}'.\n"))?;
+                let may_repeat = known.iter().any(|spec| spec.matches(word) && spec.times == Times::Many);
+                if !may_repeat && !values.is_empty() {
+                    return Err(duplicate(word, value).into());
+                }
+                values.push(value.into());
+            }
+        }
+    }
+    Ok(Parsed { options, operands })
+}
+
+/// The error of argh for an option that is given twice.
+pub(super) fn duplicate(option: &str, value: &str) -> String {
+    format!("Error parsing option '{option}' with value '{value}': duplicate values provided")
+}
 
 /// Declares `NodeOptions`, `TABLE` and `PARSER`. A row is the help, a field and its `Spec`; `["Heading"]` begins a section.
 macro_rules! options {

@@ -1,4 +1,4 @@
-//! Reads a command line by its grammar: argh parses the words, and what it has parsed is checked here.
+//! Reads a command line by its grammar: its parser splits the words, and the result is checked here.
 
 use argh::EarlyExit;
 
@@ -6,6 +6,7 @@ use super::{
     Exit,
     grammar::{Given, Grammar, meant},
     help,
+    parser::duplicate,
     spec::{Spec, Times},
 };
 use crate::{
@@ -64,7 +65,7 @@ impl CommandLine {
         self.grammar.operands().get(self.operands)
     }
 
-    /// Has argh parse the words, once for each level of subcommands.
+    /// Parses the words, once for each level of subcommands.
     pub(super) fn read(&mut self, words: &[&str]) -> Result<(), Stop> {
         let masked: Vec<&str> = words.iter().map(|word| if *word == "-" { DASH } else { word }).collect();
         let parsed = (self.grammar.parser)(&masked).map_err(|exit| self.explain(exit, words))?;
@@ -146,11 +147,9 @@ impl CommandLine {
             let most = limits::OPTION_BYTES;
             return Err(format!("{option} '{start}' has {bytes} bytes; at most {most} fit in an option"));
         }
-        // argh sees one level at a time, and lets an option repeat if any command of its parser does.
+        // A parser sees one level at a time, and lets an option repeat if any of its commands does.
         if spec.times != Times::Many && values.iter().any(|(other, _)| *other == at) {
-            return Err(format!(
-                "Error parsing option '{option}' with value '{value}': duplicate values provided"
-            ));
+            return Err(duplicate(&option, value));
         }
         values.push((at, value.into()));
         Ok(())

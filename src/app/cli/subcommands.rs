@@ -2,7 +2,7 @@
 //! `warren ctl` are in the table of commands.
 
 use super::{
-    grammar::{arguments, subcommand},
+    grammar::{Group, arguments, subcommand},
     parser::parser,
     spec::{operand, switch, value},
 };
@@ -182,7 +182,7 @@ arguments! {
 
 arguments! {
     /// Another spelling of the commands for a running node. Only 'warren ctl nat' needs it.
-    struct Ctl = subcommand("ctl").with_help_word().needs(features::CONTROL);
+    struct Ctl = subcommand("ctl").in_group(Group::Scripts).with_help_word().needs(features::CONTROL);
 
     /// the node's socket (default: $WARREN_CONTROL, or the first existing file `control` in $RUNTIME_DIRECTORY,
     /// $XDG_RUNTIME_DIR/warren, ~/.local/state/warren, /run/warren and /var/run/warren)
@@ -209,7 +209,7 @@ arguments_with_peers! {
     /// 'den/kitchen/temp', they are data for programs. The node that runs on this machine sends them. If there is none, this
     /// command runs a node until it ends, except in a private room. The exit code is 4 if all messages were sent, but
     /// some may not have arrived.
-    struct Publish = subcommand("pub").needs(features::CONTROL);
+    struct Publish = subcommand("pub").in_group(Group::Scripts).needs(features::CONTROL);
 
     /// room to send to, if its name has a slash; then all arguments are the text
     room: Option<String> = value("name");
@@ -257,7 +257,7 @@ arguments_with_peers! {
     /// Print the messages of a room. It prints one per line until interrupted: the texts for people, or the data of some subjects, as
     /// 'den/+/temp' or 'den/#'. The node that runs on this machine receives them. If there is none, this command is a node for as
     /// long as it takes.
-    struct Subscribe = subcommand("sub").needs(features::CONTROL);
+    struct Subscribe = subcommand("sub").in_group(Group::Scripts).needs(features::CONTROL);
 
     /// room whose messages to print, if its name has a slash
     room: Option<String> = value("name");
@@ -312,7 +312,7 @@ arguments_with_peers! {
 
 arguments! {
     /// Print a line that lets others into a room. They give it to 'warren up', or paste it into a chat.
-    struct Invite = subcommand("invite").needs(features::CONTROL);
+    struct Invite = subcommand("invite").in_group(Group::Rooms).needs(features::CONTROL);
 
     /// to a room that only invited peers read; it is made if there is none of that name
     private: bool = switch().everyday();
@@ -358,7 +358,7 @@ arguments! {
     /// Pair with another machine by a short code. Each knows the other by a name from then on. Without a code, this prints one
     /// and waits; the other machine gives it to 'warren up' or 'warren pair'. If no node runs on this machine, this command runs one, and
     /// stays on as the node if it grants anything.
-    struct Pair = subcommand("pair").needs(features::PAIRING).with_help_word();
+    struct Pair = subcommand("pair").in_group(Group::Machines).needs(features::PAIRING).with_help_word();
 
     /// what to call the other machine (default: its nickname or host name)
     name: Option<String> = value("name").everyday();
@@ -399,7 +399,7 @@ arguments! {
 
 arguments! {
     /// Print an HTML file with which a browser joins a room. It connects to the node that runs on this machine.
-    struct Page = subcommand("page").needs(features::CONTROL);
+    struct Page = subcommand("page").in_group(Group::Rooms).needs(features::CONTROL);
 
     /// to a room that only invited peers read; it is made if there is none of that name
     private: bool = switch();
@@ -417,7 +417,7 @@ arguments! {
 arguments_with_peers! {
     /// Forward a local port to a port of a peer: 'warren forward 2222 PEER:22' does so until interrupted. That peer has
     /// to allow it, as by 'warren allow NAME 22'. If no node runs on this machine, this command runs one.
-    struct Forward = subcommand("forward").needs(features::CONTROL);
+    struct Forward = subcommand("forward").in_group(Group::Machines).needs(features::CONTROL);
 
     /// print JSON
     json: bool = switch().everyday();
@@ -440,7 +440,7 @@ arguments_with_peers! {
 arguments_with_peers! {
     /// Log in to a peer with OpenSSH. ssh knows its host key by its peer ID. That peer has to allow it, as by
     /// 'warren allow NAME 22'. If no node runs on this machine, this command runs one.
-    struct Ssh = subcommand("ssh").needs(features::CONTROL);
+    struct Ssh = subcommand("ssh").in_group(Group::Machines).needs(features::CONTROL);
 
     ..PEER_OPTIONS;
 
@@ -457,7 +457,7 @@ arguments_with_peers! {
 arguments! {
     /// Answer requests of peers: 'warren serve uptime --from PEER -- uptime' does so until interrupted. The command reads the request
     /// from standard input and prints the response; $WARREN_PEER is the peer that asks.
-    struct Serve = subcommand("serve").needs(features::CONTROL);
+    struct Serve = subcommand("serve").in_group(Group::Scripts).needs(features::CONTROL);
 
     /// contact or peer ID of a peer that may ask, or 'room NAME' for the members of a private room; may be repeated
     from: Vec<String> = value("peer");
@@ -484,7 +484,7 @@ arguments! {
 arguments_with_peers! {
     /// Send a request to a peer, and print the response. The request is standard input, unless that is a terminal.
     /// If no node runs on this machine, this command runs one.
-    struct Ask = subcommand("ask").needs(features::CONTROL);
+    struct Ask = subcommand("ask").in_group(Group::Scripts).needs(features::CONTROL);
 
     /// ask every device of the fleet; give only the name of the service then
     all: bool = switch().everyday();
@@ -511,7 +511,7 @@ arguments_with_peers! {
 
 arguments! {
     /// Print the completions for a shell: `source <(warren completions bash)` makes them work in this one.
-    struct Completions = subcommand("completions").with_help_word();
+    struct Completions = subcommand("completions").in_group(Group::Scripts).with_help_word();
 
     /// bash, zsh or fish
     shell: String = operand().one_of("bash zsh fish");

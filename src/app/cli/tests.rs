@@ -1,4 +1,4 @@
-use super::*;
+use super::{parser::parser, *};
 use crate::base::features;
 
 #[test]
@@ -42,6 +42,41 @@ fn later_options_replace_values_and_extend_lists() {
     );
     assert_eq!(all.differences(&file, Needs::Reload), ["room", "nick"]);
     assert_eq!(all.differences(&file, Needs::Start), ["disable-udp"]);
+}
+
+#[test]
+fn a_list_of_options_is_parsed_as_argh_parses_a_struct() {
+    const DERIVED: Parser = parser! {
+        count: Option<String> = value();
+        no_wait: bool = switch();
+        room: Vec<String> = value();
+        words: Vec<String> = operand();
+    };
+    let known = [
+        &value("name").times(Times::Many).described("", "room", ""),
+        &value("n").described("", "count", ""),
+        &switch().described("", "no_wait", ""),
+        &operand().described("", "words", ""),
+    ];
+    let outcome = |result: Result<parser::Parsed, argh::EarlyExit>| match result {
+        Ok(mut parsed) => {
+            parsed.options.retain(|(_, values)| !values.is_empty());
+            Ok((parsed.options, parsed.operands))
+        }
+        Err(exit) if exit.status.is_ok() || exit.output.starts_with("Trailing arguments") => {
+            Err("help".into())
+        }
+        Err(exit) => Err(exit.output.trim_end().to_owned()),
+    };
+    let choices = ["--count", "--no-wait", "--room", "--words", "--", "-h", "--help-all", "-5", "help", ""];
+    // Every line of up to five of these words.
+    for length in 0..=5 {
+        for number in 0..choices.len().pow(length) {
+            let words: Vec<&str> =
+                (0..length).map(|place| choices[number / choices.len().pow(place) % choices.len()]).collect();
+            assert_eq!(outcome(parse_options(&known, &words)), outcome(DERIVED(&words)), "{words:?}");
+        }
+    }
 }
 
 #[test]

@@ -57,7 +57,7 @@ fn an_error_names_the_word_the_nearest_right_one_and_the_help() {
 }
 
 #[test]
-fn argh_takes_each_option_that_a_table_has() {
+fn each_option_that_a_table_has_is_accepted() {
     for (path, grammar) in all("", WARREN).into_iter().filter(|(_, grammar)| (grammar.commands)().is_empty())
     {
         let info = grammar.info();

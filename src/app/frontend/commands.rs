@@ -29,7 +29,7 @@ use super::{
     privacy,
 };
 use crate::{
-    app::cli::{Grammar, Spec, Values},
+    app::cli::{Ctl, Grammar, Parser, Spec, Values, parse_options},
     base::{
         features,
         model::{Content, Room, is_fragment},
@@ -133,9 +133,16 @@ pub(crate) fn of_shell(name: &str) -> Option<&'static Row> {
     TABLE.iter().find(|row| row.shell == name)
 }
 
+/// Knows the options of all commands of `warren ctl`. The grammar of each command then refuses those of the others.
+const PARSER: Parser = |words| {
+    let own = TABLE.iter().filter(|row| !row.shell.is_empty()).flat_map(|row| row.arguments);
+    let known: Vec<&Spec> = own.chain(Ctl::GRAMMAR.specs).collect();
+    parse_options(&known, words)
+};
+
 /// The commands of `warren ctl`.
 pub(crate) fn grammars() -> Vec<Grammar> {
-    TABLE.iter().filter_map(Row::grammar).collect()
+    TABLE.iter().filter_map(|row| row.grammar(PARSER)).collect()
 }
 
 impl Row {

@@ -3,7 +3,7 @@
 use super::row::{Row, command, operand, switch, variant_of};
 use crate::{
     app::{
-        cli::{Spec, Times},
+        cli::{Group, Spec, Times},
         frontend::{
             display::View,
             json::{BadLine, Fields, Reading, quote},
@@ -36,7 +36,11 @@ pub(super) const CONTACTS: Row = command("contacts", contacts)
         operand("new", "its new name").fills("name").times(Times::Optional),
     ])
     .lists(holders)
-    .shell("contacts", "List, rename or remove contacts. These are the peers that 'warren pair' has named.")
+    .shell(
+        Group::Machines,
+        "contacts",
+        "List, rename or remove contacts. These are the peers that 'warren pair' has named.",
+    )
     .says("{action}d {peer}\n{@lines}|{action}d {peer}|{@lines}|no contacts yet; 'warren pair' makes one")
     .chat("contacts", "list, rename or remove them");
 
@@ -48,6 +52,7 @@ pub(super) const ALLOW: Row = command("allow", allow)
     ])
     .lists(holders)
     .shell(
+        Group::Machines,
         "allow",
         "Give rights to a peer, or list them. 'warren allow laptop 22' opens a port at once, and after restarts.",
     )

@@ -5,7 +5,7 @@ use tinyjson::JsonValue;
 use super::row::{Row, command, operand};
 use crate::{
     app::{
-        cli::Times,
+        cli::{Group, Times},
         frontend::{
             display::View,
             json::{self, Reading},
@@ -19,6 +19,7 @@ pub(super) const DEVICES: Row = command("devices", |f| Ok(Command::Devices(f.roo
     .takes(&[operand("room", "name of the room (default: all)").fills("room").times(Times::Optional)])
     .lists(table)
     .shell(
+        Group::Rooms,
         "devices",
         "List members and leaves with their state. Each has one line: online or last seen, path, version, backlog and faults.",
     )

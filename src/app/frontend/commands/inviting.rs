@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     app::{
-        cli::{Spec, Times},
+        cli::{Group, Spec, Times},
         frontend::json::{BadLine, Fields, Reading, quote},
     },
     base::{
@@ -35,6 +35,7 @@ pub(super) const REVOKE_ONE: Row = command("revoke_invitation", revoke_one)
         operand("invitation", "its ID, as 'warren members' shows it, or its text").fills("invitation"),
     ])
     .shell(
+        Group::Rooms,
         "revoke",
         "End one invitation to a private room. Those who came by it stay members, unless it is ephemeral.",
     )

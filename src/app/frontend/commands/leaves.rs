@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     app::{
-        cli::Spec,
+        cli::{Group, Spec},
         frontend::{
             display::View,
             json::{self, BadLine, Fields, Reading},
@@ -30,7 +30,11 @@ pub(super) const APPROVE: Row = command("approve", approve)
         operand("peer", "name or peer ID of the board").fills("nick"),
     ])
     .lists(change_of_leaves)
-    .shell("approve", "Admit a board that waits at this hub. It replaces a leaf of the same name.");
+    .shell(
+        Group::Rooms,
+        "approve",
+        "Admit a board that waits at this hub. It replaces a leaf of the same name.",
+    );
 
 pub(super) const ROLLOUT: Row = command("rollout", rollout)
     .takes(&[
@@ -38,7 +42,7 @@ pub(super) const ROLLOUT: Row = command("rollout", rollout)
         operand("value", "room and subject, as plant/all/config").fills("value"),
     ])
     .lists(holders)
-    .shell("rollout", "List which leaves have a retained value. Ask their hub.");
+    .shell(Group::Scripts, "rollout", "List which leaves have a retained value. Ask their hub.");
 
 pub(super) fn remove(fields: &Fields) -> Result<Command, BadLine> {
     in_room(fields, RosterCommand::RemoveLeaf(fields.peer()?))

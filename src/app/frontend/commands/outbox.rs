@@ -4,16 +4,19 @@ use tinyjson::JsonValue;
 
 use super::row::{Row, command};
 use crate::{
-    app::frontend::{
-        json::{BadLine, Reading, quote},
-        text,
+    app::{
+        cli::Group,
+        frontend::{
+            json::{BadLine, Reading, quote},
+            text,
+        },
     },
     engine::api::Command,
 };
 
 pub(super) const OUTBOX: Row = command("outbox", |_| Ok(Command::Outbox))
     .lists(|view| view.each("lines", &line))
-    .shell("outbox", "List the typed lines that no other member has yet.")
+    .shell(Group::Messages, "outbox", "List the typed lines that no other member has yet.")
     .says("{@lines}|no line waits")
     .chat("outbox", "list your lines that wait")
     .tells("in the outbox:\n{@lines}|no line waits");

@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{
     app::{
-        cli::{Spec, Times},
+        cli::{Group, Spec, Times},
         frontend::{
             display::View,
             json::{BadLine, Fields, Reading, quote},
@@ -35,21 +35,25 @@ const TYPED: Spec = operand("[^word] text", "").fills("text").times(Times::Many)
 
 pub(super) const REPLY: Row = command("reply", |f| wish(f, named(f)?, Deed::Reply(f.text("text")?.into())))
     .takes(&[IN_ROOM, LINE, TEXT])
-    .shell("reply", "Answer a message of a room.")
+    .shell(Group::Messages, "reply", "Answer a message of a room.")
     .lists(original)
     .says("replied in {@room} to {@lines}|replied in {@room}")
     .only_with(HISTORY);
 
 pub(super) const EDIT: Row = command("edit", |f| wish(f, named(f)?, Deed::Edit(f.text("text")?.into())))
     .takes(&[IN_ROOM, LINE, TEXT])
-    .shell("edit", "Change the text of one of this node's messages.")
+    .shell(Group::Messages, "edit", "Change the text of one of this node's messages.")
     .lists(original)
     .says("edited in {@room}; it was {@lines}|edited in {@room}")
     .only_with(HISTORY);
 
 pub(super) const DELETE: Row = command("delete", |f| wish(f, named(f)?, Deed::Delete))
     .takes(&[IN_ROOM, LINE])
-    .shell("delete", "Delete one of this node's messages or attachments, also at the other members.")
+    .shell(
+        Group::Messages,
+        "delete",
+        "Delete one of this node's messages or attachments, also at the other members.",
+    )
     .lists(original)
     .says("deleted in {@room}: {@lines}|deleted in {@room}")
     .only_with(HISTORY);

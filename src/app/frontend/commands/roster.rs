@@ -5,7 +5,7 @@ use tinyjson::JsonValue;
 use super::row::{Row, command, operand, option, switch};
 use crate::{
     app::{
-        cli::{Spec, Times},
+        cli::{Group, Spec, Times},
         frontend::{
             display::View,
             json::{self, BadLine, Fields, Reading},
@@ -35,6 +35,7 @@ pub(super) const MEMBERS: Row = command("members", |f| in_room(f, RosterCommand:
     .takes(&[ANY_ROOM])
     .lists(members)
     .shell(
+        Group::Rooms,
         "members",
         "List who may read a private room. It has people, devices, keepers and open invitations.",
     )
@@ -50,6 +51,7 @@ pub(super) const RENAME: Row =
         ])
         .lists(|view| if view.answer.has("renamed") { change_of_leaves(view) } else { members(view) })
         .shell(
+            Group::Rooms,
             "rename",
             "Name a member of a private room, or a leaf. This node has to be an owner, or the leaf's hub.",
         )
@@ -58,7 +60,7 @@ pub(super) const RENAME: Row =
 pub(super) const RECOVERY_CODE: Row = command("recovery_code", |f| in_room(f, RosterCommand::MakeCode))
     .takes(&[ANY_ROOM])
     .lists(|view| vec![if view.is_terminal { code(view.answer) } else { view.answer.text("code").into() }])
-    .shell("recovery-code", "Make the recovery code of a private room. It is shown only once.")
+    .shell(Group::Rooms, "recovery-code", "Make the recovery code of a private room. It is shown only once.")
     .chat("recovery-code", "make the code that regains it");
 
 pub(super) const RECOVER: Row = command("recover", recover)
@@ -73,6 +75,7 @@ pub(super) const RECOVER: Row = command("recover", recover)
     ])
     .lists(members)
     .shell(
+        Group::Rooms,
         "recover",
         "Regain a private room by its recovery code. It reads the code from standard input, shows who will be in the room, \
         and makes this node an owner.",

@@ -2,7 +2,7 @@
 
 use crate::{
     app::{
-        cli::{self, Grammar, Spec},
+        cli::{self, Grammar, Group, Parser, Spec},
         frontend::{
             display::View,
             json::{BadLine, Fields},
@@ -27,6 +27,7 @@ pub(crate) struct Row {
     /// Its name in a shell.
     pub(in crate::app::frontend) shell: &'static str,
     about: &'static str,
+    group: Group,
 
     /// Its names behind a slash, with spaces between them. The help shows the first.
     pub(super) chat: &'static str,
@@ -51,6 +52,7 @@ pub(super) const fn command(name: &'static str, build: Build) -> Row {
         arguments: &[],
         shell: "",
         about: "",
+        group: Group::Node,
 
         chat: "",
         brief: "",
@@ -85,7 +87,7 @@ const fn described(spec: Spec, name: &'static str, help: &'static str) -> Spec {
 }
 
 impl Row {
-    /// Its options, then its operands. Each option has a line in [`cli::COMMAND_OPTIONS`], too.
+    /// Its options, then its operands.
     pub(super) const fn takes(self, arguments: &'static [Spec]) -> Self {
         Row { arguments, ..self }
     }
@@ -94,9 +96,9 @@ impl Row {
         Row { is_room_implied: true, ..self }
     }
 
-    /// `warren` and `warren ctl` have it under this name.
-    pub(super) const fn shell(self, shell: &'static str, about: &'static str) -> Self {
-        Row { shell, about: if CONTROL.is_built { about } else { "" }, ..self }
+    /// `warren` and `warren ctl` have it under this name, and their help lists it in this group.
+    pub(super) const fn shell(self, group: Group, shell: &'static str, about: &'static str) -> Self {
+        Row { group, shell, about: if CONTROL.is_built { about } else { "" }, ..self }
     }
 
     /// The terminal and the node's page have it.
@@ -124,9 +126,9 @@ impl Row {
         if feature.is_built {
             return self;
         }
-        let Row { shell, about, chat, arguments, .. } = self;
+        let Row { shell, about, group, chat, arguments, .. } = self;
         let bare = command(self.name, |_| Ok(Command::WhoAmI));
-        Row { shell, about, chat, arguments, missing: Some(feature.noun), ..bare }
+        Row { shell, about, group, chat, arguments, missing: Some(feature.noun), ..bare }
     }
 
     /// A build without the feature does not know the command at all. By that, clients tell what a node cannot do.
@@ -135,12 +137,9 @@ impl Row {
     }
 
     /// Its grammar in a shell, if it has one.
-    pub(super) fn grammar(&self) -> Option<Grammar> {
-        let grammar = cli::subcommand(self.shell).needs(CONTROL).described(
-            self.about,
-            self.arguments,
-            cli::COMMAND_OPTIONS,
-        );
+    pub(super) fn grammar(&self, parser: Parser) -> Option<Grammar> {
+        let grammar = cli::subcommand(self.shell).in_group(self.group).needs(CONTROL);
+        let grammar = grammar.described(self.about, self.arguments, parser);
         (!self.shell.is_empty()).then_some(Grammar { shared: cli::Ctl::GRAMMAR.specs, ..grammar })
     }
 }

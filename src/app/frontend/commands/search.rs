@@ -3,7 +3,7 @@
 use super::row::{Row, command, operand, option, variant_of};
 use crate::{
     app::{
-        cli::{Spec, Times},
+        cli::{Group, Spec, Times},
         frontend::{
             display::{self, View},
             json::{BadLine, Fields, Reading, quote},
@@ -28,7 +28,11 @@ pub(super) const SEARCH: Row = command("search", build)
             .times(Times::Many),
     ])
     .lists(hits)
-    .shell("search", "Find messages in the history of a room. They contain all the words, in any case.")
+    .shell(
+        Group::Messages,
+        "search",
+        "Find messages in the history of a room. They contain all the words, in any case.",
+    )
     .chat("search", "find messages in this room")
     .tells("found in {@room}:\n{@lines}|nothing was found in {@room}")
     .only_with(features::HISTORY);
@@ -37,6 +41,7 @@ pub(super) const SEARCH: Row = command("search", build)
 pub(super) const EXPORT: Row = variant_of("search", build)
     .takes(&[IN_ROOM, operand("folder", "where to write; it must be new or empty")])
     .shell(
+        Group::Messages,
         "export",
         "Write the chat of a room into a folder. It gets JSON lines and the attachments, not encrypted.",
     )

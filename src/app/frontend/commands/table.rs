@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     app::{
-        cli::{Spec, Times},
+        cli::{Group, Spec, Times},
         frontend::{
             display::{self, View},
             json::{BadLine, Fields, Reading},
@@ -35,14 +35,18 @@ pub(super) const SEND: Row = command("send", |f| {
     Ok(revising::send_mode(f).apply(Command::Send { room: f.room()?, content: f.content()? }))
 })
 .takes(&[IN_ROOM, TEXT])
-.shell("send", "Send a message: the given words, or else each line of standard input that is not empty.")
+.shell(
+    Group::Messages,
+    "send",
+    "Send a message: the given words, or else each line of standard input that is not empty.",
+)
 .says("sent to {@room}")
 .tells("");
 
 /// A pasted invitation is this command, too.
 pub(super) const JOIN: Row = command("join", |f| f.join())
     .takes(&[operand("room", "name of the room, or an invitation").fills("room")])
-    .shell("join", "Join a room, by its name or by an invitation.")
+    .shell(Group::Rooms, "join", "Join a room, by its name or by an invitation.")
     .says("in {@room} now")
     .chat("join", "join a room and send to it")
     .tells(
@@ -68,17 +72,17 @@ pub(super) const HISTORY: Row = command("history", |f| {
     ANY_ROOM,
 ])
 .lists(display::history)
-.shell("history", "List what was said in a room lately, also while this node was away.")
+.shell(Group::Messages, "history", "List what was said in a room lately, also while this node was away.")
 .chat("history", "list what was said [--count N]")
 .tells("said before in {@room}:\n{@lines}|nothing was said in {@room} lately");
 
 /// In the order of the help.
 pub(super) static TABLE: &[Row] = &[
     variant_of("status", |_| Ok(Command::Status))
-        .shell("overview", "Show all that status, rooms, peers and nat show, in this order."),
+        .shell(Group::Node, "overview", "Show all that status, rooms, peers and nat show, in this order."),
     command("status", |_| Ok(Command::Status))
         .lists(display::status)
-        .shell("status", "Show what works, and what to do. It has the node's peer ID, addresses, rooms and counters.")
+        .shell(Group::Node, "status", "Show what works, and what to do. It has the node's peer ID, addresses, rooms and counters.")
         .chat("status", "what works, and what to do"),
     command("whoami", |_| Ok(Command::WhoAmI))
         .lists(display::addresses)
@@ -86,19 +90,19 @@ pub(super) static TABLE: &[Row] = &[
         .tells("you are {nick} ({peerId})\n  {@lines}|you are {nick} ({peerId})"),
     command("whois", |f| Ok(Command::WhoIs(f.peer()?)))
         .takes(&[PEER])
-        .shell("whois", "Show the peer ID and the nickname of a peer, also of a known one that is away.")
+        .shell(Group::Machines, "whois", "Show the peer ID and the nickname of a peer, also of a known one that is away.")
         .says("{@peer}")
         .chat("whois", "show the whole peer ID of a name"),
     command("stats", |_| Ok(Command::Stats)),
     command("peers", |_| Ok(Command::Peers))
         .lists(display::peers)
-        .shell("peers", "List the connected peers.")
+        .shell(Group::Node, "peers", "List the connected peers.")
         .says("{@lines}|nobody is connected")
         .chat("peers", "list connected peers")
         .tells("{@count} connected:\n  {@lines}|nobody is connected; /connect ADDR dials a peer"),
     command("rooms", |_| Ok(Command::Rooms))
         .lists(display::rooms)
-        .shell("rooms", "List the rooms and their members.")
+        .shell(Group::Rooms, "rooms", "List the rooms and their members.")
         .says("{@lines}|in no room")
         .chat("rooms", "list rooms and members")
         .tells("rooms:\n  {@lines}|you are in no room; /join ROOM enters one"),
@@ -110,7 +114,7 @@ pub(super) static TABLE: &[Row] = &[
     command("leave", |f| Ok(Command::Leave(f.parsed("room")?)))
         .takes(&[ROOM])
         .or_current_room()
-        .shell("leave", "Leave a room.")
+        .shell(Group::Rooms, "leave", "Leave a room.")
         .lists(|view| view.answer.number("dropped").map(|count| only_copies(count as u64)).into_iter().collect())
         .says("left {room}, and deleted {@lines}|left {room}")
         .chat("leave", "leave a room")
@@ -139,7 +143,7 @@ pub(super) static TABLE: &[Row] = &[
     command("read", super::large::read).only_with(features::HISTORY),
     command("attach", |f| Ok(Command::Chore(Chore::Attach { room: f.room()?, path: f.path()? })))
         .takes(&[IN_ROOM, operand("file", "path of the file").fills("path")])
-        .shell("attach", "Send a file to all members of a room, as it is.")
+        .shell(Group::Messages, "attach", "Send a file to all members of a room, as it is.")
         .says("attached in {@room}")
         .chat("attach", "send a file to the room")
         .only_with(features::HISTORY),
@@ -151,7 +155,7 @@ pub(super) static TABLE: &[Row] = &[
                 .fills("name")
                 .times(Times::Optional),
         ])
-        .shell("save", "Save an attachment of a room. A name that is taken gets a number.")
+        .shell(Group::Messages, "save", "Save an attachment of a room. A name that is taken gets a number.")
         .says("saved as {path}")
         .chat("save", "save an attachment")
         .only_with(features::HISTORY),
@@ -172,6 +176,7 @@ pub(super) static TABLE: &[Row] = &[
             switch("own", "print what other clients of this node send, too"),
         ])
         .shell(
+            Group::Scripts,
             "listen",
             "Print received messages, one per line, until interrupted or the node ends. At a terminal with room and \
             author, otherwise the texts alone.",
@@ -229,7 +234,7 @@ pub(super) static TABLE: &[Row] = &[
     })
         .takes(const { if PRIVATE.is_built { &[IN_ROOM, roster::FORCE, leaves::KEEP_INVITATION, roster::MEMBER] } else { &[IN_ROOM, PEER] } })
         .lists(|view| if PRIVATE.is_built { roster::removal(view) } else { Vec::new() })
-        .shell("remove", "Remove a device or a person from a private room. This node has to be an owner. The room gets a new key. A hub also removes its leaves.")
+        .shell(Group::Rooms, "remove", "Remove a device or a person from a private room. This node has to be an owner. The room gets a new key. A hub also removes its leaves.")
         .says(
             "{@lines}|removed {peerId}; the room has a new key; still members by the same invitation: {others}|\
             removed {peerId}; the room has a new key",
@@ -245,7 +250,7 @@ pub(super) static TABLE: &[Row] = &[
             PEER,
             TEXT,
         ])
-        .shell("msg", "Send a message to one peer. The node keeps it until that peer has it.")
+        .shell(Group::Messages, "msg", "Send a message to one peer. The node keeps it until that peer has it.")
         .chat("msg", "write to one peer")
         .needs(MAIL),
     command("typing", |f| match f.value.has("room") && f.peer_if_any()?.is_none() {
@@ -256,7 +261,7 @@ pub(super) static TABLE: &[Row] = &[
     command("inbox", |f| Ok(Command::Mail(MailCommand::Inbox { peer: f.peer_if_any()?, peek: f.flag("peek")? })))
         .takes(&[operand("peer", "peer ID or nickname of the peer (default: all)").fills("nick").times(Times::Optional)])
         .lists(display::inbox)
-        .shell("inbox", "List the messages from and to single peers. They count as read afterwards.")
+        .shell(Group::Messages, "inbox", "List the messages from and to single peers. They count as read afterwards.")
         .says("direct messages:\n{@lines}|direct messages: none")
         .chat("inbox", "list direct messages")
         .needs(MAIL),
@@ -273,6 +278,7 @@ pub(super) static TABLE: &[Row] = &[
             operand("file", "path of a file, folder or pipe, or - for standard input").times(Times::Many),
         ])
         .shell(
+            Group::Machines,
             "send-file",
             "Send files or folders to one peer. This command waits until they have arrived; if it is interrupted, the \
              node goes on with those that it has offered.",
@@ -295,7 +301,7 @@ pub(super) static TABLE: &[Row] = &[
             option("cancel", "n", "decline the file with this number, or end its transfer").counts("transfer"),
         ])
         .lists(display::transfers)
-        .shell("files", "List or accept files. The list has those that are offered, sent and received.")
+        .shell(Group::Machines, "files", "List or accept files. The list has those that are offered, sent and received.")
         .says("{@lines}|no file was sent or offered lately")
         .chat("files", "list files with their numbers")
         .needs(TRANSFERS),
@@ -318,6 +324,7 @@ pub(super) static TABLE: &[Row] = &[
     command("mute", |f| Ok(Command::Mute(f.peer()?)))
         .takes(&[switch("undo", "show them again"), PEER.times(Times::Optional)])
         .shell(
+            Group::Messages,
             "mute",
             "Do not show the messages of a peer any more, also after a restart; without a peer, list those that are muted.",
         )
@@ -338,25 +345,26 @@ pub(super) static TABLE: &[Row] = &[
         .tells("muted:\n  {@lines}|nobody is muted; /mute PEER hides what a peer says"),
     command("connect", |f| Ok(Command::Connect(f.parsed("addr")?)))
         .takes(&[operand("addr", "multiaddr of a peer").fills("addr")])
-        .shell("connect", "Dial an address once.")
+        .shell(Group::Node, "connect", "Dial an address once.")
         .says("dialling {addr}")
         .chat("connect", "dial a peer"),
     command("disconnect", disconnect)
         .takes(&[operand("peer", "contact, nickname or peer ID").fills("peerId")])
-        .shell("disconnect", "Close all connections to a peer.")
+        .shell(Group::Node, "disconnect", "Close all connections to a peer.")
         .says("disconnected from {peerId}"),
     command("nick", |f| Ok(Command::Nick(f.parsed("nick")?)))
         .takes(&[operand("name", "the new nickname").fills("nick")])
-        .shell("nick", "Change the nickname.")
+        .shell(Group::Node, "nick", "Change the nickname.")
         .says("called {nick} now")
         .chat("nick", "change your nickname")
         .tells("you are {nick} now"),
     command("nat", |_| Ok(Command::Nat))
         .lists(display::nat)
-        .shell("nat", "Show the type of the node's NAT, and whether peers can dial the node."),
+        .shell(Group::Node, "nat", "Show the type of the node's NAT, and whether peers can dial the node."),
     command("mainline", |f| f.mainline())
         .takes(&[operand("state", "on or off (default: show which it is)").fills("state").times(Times::Optional)])
         .shell(
+            Group::Node,
             "mainline",
             "Turn BitTorrent's DHT on or off, in which nodes find each other without a server. The node remembers that.",
         )
@@ -364,7 +372,7 @@ pub(super) static TABLE: &[Row] = &[
         .chat("mainline", "turn BitTorrent's DHT on or off")
         .needs(MAINLINE),
     command("reload", |_| Ok(Command::Reload))
-        .shell("reload", "Read the configuration file again, as SIGHUP does.")
+        .shell(Group::Node, "reload", "Read the configuration file again, as SIGHUP does.")
         .says(
             "changed: {changed}\nonly a restart changes: {restart}|changed: {changed}|\
             nothing has changed\nonly a restart changes: {restart}|nothing has changed",
@@ -375,7 +383,7 @@ pub(super) static TABLE: &[Row] = &[
         .chat("help h ?", "show this list")
         .tells("commands:\n  {@lines}"),
     command("quit", |_| Ok(Command::Quit))
-        .shell("quit", "Stop the node.")
+        .shell(Group::Node, "quit", "Stop the node.")
         .says("the node ends")
         .chat("quit q exit", "end the chat, as Ctrl-D does")
         .tells(""),
