@@ -15,8 +15,10 @@
 ///
 /// Fields behind a `;` are those that only the successor has, with their values. The variants in brackets are tuples
 /// in 0.2, and have named fields now. The variants behind `lists` end with a list of twins.
+/// The variant behind `except` is one that the successor lacks, and converts to `None`.
 /// `else` handles the variants that only the successor has.
 macro_rules! twins {
+    (@first $first:ty $(, $other:ty)?) => { $first };
     (struct $old:ident, $new:ty { $($field:ident),* $(,)? $(; $($added:tt)*)? }) => {
         impl From<$old> for $new {
             // A `..` has nothing to fill until the successor grows.
@@ -38,19 +40,24 @@ macro_rules! twins {
         }
         $([ $($tuple:ident ($($name:ident),* $(; $($rest:tt)*)?),)* ])?
         $(lists $list:ident ($($head:ident)?))?
+        $(except $gone:ident => $into:ty,)?
         else $later:pat => $to:ty: $otherwise:expr
     ) => {
-        impl From<$old> for $new {
+        impl From<$old> for twins!(@first $($into,)? $new) {
             fn from(old: $old) -> Self {
-                match old {$(
+                type New = $new;
+                let new = match old {$(
                     $old::$variant $(($($value),*))? $({ $($field),* })? => {
-                        Self::$variant $(($($value.into(),)* $($($more)*)?))? $({ $($field: $field.into(),)* $($($added)*)? })?
+                        New::$variant $(($($value.into(),)* $($($more)*)?))? $({ $($field: $field.into(),)* $($($added)*)? })?
                     }
                 )* $($(
-                    $old::$tuple($($name),*) => Self::$tuple { $($name,)* $($($rest)*)? },
+                    $old::$tuple($($name),*) => New::$tuple { $($name,)* $($($rest)*)? },
                 )*)? $(
-                    $old::$list($($head,)? all) => Self::$list($($head,)? all.into_iter().map(Into::into).collect()),
-                )?}
+                    $old::$list($($head,)? all) => New::$list($($head,)? all.into_iter().map(Into::into).collect()),
+                )? $(
+                    $old::$gone => return None,
+                )?};
+                new.into()
             }
         }
 

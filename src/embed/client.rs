@@ -6,14 +6,17 @@ use smol::future::Boxed;
 
 use crate::{
     base::model::{
-        Content, Pattern, Room,
+        Content, Room,
+        cursor::Cursor,
         leaf::{LeafRoom, LinkState},
     },
-    engine::api::{Answer, Command, Earlier, EventReader, Handle, Refusal, Start},
+    engine::api::{
+        Answer, Command, EventReader, Handle, Refusal, Start, internal::Retained, typed::Joined, walk::Walk,
+    },
 };
 
 /// The answer to a command. The command is given when this is first polled.
-pub(crate) type Reply = Boxed<Result<Answer, Refusal>>;
+pub(crate) type Reply<T = Answer> = Boxed<Result<T, Refusal>>;
 
 /// One client of the node, whose commands are handled in their order. A clone is the same client.
 #[derive(Clone)]
@@ -27,11 +30,12 @@ impl RoomClient {
         RoomClient { node: Arc::new(node), room }
     }
 
-    pub(crate) fn join(&self) -> Reply {
-        self.ask(Command::Join(self.room.clone()))
+    /// The handle of this client. A clone of the handle would be another client.
+    pub(crate) fn handle(&self) -> &Handle {
+        &self.node
     }
 
-    /// The same in two steps. The first ends when the command is queued, and the next one may follow.
+    /// Sends a message in two steps. The first ends when the command is queued, and the next one may follow.
     pub(crate) fn enqueue(&self, content: Content) -> Boxed<Result<Reply, Refusal>> {
         let node = self.node.clone();
         let command = Command::Send { room: Some(self.room.clone()), content };
@@ -41,16 +45,27 @@ impl RoomClient {
         })
     }
 
-    /// The retained values, as [`Answer::History`].
-    pub(crate) fn retained(&self, pattern: Pattern) -> Reply {
-        let room = Some(self.room.clone());
-        let wanted = Earlier::Last(pattern);
-        self.ask(Command::History { room, before: None, limit: usize::MAX, wanted, page: Default::default() })
+    pub(crate) fn join(&self) -> Reply<Joined> {
+        let RoomClient { node, room } = self.clone();
+        Box::pin(async move { node.join(room).await })
     }
 
     /// The reader of [`Self::envelopes`] gets the room's messages from here on.
-    pub(crate) fn follow(&self, start: Start) -> Reply {
-        self.ask(Command::Follow { room: Some(self.room.clone()), start, has_last: false, is_joined: false })
+    pub(crate) fn follow(&self, start: Start) -> Reply<Cursor> {
+        let RoomClient { node, room } = self.clone();
+        Box::pin(async move { node.follow(room, start, false).await })
+    }
+
+    /// See [`Handle::retained`].
+    pub(crate) fn retained(&self, walk: Option<Box<Walk>>) -> Reply<Retained> {
+        let RoomClient { node, room } = self.clone();
+        Box::pin(async move { node.retained(room, walk).await })
+    }
+
+    /// See [`Handle::payloads`].
+    pub(crate) fn payloads(&self, subjects: Vec<u64>) -> Reply<Vec<Vec<u8>>> {
+        let RoomClient { node, room } = self.clone();
+        Box::pin(async move { node.payloads(room, subjects).await })
     }
 
     pub(crate) fn is_public(&self) -> bool {

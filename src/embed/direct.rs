@@ -13,8 +13,8 @@ use smol::future::Boxed;
 
 use super::{Error, ErrorKind, Result, Warren, message::time};
 use crate::{
-    base::model::{MessageId, Nick, PeerName},
-    engine::api::{Answer, Command, Direct, Event, EventReader, MailCommand, MailState, Refusal},
+    base::model::{MessageId, Nick},
+    engine::api::{Direct, Event, EventReader, MailState, Refusal},
 };
 
 /// A text that a peer has sent to this node only. The node has checked its signature.
@@ -52,10 +52,8 @@ impl Warren {
     /// [`Invalid`](ErrorKind::Invalid), [`TooLarge`](ErrorKind::TooLarge), and [`Limit`](ErrorKind::Limit) if the outbox
     /// is full.
     pub async fn send_direct(&self, peer: PeerId, text: impl Into<String>) -> Result<Receipt> {
-        let command = Command::Mail(MailCommand::Send(PeerName::Id(peer), text.into()));
-        match self.handle().clone().request(command).await {
-            Ok(Answer::Direct(direct, _)) => Ok(Receipt { node: self.clone(), peer, id: direct.id }),
-            Ok(_) => Err(Error::unexpected()),
+        match self.new_client().send_direct(peer, text.into()).await {
+            Ok(direct) => Ok(Receipt { node: self.clone(), peer, id: direct.id }),
             Err(Refusal::Mail(why)) if why.contains(Refusal::OUTBOX_FULL) => {
                 Err(Error::new(ErrorKind::Limit, why))
             }
@@ -74,13 +72,8 @@ impl Warren {
     }
 
     fn take_unread(&self) -> Boxed<Result<Option<Direct>, Refusal>> {
-        let client = self.handle().clone();
-        Box::pin(async move {
-            match client.request(Command::TakeUnread).await? {
-                Answer::Inbox(mut unread) => Ok(unread.pop()),
-                _ => Ok(None),
-            }
-        })
+        let client = self.new_client();
+        Box::pin(async move { client.take_unread().await })
     }
 }
 
@@ -135,11 +128,8 @@ impl Receipt {
     /// remembers it because 128 KiB of others have followed.
     pub async fn delivered(&self) -> Result<()> {
         let changes = self.node.mail_events();
-        let list = MailCommand::Inbox { peer: Some(PeerName::Id(self.peer)), peek: true };
         loop {
-            let Answer::Inbox(all) = self.node.ask(Command::Mail(list.clone())).await? else {
-                return Err(Error::unexpected());
-            };
+            let all = self.node.new_client().inbox(Some(self.peer), true).await?;
             match all.iter().find(|direct| direct.id == self.id).map(|direct| direct.state) {
                 Some(MailState::Held | MailState::Delivered) => return Ok(()),
                 Some(MailState::Sent) => {}

@@ -94,11 +94,6 @@ impl Error {
     pub(super) fn crashed() -> Self {
         Error::new(ErrorKind::Stopped, "the thread of the node has panicked")
     }
-
-    /// The node has answered another command than the one it got.
-    pub(super) fn unexpected() -> Self {
-        Error::new(ErrorKind::Other, "the node gave an unexpected answer; this is a bug in warren")
-    }
 }
 
 impl fmt::Display for Error {

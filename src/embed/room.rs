@@ -21,7 +21,11 @@ use crate::{
         model::{self, Content, Data, PeerName, Role, roster_name::RosterName},
     },
     engine::{
-        api::{Answer, Command, Refusal, SendMode, limits::SEND_BYTES},
+        api::{
+            Command, Earlier, Handle, Paging, Refusal, SendMode,
+            limits::SEND_BYTES,
+            typed::{Joined, SentLines},
+        },
         rooms::limits::BATCH_LINES,
     },
     net::gossip::limits::PUBLISH_PATIENCE,
@@ -179,9 +183,9 @@ impl Room {
     /// [`Gap`](crate::ErrorKind::Gap) if a value of more than 16 KiB cannot be had. [`Start::Retained`] goes on after one.
     pub async fn retained(&self, pattern: impl AsRef<str>) -> Result<Vec<Message>> {
         let pattern = pattern.as_ref().parse().map_err(Error::invalid)?;
-        let Answer::History(_, values) = self.client.retained(pattern).await? else {
-            return Err(Error::unexpected());
-        };
+        let wanted = Earlier::Last(pattern);
+        let (_, values) =
+            self.handle().history(Some(self.id()), usize::MAX, wanted, Paging::default()).await?;
         let mut messages = Vec::new();
         for value in values.into_iter().filter_map(Message::new) {
             messages.push(large::whole(self.node.handle(), value).await?);
@@ -191,9 +195,7 @@ impl Room {
 
     /// The other members that are online, as far as this node knows. A private room also has a [`roster`](Self::roster).
     pub async fn members(&self) -> Result<Vec<Peer>> {
-        let Answer::Rooms { rooms, .. } = self.node.ask(Command::Rooms).await? else {
-            return Err(Error::unexpected());
-        };
+        let rooms = self.node.new_client().rooms().await?;
         let room = rooms.into_iter().find(|info| info.room == self.client.room);
         let members = room.ok_or_else(|| Refusal::NotInRoom(self.id()))?.members;
         Ok(members.into_iter().map(|(id, nick)| Peer::new(id, nick)).collect())
@@ -223,7 +225,7 @@ impl Room {
 
     /// As an owner, ends all open invitations to a private room. Members stay.
     pub async fn revoke_invitations(&self) -> Result<()> {
-        self.ask(Command::Revoke { room: Some(self.id()), keepers: false }).await.map(drop)
+        self.ask(Command::Revoke { room: Some(self.id()), keepers: false }).await
     }
 
     /// As an owner, removes a member of a private room. The room gets a new key, and the invitation that the member used
@@ -232,7 +234,6 @@ impl Room {
     pub async fn remove(&self, member: PeerId) -> Result<()> {
         self.ask(Command::Remove { room: Some(self.id()), peer: PeerName::Id(member), is_forced: false })
             .await
-            .map(drop)
     }
 
     /// Leaves the room, for all its handles, and ends its subscriptions. The node keeps the key of a private room that
@@ -261,8 +262,15 @@ impl Room {
         self.client.room.clone()
     }
 
-    pub(super) async fn ask(&self, command: Command) -> Result<Answer> {
-        Ok(self.client.ask(command).await?)
+    /// The handle of the client that this room and its clones are.
+    pub(super) fn handle(&self) -> &Handle {
+        self.client.handle()
+    }
+
+    /// Gives a command of which only the success matters.
+    pub(super) async fn ask(&self, command: Command) -> Result<()> {
+        self.client.ask(command).await?;
+        Ok(())
     }
 
     /// The node may have left this room, and joined a public one of the same name since, or the other way round.
@@ -281,19 +289,15 @@ impl Room {
             let short = std::iter::from_fn(|| all.next_if(|line| line.size() <= SEND_BYTES));
             let lines: Vec<_> = short.take(BATCH_LINES).collect();
             let mode = self.mode_after(Duration::ZERO);
-            let Answer::SentLines { ids, refusal, .. } = self
-                .ask(mode.apply(Command::SendLines { room: Some(self.id()), lines: lines.clone() }))
-                .await?
-            else {
-                return Err(Error::unexpected());
-            };
-            self.count(ids.len() as u32);
+            let SentLines { count, refusal } =
+                self.handle().send_lines(self.id(), lines.clone(), mode).await?;
+            self.count(count as u32);
             if let Some(refusal) =
                 refusal.filter(|refusal| !matches!(**refusal, Refusal::NoPeers(_) | Refusal::Closed(_)))
             {
                 return Err((*refusal).into());
             }
-            for line in lines.into_iter().skip(ids.len()) {
+            for line in lines.into_iter().skip(count) {
                 self.send(line).await?;
             }
         }
@@ -339,13 +343,7 @@ impl Room {
         if role.is_some() && !self.is_private {
             return Err(Refusal::NotPrivate(self.id()).into());
         }
-        match self
-            .ask(Command::Invite { room: Some(self.id()), role, name, terms: Default::default() })
-            .await?
-        {
-            Answer::Invitation { invitation, .. } => Ok(Invitation::new(invitation)),
-            _ => Err(Error::unexpected()),
-        }
+        Ok(Invitation::new(self.handle().invite(self.id(), role, name, Default::default()).await?))
     }
 }
 
@@ -375,11 +373,12 @@ impl Warren {
     /// [`Limit`](crate::ErrorKind::Limit) beyond 64 rooms.
     pub async fn join(&self, room: impl AsRef<str>) -> Result<Room> {
         let text = room.as_ref();
-        let answer = match model::Invitation::is_meant(text) {
-            true => self.ask(Command::Accept(text.parse().map_err(Error::invalid)?)).await?,
-            false => self.client(model::Room::read(text).map_err(Error::invalid)?).join().await?,
+        let client = self.new_client();
+        let joined = match model::Invitation::is_meant(text) {
+            true => client.accept(text.parse().map_err(Error::invalid)?).await?,
+            false => client.join(model::Room::read(text).map_err(Error::invalid)?).await?,
         };
-        self.joined(answer)
+        Ok(self.joined(joined))
     }
 
     /// Creates an encrypted room of which this node is the owner. Others need an [invitation](Room::invite) to join it.
@@ -400,18 +399,13 @@ impl Warren {
             return Err(Error::invalid("an invitation is not the name of a new room; give it to join"));
         }
         let name = model::Room::read(name).map_err(Error::invalid)?;
-        let is_new = matches!(self.ask(Command::IsFounded(name.clone())).await?, Answer::IsFounded(false));
-        let mut room = self.joined(self.ask(Command::Found(name)).await?)?;
+        let is_new = !self.new_client().is_founded(name.clone()).await?;
+        let mut room = self.joined(self.new_client().found(name).await?);
         room.is_new = is_new;
         Ok(room)
     }
 
-    fn client(&self, room: model::Room) -> RoomClient {
-        RoomClient::new(self.handle().clone(), room)
-    }
-
-    fn joined(&self, answer: Answer) -> Result<Room> {
-        let Answer::Joined { room, is_private } = answer else { return Err(Error::unexpected()) };
-        Ok(Room::new(self.clone(), self.client(room), is_private))
+    fn joined(&self, Joined { room, is_private }: Joined) -> Room {
+        Room::new(self.clone(), RoomClient::new(self.new_client(), room), is_private)
     }
 }

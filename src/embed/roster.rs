@@ -11,7 +11,7 @@ use crate::{
         model::{self, Nick, PeerName, invitation::terms::Terms},
     },
     engine::api::{
-        Answer, Command,
+        Command, Refusal,
         roster::{self, RosterAnswer, RosterChange, RosterCommand},
     },
 };
@@ -85,7 +85,7 @@ impl Room {
     /// knows of any, the call fails and names them, unless it `is_forced`.
     pub async fn remove_named(&self, name: impl AsRef<str>, is_forced: bool) -> Result<()> {
         let peer = name.as_ref().parse().map_err(Error::invalid)?;
-        self.ask(Command::Remove { room: Some(self.id()), peer, is_forced }).await.map(drop)
+        self.ask(Command::Remove { room: Some(self.id()), peer, is_forced }).await
     }
 
     /// As an owner, makes the code with which `warren recover` regains the room. Whoever has it can read the room and
@@ -94,7 +94,7 @@ impl Room {
     pub async fn make_recovery_code(&self) -> Result<String> {
         match self.ask_roster(RosterCommand::MakeCode).await?.change {
             RosterChange::Code { code, .. } => Ok(code.to_string()),
-            _ => Err(Error::unexpected()),
+            _ => Err(Refusal::WrongAnswer.into()),
         }
     }
 
@@ -112,19 +112,11 @@ impl Room {
         let lifetime = Some(format!("{}s", valid_for.as_secs()).parse().map_err(Error::invalid)?);
         let name = Some(group.as_ref().parse().map_err(Error::invalid)?);
         let terms = Terms { is_leaf: true, lifetime, ..Terms::default() };
-        match self.ask(Command::Invite { room: Some(self.id()), role: None, name, terms }).await? {
-            Answer::Invitation { invitation, .. } => Ok(Invitation::new(invitation)),
-            _ => Err(Error::unexpected()),
-        }
+        Ok(Invitation::new(self.handle().invite(self.id(), None, name, terms).await?))
     }
 
     async fn ask_roster(&self, command: RosterCommand) -> Result<RosterAnswer> {
-        match self.ask(Command::Roster(Some(self.id()), roster::if_private(command))).await? {
-            Answer::Roster(answer) => {
-                answer.get().map(|answer| (**answer).clone()).ok_or_else(Error::unexpected)
-            }
-            _ => Err(Error::unexpected()),
-        }
+        Ok(self.handle().roster(self.id(), command).await?)
     }
 }
 

@@ -19,7 +19,7 @@ use super::{Error, ErrorKind, Result, Room, Warren, limits};
 use crate::{
     base::{delay::Delay, mutex::Mutex},
     engine::{
-        api::{Answer, Call, Calls, Command, Failure, OpenChannel, Reason, Refusal},
+        api::{Call, Calls, Failure, OpenChannel, Reason, Refusal, internal::StreamService},
         limits::GRANTS,
         settings::{Grantee, Service},
         tunnels::limits::{TUNNEL_CHANNELS, TUNNEL_OPEN},
@@ -92,7 +92,7 @@ impl Warren {
         let began = Instant::now();
         let mut give_up = began + limits::STREAM_REFUSED;
         loop {
-            let was_newcomer = matches!(self.ask(Command::IsNewcomer).await?, Answer::IsNewcomer(true));
+            let was_newcomer = self.new_client().is_newcomer().await?;
             let result = self.open(peer, &service).await;
             if was_newcomer {
                 give_up = (Instant::now() + limits::STREAM_REFUSED).min(began + TUNNEL_OPEN);
@@ -121,13 +121,9 @@ impl Warren {
         let (sender, calls) = async_channel::bounded(TUNNEL_CHANNELS);
         let listener = Listener { node: self.clone(), calls };
         let backlog = Arc::new(Backlog { calls: sender, channels: Mutex::default() });
-        match self
-            .handle()
-            .clone()
-            .request(Command::ServeStreams { service, from, namings: Vec::new(), calls: backlog })
-            .await
-        {
-            Ok(_) => Ok(listener),
+        let service = StreamService { service, from, namings: Vec::new(), calls: backlog };
+        match self.new_client().serve_streams(service).await {
+            Ok(()) => Ok(listener),
             Err(Refusal::Tunnel(why)) => Err(Error::new(ErrorKind::InUse, why)),
             Err(refusal) => Err(refusal.into()),
         }
@@ -138,9 +134,9 @@ impl Warren {
         let stream = Stream::new(self.clone(), peer, ours, Arc::default())?;
         let socket = Arc::new(OwnedFd::from(theirs).into());
         let open = OpenChannel { peer, service: service.clone(), socket, greeting: String::new() };
-        let opened = self.handle().clone().request(Command::OpenStream(open, stream.failure.clone())).await;
+        let opened = self.new_client().open_stream(open, stream.failure.clone()).await;
         let (kind, why) = match (opened, stream.failure.get()) {
-            (Ok(_), _) => return Ok(stream),
+            (Ok(()), _) => return Ok(stream),
             (Err(Refusal::Ended), _) => return Err(Refusal::Ended.into()),
             (_, Some(reason)) => explain(reason),
             // This node has refused it.

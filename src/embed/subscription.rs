@@ -17,7 +17,7 @@ use crate::{
         model::{self, Data, Pattern, Timestamp, cursor},
         mutex::Mutex,
     },
-    engine::api::{self, Answer, Command, Event, EventReader, Item},
+    engine::api::{self, Event, EventReader, Item},
 };
 
 /// The messages of a room, from [`Room::subscribe`](crate::Room::subscribe) or [`Room::chat`](crate::Room::chat). It is
@@ -135,10 +135,7 @@ impl Subscription {
         let (start, has_last) = start.for_node();
         let has_last = has_last && pattern.is_some();
         let (client, events) = node.handle().subscribe_to(|event| matches!(event, Event::At(..)));
-        let follow = Command::Follow { room: Some(room), start, has_last, is_joined: false };
-        let Answer::Following(_, cursor) = client.request(follow).await? else {
-            return Err(Error::unexpected());
-        };
+        let cursor = client.follow(room, start, has_last).await?;
         Ok(Subscription { node, fetch: None, events, pattern, cursor })
     }
 

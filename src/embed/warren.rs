@@ -12,7 +12,7 @@ use super::{Error, Result};
 use crate::{
     base::model::{self, Nick},
     engine::{
-        api::{Answer, Command, Handle},
+        api::{Command, Handle},
         settings::AddressError,
     },
     net::scope,
@@ -55,7 +55,7 @@ impl Warren {
     /// The addresses at which peers may dial this node now, each with its ID at the end. They are for another node's
     /// [`dial`](Self::dial) or [`Builder::bootstrap`](crate::Builder::bootstrap).
     pub async fn addrs(&self) -> Result<Vec<Multiaddr>> {
-        let Answer::WhoAmI(me) = self.ask(Command::WhoAmI).await? else { return Err(Error::unexpected()) };
+        let me = self.new_client().who_am_i().await?;
         let mut addrs = Vec::new();
         // Each reservation at a relay is among the external ones.
         let direct = me.listening.into_iter().filter(|addr| !scope::is_circuit(addr));
@@ -73,14 +73,12 @@ impl Warren {
         let text = addr.to_string();
         let addr = model::spelling::multiaddr(&text)
             .map_err(|why| Error::invalid(AddressError::new(&text, &why)))?;
-        self.ask(Command::Connect(addr)).await.map(drop)
+        self.ask(Command::Connect(addr)).await
     }
 
     /// The peers to which this node has a connection now.
     pub async fn peers(&self) -> Result<Vec<Peer>> {
-        let Answer::Peers { peers, .. } = self.ask(Command::Peers).await? else {
-            return Err(Error::unexpected());
-        };
+        let peers = self.new_client().peers().await?;
         Ok(peers.into_iter().map(|peer| Peer::new(peer.peer, peer.nick)).collect())
     }
 
@@ -105,9 +103,15 @@ impl Warren {
         Warren(Arc::new(Shared { id, handle, ending }))
     }
 
-    /// Each call is another client, so that it does not wait behind a message for a slow peer.
-    pub(super) async fn ask(&self, command: Command) -> Result<Answer> {
-        Ok(self.handle().clone().request(command).await?)
+    /// Gives a command of which only the success matters.
+    async fn ask(&self, command: Command) -> Result<()> {
+        self.new_client().request(command).await?;
+        Ok(())
+    }
+
+    /// Returns the handle of another client, whose commands do not wait behind a message for a slow peer.
+    pub(super) fn new_client(&self) -> Handle {
+        self.handle().clone()
     }
 
     pub(super) fn handle(&self) -> &Handle {

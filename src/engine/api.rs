@@ -1,8 +1,10 @@
 //! The interface of a node. A frontend sends [`Command`]s, receives one [`Answer`] to each, and subscribes to [`Event`]s.
 //! That is its only way to a running node.
+//!
+//! Code that reads an answer calls a method of [`Handle`] that returns its type. Those for commands are in [`typed`], and
+//! those for requests that no user can give are in [`internal`].
 
 pub(crate) mod advice;
-mod answer;
 mod attachments;
 mod body;
 mod broker;
@@ -13,6 +15,7 @@ pub(crate) mod directions;
 mod event;
 pub(crate) mod event_bus;
 pub(crate) mod feed;
+pub(crate) mod internal;
 mod large;
 pub(crate) mod limits;
 pub(crate) mod log_page;
@@ -36,6 +39,7 @@ pub(crate) mod start_point;
 mod status;
 pub(crate) mod transfers;
 mod tunnels;
+pub(crate) mod typed;
 mod unpacking;
 mod values;
 pub(crate) mod walk;
@@ -57,12 +61,6 @@ pub use self::{
     tunnels::{Call, OpenChannel, TunnelCommand},
 };
 pub(crate) use self::{
-    answer::{Answer, Neglected, RoomLinks, Storage},
-    command::{Command, SendMode, Start},
-    event::{Departure, Event},
-    refusal::Refusal,
-};
-pub(crate) use self::{
     body::{Body, BodyCommand, Pieces},
     command::Chore,
     contacts::{ContactCommand, Holder},
@@ -73,7 +71,7 @@ pub(crate) use self::{
     pairing::{PairOutcome, PairWish},
     part::{Part, Upload},
     queue::Item,
-    requests::{Line, Request},
+    requests::{Line, Queued, Request},
     transfers::{UploadDetails, obstacle},
     tunnels::{Calls, Failure, Reason},
     values::line_id,
@@ -82,6 +80,12 @@ pub use self::{
     command::Earlier,
     status::{Diagnosis, PeerInfo, RoomInfo, Stats, WhoAmI},
 };
+pub(crate) use self::{
+    command::{Answer, Command, Neglected, RoomLinks, SendMode, Start, Storage},
+    event::{Departure, Event},
+    refusal::Refusal,
+};
+use self::{internal::InternalRequest, large::Prepared};
 use crate::{
     base::{
         faults::FaultList,
@@ -91,6 +95,9 @@ use crate::{
     },
     engine::limits::CONTROL_EVENT_BYTES,
 };
+
+/// The channel for the answer to a command.
+pub(crate) type AnswerSender = Sender<Result<Answer, Refusal>>;
 
 /// A frontend's handle of the node. Cheap to clone; a clone is another client.
 #[derive(Clone)]
@@ -265,24 +272,29 @@ impl Handle {
     ) -> Result<Receiver<Result<Answer, Refusal>>, Refusal> {
         let (answer, receiver) = async_channel::bounded(1);
         let (command, mode) = command.take_mode();
-        if let Some(refusal) = self.missing_right(&command) {
-            // The channel is new, so it has room.
-            let _ = answer.try_send(Err(refusal));
-            return Ok(receiver);
-        }
-        let command = match features::HAS_LARGE && command.is_large() {
-            false => command,
-            true => match self.prepare(command, mode, is_remote).await {
-                Ok(command) => command,
-                Err(refusal) => {
-                    // The channel is new, so it has room.
-                    let _ = answer.try_send(Err(refusal));
-                    return Ok(receiver);
-                }
-            },
+        let prepared = match self.missing_right(&command) {
+            Some(refusal) => Err(refusal),
+            None if features::HAS_LARGE && command.is_large() => self.prepare(command, mode, is_remote).await,
+            None => Ok(Prepared::Command(command)),
         };
-        let is_remote = is_remote && !(self.may_grant && command.grants());
-        self.requests.send(command, mode, answer, is_remote).await?;
+        let client = self.requests.client();
+        let queued = match prepared {
+            Ok(Prepared::Command(command)) => {
+                let is_remote = is_remote && !(self.may_grant && command.grants());
+                Queued::Command(Request { command, mode, answer, client, is_remote })
+            }
+            // Remote clients may publish large values, and `prepare` has refused the chores that they may not do.
+            Ok(Prepared::Held(room, body, data)) => {
+                let send = BodyCommand::Send(room, body, data);
+                Queued::Internal(InternalRequest::Body(send, mode, answer), client)
+            }
+            Ok(Prepared::Answered(done)) => Queued::Internal(InternalRequest::Echo(done, answer), client),
+            Err(refusal) => {
+                reply(&answer, Err(refusal));
+                return Ok(receiver);
+            }
+        };
+        self.requests.push(queued).await?;
         Ok(receiver)
     }
 
@@ -310,12 +322,12 @@ impl Handle {
 }
 
 /// Answers a command. Its client may be gone, and that is fine.
-pub(crate) fn reply(to: &Sender<Result<Answer, Refusal>>, result: Result<Answer, Refusal>) {
+pub(crate) fn reply(to: &AnswerSender, result: Result<Answer, Refusal>) {
     let _ = to.try_send(result);
 }
 
 /// Sends an answer when the writes to a file so far are on the disk, or else why they are not.
-pub(crate) fn reply_when_stored(to: Sender<Result<Answer, Refusal>>, answer: Answer, file: &StateFile) {
+pub(crate) fn reply_when_stored(to: AnswerSender, answer: Answer, file: &StateFile) {
     file.when_written(Box::new(move |failure| {
         reply(&to, failure.map_or(Ok(answer), |why| Err(Refusal::NotStored(why.into()))));
     }));

@@ -363,6 +363,7 @@ impl Node {
                     self.large.on_quit(request, &self.rooms, &self.swarm.behaviour().mesh)
                 }
                 Some(Task::Request(request)) => self.on_request(request),
+                Some(Task::Internal(request, client)) => self.on_internal_request(request, client),
                 Some(Task::Connection(event)) => self.on_connection_event(event, Instant::now()),
                 Some(Task::Path(event)) => self.on_path(event),
                 Some(Task::Reread(read)) => self.on_reread(read),

@@ -45,10 +45,7 @@ use crate::{
         logs, on_thread, store,
         timeout::timeout,
     },
-    engine::{
-        api::{Command, Handle},
-        limits::CONTROL_EVENT_BYTES,
-    },
+    engine::{api::Handle, limits::CONTROL_EVENT_BYTES},
 };
 
 /// A listening control socket. Dropping it removes its file.
@@ -373,8 +370,7 @@ async fn serve_lines(
         None => refuse(&stream),
         Some(Ok(())) => {}
     }
-    // The node may have ended.
-    let _ = handle.request(Command::Disconnected).await;
+    handle.disconnected().await;
     Some(Upgraded(upgrade?, stream, handle))
 }
 

@@ -48,15 +48,9 @@ pub async fn serve(handle: Handle, executor: Arc<Executor<'static>>) {
 
 /// In 0.2, `--operator` gave no access to files. Contacts and `warren allow` came later, together with that access.
 async fn may_download(handle: &Handle, peer: libp2p::PeerId) -> bool {
-    use crate::engine::{
-        api::{Answer, ContactCommand},
-        settings::{Grantee, contacts::Right},
-    };
+    use crate::engine::settings::{Grantee, contacts::Right};
 
-    let Ok(Answer::Holders(all)) = handle.request(Command::Contact(ContactCommand::Rights(None))).await
-    else {
-        return false;
-    };
+    let Ok(all) = handle.rights().await else { return false };
     let operator = Right::Operator.to_string();
     let own = all.iter().find(|holder| holder.grantee == Grantee::Peer(peer));
     own.is_some_and(|own| own.name.is_some() || own.rights.contains(&operator))

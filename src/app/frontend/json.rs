@@ -162,10 +162,7 @@ fn answer_object(name: &str, id: Option<&str>, answer: &Answer) -> Object {
     let refused = |why| refusal(name, id, why);
     let ok = Object::event("ok").text("cmd", name).id(id);
     match answer {
-        Answer::Done | Answer::Body(_) | Answer::Monitoring(_) | Answer::Found(_) | Answer::IsFounded(_) => {
-            ok
-        }
-        Answer::Retained(..) | Answer::Subjects(_) | Answer::Payloads(_) | Answer::IsNewcomer(_) => ok,
+        Answer::Done | Answer::Body(_) | Answer::Found(_) => ok,
         Answer::Holders(_) | Answer::Pairing { .. } if !features::PAIRING.is_built => ok,
         Answer::Saved(_) | Answer::Bytes(_) if !features::HAS_LARGE => ok,
         Answer::Qr(_) if !features::QR.is_built => ok,
@@ -522,7 +519,7 @@ fn code(refusal: &Refusal) -> &'static str {
         Refusal::NotAMember(_) | Refusal::IsOwner(_) | Refusal::OwnerFromAfar(_) => "no_member",
         Refusal::NotStored(_) => "not_stored",
         Refusal::Mainline(_) => "mainline",
-        Refusal::Ended => "ended",
+        Refusal::Ended | Refusal::WrongAnswer => "ended",
     }
 }
 

@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     base::{features, logs, timeout::timeout},
-    engine::api::{Answer, Command, Handle, Snapshot},
+    engine::api::{Handle, Snapshot, typed::Counters},
 };
 
 /// The listening server.
@@ -73,8 +73,8 @@ async fn respond(request: &Request, is_loopback: bool, handle: &Handle) -> Respo
         ("/metrics", _) => in_format(request, own_metrics(handle).await),
         ("/healthz", _) if snapshot(handle).await.is_some() => Response::text(200, "ok\n"),
         ("/healthz", _) => in_format(request, None),
-        ("/readyz", _) => match timeout(limits::SNAPSHOT_TIMEOUT, handle.request(Command::Ready)).await {
-            Some(Ok(_)) => Response::text(200, "ok\n"),
+        ("/readyz", _) => match timeout(limits::SNAPSHOT_TIMEOUT, handle.ready()).await {
+            Some(Ok(())) => Response::text(200, "ok\n"),
             Some(Err(why)) => Response::new(503, "text/plain; charset=utf-8", format!("{why}\n")),
             None => in_format(request, None),
         },
@@ -91,11 +91,10 @@ async fn snapshot(handle: &Handle) -> Option<Box<Snapshot>> {
 /// As OpenMetrics text. Writing to a string does not fail.
 async fn own_metrics(handle: &Handle) -> Option<String> {
     // The types of a snapshot are those of 0.2, and have no place for this.
-    let answer = timeout(limits::SNAPSHOT_TIMEOUT, handle.request(Command::Stats)).await?;
-    let Ok(Answer::Stats { lost, reaches, mainline, .. }) = answer else { return None };
+    let Counters { lost, reaches, mainline } =
+        timeout(limits::SNAPSHOT_TIMEOUT, handle.counters()).await?.ok()?;
     let faults = handle.faults.standing(Instant::now());
-    let answer = timeout(limits::SNAPSHOT_TIMEOUT, handle.request(Command::Monitoring)).await?;
-    let Ok(Answer::Monitoring(monitoring)) = answer else { return None };
+    let monitoring = timeout(limits::SNAPSHOT_TIMEOUT, handle.monitoring()).await?.ok()?;
     encode::encode(
         snapshot(handle).await?,
         lost,

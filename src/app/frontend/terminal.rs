@@ -347,10 +347,8 @@ async fn notice_solitude(style: Style<'_>, replies: Sender<Shown>) -> io::Result
 
 /// What to do, if no peer is in the node's rooms.
 async fn advice(handle: &Handle) -> Option<String> {
-    match handle.request(Command::Status).await {
-        Ok(Answer::Status { diagnosis, .. }) if diagnosis.members == 0 => Some(diagnosis.advice),
-        _ => None,
-    }
+    let diagnosis = handle.diagnosis().await.ok()?;
+    (diagnosis.members == 0).then_some(diagnosis.advice)
 }
 
 /// Shows an answer. After a command that enters or leaves a room, typed lines go to another one.

@@ -39,7 +39,7 @@ use super::{
 use crate::{
     base::{base64, faults::FaultList, features, logs, task},
     engine::{
-        api::{Answer, Command, Handle},
+        api::{Handle, WhoAmI},
         settings::sites::WebHost,
     },
     net::transport::{handover::BEHIND_PROXY, handshakes::Handshakes},
@@ -184,7 +184,7 @@ impl WebServer {
             async move {
                 match answer {
                     Ok(outcome) => outcome,
-                    Err((node, site)) => peer_page(node.request(Command::WhoAmI).await.ok(), &site.sites),
+                    Err((node, site)) => peer_page(node.who_am_i().await.ok(), &site.sites),
                 }
             }
         };
@@ -329,8 +329,8 @@ impl Site {
 }
 
 /// The client with which a browser is a peer itself. The file has its own content security policy.
-fn peer_page(me: Option<Answer>, sites: &Sites) -> Outcome {
-    let Some(Answer::WhoAmI(me)) = me else { return refuse(503, "the node has ended\n") };
+fn peer_page(me: Option<WhoAmI>, sites: &Sites) -> Outcome {
+    let Some(me) = me else { return refuse(503, "the node has ended\n") };
     let mut addrs: Vec<String> = me.browsers.iter().map(ToString::to_string).collect();
     sites.addrs(me.peer).for_each(|addr| addrs.push(addr));
     let addrs: Vec<&str> = addrs.iter().map(String::as_str).collect();

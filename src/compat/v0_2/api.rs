@@ -271,11 +271,12 @@ pub(super) const LATER_COMMAND: &str = "the program that embeds warren is too ol
 twins! {
     enum Command, live::Command {
         Send { room, content }, Join(a), Accept(a), Invite { room, role; name: None, terms: Default::default() }, Revoke { room, keepers },
-        Remove { room, peer; is_forced: false }, Leave(a), Listen { own; live: None, keep: false }, Disconnected, Connect(a), Disconnect(a),
+        Remove { room, peer; is_forced: false }, Leave(a), Listen { own; live: None, keep: false }, Connect(a), Disconnect(a),
         Mute(a), Unmute(a), Muted, Mail(a), File(a; Default::default()), Tunnel(a), Nick(a), Peers, Rooms,
         History { room, before, limit, wanted; page: Default::default() }, WhoAmI, Stats, Status, Nat, Reload, Quit,
     }
     [Visit(room; inviter: None, sends_only: false, is_private_only: false, subject: None),]
+    except Disconnected => Option<live::Command>,
     else _ => Option<Command>: None
 }
 

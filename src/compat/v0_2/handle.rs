@@ -8,14 +8,17 @@ use smol::future;
 use super::api::{Answer, Command, Event, Item, LATER_COMMAND, Refusal, Request};
 use crate::{
     base::model::{Data, Message},
-    engine::api::{self as live, EventBus, EventReader, Handle, Requests},
+    engine::api::{self as live, EventBus, EventReader, Handle, Queued, Requests, internal::InternalRequest},
 };
 
 impl Handle {
     /// Sends a command and waits for its answer. Waits, too, while the queue of commands is full: this back-pressure
     /// paces a publisher.
     pub async fn ask(&self, command: Command) -> Result<Answer, Refusal> {
-        answer(self.request(command.into()).await)
+        answer(match command.into() {
+            Some(command) => self.request(command).await,
+            None => self.ask_internal(InternalRequest::Disconnected).await,
+        })
     }
 
     /// Sends a command and returns the receiver of its answer, so that a frontend can send the next command earlier.
@@ -34,7 +37,11 @@ impl Handle {
         is_remote: bool,
     ) -> Result<Receiver<Result<Answer, Refusal>>, Refusal> {
         let (sender, receiver) = async_channel::bounded(1);
-        forward(self.enqueue_as(command.into(), is_remote).await?, sender, answer);
+        let answers = match command.into() {
+            Some(command) => self.enqueue_as(command, is_remote).await?,
+            None => self.enqueue_internal(InternalRequest::Disconnected).await?,
+        };
+        forward(answers, sender, answer);
         Ok(receiver)
     }
 }
@@ -123,9 +130,20 @@ fn item(item: live::Item) -> Option<Item> {
 }
 
 /// `None`: 0.2 has no such command, and it is refused.
-fn request(request: live::Request) -> Option<Request> {
-    let live::Request { command, answer: asker, client, is_remote, .. } = request;
-    let Some(command) = command.into() else {
+fn request(queued: Queued) -> Option<Request> {
+    let (command, asker, client, is_remote) = match queued {
+        Queued::Command(live::Request { command, answer, client, is_remote, .. }) => {
+            (command.into(), answer, client, is_remote)
+        }
+        Queued::Internal(InternalRequest::Disconnected(answer), client) => {
+            (Some(Command::Disconnected), answer, client, false)
+        }
+        Queued::Internal(request, _) => {
+            request.refuse(live::Refusal::NotAdmitted(LATER_COMMAND.into()));
+            return None;
+        }
+    };
+    let Some(command) = command else {
         // The client may be gone.
         let _ = asker.try_send(Err(live::Refusal::NotAdmitted(LATER_COMMAND.into())));
         return None;

@@ -10,8 +10,8 @@ use std::{
 use futures::future::BoxFuture;
 
 use super::{
-    Answer, Body, Command, Earlier, FileCommand, Handle, Refusal, TransferState, UploadDetails,
-    command::Chore, limits,
+    Answer, Body, Command, Earlier, Handle, Paging, Refusal, Transfer, TransferState, command::Chore,
+    large::Prepared, limits,
 };
 use crate::{
     base::{
@@ -31,8 +31,8 @@ impl Message {
 }
 
 impl Handle {
-    /// Returns the command that is left for the node. `is_remote`: the client has no rights on this machine.
-    pub(super) fn do_chore(&self, chore: Chore, is_remote: bool) -> BoxFuture<'_, Result<Command, Refusal>> {
+    /// Returns what is left for the node. `is_remote`: the client has no rights on this machine.
+    pub(super) fn do_chore(&self, chore: Chore, is_remote: bool) -> BoxFuture<'_, Result<Prepared, Refusal>> {
         Box::pin(async move {
             let answer = match chore {
                 Chore::Download { .. } if !features::TRANSFERS.is_built => return Err(Refusal::LocalOnly),
@@ -46,9 +46,8 @@ impl Handle {
                     )));
                 }
                 Chore::Download { transfer, offset } => {
-                    let list = Command::File(FileCommand::List, UploadDetails::default());
-                    let list = self.ask_node(list).await?;
-                    on_thread::run(move || part_of(list, transfer, offset)).await.map_err(no_thread)??
+                    let all = self.transfers().await?;
+                    on_thread::run(move || part_of(&all, transfer, offset)).await.map_err(no_thread)??
                 }
                 Chore::Search(search) => self.search(search).await?,
                 _ if is_remote => return Err(Refusal::LocalOnly),
@@ -60,16 +59,8 @@ impl Handle {
                 }
                 Chore::Save { room, name, dir } => {
                     let wanted = Earlier::Data(ATTACHMENT.parse().map_err(|_| Refusal::Ended)?);
-                    let list = Command::History {
-                        room,
-                        before: None,
-                        limit: usize::MAX,
-                        wanted,
-                        page: super::Paging { has_attachments: true, is_exact: true },
-                    };
-                    let Answer::History(room, all) = self.ask_node(list).await? else {
-                        return Err(Refusal::Ended);
-                    };
+                    let page = Paging { has_attachments: true, is_exact: true };
+                    let (room, all) = self.history(room, usize::MAX, wanted, page).await?;
                     let found = all.iter().rev().find_map(|message| {
                         let large = message.content.attachment()?;
                         (name.is_empty() || name == message.handle() || name == name::safe(&large.name))
@@ -85,7 +76,7 @@ impl Handle {
                     Answer::Saved(saved.map_err(|e| Refusal::File(format!("cannot save in '{dir}': {e}")))?)
                 }
             };
-            Ok(Command::Echo(answer.into()))
+            Ok(Prepared::Answered(answer.into()))
         })
     }
 }
@@ -139,10 +130,9 @@ fn fill(mut file: File, path: &Path, body: &Body) -> io::Result<()> {
     durable::settle(&file, path)
 }
 
-/// `list`: the node's transfers.
-fn part_of(list: Answer, number: u64, offset: u64) -> Result<Answer, Refusal> {
+/// `all`: the node's transfers.
+fn part_of(all: &[Transfer], number: u64, offset: u64) -> Result<Answer, Refusal> {
     let refuse = |why: &dyn std::fmt::Display| Refusal::File(format!("cannot read file {number}: {why}"));
-    let Answer::Transfers(all) = list else { return Err(Refusal::Ended) };
     let found =
         all.iter().find(|one| one.number == number && one.is_inbound && one.state == TransferState::Done);
     let transfer = found.ok_or_else(|| refuse(&"this node has not received it whole"))?;

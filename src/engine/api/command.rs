@@ -1,36 +1,39 @@
-//! What a client can ask of a node, and who may ask it.
+//! The commands of users, who may give them, and their answers.
 
 mod mode;
 
-use std::sync::Arc;
+use std::time::Duration;
 
 use libp2p::{Multiaddr, PeerId};
 
 pub(crate) use self::mode::SendMode;
 use super::{
-    Answer,
-    body::BodyCommand,
-    contacts::ContactCommand,
-    mail::MailCommand,
+    Diagnosis, OutboxLine, PeerInfo, Refusal, RoomInfo, Stats, WhoAmI,
+    body::Body,
+    contacts::{ContactCommand, Holder},
+    devices::{DeviceStatus, LeafAlerts, NoLeaf},
+    mail::{Direct, MailCommand},
+    mainline::MainlineStatus,
     paging::Paging,
     pairing::PairWish,
     part::Part,
-    revising::LineWish,
-    roster::{IfPrivate, RosterCommand},
+    revising::{FoundLine, LineWish},
+    roster::{IfPrivate, Issue, RosterAnswer, RosterCommand},
     search::Search,
-    transfers::{FileCommand, UploadDetails},
-    tunnels::{Calls, Failure, OpenChannel, TunnelCommand},
-    walk::Walk,
+    transfers::{FileCommand, Transfer, UploadDetails},
+    tunnels::TunnelCommand,
 };
 use crate::{
     base::{
+        faults::StandingFault,
         features,
         model::{
-            Content, Data, Invitation, Nick, Pattern, PeerName, Role, Room, Subject, cursor::Cursor,
-            invitation::terms::Terms, roster_name::RosterName,
+            Content, Data, Invitation, Message, MessageId, Nick, Pattern, PeerName, Reach, Role, Room,
+            Subject, cursor::Cursor, invitation::terms::Terms, roster_name::RosterName,
         },
     },
-    engine::settings::{Grantee, Service, naming::Naming},
+    engine::settings::OptionChanges,
+    net::{nat::report::NatInfo, transport::traffic::Bytes},
 };
 
 /// Which messages from before a frontend wants.
@@ -58,7 +61,8 @@ impl Earlier {
     }
 }
 
-/// A command that a frontend sends to the node.
+/// A command that a user or a program gives to the node. What only warren's own code asks for is an
+/// [`InternalRequest`](super::internal::InternalRequest).
 #[derive(Clone, Debug)]
 pub(crate) enum Command {
     /// Send a message to a room, or to the first room joined. Data that does not fit an envelope becomes a large value.
@@ -71,14 +75,12 @@ pub(crate) enum Command {
     InMode(SendMode, Box<Command>),
     /// Answer, edit or delete a chat line.
     Revise(Box<LineWish>),
-    /// What a `Handle` makes of large values.
-    Body(BodyCommand),
     /// A part of a large value, in JSON lines.
     Part(Part),
     /// What a `Handle` does with a file, or in many steps. The node never gets one.
     Chore(Chore),
-    /// Return this answer, which a frontend has made itself, in the order of all answers.
-    Echo(Box<Answer>),
+    /// Return the rows of a QR code that the frontend has computed, in the order of all answers.
+    Qr(Vec<String>),
     /// List the lines that wait in the outbox.
     Outbox,
     /// Take a line out of the outbox: the one with this ID, or else the latest for a room.
@@ -98,10 +100,6 @@ pub(crate) enum Command {
     Remove { room: Option<Room>, peer: PeerName, is_forced: bool },
     /// List or change who may read a private room, or the first one joined.
     Roster(Option<Room>, IfPrivate<RosterCommand>),
-    /// Join a private room, and found it first if there is none of that name. The answer comes when its key is stored.
-    Found(Room),
-    /// Return whether the node has a private room of this name.
-    IsFounded(Room),
     /// Leave a room.
     Leave(Room),
     /// Be in a room until the client that asks for it disconnects.
@@ -120,8 +118,6 @@ pub(crate) enum Command {
     /// it sends itself, as `Event::Said`, in the order of all messages. `live`: whether it does without
     /// `Event::History`; `None` leaves that as it is.
     Listen { own: bool, live: Option<bool>, keep: bool },
-    /// The client has disconnected. Not a command of users.
-    Disconnected,
     /// Dial an address once.
     Connect(Multiaddr),
     /// Close all connections to a peer.
@@ -136,20 +132,12 @@ pub(crate) enum Command {
     Muted,
     /// Write to one peer, or list such messages.
     Mail(MailCommand),
-    /// Return the oldest unread direct message, if there is one, as [`Answer::Inbox`]. It is read then.
-    TakeUnread,
     /// Send, accept or list files.
     File(FileCommand, UploadDetails),
     /// List or change contacts and rights.
     Contact(ContactCommand),
     /// Use a service of a peer, or offer one.
     Tunnel(TunnelCommand),
-    /// [`TunnelCommand::Open`] for a frontend in this process, which learns why its channel fails.
-    OpenStream(OpenChannel, Arc<Failure>),
-    /// [`TunnelCommand::Serve`] for any taker of calls. A peer that has `namings` is served while they hold.
-    ServeStreams { service: Service, from: Vec<Grantee>, namings: Vec<Naming>, calls: Arc<dyn Calls> },
-    /// Return whether the node is in a private room whose owners have yet to list it, so that it has no rights there.
-    IsNewcomer,
     /// Return the peer that a name means, as it does for a direct message.
     WhoIs(PeerName),
     /// Open a pairing, or with `None` only end the one that this client has. `Event::Pairing` follows.
@@ -168,12 +156,6 @@ pub(crate) enum Command {
     /// `has_last`: also the retained values from before the start, first those that the node has, and others when it gets them.
     /// `is_joined`: in JSON, the lines of an envelope may be one event.
     Follow { room: Option<Room>, start: Start, has_last: bool, is_joined: bool },
-    /// Scan one more slice of the history for [`Chore::Search`].
-    Scan(Box<Search>),
-    /// Return the next retained values and deletions of a walk, or without one the subjects of all.
-    Retained(Room, Option<Box<Walk>>),
-    /// Return the bytes of the retained values of the subjects with these hashes.
-    Payloads(Room, Vec<u64>),
     /// Wait until the neighbours in a room have the latest `lines` that this node has sent there.
     Confirm { room: Option<Room>, lines: u32 },
     /// Fail if the node has dropped messages that this client has queued in a room.
@@ -182,10 +164,6 @@ pub(crate) enum Command {
     WhoAmI,
     /// Return the counters.
     Stats,
-    /// Return what only the metrics show.
-    Monitoring,
-    /// Succeed if the node has met its rooms.
-    Ready,
     /// [`Command::WhoAmI`] and [`Command::Stats`] in one, and what works and what does not.
     Status,
     /// Return the type of the node's NAT, and whether peers can dial the node.
@@ -231,11 +209,10 @@ impl Command {
         }
         matches!(
             self,
-            Command::Echo(_)
+            Command::Qr(_)
                 | Command::Send { .. }
                 | Command::SendLines { .. }
                 | Command::SendLarge { .. }
-                | Command::Body(_)
                 | Command::Revise(_)
                 | Command::Outbox
                 | Command::Unsend { .. }
@@ -246,7 +223,6 @@ impl Command {
                 | Command::Leave(_)
                 | Command::Visit { .. }
                 | Command::Listen { .. }
-                | Command::Disconnected
                 | Command::Connect(_)
                 | Command::Disconnect(_)
                 | Command::DisconnectNamed(_)
@@ -281,6 +257,133 @@ impl Command {
                 | Command::Quit
         )
     }
+}
+
+/// The answer to a command that succeeded.
+#[derive(Clone, Debug)]
+pub(crate) enum Answer {
+    /// The command is done, or in progress.
+    Done,
+    /// gossipsub sends the message to at least one peer, or another client of this node receives it. The ID is the SHA-256
+    /// of the gossip data.
+    Sent { room: Room, id: MessageId },
+    /// To `Command::Visit`.
+    Visiting {
+        /// Where the node queues messages for the room, or why it does not.
+        queue: Result<Storage, &'static str>,
+        no_leaf: Option<NoLeaf>,
+        /// At a leaf: why it has no link although it has reached its hub.
+        hub_refusal: Option<String>,
+    },
+    /// To `Command::SendLines`: the IDs of those that were sent, and why the next one was not.
+    SentLines { room: Room, ids: Vec<MessageId>, refusal: Option<Box<Refusal>>, is_brief: bool },
+    /// To `Command::Revise`, before its line is known.
+    Found(Box<FoundLine>),
+    /// To `Command::Revise`: the answer to its message, and the text that the line had.
+    Revised { answer: Box<Answer>, original: String },
+    /// To a message for the outbox, and to `Command::Unsend`.
+    Line(Box<OutboxLine>),
+    /// To `Command::Outbox`.
+    Outbox(Vec<OutboxLine>),
+    /// To `InternalRequest::Body`.
+    Body(Body),
+    /// To `Chore::Save`: the path.
+    Saved(String),
+    /// To `Chore::Download`.
+    Bytes(Vec<u8>),
+    /// To `Command::Qr`: the rows, with `1` for a dark module.
+    Qr(Vec<String>),
+    /// To `Command::Peers`, with the bytes from and to each.
+    Peers { peers: Vec<PeerInfo>, traffic: Vec<Bytes> },
+    /// To `Command::Rooms`, with what this node is in each private one, and with the links of each.
+    Rooms { rooms: Vec<RoomInfo>, roles: Vec<Option<Role>>, links: Vec<RoomLinks> },
+    /// To `Command::Devices`.
+    Devices(Vec<DeviceStatus>),
+    /// To `Command::History`, the oldest first.
+    History(Room, Vec<Message>),
+    /// To `Chore::Search` and `InternalRequest::Scan`.
+    Search(Box<Search>),
+    /// To `Command::Follow`: the cursor from which the events go on.
+    Following(Room, Cursor),
+    /// To `Command::WhoAmI`.
+    WhoAmI(WhoAmI),
+    /// To `Command::File`: the transfer that was meant, or all, the oldest first.
+    Transfers(Vec<Transfer>),
+    /// To `Command::Stats`.
+    Stats {
+        stats: Box<Stats>,
+        traffic: Bytes,
+        /// The lines that the gaps of each room have reported.
+        lost: Vec<(Room, u64)>,
+        reaches: Vec<(Room, Reach)>,
+        /// `None`: the mainline DHT is off.
+        mainline: Option<Box<MainlineStatus>>,
+    },
+    /// To `Command::Status`.
+    Status {
+        me: WhoAmI,
+        stats: Box<Stats>,
+        diagnosis: Diagnosis,
+        traffic: Bytes,
+        /// IP bytes from and to the Internet.
+        today: Bytes,
+        /// Bytes that the history of all rooms may take.
+        keep_bytes: Option<usize>,
+        /// How far back the history of each room reaches.
+        reaches: Box<[(Room, Reach)]>,
+        /// `None`: the mainline DHT is off.
+        mainline: Option<Box<MainlineStatus>>,
+        faults: Box<[StandingFault]>,
+        neglected: Box<Neglected>,
+    },
+    /// To `Command::Nat`.
+    Nat(NatInfo),
+    /// To `Command::Invite`.
+    Invitation {
+        invitation: Invitation,
+        /// It works in the local network only.
+        is_local: bool,
+        /// The room that the command would have founded was there already.
+        is_old: bool,
+        /// `None`: the room is public.
+        issue: Option<IfPrivate<Issue>>,
+    },
+    /// To `Command::Mainline` and `Command::MainlineChoice`. `choice`: whether the DHT is on; `None` if it is off
+    /// and the user was never asked. `is_wanted`: since the last choice, a room was joined by an invitation that may
+    /// need it. `is_local`: invitations of this node work in the local network only.
+    Mainline { choice: Option<bool>, is_wanted: bool, is_local: bool },
+    /// To `Command::Join`, `Command::Accept` and `InternalRequest::Found`: the name that the room has here.
+    Joined { room: Room, is_private: bool },
+    /// To `Command::Leave`: how many of the deleted messages no other member had.
+    Left(u64),
+    /// To `Command::Roster` and `Command::Remove`.
+    Roster(IfPrivate<RosterAnswer>),
+    /// What 0.2 knows of a removal: the peer, and the others that came by the same invitation.
+    Removed { peer: PeerId, companions: Vec<PeerId> },
+    /// To `Command::Mute`, `Command::Unmute` and `Command::WhoIs`: the peer that was meant.
+    Peer(PeerId, Option<Nick>),
+    /// To `MailCommand::Send`, with the copies for a person's other devices.
+    Direct(Box<Direct>, Vec<Direct>),
+    /// To `MailCommand::Inbox`, the oldest first.
+    Inbox(Vec<Direct>),
+    /// To `TunnelCommand::Fleet`.
+    Fleet(Vec<(PeerId, Option<Nick>)>),
+    /// To `Command::Contact`.
+    Holders(Vec<Holder>),
+    /// To `Command::Muted`.
+    Muted(Vec<(PeerId, Option<Nick>)>),
+    /// To `Command::Pair`: the number of its outcome, the code if this node has made it, and how long it waits.
+    /// `founded`: the room that it has made.
+    Pairing {
+        number: u32,
+        code: Option<crate::base::model::code::Code>,
+        wait: Duration,
+        founded: Option<Room>,
+        /// The options with which the other machine's `warren pair` finds this node from another network.
+        options: Vec<String>,
+    },
+    /// To `Command::Reload`.
+    Reloaded(OptionChanges),
 }
 
 /// Where a reader begins to follow a room.
@@ -319,6 +422,31 @@ pub(crate) enum Chore {
     Download { transfer: u64, offset: u64 },
     /// Find messages in the history. Whoever may read the history may do that.
     Search(Box<Search>),
+}
+
+/// The peers that are no members of a room, and have a link with this node there now.
+#[derive(Clone, Debug)]
+pub(crate) struct RoomLinks {
+    /// The hub, if this node is a leaf.
+    pub(crate) hub: Option<(PeerId, Option<Nick>)>,
+    pub(crate) leaves: Vec<(PeerId, Option<Nick>)>,
+}
+
+/// The rooms and leaves that the user may have forgotten.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Neglected {
+    /// The private rooms whose keys the node has, and that it is not in.
+    pub(crate) unjoined: Vec<Room>,
+    pub(crate) leaves: LeafAlerts,
+}
+
+/// Where a queued message is when the node acknowledges it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Storage {
+    Memory,
+    /// In memory, and on disk some minutes later.
+    Lazy,
+    Disk,
 }
 
 #[cfg(test)]

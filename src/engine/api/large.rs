@@ -16,7 +16,7 @@ use crate::{
         features,
         hash::sha256,
         model::{
-            Content, Invitation, Room,
+            Content, Data, Invitation, Room,
             large::Large,
             limits::TEXT_BYTES,
             recovery_code::{CodeGuard, Scanner},
@@ -24,6 +24,15 @@ use crate::{
     },
     engine::limits::BODY_PIECE_BYTES,
 };
+
+/// What is left for the node when the client's task has done its part of a command.
+pub(super) enum Prepared {
+    Command(Command),
+    /// The node holds the body of a large value, and has yet to publish the data that refers to it.
+    Held(Room, Body, Data),
+    /// The command is done. Its answer only has to keep its place among the client's answers.
+    Answered(Box<Answer>),
+}
 
 impl Handle {
     /// Bytes of the largest value that this node publishes or fetches. This does not wait for the node.
@@ -58,12 +67,7 @@ impl Handle {
         let node = self.clone();
         let key = large.key;
         let command = BodyCommand::Get(room, large.clone(), may_fetch);
-        Box::pin(async move {
-            match node.ask_bodies(command).await? {
-                Answer::Body(body) => Ok(Body { key, ..body }),
-                _ => Err(Refusal::Ended),
-            }
-        })
+        Box::pin(async move { Ok(Body { key, ..node.ask_bodies(command).await? }) })
     }
 
     /// Does the client's own part of a [large](Command::is_large) command, and returns what is left for the node.
@@ -72,7 +76,7 @@ impl Handle {
         command: Command,
         mode: SendMode,
         is_remote: bool,
-    ) -> BoxFuture<'_, Result<Command, Refusal>> {
+    ) -> BoxFuture<'_, Result<Prepared, Refusal>> {
         match command {
             Command::Chore(chore) => self.do_chore(chore, is_remote),
             Command::Revise(wish) => self.revise(wish, mode),
@@ -81,7 +85,7 @@ impl Handle {
     }
 
     /// Has the node find the line of a wish, and then fulfil the wish. Only the answer is left.
-    fn revise(&self, mut wish: Box<LineWish>, mode: SendMode) -> BoxFuture<'_, Result<Command, Refusal>> {
+    fn revise(&self, mut wish: Box<LineWish>, mode: SendMode) -> BoxFuture<'_, Result<Prepared, Refusal>> {
         Box::pin(async move {
             let found = loop {
                 match (self.ask_node(Command::Revise(wish.clone())).await, &wish.name) {
@@ -90,42 +94,41 @@ impl Handle {
                         wish.name = LineName::Part(word.clone(), phrase.clone());
                     }
                     // The line had not left the outbox, and is changed there.
-                    (answer, _) => return Ok(Command::Echo(answer?.into())),
+                    (answer, _) => return Ok(Prepared::Answered(answer?.into())),
                 }
             };
             let original = wish.found.insert(found).message.words();
             let answer = self.ask_node(mode.apply(Command::Revise(wish))).await?.into();
-            Ok(Command::Echo(Answer::Revised { answer, original }.into()))
+            Ok(Prepared::Answered(Answer::Revised { answer, original }.into()))
         })
     }
 
     /// [`Self::hold`] for a client that sends the reference in a message of its own making, so the body is stored first.
-    pub(crate) fn stow(&self, command: Command) -> BoxFuture<'_, Result<Command, Refusal>> {
+    /// Returns the body and the data that refers to it, or `None` if the value needs no body.
+    pub(crate) fn stow(&self, command: Command) -> BoxFuture<'_, Result<Option<(Body, Data)>, Refusal>> {
         Box::pin(async move {
-            let command = self.hold(command).await?;
-            if let Command::Body(BodyCommand::Send(room, body, _)) = &command {
-                self.ask_bodies(BodyCommand::Store(room.clone(), body.clone())).await?;
-            }
-            Ok(command)
+            let Prepared::Held(room, body, data) = self.hold(command).await? else { return Ok(None) };
+            self.ask_bodies(BodyCommand::Store(room, body.clone())).await?;
+            Ok(Some((body, data)))
         })
     }
 
-    /// Has the node hold the bytes of a [large](Command::is_large) command, and returns the command that publishes them. This
+    /// Has the node hold the bytes of a [large](Command::is_large) command, and returns what is left to publish. This
     /// is work of the client's own task, so that no other client waits for it.
-    pub(super) fn hold(&self, command: Command) -> BoxFuture<'_, Result<Command, Refusal>> {
+    pub(super) fn hold(&self, command: Command) -> BoxFuture<'_, Result<Prepared, Refusal>> {
         Box::pin(async move {
             let (room, mut data, media_type, name) = match command {
                 Command::Send { room, content: Content::Data(data) } => {
                     (room, data, String::new(), String::new())
                 }
                 Command::SendLarge { room, data, media_type, name } => (room, data, media_type, name),
-                other => return Ok(other),
+                other => return Ok(Prepared::Command(other)),
             };
             let size = data.bytes.len();
             let most = self.largest_body;
             // An empty value has no body, and deletes a retained one.
             if size == 0 || data.is_large() {
-                return Ok(Command::Send { room, content: Content::Data(data) });
+                return Ok(Prepared::Command(Command::Send { room, content: Content::Data(data) }));
             }
             if size > most {
                 // It has no answer.
@@ -165,21 +168,15 @@ impl Handle {
             let body = Body { pieces: Arc::new(Pieces { id: large.id(), hashes, bytes, file: None }), key };
             let subject = if data.is_retained { data.subject.hash() } else { 0 };
             data.bytes = large.to_bytes();
-            match self.ask_bodies(BodyCommand::Hold(room.clone(), body, subject)).await? {
-                Answer::Body(body) => Ok(Command::Body(BodyCommand::Send(room, Body { key, ..body }, data))),
-                _ => Err(Refusal::Ended),
-            }
+            let body = self.ask_bodies(BodyCommand::Hold(room.clone(), body, subject)).await?;
+            Ok(Prepared::Held(room, Body { key, ..body }, data))
         })
     }
 
-    fn ask_bodies(&self, command: BodyCommand) -> impl Future<Output = Result<Answer, Refusal>> {
-        self.ask_node(Command::Body(command))
-    }
-
-    pub(super) async fn ask_node(&self, command: Command) -> Result<Answer, Refusal> {
+    async fn ask_node(&self, command: Command) -> Result<Answer, Refusal> {
         let (answer, receiver) = async_channel::bounded(1);
         let (command, mode) = command.take_mode();
-        self.requests.send(command, mode, answer, false).await?;
+        self.requests.send(command, mode, answer).await?;
         receiver.recv().await.unwrap_or(Err(Refusal::Ended))
     }
 }
@@ -209,16 +206,5 @@ impl Command {
             Command::Chore(_) | Command::Revise(_) => true,
             command => matches!(command, Command::SendLarge { .. }),
         }
-    }
-
-    /// Whether it publishes something in a room.
-    pub(super) fn is_message(&self) -> bool {
-        matches!(
-            self,
-            Command::Send { .. }
-                | Command::SendLines { .. }
-                | Command::Body(BodyCommand::Send(..))
-                | Command::Revise(_)
-        )
     }
 }

@@ -125,6 +125,8 @@ pub(crate) enum Refusal {
     OwnerFromAfar(PeerId),
     #[error("{0}")]
     Mainline(&'static str),
+    #[error("the node gave an unexpected answer; this is a bug in warren")]
+    WrongAnswer,
     #[error("the node is shutting down")]
     Ended,
 }

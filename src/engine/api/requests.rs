@@ -11,8 +11,16 @@ use std::{
 
 use async_channel::{Receiver, Sender};
 
-use super::{Answer, Command, Refusal, SendMode};
+use super::{AnswerSender, BodyCommand, Command, Refusal, SendMode, internal::InternalRequest, reply};
 use crate::base::model::{Content, Room};
+
+/// An entry of the queue.
+#[derive(Debug)]
+pub(crate) enum Queued {
+    Command(Request),
+    /// An internal request, and the number of its client.
+    Internal(InternalRequest, u32),
+}
 
 /// A command with the channel for its answer.
 #[derive(Debug)]
@@ -20,18 +28,18 @@ pub(crate) struct Request {
     pub(crate) command: Command,
     pub(crate) mode: SendMode,
     /// The receiver may be gone.
-    pub(crate) answer: Sender<Result<Answer, Refusal>>,
+    pub(crate) answer: AnswerSender,
     pub(crate) client: u32,
     /// From the page or an operator. These can neither name a path of this machine nor grant a right.
     pub(crate) is_remote: bool,
 }
 
 /// A message, with the channel for its answer if it has one of its own.
-pub(crate) type Line = (Content, Option<Sender<Result<Answer, Refusal>>>);
+pub(crate) type Line = (Content, Option<AnswerSender>);
 
 /// The client's side of the queue. A clone is another client.
 pub(super) struct RequestSender {
-    requests: Sender<Request>,
+    requests: Sender<Queued>,
     client: u32,
     clients: Arc<AtomicU32>,
 }
@@ -39,9 +47,9 @@ pub(super) struct RequestSender {
 /// The node's side.
 #[derive(Debug)]
 pub struct Requests {
-    requests: Receiver<Request>,
+    requests: Receiver<Queued>,
     /// Requests that were overtaken. Each client has a few at most, since it stops while its answers are awaited.
-    waiting: VecDeque<Request>,
+    waiting: VecDeque<Queued>,
     /// The client that sent the last message.
     sender: u32,
 }
@@ -53,6 +61,33 @@ pub(super) fn queue(length: usize) -> (RequestSender, Requests) {
     (sender, Requests { requests: receiver, waiting: VecDeque::new(), sender: 0 })
 }
 
+impl Queued {
+    /// Fails the request without handling it.
+    pub(crate) fn refuse(self, refusal: Refusal) {
+        match self {
+            Queued::Command(request) => reply(&request.answer, Err(refusal)),
+            Queued::Internal(request, _) => request.refuse(refusal),
+        }
+    }
+
+    fn client(&self) -> u32 {
+        match self {
+            Queued::Command(Request { client, .. }) | Queued::Internal(_, client) => *client,
+        }
+    }
+
+    /// Whether it publishes something in a room.
+    fn is_message(&self) -> bool {
+        matches!(
+            self,
+            Queued::Command(Request {
+                command: Command::Send { .. } | Command::SendLines { .. } | Command::Revise(_),
+                ..
+            }) | Queued::Internal(InternalRequest::Body(BodyCommand::Send(..), ..), _)
+        )
+    }
+}
+
 impl Clone for RequestSender {
     fn clone(&self) -> Self {
         let client = self.clients.fetch_add(1, Ordering::Relaxed);
@@ -62,15 +97,25 @@ impl Clone for RequestSender {
 
 impl RequestSender {
     /// Waits while the queue is full.
-    pub(super) async fn send(
+    pub(super) async fn push(&self, request: Queued) -> Result<(), Refusal> {
+        self.requests.send(request).await.map_err(|_| Refusal::Ended)
+    }
+
+    /// Queues a command of a client on this machine.
+    pub(super) fn send(
         &self,
         command: Command,
         mode: SendMode,
-        answer: Sender<Result<Answer, Refusal>>,
-        is_remote: bool,
-    ) -> Result<(), Refusal> {
-        let request = Request { command, mode, answer, client: self.client, is_remote };
-        self.requests.send(request).await.map_err(|_| Refusal::Ended)
+        answer: AnswerSender,
+    ) -> impl Future<Output = Result<(), Refusal>> {
+        self.push(Queued::Command(Request { command, mode, answer, client: self.client, is_remote: false }))
+    }
+
+    pub(super) fn send_internal(
+        &self,
+        request: InternalRequest,
+    ) -> impl Future<Output = Result<(), Refusal>> {
+        self.push(Queued::Internal(request, self.client))
     }
 
     pub(super) fn client(&self) -> u32 {
@@ -84,15 +129,15 @@ impl RequestSender {
 
 impl Requests {
     /// The next request; `None` if there are no clients any more. `is_blocked`: a message waits for a slow peer.
-    pub(crate) async fn recv(&mut self, is_blocked: bool) -> Option<Request> {
+    pub(crate) async fn recv(&mut self, is_blocked: bool) -> Option<Queued> {
         if !is_blocked && let Some(request) = self.waiting.pop_front() {
             return Some(self.note(request));
         }
         loop {
             let request = self.requests.recv().await.ok()?;
-            let is_behind = |client: u32| self.waiting.iter().any(|other| other.client == client);
-            let must_wait = request.client == self.sender || request.command.is_message();
-            if !(is_blocked && must_wait || is_behind(request.client)) {
+            let is_behind = |client: u32| self.waiting.iter().any(|other| other.client() == client);
+            let must_wait = request.client() == self.sender || request.is_message();
+            if !(is_blocked && must_wait || is_behind(request.client())) {
                 return Some(self.note(request));
             }
             self.waiting.push_back(request);
@@ -103,11 +148,13 @@ impl Requests {
     /// same mode.
     pub(crate) fn next_line(&mut self, to: &Option<Room>, like: SendMode) -> Option<Line> {
         match self.waiting.pop_front().or_else(|| self.requests.try_recv().ok())? {
-            Request { command: Command::Send { room, content }, mode, answer, client, .. }
-                if client == self.sender && room == *to && mode == like =>
-            {
-                Some((content, Some(answer)))
-            }
+            Queued::Command(Request {
+                command: Command::Send { room, content },
+                mode,
+                answer,
+                client,
+                ..
+            }) if client == self.sender && room == *to && mode == like => Some((content, Some(answer))),
             other => {
                 self.waiting.push_front(other);
                 None
@@ -115,15 +162,15 @@ impl Requests {
         }
     }
 
-    fn note(&mut self, request: Request) -> Request {
-        if request.command.is_message() {
-            self.sender = request.client;
+    fn note(&mut self, request: Queued) -> Queued {
+        if request.is_message() {
+            self.sender = request.client();
         }
         request
     }
 
     /// Accepts no more requests, and returns those that are left.
-    pub(crate) fn drain(&mut self) -> impl Iterator<Item = Request> {
+    pub(crate) fn drain(&mut self) -> impl Iterator<Item = Queued> {
         self.requests.close();
         let waiting = std::mem::take(&mut self.waiting);
         waiting.into_iter().chain(std::iter::from_fn(|| self.requests.try_recv().ok()))
@@ -146,7 +193,7 @@ mod tests {
 
     fn send(client: &RequestSender, command: Command) {
         let (answer, _) = async_channel::bounded(1);
-        block_on(client.send(command, SendMode::default(), answer, false)).expect("a place in the queue");
+        block_on(client.send(command, SendMode::default(), answer)).expect("a place in the queue");
     }
 
     fn text(text: &str) -> Command {
@@ -155,9 +202,12 @@ mod tests {
 
     fn next(requests: &mut Requests, is_blocked: bool) -> Option<String> {
         let request = block_on(poll_once(requests.recv(is_blocked)))??;
-        Some(match request.command {
-            Command::Send { content, .. } => content.text().0.to_owned(),
-            other => format!("{other:?}"),
+        Some(match request {
+            Queued::Command(Request { command: Command::Send { content, .. }, .. }) => {
+                content.text().0.to_owned()
+            }
+            Queued::Command(request) => format!("{:?}", request.command),
+            Queued::Internal(..) => "internal".into(),
         })
     }
 
@@ -202,10 +252,23 @@ mod tests {
     }
 
     #[test]
+    fn an_internal_request_waits_behind_a_blocked_message_of_its_client() {
+        let (ada, mut requests) = queue(16);
+        send(&ada, text("1"));
+        assert_eq!(next(&mut requests, false).as_deref(), Some("1"));
+        send(&ada, text("2"));
+        let (answer, _) = async_channel::bounded(1);
+        block_on(ada.send_internal(InternalRequest::Disconnected(answer))).expect("a place in the queue");
+        assert_eq!(next(&mut requests, true), None);
+        for expected in ["2", "internal"] {
+            assert_eq!(next(&mut requests, false).as_deref(), Some(expected));
+        }
+    }
+
+    #[test]
     fn no_client_waits_for_a_node_that_is_gone() {
         let ((client, requests), (answer, answered)) = (queue(1), async_channel::bounded(1));
-        block_on(client.send(Command::Peers, SendMode::default(), answer, false))
-            .expect("a place in the queue");
+        block_on(client.send(Command::Peers, SendMode::default(), answer)).expect("a place in the queue");
         drop(requests);
         assert!(answered.is_closed());
     }

@@ -23,7 +23,7 @@ use crate::{
         timeout::io_timeout,
     },
     engine::{
-        api::{Body, BodyCommand, Command, Handle, Refusal},
+        api::{Body, Command, Handle, Refusal},
         limits::BODY_PIECE_BYTES,
         rooms::BridgedLine,
     },
@@ -171,12 +171,12 @@ impl Pumps {
         };
         let data = Data::new(line.subject.parse().map_err(|_| frame::malformed())?, bytes, line.is_retained);
         match self.node.stow(Command::SendLarge { room: Some(room.clone()), data, media_type, name }).await {
-            Ok(Command::Body(BodyCommand::Send(_, body, data))) => {
+            Ok(Some((body, data))) => {
                 line.large = data.large().ok_or_else(frame::malformed)?.encode();
                 line.lost = None;
                 Ok(Some(body))
             }
-            Ok(_) | Err(Refusal::TooLarge { .. }) => Ok(None),
+            Ok(None) | Err(Refusal::TooLarge { .. }) => Ok(None),
             Err(refusal) => Err(io::Error::other(refusal.to_string())),
         }
     }

@@ -1,4 +1,4 @@
-//! What the node does for each command.
+//! What the node does for each command, and for each internal request.
 
 use std::time::{Instant, SystemTime};
 
@@ -8,7 +8,11 @@ use super::{Node, bodies::Publication, monitoring};
 use crate::{
     base::{accounts::Account, features, model::PeerName},
     engine::{
-        api::{Answer, Command, MailCommand, Neglected, Refusal, Request, reply},
+        api::{
+            Answer, AnswerSender, BodyCommand, Command, MailCommand, Neglected, Refusal, Request, SendMode,
+            internal::{InternalRequest, StreamService},
+            reply,
+        },
         directory::Directory,
         rooms::limits,
         settings,
@@ -24,22 +28,15 @@ impl Node {
             return reply(&request.answer, Err(refusal));
         }
         let Some(request) = self.on_fleet_request(request) else { return };
-        let is_given_up = request.answer.is_closed();
         let result = match request.command {
-            // The caller has given up, and would never learn of the effect.
-            Command::Found(_) | Command::TakeUnread | Command::OpenStream(..) if is_given_up => return,
             Command::Send { .. }
             | Command::SendLines { .. }
             | Command::SendLarge { .. }
             | Command::Revise(..)
-            | Command::Body(..)
             | Command::Outbox
             | Command::Unsend { .. }
             | Command::History { .. }
             | Command::Follow { .. }
-            | Command::Scan(..)
-            | Command::Retained(..)
-            | Command::Payloads(..)
             | Command::ConfirmQueued(_)
             | Command::Confirm { .. } => return self.on_message_request(request),
             Command::Join(..)
@@ -48,8 +45,6 @@ impl Node {
             | Command::Revoke { .. }
             | Command::Remove { .. }
             | Command::Roster(..)
-            | Command::Found(..)
-            | Command::IsFounded(..)
             | Command::Leave(..)
             | Command::Visit { .. }
             | Command::Mute(..)
@@ -64,30 +59,23 @@ impl Node {
             | Command::DisconnectNamed(..)
             | Command::Mail(..)
             | Command::Typing(..)
-            | Command::TakeUnread
             | Command::File(..)
             | Command::Tunnel(..)
-            | Command::OpenStream(..)
-            | Command::ServeStreams { .. }
-            | Command::IsNewcomer
             | Command::WhoIs(..) => return self.on_peer_request(request),
             Command::Mainline(_) | Command::MainlineChoice if !features::MAINLINE.is_built => {
                 Err(Refusal::NotBuilt(features::MAINLINE.noun))
             }
             Command::Mainline(is_on) => return self.choose_mainline(is_on, request.answer),
             Command::MainlineChoice => Ok(self.mainline_answer()),
-            Command::Echo(answer) if features::HAS_LARGE || features::QR.is_built => Ok(*answer),
-            Command::Part(_) | Command::InMode(..) | Command::Chore(_) | Command::Echo(_) => {
+            Command::Qr(rows) if features::QR.is_built => Ok(Answer::Qr(rows)),
+            Command::Part(_) | Command::InMode(..) | Command::Chore(_) | Command::Qr(_) => {
                 Err(Refusal::LocalOnly)
             }
             Command::Listen { own, live, keep } => Ok(self.add_listener(request.client, own, live, keep)),
-            Command::Disconnected => Ok(self.forget_client(request.client)),
             Command::Peers => Ok(self.peers()),
             Command::Devices(room) => self.list_devices(room),
             Command::WhoAmI => Ok(Answer::WhoAmI(self.who_am_i())),
             Command::Stats => Ok(self.counters()),
-            Command::Monitoring => monitoring::collect(self),
-            Command::Ready => monitoring::check_ready(self, Instant::now()),
             Command::Status => Ok(self.status()),
             Command::Nat => Ok(Answer::Nat(self.nat_info())),
             Command::Reload => return self.reload(request.answer),
@@ -99,9 +87,6 @@ impl Node {
     /// Sends messages of rooms, or reads them.
     fn on_message_request(&mut self, Request { command, mode, answer, client, .. }: Request) {
         let result = match command {
-            Command::Retained(..) | Command::Payloads(..) if !features::MQTT.is_built => {
-                Err(Refusal::NotBuilt(features::MQTT.noun))
-            }
             Command::Outbox | Command::Unsend { .. } if !features::OUTBOX.is_built => {
                 Err(Refusal::NotBuilt(features::OUTBOX.noun))
             }
@@ -122,26 +107,13 @@ impl Node {
             Command::Revise(wish) if features::HAS_EDITING => {
                 return self.in_rooms(|rooms, cx| rooms.revise(*wish, mode, (client, answer), cx));
             }
-            Command::Body(command) if features::HAS_LARGE => {
-                Account::Bodies.switch();
-                let publication =
-                    self.large.on_command(command, answer, &self.rooms, &self.swarm.behaviour().mesh);
-                let Some(Publication { room, content, answer }) = publication else { return };
-                let lines = vec![(content, Some(answer))];
-                return self
-                    .in_rooms(|rooms, cx| rooms.send_lines(Some(room), lines, mode, (client, None), cx));
-            }
-            Command::Body(_) | Command::SendLarge { .. } => Err(Refusal::NotBuilt("large values")),
+            Command::SendLarge { .. } => Err(Refusal::NotBuilt("large values")),
             Command::Outbox => Ok(self.rooms.list_outbox()),
             Command::Unsend { room, id } => return self.rooms.unsend(room, id, answer),
             Command::History { room, before, limit, wanted, page } => {
                 return self.rooms.list_history(room, before, limit, (&wanted, page), answer);
             }
             Command::Follow { room, start, has_last, .. } => self.rooms.follow(room, start, has_last, client),
-            Command::Scan(_) if !features::HISTORY.is_built => Err(Refusal::NotBuilt(features::HISTORY.noun)),
-            Command::Scan(search) => return self.rooms.scan(search, answer),
-            Command::Retained(room, walk) => self.rooms.list_retained(room, walk.map(|walk| *walk)),
-            Command::Payloads(room, subjects) => Ok(self.rooms.payloads(&room, &subjects)),
             Command::ConfirmQueued(_) if !features::CONTROL.is_built => {
                 Err(Refusal::NotBuilt(features::CONTROL.noun))
             }
@@ -188,8 +160,6 @@ impl Node {
             Command::Roster(room, mut command) => {
                 return command.with(|command| self.on_roster_command(room, command, answer));
             }
-            Command::Found(room) => return self.found(room, answer),
-            Command::IsFounded(room) => Ok(Answer::IsFounded(self.rooms.membership().is_founded(&room))),
             Command::Leave(room) => return self.leave_for_good(&room, answer),
             Command::Visit { room, is_private_only: true, .. }
                 if !self.rooms.membership().is_private(&room) =>
@@ -235,9 +205,7 @@ impl Node {
             Command::File(..) if !features::TRANSFERS.is_built => {
                 Err(Refusal::NotBuilt(features::TRANSFERS.noun))
             }
-            Command::Tunnel(_) | Command::OpenStream(..) | Command::IsNewcomer if !features::HAS_TUNNELS => {
-                Err(Refusal::NotBuilt(features::REQUESTS.noun))
-            }
+            Command::Tunnel(_) if !features::HAS_TUNNELS => Err(Refusal::NotBuilt(features::REQUESTS.noun)),
             Command::Typing(room) => self.in_rooms(|rooms, cx| rooms.send_typing(room, cx)),
             Command::Pair(wish) => return self.pair(wish, client, answer),
             Command::Connect(addr) => self.connect(addr).map(|()| Answer::Done),
@@ -258,19 +226,6 @@ impl Node {
                 let directory = &mut Directory::new(&self.rooms, &self.leaves, &mut self.seen);
                 return self.tunnels.with(|tunnels| tunnels.on_command(command, &answer, directory));
             }
-            Command::OpenStream(open, failure) => {
-                return self.tunnels.with(|tunnels| tunnels.open(open, Some(failure), &answer));
-            }
-            Command::ServeStreams { service, from, namings, calls } => match self.tunnels.get_mut() {
-                Some(tunnels) => tunnels.serve(service, from, namings, calls, &self.rooms),
-                None => Err(Refusal::NotBuilt(features::REQUESTS.noun)),
-            },
-            Command::IsNewcomer => Ok(Answer::IsNewcomer(self.rooms.membership().is_newcomer())),
-            Command::TakeUnread => {
-                let directory = Directory::new(&self.rooms, &self.leaves, &mut self.seen);
-                let unread = self.mail.get_mut().and_then(|mail| mail.take_unread(&directory));
-                Ok(Answer::Inbox(unread.into_iter().collect()))
-            }
             Command::WhoIs(name) => {
                 let directory = Directory::new(&self.rooms, &self.leaves, &mut self.seen);
                 let nick = |peer| directory.name_of(&peer).or_else(|| directory.nick_of(&peer));
@@ -286,6 +241,73 @@ impl Node {
             _ => Err(Refusal::LocalOnly),
         };
         reply(&answer, result);
+    }
+
+    pub(super) fn on_internal_request(&mut self, request: InternalRequest, client: u32) {
+        self.browsers.renew_webtransport(self.swarm.behaviour_mut(), SystemTime::now());
+        match request {
+            // The caller has given up, and would never learn of the effect.
+            InternalRequest::Found(_, answer) | InternalRequest::OpenStream(.., answer)
+                if answer.is_closed() => {}
+            InternalRequest::TakeUnread(responder) if responder.is_closed() => {}
+            InternalRequest::Body(..) if !features::HAS_LARGE => {
+                request.refuse(Refusal::NotBuilt("large values"))
+            }
+            InternalRequest::Scan(..) if !features::HISTORY.is_built => {
+                request.refuse(Refusal::NotBuilt(features::HISTORY.noun))
+            }
+            InternalRequest::Retained(..) | InternalRequest::Payloads(..) if !features::MQTT.is_built => {
+                request.refuse(Refusal::NotBuilt(features::MQTT.noun))
+            }
+            InternalRequest::OpenStream(..) | InternalRequest::IsNewcomer(_) if !features::HAS_TUNNELS => {
+                request.refuse(Refusal::NotBuilt(features::REQUESTS.noun))
+            }
+            InternalRequest::Disconnected(answer) => reply(&answer, Ok(self.forget_client(client))),
+            InternalRequest::Echo(done, answer) => reply(&answer, Ok(*done)),
+            InternalRequest::Body(command, mode, answer) => {
+                self.on_body_command(command, mode, client, answer)
+            }
+            InternalRequest::Scan(search, answer) => self.rooms.scan(search, answer),
+            InternalRequest::Found(room, answer) => self.found(room, answer),
+            InternalRequest::OpenStream(open, failure, answer) => {
+                self.tunnels.with(|tunnels| tunnels.open(open, Some(failure), &answer))
+            }
+            InternalRequest::ServeStreams(service, responder) => responder.send(self.serve_streams(*service)),
+            InternalRequest::IsFounded(room, responder) => {
+                responder.send(Ok(self.rooms.membership().is_founded(&room)))
+            }
+            InternalRequest::IsNewcomer(responder) => {
+                responder.send(Ok(self.rooms.membership().is_newcomer()))
+            }
+            InternalRequest::TakeUnread(responder) => {
+                let directory = Directory::new(&self.rooms, &self.leaves, &mut self.seen);
+                responder.send(Ok(self.mail.get_mut().and_then(|mail| mail.take_unread(&directory))));
+            }
+            InternalRequest::Retained(room, walk, responder) => {
+                responder.send(self.rooms.list_retained(room, walk.map(|walk| *walk)))
+            }
+            InternalRequest::Payloads(room, subjects, responder) => {
+                responder.send(Ok(self.rooms.payloads(&room, &subjects)))
+            }
+            InternalRequest::Monitoring(responder) => responder.send(monitoring::collect(self)),
+            InternalRequest::Ready(responder) => {
+                responder.send(monitoring::check_ready(self, Instant::now()))
+            }
+        }
+    }
+
+    fn on_body_command(&mut self, command: BodyCommand, mode: SendMode, client: u32, answer: AnswerSender) {
+        Account::Bodies.switch();
+        let publication = self.large.on_command(command, answer, &self.rooms, &self.swarm.behaviour().mesh);
+        let Some(Publication { room, content, answer }) = publication else { return };
+        let lines = vec![(content, Some(answer))];
+        self.in_rooms(|rooms, cx| rooms.send_lines(Some(room), lines, mode, (client, None), cx));
+    }
+
+    fn serve_streams(&mut self, service: StreamService) -> Result<(), Refusal> {
+        let StreamService { service, from, namings, calls } = service;
+        let tunnels = self.tunnels.get_mut().ok_or(Refusal::NotBuilt(features::REQUESTS.noun))?;
+        tunnels.serve(service, from, namings, calls, &self.rooms).map(drop)
     }
 
     pub(super) fn connect(&mut self, addr: Multiaddr) -> Result<(), Refusal> {

@@ -163,7 +163,7 @@ impl Node {
         Ok(())
     }
 
-    /// See [`Command::Found`].
+    /// See [`Handle::found`](crate::engine::api::Handle::found).
     pub(super) fn found(&mut self, room: Room, answer: Reply) {
         match self.in_rooms(|rooms, cx| rooms.found(&room, cx)) {
             Ok(()) => {

@@ -1,13 +1,13 @@
 //! The node's answers to the port of `--metrics`.
 
-use std::time::Instant;
+use std::{sync::Arc, time::Instant};
 
 use super::Node;
 use crate::{
     base::{features::METRICS, metrics::DialOutcome},
     engine::{
         api::{
-            Answer, Refusal,
+            Refusal,
             monitoring::{MonitoredDevice, Monitoring},
             roster::{LeafState, RosterAnswer, RosterChange},
         },
@@ -20,7 +20,7 @@ use crate::{
 const BUILT: Result<(), Refusal> =
     if METRICS.is_built { Ok(()) } else { Err(Refusal::NotBuilt(METRICS.noun)) };
 
-pub(super) fn collect(node: &Node) -> Result<Answer, Refusal> {
+pub(super) fn collect(node: &Node) -> Result<Arc<Monitoring>, Refusal> {
     BUILT?;
     let mut all = Monitoring::default();
     if let Some(services) = node.services.get() {
@@ -65,12 +65,12 @@ pub(super) fn collect(node: &Node) -> Result<Answer, Refusal> {
             }
         }
     }
-    Ok(Answer::Monitoring(all.into()))
+    Ok(all.into())
 }
 
 /// A node is ready when it may write in its rooms, and has what their members remember. The first node has nobody to meet: each
 /// of its bootstrap addresses has answered, leads to itself, or is a name that does not exist yet.
-pub(super) fn check_ready(node: &mut Node, now: Instant) -> Result<Answer, Refusal> {
+pub(super) fn check_ready(node: &mut Node, now: Instant) -> Result<(), Refusal> {
     BUILT?;
     if let Some(lack) = node.lack_of_rooms(&node.reloads.now)
         && node.rooms.membership().order().is_empty()
@@ -104,5 +104,5 @@ pub(super) fn check_ready(node: &mut Node, now: Instant) -> Result<Answer, Refus
         return Err(Refusal::NotAdmitted(format!("this node {why} '{room}'")));
     }
     node.api.has_met = true;
-    Ok(Answer::Done)
+    Ok(())
 }

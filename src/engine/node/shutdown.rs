@@ -60,7 +60,7 @@ impl Node {
         }
         // Commands that are still queued are refused rather than forgotten.
         for request in self.api.inbox.requests.drain() {
-            reply(&request.answer, Err(Refusal::Ended));
+            request.refuse(Refusal::Ended);
         }
         self.api.event_bus.emit(Event::Stopped);
         self.api.event_bus.close();

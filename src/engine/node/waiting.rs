@@ -14,7 +14,7 @@ use super::{Node, behaviour::BehaviourEvent, reload};
 use crate::{
     base::accounts::Account,
     engine::{
-        api::{self, Request, SnapshotRequest},
+        api::{self, Queued, Request, SnapshotRequest, internal::InternalRequest},
         direct,
         leaves::{self, Leaves},
         pairing::Pairing,
@@ -36,6 +36,7 @@ use crate::{
 pub(super) enum Task {
     Swarm(Box<SwarmEvent<BehaviourEvent>>),
     Request(Request),
+    Internal(InternalRequest, u32),
     Connection(peering::Event),
     Path(paths::Event),
     Reread(reload::Reread),
@@ -84,7 +85,12 @@ impl Node {
         let swarm = async {
             Some(Task::Swarm(Box::new(Account::Transport.charging(swarm.select_next_some()).await)))
         };
-        let request = async { inbox.requests.recv(is_blocked).await.map(Task::Request) };
+        let request = async {
+            Some(match inbox.requests.recv(is_blocked).await? {
+                Queued::Command(request) => Task::Request(request),
+                Queued::Internal(request, client) => Task::Internal(request, client),
+            })
+        };
         let mut others: [(Account, Pin<&mut dyn Future<Output = Task>>); _] = [
             (Account::Node, pin!(self.pulse.next(Pulse::next).map(Task::Pulse))),
             (Account::Connections, pin!(self.connections.next().map(Task::Connection))),

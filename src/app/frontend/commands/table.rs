@@ -19,7 +19,7 @@ use crate::{
         features::{self, LEAVES, MAIL, MAINLINE, PAIRING, PRIVATE, QR, TRANSFERS},
         model::{Content, Role},
     },
-    engine::api::{Answer, Chore, Command, Earlier, FileCommand, MailCommand, UploadDetails, limits},
+    engine::api::{Chore, Command, Earlier, FileCommand, MailCommand, UploadDetails, limits},
 };
 
 const PEER: Spec = operand("peer", "contact, nickname or peer ID").fills("nick");
@@ -162,7 +162,7 @@ pub(super) static TABLE: &[Row] = &[
     command("download", super::large::download).needs(TRANSFERS).only_with(features::HISTORY),
     command("qr", |f| {
         let bad = || BadLine::new("bad_value", "'text' is too long for a QR code; pass it on as it is".into());
-        Ok(Command::Echo(Answer::Qr(crate::app::frontend::qr::rows(f.text("text")?).ok_or_else(bad)?).into()))
+        Ok(Command::Qr(crate::app::frontend::qr::rows(f.text("text")?).ok_or_else(bad)?))
     })
     .only_with(QR),
     command("listen", |f| {

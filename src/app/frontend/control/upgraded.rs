@@ -15,7 +15,7 @@ use crate::{
     app::frontend::json::{self, BadLine, Upgrade},
     base::{features, model::PeerName},
     engine::{
-        api::{Answer, Call, Command, Handle, OpenChannel, Refusal, TunnelCommand},
+        api::{Answer, Call, Command, Handle, OpenChannel, Refusal, TunnelCommand, internal::StreamService},
         ports::{self, Listener},
         settings::{Grantee, Port, Service, naming::Naming},
         tunnels::limits,
@@ -136,8 +136,8 @@ impl UpgradedClient {
     ) -> Result<(), Refusal> {
         let (calls, queue) = async_channel::bounded(limits::TUNNEL_CHANNELS);
         let mut client = self.watch()?;
-        let serve = Command::ServeStreams { service, from, namings, calls: Arc::new(calls) };
-        self.answer(&Ok(self.handle.request(serve).await?));
+        self.handle.serve_streams(StreamService { service, from, namings, calls: Arc::new(calls) }).await?;
+        self.answer(&Ok(Answer::Done));
         let mut wanted = 0_usize;
         loop {
             let call = async {
@@ -162,9 +162,7 @@ impl UpgradedClient {
 
     async fn resolve(&mut self, name: PeerName) -> Result<PeerId, Refusal> {
         let word = name.to_string();
-        let Answer::Peer(peer, _) = self.ask(TunnelCommand::Resolve(name)).await? else {
-            return Err(Refusal::Ended);
-        };
+        let peer = self.handle.resolve(name).await?;
         self.called = Some([peer.to_base58(), word]);
         Ok(peer)
     }

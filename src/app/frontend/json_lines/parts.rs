@@ -155,7 +155,7 @@ mod tests {
     use crate::{
         app::frontend::json_lines::{Carrier, Sink, run},
         base::model::large::Large,
-        engine::api::{BodyCommand, Event, EventBus},
+        engine::api::{BodyCommand, Event, EventBus, Queued, internal::InternalRequest},
     };
 
     struct Input(Receiver<String>);
@@ -189,13 +189,17 @@ mod tests {
         let face = run(&handle, handle.subscribe(), Some(Input(input)), Output(output), Carrier::Socket);
         let node = async {
             let slow = inbox.requests.recv(false).await.expect("the read");
-            assert!(matches!(slow.command, Command::Body(BodyCommand::Get(..))));
-            let later = inbox.requests.recv(false).await.expect("the next command");
+            let Queued::Internal(InternalRequest::Body(BodyCommand::Get(..), _, slow), _) = slow else {
+                panic!("{slow:?} is not the read")
+            };
+            let Some(Queued::Command(later)) = inbox.requests.recv(false).await else {
+                panic!("no next command")
+            };
             later.answer.try_send(Ok(Answer::Done)).expect("it waits");
             assert_eq!(lines.recv().await.expect("an answer"), r#"{"event":"ok","cmd":"reload","id":2}"#);
             bus.emit(Event::Problem("meanwhile".into()));
             assert!(lines.recv().await.expect("an event").contains("meanwhile"));
-            slow.answer.try_send(Err(Refusal::NoBody(9))).expect("it waits");
+            slow.try_send(Err(Refusal::NoBody(9))).expect("it waits");
             let last = lines.recv().await.expect("an answer");
             assert!(last.starts_with(r#"{"event":"error","cmd":"read","id":1,"error":"no_body""#), "{last}");
         };

@@ -15,18 +15,14 @@ use crate::{
     },
     base::timeout::timeout,
     engine::{
-        api::{Answer, Command, Handle, OpenChannel, TunnelCommand},
+        api::{Command, Handle, OpenChannel, TunnelCommand},
         settings::Service,
     },
 };
 
 /// `path`: what follows `/fleet`.
 pub(super) async fn respond(request: &Request, path: &str, handle: &Handle) -> Response {
-    let Ok(Answer::Fleet(nodes)) =
-        handle.request(Command::Tunnel(TunnelCommand::Fleet { or_members: true })).await
-    else {
-        return in_format(request, None);
-    };
+    let Ok(nodes) = handle.fleet(true).await else { return in_format(request, None) };
     if path.is_empty() {
         let host = request.header("host").unwrap_or_default();
         let mut targets = Vec::new();

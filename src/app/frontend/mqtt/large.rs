@@ -16,7 +16,7 @@ use crate::{
         model::{Data, Room, large::Large},
     },
     engine::{
-        api::{Body, BodyCommand, Command, Handle, Refusal},
+        api::{Body, Command, Handle, Refusal},
         limits::BODY_PIECE_BYTES,
     },
 };
@@ -74,8 +74,8 @@ impl Blobs {
             let media_type = String::new();
             let name = String::new();
             match node.stow(Command::SendLarge { room, data, media_type, name }).await? {
-                Command::Body(BodyCommand::Send(_, body, data)) => Ok((body, data.bytes)),
-                _ => Err(Refusal::Ended),
+                Some((body, data)) => Ok((body, data.bytes)),
+                None => Err(Refusal::Ended),
             }
         })
     }

@@ -7,7 +7,7 @@ use std::{
     task::{Context, Poll},
 };
 
-use futures::future::BoxFuture;
+use futures::{TryFutureExt, future::BoxFuture};
 
 use super::{
     Uptime,
@@ -48,7 +48,8 @@ pub(super) struct RoomLink {
     /// The page of the log that the node is reading for a session. `None` in it: the node has dropped the request.
     page: Option<BoxFuture<'static, Option<LogPage>>>,
     step: NextCommand,
-    request: Option<Reply>,
+    /// The reply has no cursor for a join, and one for a follow.
+    request: Option<Reply<Option<Cursor>>>,
     /// The envelope that waits for a place among the node's commands: one at a time, so that none overtakes another.
     offer: Option<BoxFuture<'static, Result<Reply, Refusal>>>,
     /// For the envelopes that the node has, in their order.
@@ -264,33 +265,35 @@ impl RoomLink {
                 }
                 broker.on_unstored();
             }
-            Err(_) => {
+            Err(refusal) => {
                 (self.offer, self.answers) = Default::default();
                 broker.outbox.rewind();
-                return self.on_answer(answer, broker);
+                return self.on_answer(Err(refusal), broker);
             }
         }
         broker.work += 1;
         self.on_open(broker);
     }
 
-    fn next_request(&self, broker: &Broker) -> Option<Reply> {
+    fn next_request(&self, broker: &Broker) -> Option<Reply<Option<Cursor>>> {
         if !self.may_ask(broker) {
             return None;
         }
         Some(match self.step {
-            NextCommand::Join => self.client.join(),
-            NextCommand::Follow => self
-                .client
-                .follow(self.cursor.clone().map_or(Start::Now, Start::Cursor).with_late_if(self.wants_late)),
+            NextCommand::Join => Box::pin(self.client.join().map_ok(|_| None)),
+            NextCommand::Follow => {
+                let start =
+                    self.cursor.clone().map_or(Start::Now, Start::Cursor).with_late_if(self.wants_late);
+                Box::pin(self.client.follow(start).map_ok(Some))
+            }
             NextCommand::LoadRetained | NextCommand::Send => return None,
         })
     }
 
-    fn on_answer(&mut self, answer: Result<Answer, Refusal>, broker: &mut Broker) {
+    fn on_answer(&mut self, answer: Result<Option<Cursor>, Refusal>, broker: &mut Broker) {
         broker.work += 1;
         match &answer {
-            Ok(Answer::Following(_, cursor)) => {
+            Ok(Some(cursor)) => {
                 self.cursor = Some(cursor.clone());
                 self.step = NextCommand::LoadRetained;
                 broker.on_following(cursor.marks.first().copied().unwrap_or_default());
@@ -299,7 +302,7 @@ impl RoomLink {
                 broker.check_room_again();
                 broker.retained.is_unpadded = self.client.is_public();
             }
-            Ok(_) => self.step = NextCommand::Follow,
+            Ok(None) => self.step = NextCommand::Follow,
             Err(refusal) => {
                 let advice = match refusal {
                     Refusal::NotPrivate(_) => {

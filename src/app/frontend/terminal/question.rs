@@ -11,7 +11,7 @@ use crate::{
         mainline::{QUESTION, TO_INVITE, TO_JOIN, TO_PAIR, answer},
     },
     base::features,
-    engine::api::{Answer, Command, Handle},
+    engine::api::{Command, Handle, typed::MainlineChoice},
 };
 
 #[derive(Default)]
@@ -64,11 +64,7 @@ impl Question {
         if !(Self::IS_BUILT && self.has_user) {
             return None;
         }
-        let Ok(Answer::Mainline { choice, is_wanted, is_local }) =
-            node.request(Command::MainlineChoice).await
-        else {
-            return None;
-        };
+        let MainlineChoice { choice, is_wanted, is_local } = node.mainline_choice().await.ok()?;
         let (why, invite) = match occasion {
             Occasion::Invite(order) => (is_local.then_some(TO_INVITE)?, order.map(|order| *order)),
             Occasion::Pair => (TO_PAIR, None),

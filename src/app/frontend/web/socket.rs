@@ -28,7 +28,7 @@ use crate::{
         stdio::Line,
     },
     base::{delay::Delay, logs, mutex::Mutex, timeout::timeout},
-    engine::api::{Command, Handle},
+    engine::api::Handle,
 };
 
 /// Serves one client until it disconnects or the node ends. Then `slot` is free again.
@@ -52,8 +52,7 @@ pub(super) async fn serve(
     if let Err(e) = &run {
         logs::debug!("a WebSocket has failed: {e}");
     }
-    // The node may have ended.
-    let _ = handle.request(Command::Disconnected).await;
+    handle.disconnected().await;
     // The client may be gone, or may not read it.
     timeout(limits::WEB_CLOSE, socket.close(close_frame(&run))).await;
     drop(slot);

@@ -1,5 +1,5 @@
 use super::*;
-use crate::engine::api::{EventBus, Handle};
+use crate::engine::api::{EventBus, Handle, Queued};
 
 #[test]
 #[cfg(feature = "pairing")]
@@ -16,7 +16,10 @@ fn only_a_page_that_may_grant_pairs_as_the_user_does() {
         [(false, Command::Pair(None), true), (true, Command::Pair(None), false), (true, reading(), true)]
     {
         smol::block_on(handle.clone().granting(may_grant).enqueue_as(command, true)).expect("it runs");
-        assert_eq!(smol::block_on(inbox.requests.recv(false)).expect("a request").is_remote, is_remote);
+        let Some(Queued::Command(request)) = smol::block_on(inbox.requests.recv(false)) else {
+            panic!("no command")
+        };
+        assert_eq!(request.is_remote, is_remote);
     }
 }
 

@@ -24,8 +24,8 @@ use crate::{
     },
     engine::{
         api::{
-            Answer, Earlier, Line, Paging, Refusal, SendMode, Start, reply, revising::LineWish,
-            roster::Roster, search::Search, walk::Walk,
+            Answer, Earlier, Line, Paging, Refusal, SendMode, Start, internal::Retained, reply,
+            revising::LineWish, roster::Roster, search::Search, walk::Walk,
         },
         rooms::Settings,
     },
@@ -217,7 +217,7 @@ impl Rooms {
     }
 
     /// The next retained values and deletions of a walk. Without a walk, the subjects of all retained values.
-    pub(crate) fn list_retained(&mut self, room: Room, walk: Option<Walk>) -> Result<Answer, Refusal> {
+    pub(crate) fn list_retained(&mut self, room: Room, walk: Option<Walk>) -> Result<Retained, Refusal> {
         readers::list_retained(room, walk, &mut self.shared)
     }
 
@@ -259,7 +259,7 @@ impl Rooms {
     }
 
     /// The bytes of the retained values of some subjects.
-    pub(crate) fn payloads(&self, room: &Room, subjects: &[u64]) -> Answer {
+    pub(crate) fn payloads(&self, room: &Room, subjects: &[u64]) -> Vec<Vec<u8>> {
         listing::payloads(room, subjects, &self.shared)
     }
 

@@ -70,13 +70,13 @@ pub(super) fn on_listing_page(
 }
 
 /// The bytes of the retained values of some subjects.
-pub(super) fn payloads(room: &Room, subjects: &[u64], shared: &Shared) -> Answer {
+pub(super) fn payloads(room: &Room, subjects: &[u64], shared: &Shared) -> Vec<Vec<u8>> {
     let payload = |subject: &u64| {
         let entry = shared.log.history().last(room, *subject)?;
         let post = recall_post(&shared.membership.privacy().keys, room, entry, Origin::Earlier)?;
         Some(post.message?.content.data()?.bytes.clone())
     };
-    Answer::Payloads(subjects.iter().map(|subject| payload(subject).unwrap_or_default()).collect())
+    subjects.iter().map(|subject| payload(subject).unwrap_or_default()).collect()
 }
 
 /// Visits the authors of the latest messages, with the nicknames that they had then.

@@ -10,7 +10,7 @@ use crate::{
     app::frontend::mqtt::losses::Loss,
     base::model::{Message, Room},
     embed::{Reply, RoomClient},
-    engine::api::{Answer, Command, Handle, Refusal, walk::Walk},
+    engine::api::{Handle, Refusal, internal::Retained, walk::Walk},
 };
 
 /// Reads the retained values of the room. It is a client of its own, so it does not wait behind an envelope.
@@ -18,7 +18,7 @@ pub(in crate::app::frontend::mqtt) struct Mirror {
     client: RoomClient,
     walk: Walk,
     /// With the serial that the broker's copy had then.
-    request: Option<(Reply, u64)>,
+    request: Option<(Reply<Retained>, u64)>,
     /// Another pass may find something.
     pub(in crate::app::frontend::mqtt) is_stale: bool,
 }
@@ -52,7 +52,7 @@ impl Mirror {
             } else {
                 return Ok(());
             };
-            let request = self.client.ask(Command::Retained(self.client.room.clone(), walk));
+            let request = self.client.retained(walk);
             self.request = Some((request, broker.retained.serial));
         }
         let Some((request, serial)) = &mut self.request else { return Ok(()) };
@@ -60,18 +60,17 @@ impl Mirror {
         self.request = None;
         broker.work += 1;
         match answer.inspect_err(|_| self.walk = Walk::default())? {
-            Answer::Retained(messages, walk) => {
+            Retained::Values(messages, walk) => {
                 messages.iter().for_each(|(message, rank, age)| {
                     broker.on_retained(message, *rank, *age, !self.is_loaded())
                 });
                 self.walk = *walk;
             }
-            Answer::Subjects(subjects) => {
+            Retained::Subjects(subjects) => {
                 broker
                     .retained
                     .keep_only(&subjects, serial, &mut |topic| broker.losses.add(Loss::Evicted, 1, topic));
             }
-            _ => {}
         }
         Ok(())
     }

@@ -10,13 +10,13 @@ use crate::{
     app::frontend::mqtt::{publication::Publication, session::Source},
     base::model::Room,
     embed::{Reply, RoomClient},
-    engine::api::{Answer, Command, Handle},
+    engine::api::Handle,
 };
 
 /// A client of its own, so that it does not wait behind an envelope.
 pub(in crate::app::frontend::mqtt) struct Restorer {
     client: RoomClient,
-    request: Option<Reply>,
+    request: Option<Reply<Vec<Vec<u8>>>>,
     /// The messages that are asked for. After the answer, the whole ones, which are not shed again while they are here.
     messages: Vec<Arc<Publication>>,
 }
@@ -33,8 +33,7 @@ impl Restorer {
         {
             let Some(messages) = broker.retained.wanted(&topic) else { continue };
             let hash = |message: &Arc<Publication>| broker.retained.subject_hash(&message.topic).unwrap_or(0);
-            let command = Command::Payloads(self.client.room.clone(), messages.iter().map(hash).collect());
-            self.request = Some(self.client.ask(command));
+            self.request = Some(self.client.payloads(messages.iter().map(hash).collect()));
             self.messages = messages;
         }
         let Some(Poll::Ready(answer)) = self.request.as_mut().map(|request| request.as_mut().poll(cx)) else {
@@ -42,7 +41,7 @@ impl Restorer {
         };
         self.request = None;
         broker.work += 1;
-        let mut payloads = if let Ok(Answer::Payloads(all)) = answer { all } else { Vec::new() }.into_iter();
+        let mut payloads = answer.unwrap_or_default().into_iter();
         for wanted in std::mem::take(&mut self.messages) {
             if let Some((message, is_owed)) =
                 broker.retained.restore(&wanted, &payloads.next().unwrap_or_default())

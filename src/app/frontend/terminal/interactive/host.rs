@@ -13,7 +13,6 @@
 use std::{io, os::unix::net::UnixStream, sync::atomic::AtomicBool};
 
 use async_channel::{Receiver, Sender};
-use libp2p::PeerId;
 use smol::future;
 use tinyjson::JsonValue;
 
@@ -28,12 +27,11 @@ use crate::{
     },
     base::{
         logs,
-        model::{PeerName, Room, limits::TEXT_BYTES},
+        model::{Room, limits::TEXT_BYTES},
     },
     engine::{
         api::{
-            Answer, Command, Earlier, Event, EventReader, FileCommand, Handle, Item, MailCommand, MailEvent,
-            MailState, Paging, TransferState, UploadDetails,
+            Answer, Earlier, Event, EventReader, Handle, Item, MailEvent, MailState, Paging, TransferState,
         },
         limits::CONTROL_EVENT_BYTES,
         settings::is_lobby,
@@ -52,8 +50,7 @@ pub(crate) async fn serve_attached(hello: String, stream: UnixStream, node: Hand
     if let Err(e) = serve(&json::read(&hello).unwrap_or(JsonValue::Null), stream, &node).await {
         logs::debug!("an attached terminal has failed: {e}");
     }
-    // The node may have ended.
-    let _ = node.request(Command::Disconnected).await;
+    node.disconnected().await;
 }
 
 async fn serve(hello: &JsonValue, stream: UnixStream, node: &Handle) -> io::Result<()> {
@@ -87,8 +84,7 @@ async fn enter(hello: &JsonValue, node: &Handle) -> Result<Option<Room>, String>
     let mut names = hello.texts("join");
     let mut first = None;
     if let Ok(room) = hello.text("room").parse::<Room>() {
-        let has_key =
-            matches!(node.request(Command::IsFounded(room.clone())).await, Ok(Answer::IsFounded(true)));
+        let has_key = node.is_founded(room.clone()).await == Ok(true);
         if hello.has("private") && !has_key && !node.is_private(&room) {
             return Err(format!(
                 "the node no longer has the private room '{room}'; join it with a new invitation"
@@ -132,23 +128,19 @@ impl Host<'_> {
     /// one if there is any, and among equals to that in which the user has written last.
     async fn greet(&mut self) -> io::Result<()> {
         let node = self.view.style.node;
-        let Ok(Answer::WhoAmI(me)) = node.request(Command::WhoAmI).await else { return Ok(()) };
-        let Ok(Answer::Rooms { rooms, .. }) = node.request(Command::Rooms).await else { return Ok(()) };
+        let Ok(me) = node.who_am_i().await else { return Ok(()) };
+        let Ok(rooms) = node.rooms().await else { return Ok(()) };
         let own = Some(me.peer);
         let mut events = vec![Event::Started(me)];
         let mut best = None;
         for info in rooms {
             let room = Some(info.room.clone());
             let page = Paging { has_attachments: true, is_exact: true };
-            let history = Command::History {
-                room,
-                before: None,
-                // One more than is shown, so that the terminal can say that there are earlier lines.
-                limit: limits::HISTORY_JOINED + 1,
-                wanted: Earlier::Conversation,
-                page,
+            // One more than is shown, so that the terminal can say that there are earlier lines.
+            let limit = limits::HISTORY_JOINED + 1;
+            let Ok((room, messages)) = node.history(room, limit, Earlier::Conversation, page).await else {
+                continue;
             };
-            let Ok(Answer::History(room, messages)) = node.request(history).await else { continue };
             let written =
                 messages.iter().rfind(|message| message.author == own).map(|message| message.time_ms);
             if best.as_ref().is_none_or(|(rank, _)| *rank < (info.is_private, written)) {
@@ -161,17 +153,15 @@ impl Host<'_> {
         }
         self.view.room =
             self.view.room.take().or(best.map(|(_, room)| room).filter(|room| !is_left_to_node(room, node)));
-        if let Ok(Answer::Outbox(lines)) = node.request(Command::Outbox).await {
+        if let Ok(lines) = node.outbox().await {
             lines.into_iter().for_each(|line| events.push(Event::Line(Box::new(line))));
         }
-        if let Ok(Answer::Transfers(all)) =
-            node.request(Command::File(FileCommand::List, UploadDetails::default())).await
-        {
+        if let Ok(all) = node.transfers().await {
             for transfer in all.into_iter().filter(|transfer| transfer.state == TransferState::Offered) {
                 events.push(Event::Transfer { transfer: Box::new(transfer), is_progress: false });
             }
         }
-        if let Ok(Answer::Inbox(all)) = node.request(inbox(None, true)).await
+        if let Ok(all) = node.inbox(None, true).await
             && let count @ 1.. = all.iter().filter(|direct| direct.state == MailState::Unread).count()
         {
             events.push(Event::Mail(Box::new(MailEvent::Unread(count))));
@@ -217,11 +207,11 @@ impl Host<'_> {
         if let Item::Event(event) = &item
             && let Event::Mail(event) = &**event
             && let MailEvent::Direct(direct) = &**event
-            && let Ok(Answer::Inbox(all)) = self.view.style.node.request(inbox(Some(direct.peer), true)).await
+            && let Ok(all) = self.view.style.node.inbox(Some(direct.peer), true).await
             && all.iter().all(|other| (other.state == MailState::Unread) == (other.id == direct.id))
         {
             // The node may have ended.
-            let _ = self.view.style.node.request(inbox(Some(direct.peer), false)).await;
+            let _ = self.view.style.node.inbox(Some(direct.peer), false).await;
         }
         let text = self.view.on_item(&item).unwrap_or_default();
         self.show(&text).await
@@ -264,8 +254,4 @@ impl Host<'_> {
 enum Next {
     Reply(Option<Shown>),
     Event(Option<Item>),
-}
-
-fn inbox(peer: Option<PeerId>, peek: bool) -> Command {
-    Command::Mail(MailCommand::Inbox { peer: peer.map(PeerName::Id), peek })
 }

@@ -7,7 +7,7 @@ use crate::{
         post::{Origin, Post},
     },
     engine::{
-        api::{Answer, Refusal, feed::Feed, queue::Queue, walk::Walk},
+        api::{Refusal, feed::Feed, internal::Retained, queue::Queue, walk::Walk},
         limits::FEED_BYTES,
         rooms::{
             history::Entry,
@@ -54,10 +54,14 @@ pub(super) fn give_retained(feed: &mut Feed, queue: &mut Queue, shared: &Shared)
 }
 
 /// The next retained values and deletions of a walk. Without a walk, the subjects of all retained values.
-pub(crate) fn list_retained(room: Room, walk: Option<Walk>, shared: &mut Shared) -> Result<Answer, Refusal> {
+pub(crate) fn list_retained(
+    room: Room,
+    walk: Option<Walk>,
+    shared: &mut Shared,
+) -> Result<Retained, Refusal> {
     let room = shared.membership.named(Some(room))?;
     let mut messages = Vec::new();
-    let Some(walk) = walk else { return Ok(Answer::Subjects(shared.log.history().subjects(&room))) };
+    let Some(walk) = walk else { return Ok(Retained::Subjects(shared.log.history().subjects(&room))) };
     shared.want_history(&room);
     let walk = walk_on(
         &room,
@@ -69,7 +73,7 @@ pub(crate) fn list_retained(room: Room, walk: Option<Walk>, shared: &mut Shared)
         },
         shared,
     );
-    Ok(Answer::Retained(messages, Box::new(walk)))
+    Ok(Retained::Values(messages, Box::new(walk)))
 }
 
 /// Hands `take` some more retained values and deletions, while it returns `true`. Returns how far the walk has come.

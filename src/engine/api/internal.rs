@@ -1,0 +1,180 @@
+//! Requests that only code in this process makes.
+//!
+//! They share the queue of [`Command`](super::Command)s, and so keep their order with a client's commands. No line of a
+//! user parses to one, so the node checks no permissions for them.
+
+use std::{sync::Arc, time::Duration};
+
+use async_channel::Receiver;
+use futures::channel::oneshot;
+
+use super::{
+    Answer, AnswerSender, Handle, Refusal, SendMode,
+    body::BodyCommand,
+    mail::Direct,
+    monitoring::Monitoring,
+    reply,
+    search::Search,
+    tunnels::{Calls, Failure, OpenChannel},
+    walk::Walk,
+};
+use crate::{
+    base::model::{Message, Room},
+    engine::settings::{Grantee, Service, naming::Naming},
+};
+
+/// A request with the channel for its result. The method of [`Handle`] with the same name describes it.
+///
+/// A request has an [`AnswerSender`] if the node handles it with the same code as some command.
+#[derive(Debug)]
+pub(crate) enum InternalRequest {
+    Disconnected(AnswerSender),
+    /// Returns an answer that the client's own task has made, in the order of the client's other answers.
+    Echo(Box<Answer>, AnswerSender),
+    /// Gets, holds or publishes the body of a large value.
+    Body(BodyCommand, SendMode, AnswerSender),
+    Scan(Box<Search>, AnswerSender),
+    Found(Room, AnswerSender),
+    OpenStream(OpenChannel, Arc<Failure>, AnswerSender),
+    ServeStreams(Box<StreamService>, Responder<()>),
+    IsFounded(Room, Responder<bool>),
+    IsNewcomer(Responder<bool>),
+    TakeUnread(Responder<Option<Direct>>),
+    Retained(Room, Option<Box<Walk>>, Responder<Retained>),
+    Payloads(Room, Vec<u64>, Responder<Vec<Vec<u8>>>),
+    Monitoring(Responder<Arc<Monitoring>>),
+    Ready(Responder<()>),
+}
+
+/// The channel for the result of one [`InternalRequest`].
+#[derive(Debug)]
+pub(crate) struct Responder<T>(oneshot::Sender<Result<T, Refusal>>);
+
+/// A service that code in this process offers to peers.
+#[derive(Debug)]
+pub(crate) struct StreamService {
+    pub(crate) service: Service,
+    pub(crate) from: Vec<Grantee>,
+    /// A peer that has namings is served only while they hold.
+    pub(crate) namings: Vec<Naming>,
+    pub(crate) calls: Arc<dyn Calls>,
+}
+
+/// The result of [`Handle::retained`].
+#[derive(Debug)]
+pub(crate) enum Retained {
+    /// The next values and deletions, the oldest first and each with its rank and age, and how far the walk has come.
+    Values(Vec<(Message, u64, Duration)>, Box<Walk>),
+    /// The hashes of the subjects of all values, in ascending order.
+    Subjects(Vec<u64>),
+}
+
+impl InternalRequest {
+    /// Fails the request without handling it.
+    pub(crate) fn refuse(self, refusal: Refusal) {
+        match self {
+            Self::Disconnected(answer)
+            | Self::Echo(_, answer)
+            | Self::Body(.., answer)
+            | Self::Scan(_, answer)
+            | Self::Found(_, answer)
+            | Self::OpenStream(.., answer) => reply(&answer, Err(refusal)),
+            Self::ServeStreams(_, responder) | Self::Ready(responder) => responder.send(Err(refusal)),
+            Self::IsFounded(_, responder) | Self::IsNewcomer(responder) => responder.send(Err(refusal)),
+            Self::TakeUnread(responder) => responder.send(Err(refusal)),
+            Self::Retained(.., responder) => responder.send(Err(refusal)),
+            Self::Payloads(.., responder) => responder.send(Err(refusal)),
+            Self::Monitoring(responder) => responder.send(Err(refusal)),
+        }
+    }
+}
+
+impl<T> Responder<T> {
+    pub(crate) fn send(self, result: Result<T, Refusal>) {
+        // The client may be gone.
+        let _ = self.0.send(result);
+    }
+
+    /// Whether the client has stopped waiting.
+    pub(crate) fn is_closed(&self) -> bool {
+        self.0.is_canceled()
+    }
+}
+
+impl Handle {
+    /// Tells the node that this client has disconnected, which ends its visits and its pairing.
+    pub(crate) async fn disconnected(&self) {
+        // The node may have ended.
+        let _ = self.ask_internal(InternalRequest::Disconnected).await;
+    }
+
+    /// Opens a channel as [`TunnelCommand::Open`](super::TunnelCommand::Open) does. If it fails, `failure` has the reason.
+    pub(crate) async fn open_stream(&self, open: OpenChannel, failure: Arc<Failure>) -> Result<(), Refusal> {
+        self.ask_internal(|answer| InternalRequest::OpenStream(open, failure, answer)).await.map(drop)
+    }
+
+    /// Offers a service as [`TunnelCommand::Serve`](super::TunnelCommand::Serve) does, with any receiver of calls.
+    pub(crate) async fn serve_streams(&self, service: StreamService) -> Result<(), Refusal> {
+        self.call(|responder| InternalRequest::ServeStreams(Box::new(service), responder)).await
+    }
+
+    /// Whether the node has a private room of this name.
+    pub(crate) async fn is_founded(&self, room: Room) -> Result<bool, Refusal> {
+        self.call(|responder| InternalRequest::IsFounded(room, responder)).await
+    }
+
+    /// Whether the node is in a private room whose owners have yet to list it, so that it has no permissions there.
+    pub(crate) async fn is_newcomer(&self) -> Result<bool, Refusal> {
+        self.call(InternalRequest::IsNewcomer).await
+    }
+
+    /// Returns the oldest unread direct message, and marks it as read.
+    pub(crate) async fn take_unread(&self) -> Result<Option<Direct>, Refusal> {
+        self.call(InternalRequest::TakeUnread).await
+    }
+
+    /// Returns the next retained values and deletions of a walk, or without a walk the subjects of all values.
+    pub(crate) async fn retained(&self, room: Room, walk: Option<Box<Walk>>) -> Result<Retained, Refusal> {
+        self.call(|responder| InternalRequest::Retained(room, walk, responder)).await
+    }
+
+    /// Returns the retained payload for each hash of a subject. It is empty if the subject has none.
+    pub(crate) async fn payloads(&self, room: Room, subjects: Vec<u64>) -> Result<Vec<Vec<u8>>, Refusal> {
+        self.call(|responder| InternalRequest::Payloads(room, subjects, responder)).await
+    }
+
+    /// Returns the numbers that only the metrics show.
+    pub(crate) async fn monitoring(&self) -> Result<Arc<Monitoring>, Refusal> {
+        self.call(InternalRequest::Monitoring).await
+    }
+
+    /// Succeeds if the node has met its rooms.
+    pub(crate) async fn ready(&self) -> Result<(), Refusal> {
+        self.call(InternalRequest::Ready).await
+    }
+
+    /// Queues a request that has a [`Responder`], and waits for its result.
+    async fn call<T>(&self, request: impl FnOnce(Responder<T>) -> InternalRequest) -> Result<T, Refusal> {
+        let (sender, receiver) = oneshot::channel();
+        self.requests.send_internal(request(Responder(sender))).await?;
+        receiver.await.unwrap_or(Err(Refusal::Ended))
+    }
+
+    /// Queues a request that has an [`AnswerSender`], and waits for its answer.
+    pub(crate) async fn ask_internal(
+        &self,
+        request: impl FnOnce(AnswerSender) -> InternalRequest,
+    ) -> Result<Answer, Refusal> {
+        self.enqueue_internal(request).await?.recv().await.unwrap_or(Err(Refusal::Ended))
+    }
+
+    /// Queues a request that has an [`AnswerSender`], and returns the receiver of its answer.
+    pub(crate) async fn enqueue_internal(
+        &self,
+        request: impl FnOnce(AnswerSender) -> InternalRequest,
+    ) -> Result<Receiver<Result<Answer, Refusal>>, Refusal> {
+        let (sender, receiver) = async_channel::bounded(1);
+        self.requests.send_internal(request(sender)).await?;
+        Ok(receiver)
+    }
+}
