@@ -491,13 +491,17 @@ pub mod rooms {
     }
 
     pub mod history {
+        #[cfg(not(test))]
+        pub use crate::compat::v0_2::history_files::Disk;
         pub use crate::{
             base::model::Keep,
-            engine::rooms::history::{Class, Disk, Entry, Exchanges, History, Key, Pass},
+            engine::rooms::history::{Class, Entry, Exchanges, History, Key, Pass},
         };
 
         pub mod disk {
-            pub use crate::engine::rooms::history::disk::{Disk, Saved, Stored};
+            #[cfg(not(test))]
+            pub use crate::compat::v0_2::history_files::{Disk, Stored};
+            pub use crate::engine::rooms::history::disk::Saved;
         }
 
         #[cfg(any(test, feature = "fuzzing"))]

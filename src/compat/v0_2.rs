@@ -79,6 +79,7 @@ pub(crate) mod cli;
 pub(crate) mod config;
 pub(crate) mod ctl;
 mod handle;
+pub(crate) mod history_files;
 pub(crate) mod identify;
 pub(crate) mod json;
 #[cfg(feature = "kad")]

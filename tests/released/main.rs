@@ -1,8 +1,11 @@
 //! Programs that were written against a release still compile. The test is that this crate compiles: its modules use
 //! every documented item of a release by the path, the signature, the fields and the traits that it had then.
+//! `history_files` also runs a released type that no node uses.
 #![cfg(feature = "default")]
 // A program may use what is deprecated, and may be written in any style.
 #![allow(warnings, clippy::all)]
+
+mod history_files;
 
 #[rustfmt::skip]
 #[path = "rust/v0_2.rs"]

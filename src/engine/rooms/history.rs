@@ -29,7 +29,6 @@ pub(crate) mod version;
 pub(crate) mod window;
 
 pub use self::{
-    disk::Disk,
     entry::{Class, Entry, Key},
     log::History,
     pass::Pass,

@@ -91,17 +91,8 @@ pub const HISTORY_SAVE: Duration = Duration::from_secs(10 * 60);
 /// Bytes of messages that are written earlier.
 pub const HISTORY_SAVE_BYTES: usize = 256 * 1024;
 
-/// Bytes of the messages in one file, which is in memory while it is written or read.
-pub(crate) const HISTORY_FILE_BYTES: usize = 3 * HISTORY_SAVE_BYTES;
-
 /// Files after which fewer with everything take their place, or four times as many as the history would fill.
 pub const HISTORY_FILES: usize = 32;
-
-/// How often a node looks whether its files have much that it has forgotten. A quiet room takes months to fill [`HISTORY_FILES`].
-pub(crate) const HISTORY_TIDY: Duration = Duration::from_secs(24 * 60 * 60);
-
-/// Much is more than what is remembered, divided by this. So retained values are not written daily for the sake of a few lines.
-pub(crate) const HISTORY_FORGOTTEN: usize = 8;
 
 /// Lines by which a page may exceed its limit, to end a millisecond. An author chooses its times, and could have a whole history
 /// unpacked at once; these take some 8 MB, beside their texts ...
