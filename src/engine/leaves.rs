@@ -1,7 +1,12 @@
-//! Hubs and their leaves. A leaf is no member of its hub's room. It has a private room of its own under the same name, and one
-//! *link* to the hub carries lines between the two rooms. docs/use/leaves.md has the promises.
+//! Hubs and their leaves.
 //!
-//! [`Hub`], [`Leaf`] and [`Links`] do no networking and take the time as an argument. This file runs their streams.
+//! A *leaf* is a device that exchanges messages with a single member of a room, its *hub*. The leaf is not a
+//! member itself. It has a private room of its own under the same name, and one stream to the hub, the *link*,
+//! carries messages between the two rooms. The leaf *calls* the hub by opening that stream and sending a
+//! greeting. `docs/use/leaves.md` describes the guarantees.
+//!
+//! [`Hub`], [`Leaf`] and [`Links`] do no networking and take the time as an argument. This file runs their
+//! streams, and is polled by the node's loop.
 
 mod fault_kinds;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -51,6 +56,7 @@ use crate::{
     net::protocols::{Caller, Protocol, StreamEvent, Streams, frame},
 };
 
+/// The subsystem for both roles, hub and leaf.
 pub(crate) struct Leaves {
     pub(crate) hub: Hub,
     pub(crate) leaf: Leaf,
@@ -59,25 +65,30 @@ pub(crate) struct Leaves {
     streams: Streams,
     pumps: Arc<Pumps>,
     inputs: Receiver<Box<Input>>,
-    /// The hub is connected, and has no link.
+    /// Whether this node is a leaf that is connected to its hub but has no link yet.
     may_call: bool,
+    /// Calls of new leaves that wait until their enrolments are on disk.
     held: HeldCalls,
-    /// When to write the changes for which nobody waits, such as a leaf's new version.
+    /// When to save changes that nobody waits for, such as a leaf's new version.
     save_due: Option<Instant>,
 }
 
-/// For [`Leaves::on_event`].
+/// An event that [`Leaves::next`] returns and [`Leaves::on_event`] handles.
 pub(crate) enum Event {
     Stream(Box<StreamEvent<Greeted>>),
+    /// A link's task has received a frame, or its stream has closed.
     Input(Box<Input>),
-    /// A write for the held calls has ended. It has stored the enrolments up to this number.
+    /// The write for the held calls has finished. On success, the enrolments up to this number are on disk.
     Written(io::Result<u64>),
 }
 
 /// The result of a task that waits for a greeting.
 pub(crate) enum Greeted {
+    /// A device has called this node.
     ByLeaf(Caller, Stream, Greeting),
+    /// The hub has answered this node's call, or the call has failed.
     ByHub(PeerId, io::Result<(Stream, Greeting)>),
+    /// No valid greeting has arrived, or the task has only sent a refusal.
     Not,
 }
 
@@ -119,7 +130,7 @@ impl Leaves {
         future::or(written, future::or(stream, input)).await
     }
 
-    /// Returns the leaves that have just got their links.
+    /// Handles an event, and returns the leaves whose links it has opened.
     pub(crate) fn on_event(&mut self, event: Event, rooms: &mut Rooms, now: Instant) -> Vec<PeerId> {
         match event {
             Event::Stream(event) => return Vec::from_iter(self.on_stream(*event, rooms, now)),
@@ -142,6 +153,7 @@ impl Leaves {
         Vec::new()
     }
 
+    /// Handles an inbound stream or a received greeting. Returns the leaf whose link this has opened, if any.
     fn on_stream(&mut self, event: StreamEvent<Greeted>, rooms: &mut Rooms, now: Instant) -> Option<PeerId> {
         match event {
             StreamEvent::Inbound(caller, mut stream) => {
@@ -166,6 +178,7 @@ impl Leaves {
         None
     }
 
+    /// Accepts, holds or refuses a device's call. Returns the caller if its link is open.
     fn on_call(&mut self, call: Call, rooms: &mut Rooms) -> Option<PeerId> {
         let peer = call.caller.peer;
         let answer = match self.leaf.hub() {
@@ -178,18 +191,19 @@ impl Leaves {
                 return Some(peer);
             }
             Ok(None) if self.hub.registry.is_unstored(&peer) => self.held.hold(call),
-            // The stream ends, and the leaf calls again.
+            // Dropping the call closes the stream, and the leaf calls again.
             Ok(None) => {}
             Err(refusal) => self.refuse(call, refusal),
         }
         None
     }
 
+    /// Answers a call with the reason for its refusal.
     fn refuse(&mut self, Call { caller, mut stream, .. }: Call, refusal: String) {
         logs::info!("the board {} is refused: {refusal}", caller.peer);
         let refuse = async move {
             frame::write(&mut stream, &Greeting { refusal, ..Greeting::default() }).await?;
-            // A reset could overtake the refusal, so this waits for the leaf's end.
+            // A reset could overtake the refusal, so wait until the leaf closes the stream.
             stream.read(&mut [0]).await.map(|_| Greeted::Not)
         };
         self.protocol.serve(
@@ -199,7 +213,8 @@ impl Leaves {
         );
     }
 
-    /// Passes the result of a command on to its client when some writes have ended. A failed write turns success into failure.
+    /// Forwards the result of a command to its client once all `writes` have finished. A failed write turns
+    /// success into failure.
     pub(crate) fn reply_when_written(
         &self,
         result: Receiver<Result<Answer, Refusal>>,
@@ -219,6 +234,7 @@ impl Leaves {
         });
     }
 
+    /// Starts the task of a link. See [`Pumps::run`] for `greetings`.
     fn spawn(&self, peer: PeerId, stream: Stream, output: LinkOutput, greetings: Option<[Box<Greeting>; 2]>) {
         self.streams.spawn(self.pumps.clone().run(peer, stream, output, greetings));
     }
@@ -230,14 +246,15 @@ impl Leaves {
             .min()
     }
 
-    /// Does what is due. `is_connected`: whether this node has a connection with a peer.
+    /// Saves pending changes, drives the links, and calls the hub if that is due. Returns `Some` if a call has
+    /// started.
     pub(crate) fn poll(
         &mut self,
         rooms: &mut Rooms,
         is_connected: &dyn Fn(&PeerId) -> bool,
         now: Instant,
     ) -> Option<()> {
-        // A restored node may not know that it has leaves.
+        // Any node with a history on disk accepts calls, since a restored hub may not know that it has leaves.
         self.protocol.offer(self.hub.is_used() || rooms.log().has_disk());
         self.held.poll(&mut self.hub.registry);
         if self.save_due.take_if(|due| *due <= now).is_some() {
@@ -264,12 +281,13 @@ impl Leaves {
         Some(())
     }
 
-    /// Brings the faults of a leaf up to date, and has its hub notified of them.
+    /// If this node is a leaf, updates its faults and schedules a report of them to the hub.
     pub(crate) fn review(&mut self, rooms: &Rooms, now: Instant) {
         self.leaf.review(rooms, &mut self.links, now);
     }
 
-    /// What to do if a history shows that this node was a hub or a leaf, and the file of that role is gone.
+    /// Returns advice for the user if a room's history shows that this node was a hub or a leaf, but the state
+    /// file of that role is gone.
     pub(crate) fn lost_file(&self, rooms: &Rooms) -> Option<&'static str> {
         const LOST_LEAVES: &str = "this hub has lost its file 'leaves', and refuses its leaves; restore a backup, or \
                                    'warren approve' those that you trust";
@@ -286,7 +304,7 @@ impl Leaves {
         })
     }
 
-    /// Waits until both files are written.
+    /// Waits until the files `leaves` and `hub` are written.
     pub(crate) async fn flush(&mut self) {
         self.hub.save().flush().await;
         self.leaf.file().flush().await;

@@ -3,7 +3,7 @@
 use super::wire::FaultReport;
 use crate::base::faults::Kind;
 
-/// A set of kinds, small enough for a hub to keep one for each leaf.
+/// A bit set of fault kinds, small enough for a hub to keep one for each leaf.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct FaultKinds(u32);
 
@@ -28,7 +28,7 @@ impl FaultKinds {
         self.0 == 0
     }
 
-    /// Returns the kinds, the gravest first.
+    /// Returns the kinds, the most severe first.
     pub(super) fn iter(self) -> impl Iterator<Item = Kind> {
         Kind::ALL.into_iter().filter(move |kind| self.0 & bit(*kind) != 0)
     }

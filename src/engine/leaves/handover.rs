@@ -1,30 +1,33 @@
-//! Hands commands to a leaf that has no history on disk.
+//! Paces the commands that a hub sends to a leaf that has no history on disk.
 //!
-//! Such a leaf forgets at each start which commands it has had. If it has not acknowledged one, the hub cannot know whether
-//! the command was carried out, so it reports a gap instead of sending the command again. To keep that rare, the hub sends
-//! no command into a link that may be dead: it probes the leaf first.
+//! A *command* is a message from the hub to a leaf that is not retained. A diskless leaf forgets at each start
+//! which commands it has received. If it has not acknowledged a command, the hub cannot know whether the command
+//! was carried out, so the hub reports a gap instead of sending the command again. To keep that rare, the hub
+//! sends no command into a link that may be dead: it probes the leaf first.
 
 use crate::engine::rooms::BridgedLine;
 
-/// The commands that one answer to a probe releases. A backlog takes one round trip and one commit for so many, and a leaf
-/// that restarts in the middle of a backlog loses about as many.
+/// Maximum number of commands that one answer to a probe releases. Each such batch takes one round trip and one
+/// commit, and a leaf that restarts in the middle of a backlog loses about one batch.
 pub(super) const COMMANDS_PER_PROBE: usize = 64;
 
+/// The state of probing on one link.
 #[derive(Default)]
 pub(super) struct Handover {
-    /// The offset up to which commands may be sent.
+    /// The log offset up to which commands may be sent.
     released: u64,
-    /// A probe is on its way.
+    /// Whether a probe is waiting for its answer.
     is_probing: bool,
 }
 
 impl Handover {
-    /// Returns whether a line has to wait for the answer to a probe. Retained messages and gaps may come twice.
+    /// Returns whether a message has to wait for the answer to a probe. Retained messages and gaps never wait,
+    /// since they may be delivered twice.
     pub(super) fn holds(&self, line: &BridgedLine) -> bool {
         !line.is_retained && line.lost.is_none() && line.end > self.released
     }
 
-    /// Returns whether a probe has to be sent, so that the next line can follow.
+    /// Starts a probe if the message `next` needs one and none is under way. Returns whether to send the probe.
     pub(super) fn begin_probe(&mut self, next: &BridgedLine) -> bool {
         let is_due = !self.is_probing && self.holds(next);
         self.is_probing |= is_due;
@@ -35,7 +38,7 @@ impl Handover {
         self.is_probing
     }
 
-    /// Ends the probe, and lets the commands before an offset pass.
+    /// Completes the probe, and releases the commands before `offset`.
     pub(super) fn release(&mut self, offset: u64) {
         self.released = offset;
         self.is_probing = false;

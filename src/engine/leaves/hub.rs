@@ -1,4 +1,9 @@
-//! This node as a hub: which callers become its leaves, and the operator's commands about them.
+//! The hub's role: decides which calling devices become leaves, and carries out the user's commands to invite,
+//! approve, rename, remove and list them.
+//!
+//! The stored state is in the [`Registry`], which identifies a room by its *fleet*: the room's meeting point.
+//! How far messages have been exchanged with each leaf is recorded in a *crossing*, which is part of the room's
+//! *ledger* and is stored with the history.
 
 use std::time::Instant;
 
@@ -40,9 +45,9 @@ use crate::{
 
 pub(crate) struct Hub {
     pub(super) registry: Registry,
-    /// The seeds of invitations are derived from it.
+    /// This node's key, from which the seeds of invitations are derived.
     key: Keypair,
-    /// The ledgers that have positions for all leaves of their rooms.
+    /// The IDs of the ledgers that already have a crossing for every leaf of their room.
     prepared: Vec<u64>,
     faults: FaultList,
 }
@@ -51,14 +56,14 @@ pub(crate) struct Hub {
 pub(crate) struct Approval {
     pub(crate) room: Room,
     pub(crate) peer: PeerId,
-    /// The leaves that were removed because they had the board's name.
+    /// The leaves that were removed because they had the approved device's name.
     pub(crate) replaced: Vec<PeerId>,
     pub(crate) dropped_commands: DroppedCommands,
 }
 
 /// The result of renaming a leaf.
 pub(crate) struct Renaming {
-    /// The leaf had another name or another group before.
+    /// Whether the leaf's name or group has changed.
     pub(crate) is_changed: bool,
     pub(crate) dropped_commands: DroppedCommands,
 }
@@ -73,15 +78,17 @@ impl Hub {
         !self.registry.invitations.is_empty() || !self.registry.leaves.is_empty()
     }
 
+    /// Whether a peer is an enrolled leaf.
     pub(crate) fn has(&self, peer: &PeerId) -> bool {
         self.registry.present(peer).is_some()
     }
 
-    /// Begins to write the changes so far, and returns their file.
+    /// Starts to write any unsaved changes, and returns the file.
     pub(crate) fn save(&mut self) -> &StateFile {
         self.registry.save()
     }
 
+    /// Loads the file of leaves if it has become readable since it was opened.
     pub(crate) fn take_returned(&mut self) {
         if let Some(bytes) = self.registry.file.take_returned() {
             self.registry.load(bytes);
@@ -89,8 +96,9 @@ impl Hub {
         }
     }
 
-    /// Makes each leaf owed its commands whenever a ledger was loaded. The file of leaves and the history are written
-    /// separately, so a crash can leave the history without a leaf that was just approved, or with its former name.
+    /// Opens a crossing for every leaf whenever a ledger has been loaded, so that commands are queued for the
+    /// leaf. The file of leaves and the history are written separately, so after a crash the history may lack a
+    /// leaf that was just approved, or have its former name.
     pub(super) fn prepare_ledgers(&mut self, rooms: &mut Rooms) {
         let ledgers = rooms.membership().order().iter().filter_map(|room| rooms.log().ledger_id(room));
         if !self.is_used() || !rooms.log().has_disk() || ledgers.clone().eq(self.prepared.iter().copied()) {
@@ -108,7 +116,7 @@ impl Hub {
         }
     }
 
-    /// Reports a fault if a peer that runs at two places is a leaf.
+    /// Reports a fault if `peer`, whose key is in use at two addresses, is a leaf.
     pub(crate) fn on_same_key(&self, peer: &PeerId, [first, second]: &[Multiaddr; 2]) {
         let Some(Enrolment { name, .. }) = self.registry.present(peer) else { return };
         let message = format!(
@@ -118,12 +126,14 @@ impl Hub {
         faults!(self.faults, Kind::Identity).occur(&fault_subject(name.as_str()), message);
     }
 
-    /// Fails while the file of leaves cannot be read. A change would not outlast its return.
+    /// Fails while the file of leaves cannot be read. A change would be lost when the file is readable again.
     pub(crate) fn check_file(&self) -> Result<(), Refusal> {
         self.registry.file.obstacle().map_or(Ok(()), |why| Err(Refusal::Private(why)))
     }
 
-    /// Answers a caller's greeting. `Ok(None)`: there is no answer yet, for example because the enrolment is not on disk.
+    /// Handles a caller's greeting, and returns this hub's greeting and the new link.
+    ///
+    /// Returns `Ok(None)` if there is no answer yet, for example because the enrolment is not on disk.
     pub(crate) fn on_call(
         &mut self,
         peer: PeerId,
@@ -160,7 +170,7 @@ impl Hub {
         }))
     }
 
-    /// Makes an invitation to a private room that this node is in.
+    /// Creates an invitation for leaves to a private room that this node is in.
     pub(crate) fn invite(
         &mut self,
         room: &Room,
@@ -175,7 +185,7 @@ impl Hub {
         self.add_invitation(room, group, seed, Some(terms), rooms)
     }
 
-    /// The seed of an invitation is a random nonce, followed by bytes that only this hub can derive from that nonce.
+    /// Returns the seed of an invitation: the nonce, followed by bytes that only this hub can derive from it.
     fn seed(&self, room: &Room, nonce: &[u8; limits::NONCE_BYTES], rooms: &Rooms) -> Option<Seed> {
         let fleet = rooms.membership().meeting_point(room);
         let derived = self
@@ -195,7 +205,7 @@ impl Hub {
         self.add_invitation(room, leaf::GROUP.parse().ok()?, seed, None, rooms).ok()
     }
 
-    /// Without `terms`, the invitation is closed.
+    /// Registers an invitation and returns its secret. Without `terms`, the invitation is closed.
     fn add_invitation(
         &mut self,
         room: &Room,
@@ -227,7 +237,7 @@ impl Hub {
         Ok(secret)
     }
 
-    /// Closes an invitation, and returns its room. `None`: no such invitation of leaves is open.
+    /// Closes an invitation and returns its room, or `None` if no open invitation for leaves has this ID.
     pub(crate) fn revoke(&mut self, id: InvitationId, rooms: &Rooms) -> Option<Room> {
         let room = room_of(&self.registry.invitations.iter().find(|one| one.id == id)?.fleet, rooms)?;
         self.registry.close_invitations(&|one| one.id == id).pop().map(|_| room)
@@ -239,8 +249,8 @@ impl Hub {
         !self.registry.close_invitations(&|one| one.fleet == fleet).is_empty()
     }
 
-    /// Refuses a name for a member if its person or its device looks like a leaf of the room. A name that the roster has
-    /// already makes no new twin.
+    /// Rejects a member's name if its person or device part looks like the name of a leaf of the room. A part
+    /// that is already in the roster is accepted, since it adds no new look-alike.
     pub(crate) fn check_member_name(
         &self,
         name: &RosterName,
@@ -267,7 +277,8 @@ impl Hub {
         Some(label::device(peer, twin.name.as_str(), ""))
     }
 
-    /// Removes a leaf. Returns its invitation if that was closed now.
+    /// Removes a leaf and, unless `keeps_invitation`, closes its invitation. Returns the invitation's ID if
+    /// this call has closed it.
     pub(crate) fn remove(
         &mut self,
         peer: PeerId,
@@ -284,7 +295,8 @@ impl Hub {
         self.registry.close_invitations(&|one| one.id == invitation && !keeps_invitation).pop()
     }
 
-    /// Returns a leaf that has enrolled in another room of this hub, and drops the commands that wait for it in its former room.
+    /// Returns a leaf that has moved to another room of this hub, and drops the commands that are queued for it
+    /// in its former room.
     pub(crate) fn take_moved(&mut self, rooms: &mut Rooms) -> Option<PeerId> {
         let (peer, fleet) = self.registry.moved.pop()?;
         if let Some(room) = room_of(&fleet, rooms)
@@ -300,7 +312,7 @@ impl Hub {
         let crossing = rooms.log().crossings(room).and_then(|all| all.get(author_of(peer)));
         match crossing.filter(|crossing| crossing.due.is_some()).map(|crossing| crossing.commands) {
             None => DroppedCommands::None,
-            // Only retained messages wait, or commands from a run of version 0.5, which did not count them.
+            // Only retained messages are queued, or commands from version 0.5, which did not count them.
             Some(0) => DroppedCommands::Unknown,
             Some(count) => DroppedCommands::Counted(count),
         }
@@ -346,7 +358,7 @@ impl Hub {
         Ok(Renaming { is_changed, dropped_commands })
     }
 
-    /// Refuses a new name for a leaf if another device has it, or if the leaf could overwrite the subjects of members.
+    /// Rejects a leaf's new name if another device has it, or if the leaf could overwrite the subjects of members.
     fn check_free(&self, name: &Nick, fleet: &Room, room: &Room, rooms: &mut Rooms) -> Result<(), Refusal> {
         let obstacle = match self.look_alike(name.as_str(), fleet) {
             Some(twin) => format!("looks like the leaf {twin}"),
@@ -367,7 +379,8 @@ impl Hub {
         Err(Refusal::Private(format!("'{name}' {obstacle}; choose another name")))
     }
 
-    /// Enrols a board that waits. It replaces a leaf that is online only if `is_forced`.
+    /// Enrols a device that waits for approval, and removes the leaf that has its name. If that leaf is online,
+    /// the approval fails unless `is_forced`.
     pub(crate) fn approve(
         &mut self,
         name: &PeerName,
@@ -408,7 +421,7 @@ impl Hub {
         let dropped_commands =
             replaced.first().map(|old| Self::waiting_commands(old, &room, rooms)).unwrap_or_default();
         self.registry.enrol(peer, new).map_err(Refusal::Private)?;
-        // The approval counts as a contact. Otherwise the leaf would be overdue until its next call.
+        // Count the approval as a contact. Otherwise the leaf would be overdue until its next call.
         let now = seconds(rooms);
         if let Some(mut bridge) = rooms.bridge()
             && let Some(crossing) = bridge.open_in_advance(&far)
@@ -421,8 +434,8 @@ impl Hub {
         Ok(Approval { room, peer, replaced, dropped_commands })
     }
 
-    /// The leaves and their open invitations. With a `subject`, tells for the leaves that it is meant for whether they have
-    /// its retained value.
+    /// Lists a room's leaves and the open invitations for leaves. With a `subject`, the entry of each leaf that
+    /// receives the subject also says whether the leaf has its retained message.
     pub(crate) fn fleet(
         &self,
         room: &Room,
@@ -493,6 +506,7 @@ fn faults_of(peer: &PeerId, name: &Nick, own: &[StandingFault], links: &Links) -
     all.map(|(kind, text)| DeviceFault { kind: kind.word().into(), text: text.into() }).collect()
 }
 
+/// Looks up whether the members of a room use a name, either for themselves or as a subject prefix.
 fn name_use(name: &str, room: &Room, rooms: &mut Rooms) -> NameUse {
     if rooms.roster(room).is_ok_and(|roster| roster.has_name(name)) {
         return NameUse::Member;
@@ -504,6 +518,7 @@ fn name_use(name: &str, room: &Room, rooms: &mut Rooms) -> NameUse {
     }
 }
 
+/// Returns the joined private room whose meeting point is `fleet`.
 fn room_of(fleet: &Room, rooms: &Rooms) -> Option<Room> {
     let membership = rooms.membership();
     membership
@@ -513,6 +528,7 @@ fn room_of(fleet: &Room, rooms: &Rooms) -> Option<Room> {
         .cloned()
 }
 
+/// Returns the time in seconds since 1970.
 fn seconds(rooms: &Rooms) -> u32 {
     (rooms.clocks().time().ms() / 1000) as u32
 }

@@ -1,4 +1,8 @@
-//! This node as a leaf: when it calls its hub, and the clients that wait for the hub's acknowledgement.
+//! The leaf's role: decides when to call the hub, handles the hub's answer, and keeps the clients that wait for
+//! the hub to acknowledge their messages.
+//!
+//! A *call* is an attempt to open the link by exchanging greetings. The stored state is in [`Uplink`], and the
+//! open link is in [`Links`].
 
 use std::time::{Duration, Instant};
 
@@ -29,21 +33,21 @@ use crate::{
 
 pub(crate) struct Leaf {
     uplink: Uplink,
-    /// The hub as the bridge knows it, while this node is in the room.
+    /// The hub as the rooms' bridge identifies it, while this node is in the room.
     far: Option<FarEnd>,
     /// The earliest time for the next call, and the pause before it. No time: a call is under way.
     call: (Option<Instant>, Duration),
     confirmations: Vec<Confirmation>,
-    /// Why a connection with the hub brings no link.
+    /// Why there is no link although the hub is connected.
     obstacle: Option<String>,
-    /// The name that the hub has just given to this leaf, and that its nickname has to follow.
+    /// The name that the hub has just given to this leaf, and that the node should adopt as its nickname.
     new_name: Option<Nick>,
     /// The enrolled name and the nickname, while a fault reports that they differ.
     mismatch: Option<[Nick; 2]>,
     faults: FaultList,
 }
 
-/// A client that waits until the hub has the lines before an offset.
+/// A client that waits until the hub has acknowledged the messages before the log offset `end`.
 struct Confirmation {
     end: u64,
     /// How far the hub had acknowledged at the latest look, and when to give up if it stays there.
@@ -65,11 +69,12 @@ impl Leaf {
         }
     }
 
-    /// The hub with its invitation, if this node is a leaf.
+    /// Returns the hub and its invitation, if this node is a leaf.
     pub(crate) fn hub(&self) -> Option<&(PeerId, Invitation)> {
         self.uplink.hub.as_ref()
     }
 
+    /// Whether this node is a leaf in `room`.
     pub(crate) fn is_in(&self, room: &Room) -> bool {
         self.hub().is_some_and(|(_, invitation)| invitation.room == *room)
     }
@@ -86,12 +91,12 @@ impl Leaf {
         }
     }
 
-    /// Returns the nickname that this node should take, once after its hub has renamed it.
+    /// Returns the nickname that this node should adopt, once after its hub has renamed it.
     pub(crate) fn take_new_name(&mut self) -> Option<Nick> {
         self.new_name.take()
     }
 
-    /// Refuses a nickname other than the name under which this node is enrolled.
+    /// Rejects a nickname other than the name under which this node is enrolled.
     pub(crate) fn check_nick(&self, nick: &Nick, rooms: &Rooms) -> Result<(), Refusal> {
         match self.enrolment(rooms) {
             Some((room, name)) if name != nick => Err(Refusal::Contact(format!(
@@ -102,7 +107,8 @@ impl Leaf {
         }
     }
 
-    /// Reports a fault while the nickname is not the name under which this node is enrolled, and tells the hub of all faults.
+    /// Reports a fault while the nickname differs from the enrolled name, and schedules a report of all faults
+    /// to the hub.
     pub(super) fn review(&mut self, rooms: &Rooms, links: &mut Links, now: Instant) {
         let Some(&(hub, _)) = self.hub() else { return };
         let nick = rooms.membership().nick();
@@ -136,10 +142,12 @@ impl Leaf {
         &self.uplink.file
     }
 
+    /// Whether this leaf has replaced `invitation` by another one.
     pub(crate) fn has_moved_from(&self, invitation: &Invitation) -> bool {
         self.uplink.has_moved_from(invitation)
     }
 
+    /// Loads the file `hub` if it has become readable since it was opened.
     pub(crate) fn take_returned(&mut self, links: &mut Links) {
         if let Some(bytes) = self.uplink.file.take_returned() {
             self.hub().into_iter().for_each(|(hub, _)| links.close(hub));
@@ -148,7 +156,7 @@ impl Leaf {
         }
     }
 
-    /// Makes this node a leaf, or moves it. The node has founded the room.
+    /// Makes this node a leaf, or moves it to another hub or invitation. The node must have founded the room.
     pub(crate) fn set_hub(&mut self, hub: PeerId, invitation: Invitation, links: &mut Links, now: Instant) {
         if self.hub().is_none_or(|(_, known)| *known != invitation) {
             self.hub().into_iter().for_each(|(hub, _)| links.close(hub));
@@ -159,14 +167,15 @@ impl Leaf {
         self.report(None);
     }
 
-    /// The user has left the room, and its history with it.
+    /// Notes that the user has left the room, which also discards its history.
     pub(crate) fn on_left(&mut self) {
         self.uplink.has_history = false;
         self.uplink.save();
         self.report(None);
     }
 
-    /// Tells the rooms what this node is, and answers the clients that wait.
+    /// Passes this leaf's room, name and link state to the rooms, and answers the clients whose messages are
+    /// acknowledged or overdue.
     pub(crate) fn poll(&mut self, rooms: &mut Rooms, links: &Links, now: Instant) -> Option<()> {
         let (hub, Invitation { room, .. }) = self.uplink.hub.as_ref()?;
         let name = self.uplink.name.as_ref().unwrap_or(rooms.membership().nick()).clone();
@@ -193,7 +202,7 @@ impl Leaf {
         Some(())
     }
 
-    /// When to poll again. `may_call`: the hub is connected, and has no link.
+    /// Returns when to poll again. `may_call` is whether the hub is connected but has no link.
     pub(crate) fn next_timeout(&self, may_call: bool) -> Option<Instant> {
         self.confirmations
             .iter()
@@ -202,7 +211,7 @@ impl Leaf {
             .min()
     }
 
-    /// Answers a client when the hub has all lines so far.
+    /// Registers a client that is answered once the hub has acknowledged all messages published so far.
     pub(crate) fn confirm(
         &mut self,
         answer: Sender<Result<Answer, Refusal>>,
@@ -217,7 +226,8 @@ impl Leaf {
         Some(())
     }
 
-    /// The greeting for a connected hub without a link, if a call is due. [`Self::on_answer`] has to follow.
+    /// Starts a call if one is due, and returns the greeting to send. The hub must be connected and have no
+    /// link. The result of the call must be passed to [`Self::on_answer`].
     pub(crate) fn call(&mut self, rooms: &mut Rooms, links: &mut Links, now: Instant) -> Option<Greeting> {
         self.call.0.take_if(|due| *due <= now)?;
         let greeting = self.greeting(rooms, links);
@@ -246,7 +256,8 @@ impl Leaf {
         Some(Greeting { seed, version, is_diskless: !has_disk, ..links.greeting(hub, far, bridge)? })
     }
 
-    /// A call has ended, with the greeting of the called peer or without.
+    /// Handles the result of a call: the greeting of the called peer, or `None` if the call has failed. Returns
+    /// the new link if the hub has accepted this leaf.
     pub(crate) fn on_answer(
         &mut self,
         peer: PeerId,
@@ -286,17 +297,20 @@ impl Leaf {
         self.call = (Some(now + pause), pause);
     }
 
+    /// Returns why there is no link although the hub is connected.
     pub(crate) fn obstacle(&self) -> Option<String> {
         self.obstacle.clone()
     }
 
+    /// Sets or clears the reason why there is no link, and the fault that reports it.
     fn report(&mut self, why: Option<String>) {
         self.obstacle.clone_from(&why);
         faults!(self.faults, Kind::Unavailable).set(&leaf::HUB, why);
     }
 }
 
-/// Returns the command with which a hub renames a leaf. Nicknames can have any characters, so odd ones are not spelled out.
+/// Returns the command with which a hub renames a leaf. A nickname can have any characters, so one that is hard
+/// to type is replaced by a placeholder.
 fn rename_command(from: &Nick, to: &Nick) -> String {
     let [from, to] = [(from, "NAME"), (to, "NEW-NAME")]
         .map(|(name, stand_in)| if leaf::is_easy_to_type(name.as_str()) { name.as_str() } else { stand_in });

@@ -1,4 +1,10 @@
-//! One end of the link between a hub and a leaf, for as long as their stream lasts. Both ends work alike.
+//! One end of the link between a hub and a leaf, for as long as their stream lasts. Both ends use this type.
+//!
+//! A link reads messages (*lines* in the code) from the room's log, and sends them in frames as far as its window
+//! allows. It buffers received messages until `Links` stores them in a *round*, and then acknowledges them. The
+//! state that outlasts a stream is the *crossing*, which the rooms' [`Bridge`] stores with the history. It includes
+//! the *mark*: the position in the far end's log up to which this node has stored the messages. A *gap* is a
+//! placeholder for lost messages.
 
 use std::{collections::VecDeque, mem, ops::Range, time::Instant};
 
@@ -28,65 +34,70 @@ use crate::{
 
 pub(super) struct Link {
     pub(super) far: FarEnd,
-    /// Tells this link's frames from those of an earlier stream.
+    /// Distinguishes this link's frames from those of an earlier stream with the same peer.
     pub(super) number: u32,
     output: Sender<Box<Frame>>,
     sent: Sent,
     received: Received,
 }
 
+/// The state of the sending direction.
 #[derive(Default)]
 struct Sent {
-    /// The offset at which to read on.
+    /// The log offset at which to continue reading.
     offset: u64,
-    /// Lines that are read, and wait for the window.
+    /// Messages that have been read from the log, and wait for room in the window.
     unsent: VecDeque<BridgedLine>,
-    /// When the `unsent` lines were read. Their ages are those of that time.
+    /// When the `unsent` messages were read. Their `age_ms` refers to that time.
     read_at: Steady,
-    /// When a hub has last sent its clock.
+    /// At a hub: when it last sent its clock.
     clock_at: Steady,
-    /// The lines that are not acknowledged.
+    /// Messages that are sent but not acknowledged.
     in_flight: VecDeque<InFlight>,
-    /// A client waits until the lines before this offset are acknowledged.
+    /// The offset up to which an immediate acknowledgement is wanted, for example by a waiting client.
     awaited: Option<u64>,
-    /// No line may be sent before a commit has recorded this link. Otherwise a crash and many more starts could make this node
-    /// forget the start that the far end's mark names.
+    /// Whether the link waits for a commit that records it, before which no message may be sent. Otherwise a crash
+    /// and many restarts could make this node forget the start that the far end's mark refers to.
     is_unrecorded: bool,
-    /// For a leaf without a disk.
+    /// The state of probing, if the far end is a leaf without a disk.
     handover: Option<Handover>,
-    /// For a renamed leaf: the offsets that are still to be searched for the retained values under its new name.
+    /// For a renamed leaf: the offsets that are still to be searched for retained messages under its new name.
     renamed: Option<Range<u64>>,
     /// At a leaf: the faults that the hub knows of.
     faults: FaultKinds,
 }
 
+/// A sent message that is not acknowledged yet. See [`BridgedLine`] for the fields.
 struct InFlight {
     end: u64,
     cost: u32,
     is_queued_command: bool,
 }
 
+/// The state of the receiving direction.
 #[derive(Default)]
 struct Received {
     /// The ID of the far end's log.
     log: u64,
-    /// Lines that wait for a round, and what they cost.
+    /// Messages that wait for a round.
     lines: Vec<Waiting>,
+    /// The total cost of `lines` in bytes.
     cost: usize,
-    /// At a leaf whose hub sends its clock: the measure for the delays of frames.
+    /// At a leaf whose hub sends its clock: measures how long frames were delayed.
     transit: Option<Transit>,
-    /// A frame has seemed so late that its commands were stale.
+    /// Whether a frame has seemed so late that its commands with QoS 0 were stale.
     has_late_frame: bool,
-    /// The bodies of large values, which the node must not drop before it has their lines.
+    /// The bodies of large payloads, which the node must not drop before it has stored their messages.
     bodies: Vec<Body>,
-    /// Lines in the round that is under way, and stored ones that are not acknowledged yet.
+    /// The number of messages in the round that is under way.
     staged: u32,
+    /// The number of messages that are stored but not acknowledged yet.
     stored: u32,
-    /// When to acknowledge those.
+    /// When to acknowledge the stored messages.
     due: Option<Instant>,
-    /// The far end waits for the acknowledgement of all its lines.
+    /// Whether the far end waits for the acknowledgement of all its messages.
     is_urgent: bool,
-    /// The hub waits for the answer to a probe.
+    /// Whether the hub waits for the answer to a probe.
     is_probed: bool,
     /// See [`Progress::missed`].
     missed: Vec<u64>,
@@ -94,15 +105,15 @@ struct Received {
     gaps: u32,
 }
 
-/// A received line that waits for a round.
+/// A received message that waits for a round.
 struct Waiting {
     arrival: Arrival,
-    /// The time of this node's steady clock for which the line's `age_ms` holds.
+    /// The time on this node's steady clock to which the message's `age_ms` refers.
     dated: Steady,
 }
 
 impl Sent {
-    /// Takes the next line, unless it has to wait for a commit or a probe.
+    /// Removes and returns the next message, unless it has to wait for a commit or a probe.
     fn next_line(&mut self) -> Option<BridgedLine> {
         let next = self.unsent.front()?;
         if self.is_unrecorded || self.handover.as_ref().is_some_and(|handover| handover.holds(next)) {
@@ -111,7 +122,8 @@ impl Sent {
         self.unsent.pop_front()
     }
 
-    /// Returns whether to send a probe now. That waits for a commit which is under way, since the answer needs its own.
+    /// Returns whether to send a probe now. A probe waits for a pending commit, since its answer needs a commit
+    /// of its own.
     fn begin_probe(&mut self) -> bool {
         match (&mut self.handover, self.unsent.front()) {
             (Some(handover), Some(next)) => !self.is_unrecorded && handover.begin_probe(next),
@@ -121,7 +133,7 @@ impl Sent {
 }
 
 impl Link {
-    /// `log`: the ID of the far end's log. `offset`: where to begin in this node's log.
+    /// Creates a link that sends this node's log from `offset` on. `log` is the ID of the far end's log.
     pub(super) fn new(far: FarEnd, number: u32, output: Sender<Box<Frame>>, log: u64, offset: u64) -> Self {
         Link {
             far,
@@ -141,29 +153,30 @@ impl Link {
         }
     }
 
-    /// Whether the link should make way for a new one, whose greetings compare the clocks again. A frame also seems late if
-    /// the hub's clock has stood still, and then all further frames would seem late, too.
+    /// Whether the link should be replaced by a new one, whose greetings compare the clocks again. A frame also
+    /// seems late if the hub's clock has stood still, and then all further frames would seem late, too.
     pub(super) fn needs_new_greeting(&self) -> bool {
         self.received.has_late_frame && self.received.lines.is_empty() && self.received.staged == 0
     }
 
-    /// Sets the number of gaps that earlier links have brought.
+    /// Sets the number of gaps that were received and stored on earlier links.
     pub(super) fn set_stored_gaps(&mut self, count: u32) {
         self.received.gaps = count;
     }
 
-    /// Begins with a gap of unknown size.
+    /// Queues a gap of unknown size as the link's first message.
     pub(super) fn begin_with_gap(&mut self) {
         self.sent.unsent.push_back(BridgedLine::gap(0, self.sent.offset));
         self.sent.awaited = Some(self.sent.offset);
     }
 
-    /// Begins with the retained values that a renamed leaf has passed while they were for another name.
+    /// Makes the link start with the retained messages for a renamed leaf's new name, which were skipped while
+    /// the leaf had another name.
     pub(super) fn begin_with_new_name(&mut self) {
         self.sent.renamed = Some(0..self.sent.offset);
     }
 
-    /// Probes the leaf before each batch of commands.
+    /// Makes the link probe the leaf before each batch of commands.
     pub(super) fn set_diskless(&mut self) {
         self.sent.handover = Some(Handover::default());
     }
@@ -173,12 +186,12 @@ impl Link {
         self.sent.is_unrecorded = !is_recorded;
     }
 
-    /// Returns whether lines wait for the commit that records this link.
+    /// Returns whether messages wait for the commit that records this link.
     pub(super) fn needs_commit(&self) -> bool {
         self.sent.is_unrecorded && !self.sent.unsent.is_empty()
     }
 
-    /// Begins with the large values that the leaf lacks. A hub sends the `values` again.
+    /// Notes the large payloads that the leaf has `missed`, and queues `values`, those that a hub can send again.
     pub(super) fn begin_with_missed(&mut self, missed: Vec<u64>, values: Vec<BridgedLine>) {
         self.received.missed = missed;
         for line in values.into_iter().filter(|line| line.end <= self.sent.offset) {
@@ -190,15 +203,17 @@ impl Link {
         }
     }
 
+    /// Returns the log offset at which the link continues reading.
     pub(super) fn offset(&self) -> u64 {
         self.sent.offset
     }
 
-    /// What the lines cost that wait for a round.
+    /// Returns the cost in bytes of the received messages that wait for a round.
     pub(super) fn waiting_cost(&self) -> usize {
         self.received.cost
     }
 
+    /// Whether the far end waits for the acknowledgement of all its messages.
     pub(super) fn is_urgent(&self) -> bool {
         self.received.is_urgent
     }
@@ -207,12 +222,12 @@ impl Link {
         self.received.due.is_some()
     }
 
-    /// Has the far end acknowledge the lines before an offset at once.
+    /// Asks the far end to acknowledge the messages before `offset` without delay.
     pub(super) fn await_offset(&mut self, offset: u64) {
         self.sent.awaited = Some(offset);
     }
 
-    /// Takes a frame. `None`: the far end has broken the protocol.
+    /// Handles a received frame. Returns `None` if the far end has violated the protocol.
     pub(super) fn on_frame(
         &mut self,
         frame: Frame,
@@ -267,13 +282,15 @@ impl Link {
             handover.release(end);
             let crossing = bridge.crossing(&self.far)?;
             crossing.handed = crossing.handed.max(end);
-            // The hub has to know of these commands after a crash, too.
+            // The hub must still know after a crash that it has released these commands.
             self.sent.is_unrecorded = true;
         }
         Some(())
     }
 
-    /// A received line as the room gets it. One that the room cannot take becomes a gap, since it would come again for ever.
+    /// Converts a received message to the form in which it is published in the room. A message that the room
+    /// cannot accept becomes a gap, since it would otherwise be resent for ever. Returns `None` if the far end may
+    /// not use the subject.
     pub(super) fn for_room(&mut self, mut line: BridgedLine) -> Option<BridgedLine> {
         if !line.large.is_empty() && self.far.is_hub() {
             let missed = &mut self.received.missed;
@@ -300,7 +317,8 @@ impl Link {
         })
     }
 
-    /// The lines for a round, and the mark behind them. A leaf leaves out stale commands, and only acknowledges them.
+    /// Removes the buffered messages for a round, and returns them with the mark that follows them. A leaf omits
+    /// stale commands, and only acknowledges them.
     pub(super) fn take_lines(&mut self, now: Steady) -> Option<(Vec<Arrival>, Progress)> {
         let received = &mut self.received;
         let mark = Mark { log: received.log, offset: received.lines.last()?.arrival.0.end };
@@ -322,7 +340,7 @@ impl Link {
         ))
     }
 
-    /// The lines of the round are stored.
+    /// Notes that the messages of the round are stored, and schedules their acknowledgement.
     pub(super) fn on_stored(&mut self, now: Instant) {
         let received = &mut self.received;
         received.stored += mem::take(&mut received.staged);
@@ -332,8 +350,9 @@ impl Link {
         }
     }
 
-    /// Sends what the window allows, and the acknowledgement if that is due. Returns how the reading has ended.
-    /// `faults`: those of this node, which a leaf reports to its hub.
+    /// Sends what the window allows, and the acknowledgement if it is due. Returns why reading the log stopped.
+    ///
+    /// `faults` are this node's active faults, which a leaf reports to its hub.
     pub(super) fn poll(&mut self, bridge: &mut Bridge<'_>, faults: FaultKinds, now: Instant) -> Read {
         let mut frame = Frame::default();
         let read = self.fill(&mut frame, bridge);
@@ -381,11 +400,13 @@ impl Link {
         read
     }
 
+    /// Records the present time as the latest contact with the far end.
     pub(super) fn note_contact(&self, bridge: &mut Bridge<'_>) {
         let seconds = (bridge.time_ms() / 1000) as u32;
         bridge.crossing(&self.far).into_iter().for_each(|crossing| crossing.seen = seconds);
     }
 
+    /// Adds messages from the log to `frame` as far as the window allows. Returns why reading stopped.
     fn fill(&mut self, frame: &mut Frame, bridge: &mut Bridge<'_>) -> Read {
         let Link { far, sent, .. } = self;
         let mut cost: usize = sent.in_flight.iter().map(|line| line.cost as usize).sum();
@@ -416,7 +437,7 @@ impl Link {
             if let Some(offsets) = sent.renamed.as_mut().filter(|offsets| !offsets.is_empty()) {
                 let next = bridge.read_own_values(far, offsets.clone(), &mut sent.unsent);
                 offsets.start = next.unwrap_or(offsets.end);
-                // The leaf's mark must not go back, or it would get the values for all leaves again.
+                // The leaf's mark must not move back, or it would get the retained messages under `all/` again.
                 for line in &mut sent.unsent {
                     line.first_end = Some(mem::replace(&mut line.end, sent.offset));
                 }

@@ -1,4 +1,9 @@
-//! All links of a node. Their received lines are stored in *rounds*, one commit for each, and they take turns at the disk.
+//! Schedules all links of a node: one for each leaf at a hub, or the one to the hub at a leaf.
+//!
+//! Received messages (*lines* in the code) are stored in *rounds*. A round is one commit to the history, with the
+//! messages of several links and their *marks*, the positions up to which each far end's log is stored. For
+//! sending, the links take turns at reading *pages* of the room's log from disk. All access to the rooms goes
+//! through a [`Bridge`].
 
 use std::{collections::VecDeque, time::Instant};
 
@@ -30,28 +35,31 @@ use crate::{
 
 pub(crate) struct Links {
     links: FlatMap<PeerId, Box<Link>>,
-    /// The number of the latest link. Wraps.
+    /// The number of the latest link. It wraps around.
     number: u32,
     /// For each room that has had a link: whether this node is the leaf, and how far the log could be sent at the latest sweep.
     ends: FlatMap<Room, (bool, u64)>,
     /// The links that have something to do now.
     ready: FlatSet<PeerId>,
-    /// The links that wait for a page, and those whose lines wait for a round, in the order of their turns.
+    /// The links that wait for a page of the log, in the order of their turns.
     readers: VecDeque<PeerId>,
+    /// The links whose received messages wait for a round, in the order of their turns.
     senders: VecDeque<PeerId>,
-    /// The links whose lines wait for a commit that records the link, and the commit that is under way.
+    /// The links that may not send before a commit has recorded them.
     unrecorded: FlatSet<PeerId>,
+    /// The commit under way that records links.
     recording: Option<Recording>,
     /// The senders of the round that is under way.
     round: Vec<PeerId>,
     round_ended: Instant,
     round_due: Option<Instant>,
+    /// When to poll all links, because some owe an acknowledgement or have unsent messages.
     sweep_due: Option<Instant>,
-    /// When a hub looks for links that are owed its clock.
+    /// At a hub: when to look for links on which to send the clock.
     clock_due: Option<Instant>,
     /// When to poll again, unless the rooms wake the node.
     due: Option<Instant>,
-    /// For [`limits::RATE`]. A bucket outlasts its link.
+    /// The token buckets for [`limits::RATE`]. A bucket outlasts its link.
     rates: FlatMap<PeerId, Bucket>,
     faults: FaultList,
     /// At a leaf: its active faults.
@@ -67,11 +75,11 @@ struct Recording {
     began: Instant,
 }
 
-/// The stream's side of a link.
+/// The part of a link that the task of its stream needs.
 pub(crate) struct LinkOutput {
     pub(crate) number: u32,
     pub(crate) room: Room,
-    /// It is closed when the link ends.
+    /// The frames to send. The channel is closed when the link closes.
     pub(crate) frames: Receiver<Box<Frame>>,
 }
 
@@ -112,7 +120,7 @@ impl Links {
         self.leaf_faults.get(leaf).copied().unwrap_or_default()
     }
 
-    /// Has the hub of this leaf notified if the kinds of the active faults have changed.
+    /// Schedules a report to this leaf's hub if the kinds of the active faults have changed.
     pub(super) fn report_faults(&mut self, hub: PeerId, now: Instant) {
         let active = self.faults.kinds();
         let faults = FaultKinds::select(|kind| active.contains(&kind));
@@ -123,7 +131,8 @@ impl Links {
         }
     }
 
-    /// Ends a peer's link, and returns this node's greeting for the next. `None`: the mark is in doubt until a round has ended.
+    /// Closes a peer's link, and returns this node's greeting for the next link. Returns `None` while the peer's
+    /// messages are in a round, since the mark is uncertain until that round has finished.
     pub(super) fn greeting(
         &mut self,
         peer: &PeerId,
@@ -146,7 +155,7 @@ impl Links {
         (!self.round.contains(peer)).then_some(greeting)
     }
 
-    /// Begins a link with the far end's greeting.
+    /// Opens a link, and resumes sending at the position in the far end's greeting.
     pub(super) fn open(
         &mut self,
         peer: PeerId,
@@ -174,7 +183,7 @@ impl Links {
         let ((output, frames), mut offset, room) =
             (async_channel::unbounded(), bridge.resume(&far, greeting.stored())?, far.room.clone());
         bridge.pass(&far, offset);
-        // The leaf may have later retained values than the hub now, so it gets them all again.
+        // The leaf may have newer retained messages than the hub, so it gets all of the hub's again.
         if gap.is_some() && !far.is_hub() {
             offset = 0;
             bridge.pass(&far, offset);
@@ -183,7 +192,7 @@ impl Links {
         self.ends.get_or_insert(room.clone(), (false, 0)).0 = far.is_hub();
         let mut link = Box::new(Link::new(far, self.number, output, greeting.log, offset));
         link.set_clocks(bridge.steady(), greeting.clock_ms);
-        // A far end that has lines of this start has had a link that was recorded.
+        // If the far end has messages of this node's present start, an earlier link was already recorded.
         link.set_recorded(greeting.stored_log == log && greeting.stored_offset > 0);
         link.set_stored_gaps(stored_gaps);
         if begins_with_gap {
@@ -206,13 +215,13 @@ impl Links {
         self.links.remove(peer);
     }
 
-    /// Ends the link of a removed leaf, and forgets its faults.
+    /// Closes the link of a removed leaf, and forgets its faults.
     pub(super) fn forget(&mut self, leaf: &PeerId) {
         self.close(leaf);
         self.leaf_faults.remove(leaf);
     }
 
-    /// Takes a frame of a link's stream. Without one, the stream has ended.
+    /// Handles a frame from a link's stream, or the end of that stream if `frame` is `None`.
     pub(crate) fn on_frame(
         &mut self,
         peer: PeerId,
@@ -254,6 +263,7 @@ impl Links {
         }
     }
 
+    /// Finishes and starts commits, lets the links send, and closes the links of rooms that cannot be written.
     pub(crate) fn poll(&mut self, bridge: &mut Bridge<'_>, now: Instant) {
         if let Some(outcome) = bridge.take_outcome() {
             self.end_round(outcome, now);
@@ -273,7 +283,7 @@ impl Links {
         if bridge.can_stage() && self.round_due.take_if(|due| *due <= now).is_some() {
             self.begin_round(bridge, now);
         }
-        // A round can end at once, if its lines cannot be sealed.
+        // A round can finish at once, if its messages cannot be sealed.
         let has_ended = !self.round.is_empty() && bridge.can_stage();
         let has_work =
             has_ended || !self.ready.is_empty() || !self.readers.is_empty() && !bridge.awaits_page();
@@ -282,7 +292,7 @@ impl Links {
             [has_work.then_some(now), round, self.sweep_due, self.clock_due].into_iter().flatten().min();
     }
 
-    /// Begins one commit for all links of a room that wait for one.
+    /// Starts one commit for all links of one room that wait to be recorded.
     fn begin_recording(&mut self, bridge: &mut Bridge<'_>, now: Instant) {
         if self.recording.is_some() {
             return;
@@ -300,8 +310,8 @@ impl Links {
         self.recording = room.map(|room| Recording { result: bridge.store(room), links, began: now });
     }
 
-    /// Lets the links of a commit send when it has ended. They also do after a failure, so that a leaf with a broken disk can
-    /// deliver the lines in its memory.
+    /// Allows the links of a commit to send once it has finished. They may also send if it has failed, so that a
+    /// leaf with a broken disk can deliver the messages in its memory.
     fn end_recording(&mut self) {
         let Some(recording) = self.recording.take_if(|recording| recording.has_ended()) else { return };
         for (peer, number) in recording.links {
@@ -313,7 +323,8 @@ impl Links {
         }
     }
 
-    /// All readers try the present page before the first of them asks for another.
+    /// Polls the links that are ready or wait for a page. All waiting links try the present page before the first
+    /// of them asks for another.
     fn poll_links(&mut self, bridge: &mut Bridge<'_>, now: Instant) {
         let readers = if bridge.awaits_page() { VecDeque::new() } else { std::mem::take(&mut self.readers) };
         for peer in readers.iter().chain(std::mem::take(&mut self.ready).iter()) {
@@ -344,7 +355,7 @@ impl Links {
         }
     }
 
-    /// Stages the lines of the first senders of one room.
+    /// Starts a round with the messages of the first senders in the queue that are in the same room.
     fn begin_round(&mut self, bridge: &mut Bridge<'_>, now: Instant) {
         let mut room = None;
         let mut lines = Vec::new();
@@ -365,7 +376,7 @@ impl Links {
             }
             cost += link.waiting_cost();
             let Some((mut own, mark)) = link.take_lines(bridge.steady()) else { continue };
-            // All were stale. If a later link brings them again, they are dropped again.
+            // All messages were stale. If a later link delivers them again, they are dropped again.
             if own.is_empty() {
                 link.on_stored(now);
                 self.ready.insert(peer);
@@ -391,7 +402,7 @@ impl Links {
         for peer in std::mem::take(&mut self.round) {
             match (outcome, self.links.get_mut(&peer)) {
                 (Outcome::Published, Some(link)) => link.on_stored(now),
-                // The next link begins at the stored mark.
+                // The next link resumes at the stored mark.
                 _ => self.close(&peer),
             }
             self.ready.insert(peer);
@@ -410,7 +421,7 @@ pub(super) fn fault_subject(name: &str) -> String {
     format!("leaf {name}")
 }
 
-/// Makes ordinary lines of the retained values that exceed a leaf's share.
+/// Clears the retain flag of the messages that would exceed a leaf's quota, and reports a fault for them.
 fn limit_retained(lines: &mut [Arrival], far: &FarEnd, bridge: &mut Bridge<'_>, faults: &FaultList) {
     let ([most, least], mut values) = (limits::RETAINED_BYTES, None);
     for (line, _) in lines.iter_mut().filter(|(line, _)| line.is_retained) {

@@ -1,4 +1,6 @@
-//! Lists a hub's leaves for the directory, which resolves their names, and the states of links for the MQTT server.
+//! Read-only views of the leaves for other subsystems.
+//!
+//! The directory gets a hub's leaves, to resolve their names. The MQTT server gets the states of the links.
 
 use libp2p::PeerId;
 
@@ -18,7 +20,8 @@ use crate::{
 };
 
 impl Leaves {
-    /// Returns the state of the link to the hub if this node is a leaf in a room, and otherwise that of each leaf there.
+    /// Returns the state of the link to the hub if this node is a leaf in `room`, and otherwise the state of the
+    /// link to each leaf of that room.
     pub(crate) fn link_states(&self, room: &Room, rooms: &Rooms) -> Vec<LinkState> {
         if self.leaf.is_in(room) {
             let is_up = self.leaf.hub().is_some_and(|(peer, _)| self.links.has(peer));
@@ -39,7 +42,7 @@ impl Leaves {
 }
 
 impl Registry {
-    /// Lists the devices of one fleet, which is in `room`.
+    /// Lists the devices of `room`, whose meeting point is `fleet`.
     pub(super) fn entries<'a>(&'a self, fleet: &Room, room: &'a Room) -> Vec<LeafEntry<'a>> {
         let mut entries = Vec::new();
         for (peer, one, state) in self.devices().filter(|(_, one, _)| one.fleet == *fleet) {

@@ -1,4 +1,7 @@
-//! The task of a link: moves frames between its stream and the node's loop, and large values from the hub's bodies to the leaf's.
+//! The task of a link, which moves frames between the link's stream and the node's loop.
+//!
+//! It also transfers large payloads, which only a hub sends. A frame has just a reference to such a payload, and
+//! the payload's *body* follows the frame in pieces.
 
 use std::{io, sync::Arc};
 
@@ -30,20 +33,22 @@ use crate::{
     net::protocols::frame,
 };
 
-/// What all these tasks share.
+/// State shared by the tasks of all links.
 pub(super) struct Pumps {
     node: Handle,
     inputs: Sender<Box<Input>>,
-    /// For [`limits::BODIES`].
+    /// Enforces [`limits::BODIES`].
     bodies: Semaphore,
     /// The hash of the large value that a leaf is receiving, and its bytes so far. They outlast a stream.
     partial: Mutex<([u8; 32], Vec<u8>)>,
 }
 
-/// A frame with the bodies of its large values, or the end of a stream.
+/// What a link's task passes to the node's loop.
 pub(crate) struct Input {
     pub(super) peer: PeerId,
+    /// The number of the link.
     pub(super) number: u32,
+    /// A frame with the bodies of its large payloads, or `None` if the stream has closed.
     pub(super) frame: Option<(Frame, Vec<Body>)>,
 }
 
@@ -52,7 +57,7 @@ impl Pumps {
         Arc::new(Pumps { node, inputs, bodies: Semaphore::new(limits::BODIES), partial: Mutex::default() })
     }
 
-    /// Adds to a leaf's greeting what the hub has to know about large values.
+    /// Adds the size limit for large payloads and the state of an interrupted download to a leaf's greeting.
     pub(super) fn complete(&self, greeting: Greeting) -> Greeting {
         let (hash, bytes) = &*self.partial.lock();
         Greeting {
@@ -63,8 +68,11 @@ impl Pumps {
         }
     }
 
-    /// Runs until the stream or the link ends. A hub has the leaf's `greetings` and its own, which it has yet to send.
-    /// They are boxed, since the task would otherwise keep room for several copies as long as the link lasts.
+    /// Runs until the stream or the link closes.
+    ///
+    /// At a hub, `greetings` are the leaf's greeting and the hub's answer, which is yet to be sent. At a leaf, it is
+    /// `None`. The greetings are boxed, since the task would otherwise keep room for several copies as long as the
+    /// link lasts.
     pub(super) async fn run(
         self: Arc<Self>,
         peer: PeerId,
@@ -104,10 +112,11 @@ impl Pumps {
         if let Err(e) = future::or(send, receive).await {
             logs::debug!("the stream of the link with {peer} has ended: {e}");
         }
-        // The node may have ended.
+        // The node may have shut down.
         let _ = self.inputs.send(Box::new(Input { peer, number, frame: None })).await;
     }
 
+    /// Sends a large payload in pieces, or one empty piece if the payload is gone or too large for the leaf.
     async fn send_body(
         &self,
         writer: &mut WriteHalf<Stream>,
@@ -138,7 +147,8 @@ impl Pumps {
         Ok(())
     }
 
-    /// Stores the value of a line, and gives the line this node's own reference. A value that cannot be had leaves a gap.
+    /// Receives and stores the large payload of a message, and points the message to the stored copy. If the
+    /// payload is unavailable or too large, the message becomes a gap.
     async fn receive_body(
         &self,
         reader: &mut ReadHalf<Stream>,

@@ -1,5 +1,7 @@
-//! A hub's invitations and leaves, and their file. A fleet is named by its room's meeting point, so another room of the same
-//! name has other leaves.
+//! A hub's invitations and leaves, the rules for admitting a new leaf, and the state file `leaves`.
+//!
+//! A *fleet* is the set of leaves of one room. It is identified by the room's meeting point, so another room of
+//! the same name has other leaves. The file has this format:
 //!
 //! ```text
 //! warren leaves 1
@@ -34,13 +36,14 @@ const HEADER: &str = "warren leaves 1";
 #[derive(Default)]
 pub(crate) struct Registry {
     pub(super) file: StateFile,
-    /// The oldest first.
+    /// The invitations, the oldest first.
     pub(super) invitations: Vec<LeafInvitation>,
-    /// Also the removed ones.
+    /// The leaves, including removed ones.
     pub(super) leaves: FlatMap<PeerId, Box<Enrolment>>,
-    /// The enrolments of leaves before they were renamed or moved, the oldest first. Only the operator can reuse those names.
+    /// The enrolments that leaves had before they were renamed or moved, the oldest first. Only the hub's user can
+    /// give those names out again.
     former: VecDeque<(PeerId, Enrolment)>,
-    /// Boards that need the operator's approval. They are not stored, since they ask again.
+    /// Devices that wait for approval by the hub's user. They are not stored, since they call again.
     pub(super) waiting: VecDeque<Applicant>,
     /// Leaves that have just enrolled in another fleet, each with the fleet that it has left.
     pub(super) moved: Vec<(PeerId, Room)>,
@@ -57,7 +60,7 @@ pub(crate) struct Registry {
 pub(super) struct Applicant {
     pub(super) peer: PeerId,
     pub(super) enrolment: Enrolment,
-    /// Why the device waits, as the operator reads it at both ends.
+    /// Why the device needs approval. The text is shown both at the hub and at the device.
     pub(super) reason: String,
 }
 
@@ -73,26 +76,31 @@ pub(super) enum NameUse {
     Unknown,
 }
 
+/// An invitation with which devices enrol as leaves.
 pub(super) struct LeafInvitation {
     pub(super) fleet: Room,
     pub(super) id: InvitationId,
+    /// The group that the enrolled leaves get.
     pub(super) group: Nick,
     pub(super) is_open: bool,
+    /// Whether the invitation closes after one enrolment.
     pub(super) is_once: bool,
-    /// The hash of its secret.
+    /// The hash of the invitation's seed.
     pub(super) hash: String,
-    /// In seconds since 1970.
+    /// The time of expiry, in seconds since 1970.
     pub(super) expires: u32,
 }
 
+/// A hub's record of one device.
 #[derive(Clone)]
 pub(super) struct Enrolment {
     pub(super) fleet: Room,
     pub(super) invitation: InvitationId,
     pub(super) group: Nick,
     pub(super) name: Nick,
-    /// The [`leaf::name_key`] of `name`.
+    /// The [`leaf::name_key`] of `name`, which is equal for names that look alike.
     pub(super) key: u64,
+    /// The version of warren that the device has last reported.
     pub(super) version: String,
     pub(super) is_removed: bool,
 }
@@ -105,6 +113,7 @@ impl Registry {
         registry
     }
 
+    /// Adds the content of the file. If the file is damaged, all invitations are closed.
     pub(super) fn load(&mut self, bytes: Option<Vec<u8>>) {
         self.revision += 1;
         if bytes.is_some_and(|bytes| !self.read(&bytes)) {
@@ -114,7 +123,7 @@ impl Registry {
         }
     }
 
-    /// Adds the lines of a file. Returns whether all of it was understood.
+    /// Parses a file and adds its entries. Returns whether every line was valid.
     pub(crate) fn read(&mut self, bytes: &[u8]) -> bool {
         text_input::read_lines(bytes, HEADER, &mut |line| self.read_line(line))
     }
@@ -161,6 +170,7 @@ impl Registry {
         Some(())
     }
 
+    /// Returns the content of the file.
     pub(super) fn text(&self) -> String {
         let mut text = format!("{HEADER}\n");
         // Writing to a string cannot fail.
@@ -187,7 +197,7 @@ impl Registry {
         self.is_unsaved
     }
 
-    /// Begins to write the file if it has changed, and returns it.
+    /// Starts to write the file if it has changed, and returns it.
     pub(super) fn save(&mut self) -> &StateFile {
         if std::mem::take(&mut self.is_unsaved) {
             self.revision += 1;
@@ -201,7 +211,8 @@ impl Registry {
         self.revision
     }
 
-    /// Begins to store all enrolments so far. Returns the number to give to [`Self::on_stored`] if the write succeeds.
+    /// Starts to store all enrolments so far. Returns the number to pass to [`Self::on_stored`] if the write
+    /// succeeds.
     pub(super) fn store_enrolments(&mut self) -> (u64, Written) {
         (self.enrolments, self.save().written())
     }
@@ -216,23 +227,24 @@ impl Registry {
         self.unstored.contains_key(peer)
     }
 
-    /// The enrolment of a leaf that is not removed.
+    /// Returns the enrolment of a leaf, unless the leaf was removed.
     pub(super) fn present(&self, peer: &PeerId) -> Option<&Enrolment> {
         self.leaves.get(peer).map(|one| &**one).filter(|one| !one.is_removed)
     }
 
-    /// `None`: too many invitations are open.
+    /// Adds an invitation. Returns `None` if too many invitations are open. `seconds` is the present time.
     pub(super) fn add_invitation(&mut self, new: LeafInvitation, seconds: u32) -> Option<()> {
         if self.invitations.len() >= limits::INVITATIONS {
             self.invitations.remove(self.invitations.iter().position(|old| !old.admits(seconds))?);
         }
-        // A recalled invitation is closed. It must not replace a lost file, whose absence protects the backup.
+        // An invitation that the hub recognises from its seed is closed. It must not cause a write that replaces a
+        // lost file, whose absence protects the backup.
         self.is_unsaved |= new.is_open;
         self.invitations.push(new);
         Some(())
     }
 
-    /// Returns the IDs of those that were open.
+    /// Closes the invitations for which `is_meant` holds, and returns the IDs of those that were open.
     pub(super) fn close_invitations(
         &mut self,
         is_meant: &dyn Fn(&LeafInvitation) -> bool,
@@ -258,7 +270,8 @@ impl Registry {
         }
     }
 
-    /// Returns the name of a leaf, and enrols it first if it is new. `Ok(None)`: it is not known yet whether the name is free.
+    /// Returns the name of a calling leaf, and enrols the leaf first if it is new. Returns `Ok(None)` if it is not
+    /// known yet whether the name is free.
     pub(super) fn admit(
         &mut self,
         peer: PeerId,
@@ -308,7 +321,7 @@ impl Registry {
         Ok(Some(name))
     }
 
-    /// The reasons why the name of a new leaf needs approval.
+    /// Returns the reasons why the name of a new leaf needs approval.
     fn objections(&self, peer: &PeerId, new: &Enrolment, name_use: NameUse) -> Vec<String> {
         let mut reasons = Vec::new();
         let others = || self.namesakes(new).filter(|(other, _)| *other != peer);
@@ -344,15 +357,15 @@ impl Registry {
         refusal
     }
 
-    /// The present and removed leaves whose names look like that of a new leaf, or did so before they were renamed.
+    /// Returns the enrolled and removed leaves whose present or former names look like that of a new leaf.
     fn namesakes(&self, new: &Enrolment) -> impl Iterator<Item = (&PeerId, &Enrolment)> {
         let all = self.leaves.iter().map(|(peer, old)| (peer, &**old));
         let former = self.former.iter().map(|(peer, old)| (peer, old));
         all.chain(former).filter(move |(_, old)| old.key == new.key && old.fleet == new.fleet)
     }
 
-    /// The leaves that have to make way if a device is approved. Version 0.5 has enrolled names that look alike, so there can
-    /// be several. A leaf with exactly the device's name is then the only one.
+    /// Returns the leaves that an approved device would replace. There can be several, since version 0.5 enrolled
+    /// names that look alike. If a leaf has exactly the device's name, only that leaf is returned.
     pub(super) fn predecessors(&self, new: &Enrolment) -> Vec<PeerId> {
         let mut present: Vec<_> = self.namesakes(new).filter(|(_, old)| !old.is_removed).collect();
         if present.iter().any(|(_, old)| old.name == new.name) {
@@ -405,7 +418,7 @@ impl Registry {
         }
     }
 
-    /// Removes a leaf, or a board that waits.
+    /// Marks a leaf or a waiting device as removed, and returns its enrolment.
     pub(super) fn remove(&mut self, peer: &PeerId) -> Option<&Enrolment> {
         if let Some(at) = self.waiting.iter().position(|other| other.peer == *peer)
             && self.leaves.len() < limits::RECORDS
@@ -419,7 +432,7 @@ impl Registry {
         Some(removed)
     }
 
-    /// All leaves, removed leaves and waiting devices.
+    /// Returns all enrolled leaves, removed leaves and waiting devices.
     pub(super) fn devices(&self) -> impl Iterator<Item = (&PeerId, &Enrolment, LeafState)> + Clone {
         let enrolled = self.leaves.iter().map(|(peer, one)| {
             (peer, &**one, if one.is_removed { LeafState::Removed } else { LeafState::Enrolled })
@@ -431,6 +444,7 @@ impl Registry {
         self.waiting.iter().find(|applicant| applicant.peer == *peer)
     }
 
+    /// Returns the invitation whose seed a greeting presents.
     pub(super) fn invitation(&self, greeting: &Greeting) -> Option<&LeafInvitation> {
         let hash = hash_of(&greeting.seed);
         self.invitations.iter().find(|one| one.hash == hash)
@@ -438,6 +452,7 @@ impl Registry {
 }
 
 impl LeafInvitation {
+    /// Whether the invitation is open and has not expired at the time `seconds`.
     pub(super) fn admits(&self, seconds: u32) -> bool {
         self.is_open && seconds < self.expires
     }

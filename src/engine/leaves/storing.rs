@@ -1,4 +1,5 @@
-//! Holds the calls of new leaves until their enrolments are on disk. One write serves all calls that came before it.
+//! Delays a hub's answers to new leaves until their enrolments are on disk, so that a crash cannot make the hub
+//! forget a leaf that it has accepted. One write serves all calls that arrived before it.
 
 use std::{io, mem};
 
@@ -15,11 +16,12 @@ pub(crate) struct Call {
     pub(super) greeting: Greeting,
 }
 
+/// The calls that wait for a write of the registry.
 #[derive(Default)]
 pub(super) struct HeldCalls {
-    /// At most one for each enrolled leaf.
+    /// At most one call for each enrolled leaf.
     calls: Vec<Call>,
-    /// The write that is under way, and the number of the latest enrolment in it.
+    /// The number of the latest enrolment in the write that is under way, and that write.
     write: Option<(u64, Written)>,
 }
 
@@ -29,14 +31,14 @@ impl HeldCalls {
         self.calls.push(call);
     }
 
-    /// Begins a write if calls wait for one.
+    /// Starts a write if calls are waiting and none is under way.
     pub(super) fn poll(&mut self, registry: &mut Registry) {
         if self.write.is_none() && !self.calls.is_empty() {
             self.write = Some(registry.store_enrolments());
         }
     }
 
-    /// Waits for the end of the write, and returns the number of the latest enrolment that it has stored.
+    /// Waits until the write has finished, and returns the number of the latest enrolment that it has stored.
     pub(super) async fn written(&mut self) -> io::Result<u64> {
         let Some((enrolments, written)) = &mut self.write else { return future::pending().await };
         let enrolments = *enrolments;

@@ -1,15 +1,18 @@
-//! Measures how long a hub's frames were on their way, for example in the buffers of a link that was down. It compares the
-//! steady clocks of both ends, so a wrong time of day does not matter. Pure.
+//! Measures at a leaf how long the hub's frames were delayed, for example in the buffers of a network link that
+//! was down. The leaf adds that delay to the age of commands, so that it can drop stale ones.
+//!
+//! The measurement compares the steady clocks of both ends, so a wrong time of day does not matter. It does no I/O.
 
 use crate::base::model::dating::Steady;
 
-/// The two clocks drift apart by at most one part in so many. Crystals are ten times better, and NTP slews by half of it.
+/// The two clocks are assumed to drift apart by at most one part in this many. Crystals are ten times better, and
+/// NTP slews by half of that rate.
 const DRIFT_PARTS: i64 = 1000;
 
-/// The quickest frame so far, which counts as having taken no time.
+/// The timing of the quickest frame so far, which counts as having no delay.
 #[derive(Clone, Copy)]
 pub(super) struct Transit {
-    /// The leaf's clock at the arrival of that frame, less the hub's clock at its departure.
+    /// The leaf's clock at the arrival of that frame, minus the hub's clock at its departure.
     offset: i64,
     arrived: Steady,
 }

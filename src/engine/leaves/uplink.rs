@@ -1,4 +1,4 @@
-//! What a leaf knows of its hub, and the file `hub`.
+//! What a leaf stores about its hub, in the state file `hub`. The file has this format:
 //!
 //! ```text
 //! warren hub 1
@@ -30,12 +30,14 @@ const HEADER: &str = "warren hub 1";
 #[derive(Default)]
 pub(crate) struct Uplink {
     pub(super) file: StateFile,
-    /// `None`: this node is no leaf.
+    /// The hub and its invitation, or `None` if this node is not a leaf.
     pub(super) hub: Option<(PeerId, Invitation)>,
+    /// The name under which the hub has enrolled this leaf.
     pub(super) name: Option<Nick>,
-    /// A start without that history, as that of a single command, would acknowledge commands and then forget them.
+    /// Whether the leaf has run with a history on disk. It then does not call the hub when started without that
+    /// history, as for a single command, since it would acknowledge commands and then forget them.
     pub(super) has_history: bool,
-    /// The configuration must not lead back to these.
+    /// The invitations that this leaf has replaced. An outdated configuration must not move it back to them.
     former: Vec<InvitationId>,
     /// Addresses that the hub has announced, and that the invitation lacks.
     announced: Vec<Multiaddr>,
@@ -55,7 +57,7 @@ impl Uplink {
         }
     }
 
-    /// Takes the lines of a file. Returns whether all of it was understood.
+    /// Parses a file and applies its entries. Returns whether every line was valid.
     pub(crate) fn read(&mut self, bytes: &[u8]) -> bool {
         text_input::read_lines(bytes, HEADER, &mut |line| self.read_line(line))
     }
@@ -75,6 +77,7 @@ impl Uplink {
         Some(())
     }
 
+    /// Returns the content of the file.
     pub(super) fn text(&self) -> String {
         let mut text = format!("{HEADER}\n");
         text.extend(self.hub.iter().map(|(_, invitation)| format!("invitation {invitation}\n")));
@@ -93,7 +96,8 @@ impl Uplink {
         })
     }
 
-    /// Takes the addresses that the hub announces, the best first. To spare the flash, only a new address causes a write.
+    /// Remembers the addresses that the hub announces, which are given best first. To spare the flash, only a new
+    /// address causes a write.
     pub(super) fn learn_addresses(&mut self, addrs: impl Iterator<Item = Multiaddr>) {
         let Some((hub, invitation)) = &self.hub else { return };
         let mut present = Vec::new();
@@ -117,10 +121,12 @@ impl Uplink {
         self.file.write(self.text().into_bytes());
     }
 
+    /// Whether this leaf has replaced `invitation` by another one.
     pub(super) fn has_moved_from(&self, invitation: &Invitation) -> bool {
         id_of(invitation).is_some_and(|id| self.former.contains(&id))
     }
 
+    /// Replaces the hub and its invitation, and saves the file.
     pub(super) fn set(&mut self, hub: PeerId, invitation: Invitation) {
         let id = id_of(&invitation);
         if let Some((old_hub, old)) = self.hub.replace((hub, invitation)) {
@@ -136,7 +142,7 @@ impl Uplink {
     }
 }
 
-/// The peer among an invitation's addresses whose key the secret pins.
+/// Returns the hub of an invitation for leaves: the peer among its addresses whose key the secret pins.
 pub(crate) fn hub_of(invitation: &Invitation) -> Option<PeerId> {
     let secret = invitation.secret.as_ref().filter(|secret| secret.is_leaf)?;
     invitation.addrs.iter().filter_map(peer_of).find(|peer| secret.is_of(&peer.to_bytes()))
