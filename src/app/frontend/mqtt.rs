@@ -1,11 +1,25 @@
-//! `--mqtt`: a server for MQTT 3.1, 3.1.1 and 5 whose topics are the subjects of one room. `docs/use/mqtt.md` says what
-//! clients can rely on.
+//! `--mqtt`: a server for MQTT 3.1, 3.1.1 and 5 whose topics are the subjects of one room. `docs/use/mqtt.md`
+//! describes what clients can rely on.
 //!
 //! ```text
-//!  sockets ──▶ broker ──▶ outbox ──▶ room        one task: this file has the sockets, `room` has the node,
-//!          ◀── sessions ◀────────────            and all between them is pure
+//!  sockets ──▶ broker ──▶ outbox ──▶ room
+//!          ◀── sessions ◀────────────
 //! ```
-//! Clients of this node get each other's messages at once, and not by way of the room.
+//! The server is one task. This file owns the sockets, and `room` talks to the node. The broker between them
+//! does no I/O of its own. Clients of this node get each other's messages at once, without waiting for the
+//! room.
+//!
+//! These terms recur in the submodules:
+//!
+//! - A *turn* is one poll of the server's task. The work in a turn is bounded, so that other tasks get to
+//!   run.
+//! - An *envelope* is a signed message of the room. One envelope can carry several MQTT messages.
+//! - A *series* is the numbered sequence of envelopes that a broker sends between its start and its stop.
+//! - The *log* is the room's messages, in the order in which this node delivers them. A *cursor* records how
+//!   far the broker has read the log.
+//! - The *journal* is the file in which sessions survive a crash. A *commit* is one write to the journal.
+//!
+//! Section numbers such as (3.1.2) refer to the MQTT 5 specification.
 
 mod boot;
 mod broker;
@@ -64,9 +78,11 @@ use crate::{
     net::transport::{ServerConfig, readiness::PolledSocket},
 };
 
-/// A socket at which clients can connect.
+/// An MQTT server that is bound to its address, but does not accept clients yet.
 pub struct MqttServer {
+    /// `--mqtt-late`: see [`Self::with_late_if`].
     wants_late: bool,
+    /// `--mqtt-site`: see [`Self::with_site_if`].
     is_site: bool,
     listener: PolledSocket,
     files: MqttFiles,
@@ -78,39 +94,45 @@ pub struct MqttServer {
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Uptime(u64);
 
-/// The running server. It ends with the node.
+/// The running server: a future that completes when the node stops.
 struct Server {
     addr: SocketAddr,
-    /// `None` while it is `reopening`.
+    /// `None` while the port is closed because the certificate cannot be used.
     listener: Option<PolledSocket>,
+    /// Waits for a usable certificate, and then opens the port again.
     reopening: Option<certificate::Reopening>,
+    /// The password file, the ACL and the certificate.
     files: MqttFiles,
-    /// With it, clients connect by TLS only.
+    /// The TLS configuration. If there is one, clients can connect only by TLS.
     tls: Option<Arc<ServerConfig>>,
-    /// Sites whose pages may connect although there are no passwords.
+    /// Origins whose web pages may connect even if the server has no passwords.
     origins: Vec<String>,
     stored: Option<SessionFile>,
-    /// After a failure it accepts nothing until then.
+    /// After a failed accept, the time until which no connection is accepted.
     pause: Option<Uptime>,
-    /// Those that are paused are in the order in which their packets began to wait.
+    /// The connected clients. Paused clients are in the order in which their packets began to wait.
     clients: Vec<Client>,
     broker: Broker,
     room: RoomLink,
+    /// The room's budget for retained messages.
     retained_bytes: usize,
     started: Instant,
     timer: Delay,
-    /// For all reads, so that a silent client has no buffer.
+    /// The buffer that all reads share, so that an idle client needs none of its own.
     buffer: Vec<u8>,
 }
 
+/// A client's socket and its protocol state.
 struct Client {
     link: Link,
     connection: Connection,
 }
 
 impl MqttServer {
+    /// Binds the server to `addr`.
+    ///
     /// # Errors
-    /// The system's.
+    /// Returns the operating system's error if the socket cannot be set up.
     pub fn bind(addr: SocketAddr) -> io::Result<Self> {
         let listener = PolledSocket::new(Arc::new(TcpListener::bind(addr)?.into()))?;
         memory::sockets::bound(listener.get_ref());
@@ -124,27 +146,27 @@ impl MqttServer {
         })
     }
 
-    /// Adds the files that say who may do what, and the sites of `--allow-origin`.
+    /// Sets the files with passwords, ACL and certificate, and the origins of `--allow-origin`.
     pub(crate) fn guarded(self, files: MqttFiles, origins: Vec<String>) -> Self {
         MqttServer { files, origins, ..self }
     }
 
-    /// Gives persistent sessions the messages of a gap if they arrive later.
+    /// Sets whether persistent sessions get messages that arrive late, after a gap was reported for them.
     pub(crate) fn with_late_if(self, wants_late: bool) -> Self {
         MqttServer { wants_late, ..self }
     }
 
-    /// At a leaf, puts the topics of clients below the leaf's name.
+    /// Sets whether a leaf prefixes its clients' topics with its name.
     pub(crate) fn with_site_if(self, is_site: bool) -> Self {
         MqttServer { is_site, ..self }
     }
 
-    /// Lets sessions outlast a restart.
+    /// Stores the sessions in `file`, so that they survive a restart.
     pub(crate) fn storing(self, file: SessionFile) -> Self {
         MqttServer { stored: Some(file), ..self }
     }
 
-    /// Serves clients until the node ends. `retained_bytes`: what a room has for retained values.
+    /// Serves clients until the node stops. `retained_bytes` is the room's budget for retained messages.
     pub fn serve(self, config: MqttConfig, retained_bytes: usize, node: Handle) -> impl Future<Output = ()> {
         let mut broker =
             Broker::new(config.users, retained_bytes, fastrand::u32(..limits::MQTT_UNQUEUED_SERIES));
@@ -178,7 +200,8 @@ impl MqttServer {
 impl Future for Server {
     type Output = ();
 
-    /// One turn. If it did something, the next one follows when other tasks have had theirs.
+    /// Runs one turn. If the turn did any work, the task wakes itself, and so yields to other tasks before
+    /// the next turn.
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         let server = self.get_mut();
         let wall = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -198,10 +221,11 @@ impl Future for Server {
         server.poll_stored(cx);
         server.release(cx);
         server.accept(cx);
-        // Neither the room nor the clients can use up the other's turn.
         if server.room.poll_events(&mut server.broker, cx).is_ready() {
             return Poll::Ready(());
         }
+        // Reset the work budget, so that the room's messages cannot starve the clients. A remainder of 1
+        // still causes another turn.
         server.broker.work = server.broker.work.min(1);
         server.read(cx);
         server.broker.poll_uploads();
@@ -222,7 +246,7 @@ impl Future for Server {
 }
 
 impl Server {
-    /// Loads the sessions when their disk is there, and follows their journal.
+    /// Loads the stored sessions once their files can be read, and polls the journal's pending write.
     fn poll_stored(&mut self, cx: &mut Context<'_>) {
         let Some(stored) = &mut self.stored else { return };
         stored.load(&mut self.broker, &mut self.room);
@@ -245,8 +269,11 @@ impl Server {
         }
     }
 
-    /// Stored sessions read the room from their own cursor on. If there are any, the server therefore begins anew with them. It also
-    /// does if clients have published meanwhile, since their series has to end.
+    /// Restores sessions whose files could be read only after the server had started.
+    ///
+    /// Stored sessions read the room from their own cursor. If there are any, the server therefore
+    /// disconnects all clients, and continues with a new broker. It also does so if clients have published
+    /// meanwhile, because the series of those messages has to end.
     fn load_late(&mut self, files: stored::Files, cx: &mut Context<'_>) {
         let (Some(stored), Some((node, room))) = (&mut self.stored, self.broker.bodies.node.clone()) else {
             return;
@@ -268,7 +295,8 @@ impl Server {
         }
     }
 
-    /// Applies the files, at the start and after a reload. Whoever could not connect now is disconnected.
+    /// Applies the password file, the ACL and the certificate, at the start and after a reload. Disconnects
+    /// clients whose credentials are no longer valid.
     fn follow_files(&mut self, cx: &mut Context<'_>) {
         let Some(access) = self.files.take(cx) else { return };
         self.tls = access.tls;
@@ -283,6 +311,7 @@ impl Server {
         }
     }
 
+    /// Accepts at most one new connection.
     fn accept(&mut self, cx: &mut Context<'_>) {
         let now = self.broker.now;
         self.pause.take_if(|until| *until <= now);
@@ -302,7 +331,7 @@ impl Server {
             self.pause = Some(now.after(limits::MQTT_RETRY));
         }
         self.broker.check_room_again();
-        // The oldest connection without a session makes way, which may be the new one.
+        // At the limit, close the oldest connection that has no session. That may be the new one.
         if self.clients.len() > limits::MQTT_CONNECTIONS
             && let Some(at) = self.clients.iter().position(|client| client.connection.session.is_none())
         {
@@ -310,9 +339,11 @@ impl Server {
         }
     }
 
-    /// Packets that have waited come first, so that a later connection does not overtake them.
+    /// Reads from each client, and handles its packets. Paused clients come first, so that a later connection
+    /// cannot overtake their packets.
     fn read(&mut self, cx: &mut Context<'_>) {
         let mut incomplete = 0;
+        // The size of the largest incomplete input, and the index of its client.
         let mut largest = (0, 0);
         for was_paused in [true, false] {
             let mut at = 0;
@@ -326,7 +357,7 @@ impl Server {
                     }
                     let after = client.connection.input.len();
                     if client.connection.is_paused && (!was_paused || after < before) {
-                        // Another packet waits now, behind those of all other clients.
+                        // A different packet is waiting now, so the client goes to the back of the line.
                         let client = self.clients.remove(at);
                         self.clients.push(client);
                         continue;
@@ -344,7 +375,8 @@ impl Server {
         }
     }
 
-    /// Writes the outputs whose commit has ended, before anything is added that needs another one.
+    /// Writes the outputs whose journal commit has finished, before more output makes them wait for another
+    /// commit.
     fn release(&mut self, cx: &mut Context<'_>) {
         let passed = self.broker.commits.passed();
         for client in &mut self.clients {
@@ -357,6 +389,7 @@ impl Server {
         }
     }
 
+    /// Fills each client's output from its session, and writes as much as the socket accepts.
     fn write(&mut self, cx: &mut Context<'_>) {
         let mut congested = None;
         for client in &mut self.clients {
@@ -377,7 +410,8 @@ impl Server {
         self.broker.congested = congested;
     }
 
-    /// Releases buffers, and sets the timer.
+    /// Frees idle buffers, and sets the timer to the earliest deadline. Returns `Ready` if that has passed
+    /// already.
     fn sleep(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let mut due =
             Uptime::first(self.pause, Uptime::first(self.broker.rest(), self.room.due(&self.broker)));
@@ -394,6 +428,7 @@ impl Server {
         Pin::new(&mut self.timer).poll(cx)
     }
 
+    /// Disconnects the client at index `at`, after writing what can be written without waiting.
     fn close(&mut self, at: usize, reason: Reason, cx: &mut Context<'_>) {
         let mut client = self.clients.remove(at);
         self.broker.close(&mut client.connection, reason);
@@ -403,7 +438,8 @@ impl Server {
 }
 
 impl Client {
-    /// Reads once, unless a packet waits already: so the end of the stream is seen after all packets.
+    /// Reads from the socket once, and handles the complete packets. It does not read while a packet is
+    /// paused, so that the end of the stream is seen only after all packets.
     fn read(
         &mut self,
         broker: &mut Broker,
@@ -411,7 +447,8 @@ impl Client {
         origins: &[String],
         cx: &mut Context<'_>,
     ) -> Result<(), Reason> {
-        // Any page that a browser shows can reach a loopback address. Without passwords, only its origin keeps it out.
+        // Any web page in a browser can reach a loopback address. Without passwords, only the check of its
+        // origin keeps it out.
         let origins = (!broker.has_passwords()).then_some(origins);
         if broker.wants_input(&self.connection)
             && let Poll::Ready(read) = self.link.poll_read(cx, buffer, origins)
@@ -428,7 +465,8 @@ impl Client {
         broker.receive(&mut self.connection)
     }
 
-    /// Returns whether the output has become shorter.
+    /// Writes pending output, unless it waits for a journal commit. Returns whether the output has become
+    /// shorter.
     fn write(&mut self, cx: &mut Context<'_>) -> bool {
         self.connection.commit.is_none() && self.link.write(cx, self.connection.unwritten())
     }
@@ -439,7 +477,7 @@ impl Uptime {
         Uptime(self.0 + time.as_millis() as u64)
     }
 
-    /// The earlier one of two timeouts.
+    /// Returns the earlier of two optional deadlines.
     fn first(one: Option<Self>, other: Option<Self>) -> Option<Self> {
         one.min(other).or(one).or(other)
     }

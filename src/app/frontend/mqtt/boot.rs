@@ -1,18 +1,23 @@
-//! The time since the machine was started, which measures a restart of the node although nobody can set it.
+//! The time since the machine booted.
+//!
+//! The broker uses it to measure how long the node was down or suspended. Unlike the wall clock, nobody can
+//! set it.
 
 use std::time::Duration;
 
 use super::Uptime;
 use crate::base::files;
 
+/// A point in time, as seconds since a particular boot of the machine.
 #[derive(Clone, Copy, Default)]
 pub(super) struct BootTime {
-    /// Random at each start of the machine. 0: the system does not tell.
+    /// An ID that is random for each boot, or 0 if the system does not provide one.
     pub(super) boot: u32,
     pub(super) seconds: u32,
 }
 
 impl BootTime {
+    /// The precision of `seconds`.
     pub(super) const RESOLUTION: Duration = Duration::from_secs(1);
 
     pub(super) fn now() -> Self {
@@ -22,12 +27,13 @@ impl BootTime {
         both.map_or_else(Self::default, |(boot, seconds)| BootTime { boot, seconds })
     }
 
-    /// The time of a server that began at this one.
+    /// Returns the boot time at the uptime `now` of a server that started at `self`.
     pub(super) fn at(self, now: Uptime) -> Self {
         BootTime { seconds: self.seconds.saturating_add((now.0 / 1000) as u32), ..self }
     }
 
-    /// The time that has certainly passed: none, if the machine was started in between.
+    /// Returns the time that has certainly passed since `earlier`. That is zero if the machine has rebooted
+    /// in between, or if the boot is unknown.
     pub(super) fn since(self, earlier: Self) -> Duration {
         let is_measured = self.boot != 0 && self.boot == earlier.boot;
         Duration::from_secs(if is_measured { self.seconds.saturating_sub(earlier.seconds).into() } else { 0 })

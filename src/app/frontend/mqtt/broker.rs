@@ -1,5 +1,9 @@
-//! The broker: sessions, and which of them gets which message. Bytes of clients and messages of the room go in; bytes for clients
-//! and envelopes for the room come out. Pure.
+//! The broker: it owns the sessions, and decides which session gets which message.
+//!
+//! The server passes in the bytes from clients and the envelopes (signed messages) of the room. It takes out
+//! the bytes for clients, and the envelopes for the room. The broker does no I/O of its own, and gets the
+//! time at the beginning of each *turn*, which is one poll of the server's task. The submodules each add a
+//! part of `impl Broker`.
 
 mod catching_up;
 mod commits;
@@ -55,10 +59,11 @@ use crate::{
 };
 
 pub(super) struct Broker {
-    /// Slots, to which connections refer.
+    /// The sessions. Connections refer to a session by its index, which is called a *slot*.
     sessions: Vec<Session>,
     users: Users,
     pub(super) retained: Retained,
+    /// Access to large payloads, which the node stores.
     pub(super) bodies: Blobs,
     uploads: Uploads,
     allowance: Allowance,
@@ -66,71 +71,84 @@ pub(super) struct Broker {
     pub(super) commits: Commits,
     pub(super) history: HistoryKind,
     log: LogReading,
-    /// The latest envelopes with QoS 2 of other brokers, which send them again if they cannot tell whether they have.
+    /// Author and position of the latest envelopes with QoS 2 from other brokers, to detect duplicates. A
+    /// broker sends an envelope again if it cannot tell whether it has sent it already.
     known: VecDeque<(Option<PeerId>, Position)>,
     pub(super) losses: Losses,
     pub(super) room: RoomState,
-    /// The stored sessions cannot be read yet.
+    /// Whether the stored sessions cannot be read yet. Persistent clients are refused meanwhile.
     pub(super) lacks_sessions: bool,
-    /// At a leaf, clients publish only small values below its name.
+    /// Set if this node is a leaf in the room. Clients can then publish only small payloads, under the leaf's
+    /// name.
     pub(super) leaf: Option<LeafRoom>,
-    /// `--mqtt-site`: at a leaf, the topics of clients are put below its name.
+    /// `--mqtt-site`: whether a leaf prefixes its clients' topics with its name.
     pub(super) is_site: bool,
-    /// Damage has cost the end of the journal, so the queues may lack messages of this node's own clients.
+    /// Whether the end of the journal was lost to damage, so that the queues may lack messages of this node's
+    /// own clients.
     pub(super) lacks_own: bool,
-    /// Publishers wait for a subscriber, at most until then.
+    /// While publishers wait for a slow subscriber, the time at which they stop waiting.
     pub(super) congested: Option<Uptime>,
-    /// They have waited in vain. Until then they wait neither for a slow connection nor for a new one, which may be the same client.
+    /// Set after publishers have waited for a subscriber in vain. Until this time they wait neither for a
+    /// slow connection nor for a new one, which may be the same client.
     impatient: Uptime,
-    /// Bytes that were queued or compared in this turn. While there are any, another turn may have something to do.
+    /// The work done in this turn, roughly in bytes that were queued or compared. It bounds the turn. If it
+    /// is not zero, the server runs another turn, which may have more to do.
     pub(super) work: usize,
     /// The number of the latest connection.
     connections: u32,
-    /// The time of this turn, and the same in milliseconds since 1970.
+    /// The time of this turn.
     pub(super) now: Uptime,
+    /// The time of this turn in milliseconds since 1970.
     pub(super) wall_ms: u64,
     /// When the server started.
     pub(super) began: BootTime,
-    /// For how long the machine has been suspended since then. `now` does not count that time, but the ages of messages do.
+    /// Total time for which the machine was suspended since the server started. `now` does not include that
+    /// time, but the ages of messages do.
     suspended: Duration,
-    /// No warning is logged before.
+    /// The earliest time at which [`Self::report`] logs another warning.
     quiet: Uptime,
     system: System,
-    /// Some envelopes of the room have not come.
+    /// Whether some envelopes of the room have been missed.
     pub(super) has_gap: bool,
     pub(super) counts: Counts,
     /// The peer ID of this node.
     pub(super) local: Option<PeerId>,
-    /// It takes no more messages, and ends then at the latest, unless the room takes the envelope of this number before.
+    /// Set while the server is stopping, and accepts no more messages. It has the deadline for the stop, and
+    /// the number of the first envelope in the outbox. The deadline is extended if the room accepts that
+    /// envelope.
     pub(super) stop: Option<(Uptime, u32)>,
 }
 
-/// What happens to a CONNECT.
+/// Whether the room is usable, which decides how a CONNECT is handled.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum RoomState {
-    /// It waits.
+    /// The node has not answered yet, so a CONNECT waits.
     Unknown,
     Open,
-    /// It is refused.
+    /// The node has refused the room, so a CONNECT is refused too.
     Closed,
 }
 
-/// How an envelope comes to the broker.
+/// How an envelope has reached the broker, which decides who gets its messages.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Provenance {
-    /// With all retained values of the room. Present subscribers do not get it.
+    /// From the room's retained messages, only to fill the broker's copy. Current subscribers do not get it.
     Loaded,
-    /// The later ones of its author will follow.
+    /// As part of a series, so the later envelopes of its author will follow.
     InOrder,
+    /// Without a position in a series.
     Unordered,
-    /// From the room's retained values. Restored sessions get it when its envelope has its turn, unless there was a gap.
+    /// As a change in the room's retained messages. Sessions that were restored after a restart get it later,
+    /// when its envelope arrives, unless there was a gap.
     Mirrored,
-    /// It was said while the node was down or out of reach. Only persistent sessions that had subscribed by then get it.
+    /// Published while the node was down or unreachable. Only persistent sessions that had subscribed by then
+    /// get it.
     Missed,
 }
 
 impl Broker {
-    /// `retained_bytes`: what the room has for retained values. `series`: a random number.
+    /// Creates a broker without sessions. `retained_bytes` is the room's budget for retained messages, and
+    /// `series` is a random ID for the envelopes that this broker sends.
     pub(super) fn new(users: Vec<MqttUser>, retained_bytes: usize, series: u32) -> Self {
         Broker {
             sessions: Vec::new(),
@@ -167,7 +185,7 @@ impl Broker {
         }
     }
 
-    /// A new broker with the users, the node and the time of this one.
+    /// Returns a new broker without sessions, which has the users, settings and clock of this one.
     pub(super) fn successor(&self, retained_bytes: usize, series: u32) -> Self {
         let Broker { now, wall_ms, began, suspended, local, .. } = *self;
         let new = Broker::new(self.users.known.clone(), retained_bytes, series);
@@ -195,7 +213,8 @@ impl Broker {
         self.now.after(self.suspended)
     }
 
-    /// Begins a turn, and does what is due.
+    /// Begins a turn: sets the clock, and handles the deadlines that have passed, such as those of wills and
+    /// sessions.
     pub(super) fn begin(&mut self, now: Uptime, wall_ms: u64) {
         self.now = now;
         self.wall_ms = wall_ms;
@@ -216,7 +235,8 @@ impl Broker {
         }
     }
 
-    /// The node is to end: wills are published. If sessions are stored, those with a delay wait in them.
+    /// Begins to stop the server, and publishes the wills. If the sessions are going to be stored
+    /// (`is_stored`), wills with a delay stay in their sessions instead.
     pub(super) fn begin_stop(&mut self, stop: (Uptime, u32), is_stored: bool) {
         self.stop = Some(stop);
         self.work += 1;
@@ -228,7 +248,8 @@ impl Broker {
         }
     }
 
-    /// Whether the room has all envelopes, and connected clients have acknowledged all messages.
+    /// Whether all envelopes, commits and uploads are finished, and connected clients have acknowledged all
+    /// messages.
     pub(super) fn is_drained(&self) -> bool {
         self.outbox.is_empty()
             && self.commits.wanted <= self.commits.passed()
@@ -236,7 +257,7 @@ impl Broker {
             && self.sessions.iter().all(|session| session.offline.is_some() || session.queue.bytes == 0)
     }
 
-    /// The server is about to sleep. Returns when [`Self::begin`] has something to do.
+    /// Frees spare memory before the server sleeps. Returns when [`Self::begin`] next has something to do.
     pub(super) fn rest(&mut self) -> Option<Uptime> {
         let mut due = Uptime::first(self.users.pardon, self.losses.report(self.now));
         due = Uptime::first(due, self.stop.map(|(until, _)| until));
@@ -249,16 +270,20 @@ impl Broker {
         due
     }
 
-    /// Whether to read from a connection. One that waits for its password's turn is read, so that it takes no turn if it has ended.
+    /// Whether the server should read from a connection.
+    ///
+    /// A connection that waits for its password check is still read, so that it does not use up a check if
+    /// the client has gone.
     pub(super) fn wants_input(&self, from: &Connection) -> bool {
-        // The end of the stream would discard an output that waits for a commit.
+        // Reading the end of the stream would discard output that waits for a commit.
         !from.is_paused && from.commit.is_none()
             || from.session.is_none()
                 && !self.users.may_try(from.from)
                 && from.input.len() < limits::MQTT_CHUNK_BYTES
     }
 
-    /// Handles the complete packets of a connection, up to one that has to wait. After an error it is for [`Self::close`].
+    /// Handles the complete packets of a connection, up to the first one that has to wait. After an error,
+    /// the caller must pass the connection to [`Self::close`].
     pub(super) fn receive(&mut self, from: &mut Connection) -> Result<(), Reason> {
         if from.session.is_some() && self.slot(from).is_none() {
             return Err(Reason::TakenOver);
@@ -303,7 +328,7 @@ impl Broker {
         }
         from.input = if rest.len() == input.len() { input } else { rest.to_vec() };
         if from.commit.is_some() {
-            // It is not read meanwhile.
+            // The connection is not read while it waits for a commit, so its silence does not count.
             from.heard = self.now;
         }
         if from.deadline().is_some_and(|deadline| deadline <= self.now) {
@@ -315,11 +340,12 @@ impl Broker {
         }
     }
 
-    /// Fills the output of a connection.
+    /// Fills a connection's output with acknowledgements and queued messages, and updates whether publishers
+    /// have to wait for the connection.
     pub(super) fn send(&mut self, to: &mut Connection) {
         let Some(slot) = self.slot(to) else { return };
         self.send_receipts(to);
-        // Reading a body is work, too, of which other tasks get their share.
+        // Reading a large payload counts as work too, so that other tasks get to run.
         if self.work < 2 * limits::MQTT_TURN_BYTES
             && let Some(download) = to.download.as_mut().filter(|download| download.piece.is_empty())
             && let Poll::Ready(goes_on) = download.refill(&self.bodies.waker, self.now)
@@ -353,25 +379,27 @@ impl Broker {
             to.is_slow = true;
             self.impatient = self.now.after(limits::MQTT_IMPATIENT);
         } else if is_long && !to.is_slow {
-            // All share one deadline, so that connections cannot take turns in holding the publishers.
+            // All connections share one deadline, so that they cannot take turns in holding up the
+            // publishers.
             let until = self.congested.unwrap_or(self.now.after(limits::MQTT_CONGESTED));
             to.congested = (self.now < until).then_some(until);
         }
     }
 
-    /// Whether it takes more messages of the room in this turn.
+    /// Whether the broker accepts more messages from the room in this turn.
     pub(super) fn is_ready(&self) -> bool {
         self.stop.is_none() && self.congested.is_none() && self.work < limits::MQTT_TURN_BYTES
     }
 
-    /// Handles a message of the room that has its turn.
+    /// Handles an envelope that the room delivers in order.
     pub(super) fn on_envelope(&mut self, envelope: &WholeEnvelope) {
         let WholeEnvelope { message, rank, position, age, is_earlier, is_outdated, .. } = envelope;
         let Some(data) = message.content.data().filter(|_| !message.content.is_chat()) else { return };
         self.work += 1;
         if let Some(place) = data.position() {
             if self.local.is_some() && message.author == self.local {
-                // What the clients of this node have sent is in the queues already, also from before a restart.
+                // Messages of this node's clients are usually in the queues already, even those from before a
+                // restart.
                 self.outbox.on_found(place);
                 let is_queued = !self.lacks_own && place.series < limits::MQTT_UNQUEUED_SERIES;
                 if is_queued || place.series == self.outbox.position.series {
@@ -381,7 +409,8 @@ impl Broker {
                 return self.on_retained(message, *rank, *age, true);
             }
         }
-        // Subscribers have had the value that has won, and must end on that.
+        // Subscribers already have the retained message that replaced this one, and that must remain their
+        // last.
         if *is_outdated {
             self.on_retained(message, *rank, *age, true);
         } else if !is_earlier {
@@ -396,8 +425,11 @@ impl Broker {
         }
     }
 
-    /// Handles an envelope that comes after later ones of its author. MQTT cannot mark it as out of order, so only persistent
-    /// sessions get it, and only if it `is_wanted`. A retained value that wins is never left out.
+    /// Handles an envelope that arrives after later ones of its author.
+    ///
+    /// MQTT cannot mark a message as out of order, so only persistent sessions get it, and only if
+    /// `is_wanted` (`--mqtt-late`). Retained messages and those of this node's clients are handled in any
+    /// case.
     pub(super) fn on_late_envelope(&mut self, envelope: &WholeEnvelope, is_wanted: bool) {
         let message = &envelope.message;
         let Some(data) = message.content.data().filter(|_| !message.content.is_chat()) else { return };
@@ -408,7 +440,8 @@ impl Broker {
         }
     }
 
-    /// Handles a message that was said since this node is in the room.
+    /// Handles a message that was published after this node joined the room. Of two retained messages on one
+    /// topic, the one with the higher `rank` wins.
     pub(super) fn on_message(&mut self, message: &Message, rank: u64, age: Duration) {
         let Some(data) = message.content.data() else { return };
         self.work += data.bytes.len();
@@ -420,12 +453,13 @@ impl Broker {
         }
     }
 
-    /// Notes that the room has this broker's envelope of a number.
+    /// Notes that the room has stored this broker's envelope with the given number.
     fn on_own_stored(&mut self, data: &Data, number: u32, version: Version) {
         self.retained.on_stored(self.topic_of(data.subject.as_str()), number, version, &data.subject);
     }
 
-    /// Keeps a retained message of the room, or returns the later one that the broker has.
+    /// Stores a retained message of the room. If the broker has a later one for the topic, returns that
+    /// instead.
     fn retain(
         &mut self,
         message: &Arc<Publication>,
@@ -446,7 +480,7 @@ impl Broker {
         has_position && self.local.is_some() && envelope.author == self.local
     }
 
-    /// Whether an envelope has come before. It is known from now on.
+    /// Returns whether an envelope has been seen before, and records it as seen.
     fn is_repeated(&mut self, author: Option<PeerId>, position: Position) -> bool {
         let is_known = self.known.iter().any(|known| known.1 == position && known.0 == author);
         if !is_known {
@@ -456,7 +490,7 @@ impl Broker {
         is_known
     }
 
-    /// Logs a warning, or an info if there was a warning a moment ago.
+    /// Logs a warning, or logs at info level if there was a warning recently.
     pub(super) fn report(&mut self, text: fmt::Arguments<'_>) {
         let mut level = log::Level::Info;
         if self.may_warn() {
@@ -466,32 +500,33 @@ impl Broker {
         logs::at!(level, "MQTT: {text}");
     }
 
-    /// Whether the next report is a warning.
+    /// Whether the next [`Self::report`] is logged as a warning.
     pub(super) fn may_warn(&self) -> bool {
         self.quiet <= self.now
     }
 
-    /// A room that was closed may have been opened since.
+    /// Lets CONNECT packets wait for another attempt to use a closed room, which may have been opened since.
     pub(super) fn check_room_again(&mut self) {
         if self.room == RoomState::Closed {
             self.room = RoomState::Unknown;
         }
     }
 
+    /// Whether the packet that begins with the byte `first` cannot be handled yet.
     fn must_wait(&self, first: u8, from: &Connection) -> bool {
         let is_tired = self.work >= limits::MQTT_TURN_BYTES;
         match first {
             _ if self.commits.stalls(from) => true,
             DISCONNECT => from.commit.is_some(),
             _ if self.stop.is_some() => matches!(first & 0xf0, CONNECT | PUBLISH),
-            // It may bring a will, which cannot wait later.
+            // A CONNECT may bring a will, which cannot wait for space in the outbox when it is due.
             CONNECT if self.room == RoomState::Open => {
                 self.outbox.is_full() || !self.users.may_try(from.from)
             }
             CONNECT => self.room == RoomState::Unknown,
             SUBSCRIBE => is_tired,
             _ if first & 0xf0 == PUBLISH => {
-                // The acknowledgements of a congested client may be behind this packet.
+                // A congested client is not paused, because its acknowledgements may be behind this packet.
                 let is_held = self.congested.is_some() && from.congested.is_none();
                 is_tired || is_held || self.outbox.is_full() || from.receipts.len() >= limits::MQTT_IN_FLIGHT
             }
@@ -499,12 +534,13 @@ impl Broker {
         }
     }
 
-    /// The slot of a connection's session, unless another connection has taken it over.
+    /// Returns the slot of a connection's session, unless another connection has taken the session over.
     fn slot(&self, connection: &Connection) -> Option<usize> {
         connection.session.filter(|slot| self.sessions[*slot].connection == connection.number)
     }
 
-    /// Takes the values of an envelope.
+    /// Retains the messages of an envelope as needed, and distributes them to the sessions that are to get
+    /// them.
     fn accept(&mut self, envelope: &Message, rank: u64, arrival: Provenance, age: Duration) {
         let Some(data) = envelope.content.data() else { return };
         if let (Some(author), Some(nick), Some(_)) = (envelope.author, &envelope.nick, data.position()) {
@@ -531,7 +567,7 @@ impl Broker {
             let is_own = self.local.is_some() && envelope.author == self.local;
             let later = match arrival {
                 _ if data.is_retained => self.retain(&message, data, version, is_own),
-                // One from before has lost its retain flag if there is a later one.
+                // A missed message has lost its retain flag if the topic has a later retained message.
                 Provenance::Missed => {
                     self.retained.get(topic).filter(|known| known.version.rank() > rank).cloned()
                 }
@@ -540,9 +576,9 @@ impl Broker {
             if arrival == Provenance::Loaded || !is_own && self.on_mark(&message, age, later.is_some()) {
                 continue;
             }
-            // Sessions that are not restored get retained values from the mirror.
             let has_gap = self.has_gap;
             let now = self.elapsed();
+            // A message that is not retained has the rank `u64::MAX`.
             let is_missed = arrival == Provenance::Missed && rank == u64::MAX;
             let has_waited = |session: &Session| {
                 is_missed && session.subscribed.is_some_and(|since| since.after(age) <= now)
@@ -553,15 +589,18 @@ impl Broker {
                 self.losses.add(Loss::Late, 1, topic);
             }
             let is_for = &|session: &Session| match arrival {
+                // Sessions that were not restored get retained messages from the mirror.
                 Provenance::Mirrored => has_gap || !session.is_restored,
                 Provenance::Missed => session.is_restored || has_waited(session) && session.is_lasting(),
                 _ => true,
             };
-            // Subscribers must end on the value that is retained, and must not go back to one that it has replaced.
+            // A subscriber's last message must be the retained one, so it must not get a message that has
+            // been replaced. The exception is an ordered message whose replacement, by the same author, is
+            // still to come.
             let is_ordered = matches!(arrival, Provenance::InOrder | Provenance::Missed);
             match later.filter(|later| !(is_ordered && later.version.has_author_of(version))) {
                 None => self.distribute_to(is_for, &message, None, self.log.source(at)),
-                // A restored session may not have got that yet.
+                // A restored session may not have the later message yet.
                 Some(later) if arrival == Provenance::Missed && !self.retained.owe(topic) => {
                     self.distribute_to(is_for, &later.message, None, Source::Unlogged)
                 }
@@ -570,8 +609,11 @@ impl Broker {
         }
     }
 
-    /// Sends a client's message to the subscribers here and to the room. `added`: see [`Retained::admits`].
-    /// Returns `false` if it was to be retained, and is not, or if it is too large.
+    /// Sends a client's message to the local subscribers and to the room. For `added`, see
+    /// [`Retained::admits`].
+    ///
+    /// Returns `false` if the message is too large, or if it should have been retained and there was no
+    /// space.
     fn publish(&mut self, mut message: Arc<Publication>, slot: usize, added: &mut usize) -> bool {
         let is_retained = message.is_retained;
         self.counts.add(Count::MessagesIn, 1);
@@ -600,6 +642,7 @@ impl Broker {
         message.is_retained == is_retained
     }
 
+    /// Adds a message to the outbox, and to the retained messages if it has the retain flag.
     fn store(&mut self, message: &Arc<Publication>) {
         self.send_to_room(message);
         if message.is_retained {
@@ -607,7 +650,8 @@ impl Broker {
         }
     }
 
-    /// Deletes a topic's retained value, here and in the room. The deletion expires at once, so no client gets it as a message.
+    /// Deletes a topic's retained message, here and in the room. The deletion expires at once, so no client
+    /// gets it as a message.
     fn delete_retained(&mut self, subject: &str) {
         if self.retained.may_have(subject) {
             let deletion =
@@ -626,6 +670,8 @@ impl Broker {
         self.distribute_to(&|_| true, message, publisher, source);
     }
 
+    /// Offers a message to each session for which `is_for` is true. `publisher` is the slot of the session
+    /// that published the message, if that is a client of this broker.
     fn distribute_to(
         &mut self,
         is_for: &dyn Fn(&Session) -> bool,
@@ -637,7 +683,8 @@ impl Broker {
         for (slot, session) in self.sessions.iter_mut().enumerate().filter(|(_, session)| is_for(session)) {
             let before = session.queue.bytes;
             let is_deferred = session.offer(message, publisher == Some(slot), source, limit);
-            // The publisher's receipt says that the session has the message.
+            // The acknowledgement promises the publisher that persistent sessions have the message, so it
+            // needs a commit.
             let is_queued = session.queue.bytes > before && session.queue.is_changed;
             if (is_queued || is_deferred) && session.is_lasting() && publisher.is_some() && message.qos > 0 {
                 self.commits.demand();
@@ -647,6 +694,7 @@ impl Broker {
         self.trim();
     }
 
+    /// Publishes a session's will, and frees its slot.
     fn end_session(&mut self, slot: usize) {
         self.publish_will(slot);
         self.report_dropped(slot);
@@ -662,6 +710,7 @@ impl Broker {
     }
 }
 
+/// Returns the version of a retained message that the room has stored with this rank.
 fn version(message: &Message, rank: u64) -> Version {
     let author = message.author.map(|author| author.to_bytes()).unwrap_or_default();
     Version::Stored(rank, author.last_chunk().map_or(0, |end| u32::from_be_bytes(*end)))

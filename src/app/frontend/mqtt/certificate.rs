@@ -1,5 +1,5 @@
-//! Keeps the port closed while the certificate or its key cannot be used. The rest of the server runs, so the node is in the
-//! room.
+//! Keeps the MQTT port closed while the TLS certificate or its key cannot be used, and retries until they
+//! work. The rest of the server keeps running, so the node stays in the room.
 
 use std::{
     net::SocketAddr,
@@ -20,21 +20,23 @@ use crate::{
     net::transport::{ServerConfig, readiness::PolledSocket},
 };
 
-/// The subject of the fault.
+/// The subject under which the fault is reported.
 const SUBJECT: &str = "--mqtt-cert";
 
 type Opened = (Arc<ServerConfig>, PolledSocket);
 
-/// Ends when the files can be used, and the port is open.
+/// A future that completes when the certificate and key can be used, and the port is open again.
 pub(super) type Reopening = future::Boxed<Opened>;
 
 impl Server {
+    /// Closes the port, reports the fault, and begins to retry `files`.
     pub(super) fn await_certificate(&mut self, files: CertificateFiles) {
         self.listener = None;
         self.files.obstacle().inspect(|why| report(why, &self.room.faults));
         self.reopening = Some(Box::pin(reopen(files, self.addr, self.room.faults.clone())));
     }
 
+    /// Resumes listening once the certificate works.
     pub(super) fn poll_certificate(&mut self, cx: &mut Context<'_>) {
         if let Some(reopening) = &mut self.reopening
             && let Poll::Ready((tls, listener)) = reopening.as_mut().poll(cx)
@@ -60,7 +62,7 @@ async fn reopen(files: CertificateFiles, addr: SocketAddr, faults: FaultList) ->
 }
 
 async fn open(files: CertificateFiles, addr: SocketAddr) -> Result<Opened, String> {
-    // They may be on a slow disk.
+    // The files may be on a slow disk.
     let tls = on_thread::run(move || files.read(&mut Vec::new())).await.map_err(|e| e.to_string())??;
     let bound = MqttServer::bind(addr).map_err(|e| format!("--mqtt '{addr}' cannot be used: {e}"))?;
     Ok((tls, bound.listener))

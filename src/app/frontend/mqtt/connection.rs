@@ -1,4 +1,7 @@
-//! What the server knows of one connection of a client, without its socket. Pure.
+//! The protocol state of one client connection, without its socket.
+//!
+//! The server appends received bytes to `input`, and writes `output` to the socket. The broker consumes
+//! `input` and fills `output`. State that outlives the connection is in `session.rs`.
 
 use std::{net::IpAddr, sync::Arc};
 
@@ -7,72 +10,81 @@ use crate::app::frontend::limits;
 
 #[derive(Default)]
 pub(super) struct Connection {
+    /// The client's IP address.
     pub(super) from: Option<IpAddr>,
-    /// Tells it from other connections of its session.
+    /// Distinguishes this connection from other connections of the same session.
     pub(super) number: u32,
-    /// The slot of its session, from its CONNECT on.
+    /// The slot (the broker's index) of the session. `None` until the CONNECT is accepted.
     pub(super) session: Option<usize>,
     pub(super) is_v5: bool,
-    /// It speaks MQTT 3.1.
+    /// Whether the client speaks MQTT 3.1.
     pub(super) is_v31: bool,
-    /// It is a bridge of mosquitto, which says so in its protocol level.
+    /// Whether the client is a mosquitto bridge, as its protocol level indicates.
     pub(super) is_bridge: bool,
-    /// The right password that it gave, to check it again if a reload changes the hash.
+    /// The client's verified password, to check it again if a reload changes the hash.
     pub(super) password: Vec<u8>,
-    /// Received, and not handled yet.
+    /// Bytes that are received, but not handled yet.
     pub(super) input: Vec<u8>,
-    /// The large packet of which `input` is the next part.
+    /// The large PUBLISH whose payload continues in `input`.
     pub(super) incoming: Option<Incoming>,
-    /// Its large packet waits for those of other connections, at most until then.
+    /// While a large PUBLISH waits for memory that those of other connections use, the time at which it is
+    /// refused.
     pub(super) waits_until: Option<Uptime>,
-    /// Not written yet.
+    /// Bytes that are not written yet.
     pub(super) output: Vec<u8>,
-    /// The commit of the journal before which nothing is written.
+    /// The journal commit that has to finish before any output is written.
     pub(super) commit: Option<u64>,
-    /// A message of it was not stored, which it cannot be told. It is disconnected then.
+    /// When to disconnect a client whose message could not be stored. Before MQTT 5, the protocol cannot
+    /// report that failure.
     pub(super) unstored: Option<Uptime>,
     pub(super) gathering: Gathering,
-    /// It comes before `output`.
+    /// A large payload that is being sent. It is written before `output`.
     pub(super) download: Option<Download>,
-    /// The first packet of `input` is complete, and has to wait.
+    /// Whether the first packet of `input` is complete, but has to wait.
     pub(super) is_paused: bool,
-    /// When its latest packet arrived.
+    /// When the client's latest packet arrived.
     pub(super) heard: Uptime,
-    /// For how long it may be silent. 0: for ever.
+    /// How long the client may be silent, or 0 for no limit.
     pub(super) patience_ms: u32,
-    /// The client's Receive Maximum and Maximum Packet Size.
+    /// The client's Receive Maximum, capped by the server's own limit.
     pub(super) most_in_flight: usize,
+    /// The client's Maximum Packet Size.
     pub(super) most_bytes: usize,
-    /// In the order of the client's messages.
+    /// Acknowledgements that are not written yet, in the order of the client's messages.
     pub(super) receipts: Vec<Receipt>,
-    /// Publishers wait for it until then.
+    /// While publishers wait for this subscriber, the time at which they stop waiting.
     pub(super) congested: Option<Uptime>,
-    /// Publishers do not wait for it.
+    /// Whether publishers have given up waiting for this subscriber.
     pub(super) is_slow: bool,
-    /// What it has added to the retained messages.
+    /// Bytes that this connection has added to the retained messages.
     pub(super) retained_bytes: usize,
 }
 
 /// A PUBLISH whose large payload is being read.
 pub(super) struct Incoming {
-    /// Without its payload.
+    /// The message without its payload.
     pub(super) message: Arc<Publication>,
+    /// The packet identifier.
     pub(super) id: u16,
+    /// Bytes of the payload that have yet to arrive.
     pub(super) missing: usize,
-    /// `None`: it is skipped. A client that is disconnected instead would send it again for ever.
+    /// The payload so far, or `None` if it is being skipped. A client that was disconnected instead would
+    /// send the packet again for ever.
     pub(super) payload: Option<Vec<u8>>,
-    /// What it takes of the bytes for all large packets.
+    /// Bytes reserved for the payload, out of the budget for all large packets.
     pub(super) reserved: usize,
 }
 
-/// A PUBACK or PUBREC that is due when the room has an envelope, and the journal a commit.
+/// A PUBACK or PUBREC that is sent once the room has the message's envelope, and the journal has finished a
+/// commit.
 pub(super) struct Receipt {
-    /// The envelope's number. `None`: the node has yet to take its large payload.
+    /// The envelope's number, or `None` while the node has yet to store the message's large payload.
     pub(super) envelope: Option<u32>,
     pub(super) commit: u64,
+    /// PUBACK or PUBREC.
     pub(super) kind: u8,
     pub(super) id: u16,
-    /// The reason code of MQTT 5. 0: success.
+    /// The reason code of MQTT 5, which is 0 for success.
     pub(super) code: u8,
 }
 
@@ -82,22 +94,24 @@ impl Connection {
         Connection { from, heard: now, patience_ms, ..Connection::default() }
     }
 
-    /// Writes a packet that is only a packet identifier.
+    /// Writes a packet whose body is only a packet identifier.
     pub(super) fn reply(&mut self, kind: u8, id: u16) {
         packet::write(&mut self.output, kind, &[&id.to_be_bytes()]);
     }
 
-    /// What is to be written next.
+    /// Returns the buffer to write next: the current piece of a large payload, or else `output`.
     pub(super) fn unwritten(&mut self) -> &mut Vec<u8> {
         self.download.as_mut().map_or(&mut self.output, |download| &mut download.piece)
     }
 
-    /// A client that does not read gets no more answers, and counts as silent.
+    /// Whether so much output has piled up that the client seems not to read. Such a client gets no more
+    /// answers, and counts as silent.
     pub(super) fn is_deaf(&self) -> bool {
         self.output.len() > 3 * limits::MQTT_CHUNK_BYTES
     }
 
-    /// When it has been silent for too long, or has stalled within a large packet.
+    /// Returns when the connection times out, because the client is silent or has stalled within a large
+    /// packet.
     pub(super) fn deadline(&self) -> Option<Uptime> {
         let silent = (self.patience_ms > 0).then(|| Uptime(self.heard.0 + u64::from(self.patience_ms)));
         let stalled = self.incoming.as_ref().map(|_| self.heard.after(limits::MQTT_STALLED));

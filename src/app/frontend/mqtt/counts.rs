@@ -1,8 +1,9 @@
-//! The counters behind the figures under `$SYS`. Pure.
+//! The traffic counters that the broker publishes as statistics under `$SYS` (see `broker/system.rs`).
 
 use super::packet::{DISCONNECT, PUBACK, PUBCOMP, PUBLISH};
 
-/// What is counted since the start. mosquitto calls every packet a message.
+/// The quantities that are counted since the start. In mosquitto's topic names, every packet is called a
+/// message.
 #[derive(Clone, Copy)]
 pub(super) enum Count {
     PacketsIn,
@@ -24,7 +25,7 @@ impl Counts {
         self.0[count as usize] += amount as u64;
     }
 
-    /// A packet has arrived. Its answer counts, too.
+    /// Counts a received packet with the first byte `first`, and also its answer if it gets one.
     pub(super) fn on_packet(&mut self, first: u8, length: usize) {
         let is_answered = !matches!(first, PUBACK | PUBCOMP | DISCONNECT) && first & 0xf6 != PUBLISH;
         self.add(Count::PacketsIn, 1);

@@ -1,4 +1,5 @@
-//! A client with a will, which other brokers of the room may know, too. Pure.
+//! Tracks a *device*: a client with a will, which may also connect to other brokers of the room.
+//! `broker/wills.rs` uses this state to decide whether the will is still valid.
 
 use std::sync::Arc;
 
@@ -6,34 +7,38 @@ use sha2::{Digest, Sha256};
 
 use super::{Uptime, mark::DeviceId, publication::Publication, subscriptions::SYSTEM};
 
-/// What is known of a client with a will since its latest CONNECT.
+/// The state of a client with a will, since its latest CONNECT.
 #[derive(Default)]
 pub(super) struct Device {
-    /// `None`: other brokers cannot know it.
+    /// The ID by which other brokers recognise the device, or `None` if they cannot.
     pub(super) id: Option<DeviceId>,
     pub(super) connected: Uptime,
-    /// When its latest packet arrived.
+    /// When the device's latest packet arrived.
     pub(super) heard: Uptime,
-    /// When a client with its ID last spoke at another broker. If it is heard later, they are two devices.
+    /// When a client with the same ID last published at another broker. If a packet arrives here after that,
+    /// they are two different devices.
     pub(super) elsewhere: Option<Uptime>,
-    /// The room has a message of it with a mark.
+    /// Whether the room has got a message with the device's mark.
     pub(super) is_announced: bool,
-    /// Its latest message on the topic of its will.
+    /// The device's latest message on the topic of its will.
     pub(super) state: Option<Arc<Publication>>,
-    /// Its will at another broker has followed that.
+    /// Whether another broker has published the device's will after `state`.
     pub(super) is_overwritten: bool,
 }
 
 impl Device {
-    /// `name`: the client identifier, if it has given one.
+    /// Creates the state for a new connection. `name` is the client identifier, or empty if the client gave
+    /// none.
     pub(super) fn new(name: &str, will: Option<&Publication>, now: Uptime) -> Self {
         let will = will.filter(|will| !name.is_empty() && !will.topic.starts_with(SYSTEM));
         Device { id: will.map(|will| device_id(name, will)), connected: now, heard: now, ..Device::default() }
     }
 }
 
-/// Devices in two homes may have one client identifier, so the will's topic counts, too. Many devices may share the topic of a
-/// will that is not retained, and then its payload tells them apart.
+/// Derives the ID by which all brokers recognise a device.
+///
+/// Devices at different brokers may have the same client identifier, so the will's topic is hashed too. Many
+/// devices may share the topic of a will that is not retained, and then its payload tells them apart.
 fn device_id(name: &str, will: &Publication) -> DeviceId {
     let payload = if will.is_retained { &[][..] } else { &will.payload };
     let hash = Sha256::digest([name.as_bytes(), will.topic.as_bytes(), payload].join(&0));

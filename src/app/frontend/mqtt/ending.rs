@@ -1,5 +1,7 @@
-//! The end of the server, for which the node waits: wills are published, the room gets all envelopes, and clients their last
-//! messages and receipts. Then the sessions are stored.
+//! Shuts the server down, while the node waits for it.
+//!
+//! First the wills are published, the room gets all envelopes, and clients get their last messages and
+//! acknowledgements. Then the connections are closed, and the sessions are stored.
 
 use std::task::{Context, Poll};
 
@@ -7,10 +9,12 @@ use super::{Server, SessionFile, packet::Reason};
 use crate::{app::frontend::limits, base::logs};
 
 impl Server {
-    /// Ready: the server has ended, and the node goes on to its own end.
+    /// Drives the shutdown once the node wants to stop. Returns `Ready` when the server has finished, and the
+    /// node may continue its own shutdown.
     pub(super) fn poll_end(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let broker = &mut self.broker;
-        // A router takes seconds to sign some hundred wills, so each envelope extends the time.
+        // A router takes seconds to sign a few hundred wills, so each envelope that the room accepts extends
+        // the deadline.
         let next = (broker.now.after(limits::MQTT_STOP), broker.outbox.position.number);
         match broker.stop {
             None if !self.room.events.is_awaited() => return Poll::Pending,

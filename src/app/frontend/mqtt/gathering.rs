@@ -1,26 +1,28 @@
-//! Lets the messages of a fast stream share a write. Pure.
+//! Coalesces the messages of a fast stream into fewer socket writes.
 //!
-//! A write wakes the subscriber, whose PUBACK wakes the server: for ten subscribers that costs more than the signatures. So
-//! messages that follow a write within the same millisecond wait for the next one. A lone message does not wait, nor does
-//! an answer or a backlog.
+//! A write wakes the subscriber, whose PUBACK wakes the server. With ten subscribers, that costs more than
+//! the signatures. So messages that follow a write within the same millisecond wait for the next millisecond.
+//! A lone message does not wait, nor does an answer or a backlog.
 
 use super::Uptime;
 use crate::app::frontend::limits;
 
+/// Decides whether one connection's output is written now, or waits for more messages.
 #[derive(Default)]
 pub(super) struct Gathering {
-    /// The end of the millisecond of the latest write of messages.
+    /// The end of the millisecond in which messages were last written.
     until: Uptime,
-    /// Bytes of the output, if all of them are messages that may wait.
+    /// Size of the output if it consists only of messages that may wait, and otherwise 0.
     patient: usize,
-    /// Bytes of the output when it began to wait. 0: it does not wait.
+    /// Size of the output when it began to wait, or 0 if it is not waiting.
     held: usize,
-    /// Nothing waits before.
+    /// Until this time, all output is written at once.
     eager_until: Uptime,
 }
 
 impl Gathering {
-    /// Messages have made the output grow from `before` to `after` bytes. `has_backlog`: more are queued.
+    /// Notes that messages have grown the output from `before` to `after` bytes. `has_backlog` is true if
+    /// more are queued.
     pub(super) fn on_messages(&mut self, before: usize, after: usize, has_backlog: bool) {
         self.patient = if before == self.patient && !has_backlog { after } else { 0 };
     }
@@ -44,7 +46,7 @@ impl Gathering {
         true
     }
 
-    /// When the output that waits is to be written.
+    /// Returns when the waiting output is to be written.
     pub(super) fn due(&self) -> Option<Uptime> {
         (self.held > 0).then_some(self.until)
     }

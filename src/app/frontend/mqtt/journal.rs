@@ -1,5 +1,8 @@
-//! The file in which sessions outlast a crash: the commits of `broker/commits.rs`, which a thread appends and syncs one at a
-//! time. What changes meanwhile shares the next one.
+//! The journal: the file in which sessions survive a crash.
+//!
+//! It consists of the commits that `broker/commits.rs` encodes, each in an encrypted frame. A thread appends
+//! and syncs one commit at a time, and all changes during that write share the next commit. When the file has
+//! grown too large, it is rewritten.
 
 pub(super) mod frames;
 
@@ -24,28 +27,30 @@ use crate::{
     },
 };
 
+/// The pauses between commits while writes fail.
 const PAUSES: Backoff = Backoff { first: limits::MQTT_RETRY, most: limits::MQTT_UNSTORED };
 
 pub(super) struct Journal {
     pub(super) file: StateFile,
+    /// Whether the file was found damaged when it was opened.
     pub(super) was_damaged: bool,
     key: Keypair,
-    /// `None`: the next commit begins the file anew.
+    /// The encryption state of the file, or `None` if the next commit rewrites the file.
     frames: Option<Frames>,
-    /// The bytes beyond which it does.
+    /// The size in bytes beyond which the file is rewritten.
     most: usize,
-    /// The file has no commit.
+    /// Whether the file has no commit.
     is_empty: bool,
-    /// Gets the result of the commit that is being written.
+    /// Receives the result of the commit that is being written.
     write: Option<Written>,
-    /// When the next commit is made, if nothing asks for it earlier.
+    /// When the next commit is made, unless something requests it earlier.
     pub(super) due: Option<Uptime>,
-    /// Between commits that fail.
+    /// The current pause between failing commits, or zero after a success.
     pause: Duration,
 }
 
 impl Journal {
-    /// With the commits that the file has.
+    /// Opens the journal, and returns it with the commits that it has.
     pub(super) fn open(path: &Path, key: &Keypair, faults: &FaultList) -> (Self, Vec<Vec<u8>>) {
         files::remove_leftovers(path);
         let (mut file, bytes) = StateFile::open(Some(path), 3 * limits::MQTT_STORED_FILE_BYTES, faults);
@@ -74,7 +79,7 @@ impl Journal {
         )
     }
 
-    /// Tells the broker when a write has ended. Returns whether it has just stored a commit.
+    /// Notifies the broker if the pending write has finished. Returns whether that write has stored a commit.
     pub(super) fn poll_written(&mut self, broker: &mut Broker, cx: &mut Context<'_>) -> bool {
         let Some(Poll::Ready(result)) = self.write.as_mut().map(|write| Pin::new(write).poll(cx)) else {
             return false;
@@ -113,7 +118,8 @@ impl Journal {
         }
     }
 
-    /// Writes all sessions, and blocks until that has ended. Returns whether they are stored.
+    /// Rewrites the file with all sessions, and blocks until that has finished. Returns whether the sessions
+    /// are stored.
     pub(super) fn write_now(&mut self, broker: &mut Broker, room: &RoomLink) -> bool {
         self.frames = None;
         self.write = None;
@@ -122,7 +128,7 @@ impl Journal {
         is_stored
     }
 
-    /// Empties the file, and blocks until that has ended.
+    /// Empties the file, and blocks until that has finished.
     pub(super) fn clear(&mut self) {
         self.frames = None;
         if !std::mem::replace(&mut self.is_empty, true) {
@@ -130,6 +136,7 @@ impl Journal {
         }
     }
 
+    /// Encodes and encrypts the next commit, and starts writing it. Returns `None` if no write was started.
     fn begin(&mut self, broker: &mut Broker, room: &RoomLink) -> Option<()> {
         let frames = self.frames.take().filter(|frames| frames.bytes <= self.most);
         let mut frames = frames.or_else(|| Frames::new(&self.key, random::bytes().ok()?))?;
@@ -147,7 +154,7 @@ impl Journal {
     }
 
     fn on_written(&mut self, is_stored: bool, broker: &mut Broker) {
-        // After a failure the end of the file is in doubt.
+        // After a failure, the end of the file is unknown, so the next commit rewrites the file.
         self.frames.take_if(|_| !is_stored);
         self.pause = if is_stored { Duration::ZERO } else { PAUSES.after(self.pause) };
         broker.commits.on_written(is_stored);
@@ -155,7 +162,7 @@ impl Journal {
     }
 }
 
-/// Blocks until all writes of a file have ended. Returns whether the latest one is stored.
+/// Blocks until all writes to a file have finished. Returns whether the latest write succeeded.
 pub(super) fn is_written(file: &StateFile) -> bool {
     matches!(smol::future::block_on(file.written()), Ok(Ok(())))
 }

@@ -1,4 +1,8 @@
-//! Payloads that fit no envelope. A message has only a reference then, and the node has the body, which all its readers share.
+//! Transfers payloads that are too large for an envelope.
+//!
+//! The message then carries only a small reference. The node stores the payload itself, which is called the
+//! *body*, once for all its readers. This module hands bodies to the node, fetches them, and streams them to
+//! clients.
 
 use std::{
     io,
@@ -21,27 +25,29 @@ use crate::{
     },
 };
 
-/// How the broker reaches the node's bodies. Its requests wait neither for each other nor for envelopes.
+/// The broker's access to the node's bodies. Its requests wait neither for each other nor for envelopes.
 #[derive(Clone)]
 pub(super) struct Blobs {
-    /// `None`: there are none.
+    /// The node and the room, or `None` if the broker runs without a node, and so has no bodies.
     pub(super) node: Option<(Handle, Room)>,
-    /// That of the server's task.
+    /// The waker of the server's task.
     pub(super) waker: Waker,
 }
 
-/// A body that is asked for, and the reference to it if the node has made one.
+/// A pending request for a body. It yields the body, and its encoded reference if the node has just stored
+/// it.
 pub(super) type Request = BoxFuture<'static, Result<(Body, Vec<u8>), Refusal>>;
 
-/// A large payload on its way to a client. All other output waits behind it.
+/// A large payload that is being sent to a client. All other output waits behind it.
 pub(super) struct Download {
-    /// Not written yet.
+    /// The bytes to write next.
     pub(super) piece: Vec<u8>,
     body: Body,
     offset: usize,
-    /// The next piece, while its disk is reading it.
+    /// The pending read of the next piece.
     reading: Option<BoxFuture<'static, io::Result<Vec<u8>>>>,
-    /// The client has to take the piece by then: the node cannot drop the body while it waits.
+    /// When the connection times out unless the client has accepted the piece. The node cannot drop the body
+    /// while the download waits.
     pub(super) deadline: Uptime,
 }
 
@@ -50,11 +56,12 @@ impl Blobs {
         Blobs { node: None, waker: Waker::noop().clone() }
     }
 
-    /// Bytes of the largest payload.
+    /// Returns the maximum size of a payload in bytes.
     pub(super) fn largest(&self) -> usize {
         self.node.as_ref().map_or(0, |(node, _)| node.largest_value())
     }
 
+    /// Requests the body that `large` refers to, after waiting for `pause`.
     pub(super) fn fetch(&self, large: &Large, pause: Duration) -> Request {
         let body = self.node.as_ref().map(|(node, room)| node.body(room.clone(), large));
         Box::pin(async move {
@@ -65,7 +72,7 @@ impl Blobs {
         })
     }
 
-    /// Has the node hold the bytes of some data as a body.
+    /// Asks the node to store the bytes of `data` as a body.
     pub(super) fn stow(&self, data: Data) -> Request {
         let node = self.node.clone();
         Box::pin(async {
@@ -86,18 +93,18 @@ impl Blobs {
 }
 
 impl Download {
-    /// `head`: all output before the payload.
+    /// Begins a download. `head` is all output that precedes the payload.
     pub(super) fn new(head: Vec<u8>, body: Body, now: Uptime) -> Self {
         Download { piece: head, body, offset: 0, reading: None, deadline: now.after(limits::MQTT_STALLED) }
     }
 
-    /// Reads the next piece, since the previous one is written. Returns `false` if there is none.
+    /// Reads the next piece, after the previous one was written. Returns `false` at the end of the payload.
     pub(super) fn refill(&mut self, waker: &Waker, now: Uptime) -> Poll<bool> {
         let reading = self.reading.get_or_insert_with(|| self.body.read(self.offset, BODY_PIECE_BYTES));
         let read = ready!(reading.as_mut().poll(&mut Context::from_waker(waker)));
         self.reading = None;
         let Ok(piece) = read else {
-            // A packet that cannot be completed ends its connection.
+            // The packet cannot be completed, so let the connection time out at once.
             self.deadline = now;
             return Poll::Ready(true);
         };

@@ -1,5 +1,7 @@
-//! The bytes of a client, over TCP or WebSocket. The first byte tells them apart: a CONNECT does not begin as `GET` does.
-//! With a certificate, either one is inside TLS.
+//! The byte stream to a client, over TCP or WebSocket.
+//!
+//! Both use the same port, and the first byte tells them apart: a WebSocket begins with `GET`, and a CONNECT
+//! never begins with `G`. If the server has a certificate, either protocol runs inside TLS.
 
 #[cfg_attr(not(feature = "quic"), path = "link/inert.rs")]
 mod tls;
@@ -16,22 +18,22 @@ use socket2::Socket;
 use crate::net::transport::{ServerConfig, Unsecured, limits, tcp, websocket};
 
 pub(super) struct Link {
-    /// `None`: a WebSocket was refused.
+    /// The stream, or `None` after a WebSocket handshake was refused.
     io: Option<Unsecured>,
-    /// The request for a WebSocket, as far as it has arrived. `None`: all bytes are MQTT's from now on.
+    /// The HTTP request for a WebSocket, as far as it has arrived. `None` once all further bytes are MQTT.
     head: Option<Vec<u8>>,
 }
 
 impl Link {
     pub(super) fn new(socket: Socket) -> io::Result<Self> {
         socket.set_tcp_nodelay(true)?;
-        // For clients without a keep alive of their own.
+        // This detects dead clients that have no MQTT keep alive.
         socket.set_keepalive(true)?;
         let io = Unsecured::new(tcp::Stream::new(socket.into())?);
         Ok(Link { io: Some(io), head: Some(Vec::new()) })
     }
 
-    /// From now on all bytes are those of TLS, if the server has a certificate.
+    /// Wraps the stream in TLS, if the server has a certificate.
     pub(super) fn secured(self, config: Option<&std::sync::Arc<ServerConfig>>) -> io::Result<Self> {
         match (self.io, config) {
             (Some(io), Some(config)) => Ok(Link { io: Some(tls::accept(io, config)?), ..self }),
@@ -39,8 +41,10 @@ impl Link {
         }
     }
 
-    /// `origins`: the sites whose pages may connect beside those that are near. `None`: all may.
-    /// An error of the kind `InvalidData` says what the client did wrong.
+    /// Reads MQTT bytes into `buffer`, and first performs the WebSocket handshake if the client asks for one.
+    ///
+    /// `origins` are the origins whose web pages may connect in addition to local ones. With `None`, all
+    /// pages may. An error of the kind `InvalidData` describes what the client did wrong.
     pub(super) fn poll_read(
         &mut self,
         cx: &mut Context<'_>,
@@ -62,22 +66,24 @@ impl Link {
         }
     }
 
-    /// Takes from `output` what can be sent. Returns whether that was something.
+    /// Writes as much of `output` as the stream accepts, and removes that part. Returns whether `output` has
+    /// become shorter.
     pub(super) fn write(&mut self, cx: &mut Context<'_>, output: &mut Vec<u8>) -> bool {
         let Some(io) = &mut self.io else { return false };
         let before = output.len();
         if before > 0
             && let Poll::Ready(written) = Pin::new(&mut *io).poll_write(cx, output)
         {
-            // After an error a read fails, too, but first brings what the client has sent.
+            // After an error, discard the output. Reading fails too, but first returns what the client has
+            // sent.
             output.drain(..written.unwrap_or(before));
         }
-        // What has to wait wakes the task, and an error shows as above.
+        // A pending flush wakes the task later, and an error shows up in a read, as above.
         let _ = Pin::new(io).poll_flush(cx);
         output.len() < before
     }
 
-    /// Says goodbye, as far as that needs no waiting.
+    /// Closes the stream gracefully, as far as that is possible without waiting.
     pub(super) fn close(self, cx: &mut Context<'_>, buffer: &mut [u8]) {
         let Some(mut io) = self.io else { return };
         let _ = Pin::new(&mut io).poll_close(cx);

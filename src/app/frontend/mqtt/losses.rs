@@ -1,4 +1,6 @@
-//! Messages that the server loses. Each kind has a warning and a pause of its own, so that none hides another one.
+//! Counts the messages that the MQTT server loses, for warnings and for the metrics.
+//!
+//! The warnings for each kind of loss are rate-limited separately, so that one kind cannot hide another.
 
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
@@ -8,7 +10,7 @@ use crate::{
     base::{logs, rate_limit::Tally},
 };
 
-/// In the order of [`KINDS`].
+/// Why a message was lost. The variants are in the order of [`KINDS`], which describes them.
 #[derive(Clone, Copy)]
 pub(super) enum Loss {
     NotRetained,
@@ -21,7 +23,7 @@ pub(super) enum Loss {
     Late,
 }
 
-/// The label of each kind in the metrics, and what its warning says.
+/// For each kind of loss, its label in the metrics and the text of its warning.
 const KINDS: &[(&str, &str)] = &[
     ("not_retained", "sent, but not retained; raise --keep-bytes"),
     ("evicted", "no longer retained, to make room for later ones; raise --keep-bytes"),
@@ -36,20 +38,22 @@ const KINDS: &[(&str, &str)] = &[
     ("late", "not sent to a client, because they come late; a persistent session gets them with --mqtt-late"),
 ];
 
-/// Since the start of the process, for the metrics. They wrap around, which Prometheus takes for a restart.
+/// The losses of each kind since the process started, for the metrics. The counters wrap around, which
+/// Prometheus treats as a restart.
 static TOTALS: [AtomicU32; KINDS.len()] = [const { AtomicU32::new(0) }; _];
 
-/// For each kind, those that no warning has named yet, and the topic or the client of the first one.
+/// For each kind, the losses that no warning has reported yet, and the topic or client of the first such
+/// loss.
 #[derive(Default)]
 pub(super) struct Losses([(Tally<Uptime>, String); KINDS.len()]);
 
-/// Each kind's label and count.
+/// Returns the label and the total count of each kind.
 pub(in crate::app::frontend) fn totals() -> impl Iterator<Item = ([&'static str; 1], u64)> {
     KINDS.iter().zip(&TOTALS).map(|((label, _), total)| ([*label], total.load(Relaxed).into()))
 }
 
 impl Losses {
-    /// `example`: the topic, the client or the room that is concerned.
+    /// Records `count` lost messages. `example` is the topic, client or room to name in the warning.
     pub(super) fn add(&mut self, kind: Loss, count: usize, example: &str) {
         let (tally, first) = &mut self.0[kind as usize];
         if tally.count() == 0 {
@@ -59,7 +63,7 @@ impl Losses {
         TOTALS[kind as usize].fetch_add(count as u32, Relaxed);
     }
 
-    /// Logs the warnings that are due. Returns when the next one is.
+    /// Logs the warnings that are due. Returns when the next warning is due.
     pub(super) fn report(&mut self, now: Uptime) -> Option<Uptime> {
         for ((tally, first), (_, text)) in self.0.iter_mut().zip(KINDS) {
             if let Some(count) = tally.take(now, now.after(limits::MQTT_REPORT)) {
@@ -69,7 +73,7 @@ impl Losses {
         self.0.iter().filter_map(|(tally, _)| tally.due()).min()
     }
 
-    /// How many of a kind are not reported yet.
+    /// Returns the number of losses of a kind that are not reported yet.
     #[cfg(test)]
     pub(super) fn count(&self, kind: Loss) -> usize {
         self.0[kind as usize].0.count()

@@ -1,9 +1,14 @@
-//! Messages on their way into the room. Those that arrive while the node signs and stores one envelope share the next one.
-//! Envelopes that take no more messages do not wait for each other, so that they share a commit. Pure.
+//! The queue of client messages on their way into the room. The broker adds messages, and `room.rs` passes
+//! them to the node.
 //!
-//! A publisher that waits for each receipt would pay for two signatures a message. So if no disk has to have them first, the
-//! messages that follow an envelope within the same millisecond *linger*: they have their receipts at once, and share an envelope
-//! in the next millisecond. A lone message does not linger, nor does a retained or a large one.
+//! Messages are grouped into batches, each of which becomes one envelope (a signed message of the room).
+//! Messages that arrive while the node signs and stores one envelope share the next one. Closed batches do
+//! not wait for each other, so that they can share a commit.
+//!
+//! A publisher that waits for each acknowledgement would pay for two signatures a message. So if messages
+//! need not be on disk first, those that follow an envelope within the same millisecond *linger*: they are
+//! acknowledged at once, and share an envelope in the next millisecond. A lone message does not linger, nor
+//! does a retained or a large one.
 
 use std::sync::Arc;
 
@@ -22,38 +27,41 @@ use crate::{
 };
 
 pub(super) struct Outbox {
-    /// That of the first batch. The node has answered for all earlier ones.
+    /// The series and number of the first batch. The node has answered for all earlier envelopes.
     pub(super) position: Position,
     batches: Vec<Batch>,
-    /// How many of them the node has, and has not answered for.
+    /// Number of batches that were given to the node, and that it has not answered for.
     given: usize,
-    /// The sum of their [`Batch::cost`].
+    /// The sum of [`Batch::cost`] over all batches.
     bytes: usize,
     /// The numbers of the envelopes that the node has failed to store in this turn.
     pub(super) unstored: Vec<u32>,
-    /// Envelopes that the journal has, and needs no longer.
+    /// Envelopes that are in the journal, and that the next commit marks as no longer needed.
     pub(super) settled: Vec<Position>,
-    /// A receipt says no more than that the node has the message in memory.
+    /// Whether messages may linger, because an acknowledgement promises only that the node has the message in
+    /// memory.
     pub(super) may_linger: bool,
-    /// The end of the millisecond in which the room has taken an envelope, until that has come.
+    /// The end of the millisecond in which the room last accepted an envelope. `None` once that has passed.
     lingering: Option<Uptime>,
 }
 
+/// The messages of one envelope.
 #[derive(Default)]
 struct Batch {
     records: Vec<u8>,
     /// The number of records that [`Outbox::push`] has added.
     count: usize,
     is_retained: bool,
-    /// It takes more records.
+    /// Whether more records may be added.
     is_open: bool,
-    /// That of its large value, which the node must not drop before it has the reference.
+    /// The body of a large payload. It is held so that the node does not drop it before it has the message
+    /// with the reference.
     body: Option<Body>,
     /// The slot of the session and the packet identifier of each message with QoS 2.
     exchanges: Vec<(usize, u16)>,
-    /// The commit of the journal that has to have it before the room does.
+    /// The journal commit that has to store this batch before the room may get it.
     commit: Option<u64>,
-    /// Its position before a crash, by which other brokers know it if they have got it already.
+    /// The batch's position before a crash. Other brokers recognise a duplicate by it.
     former: Option<Position>,
 }
 
@@ -74,20 +82,23 @@ impl Outbox {
         }
     }
 
-    /// A turn begins.
+    /// Begins a turn of the server, and ends the lingering if its time is up.
     pub(super) fn begin(&mut self, now: Uptime) {
         self.lingering.take_if(|until| *until <= now);
     }
 
-    /// Until when its only envelope waits for more messages.
+    /// Returns until when the only batch waits for more messages, if it does.
     pub(super) fn lingers_until(&self) -> Option<Uptime> {
         self.lingering.filter(|_| matches!(&self.batches[..], [only] if only.is_open))
     }
 
+    /// Whether publishers have to wait.
     pub(super) fn is_full(&self) -> bool {
         self.batches.len() >= limits::MQTT_ENVELOPES || self.bytes >= limits::MQTT_OUTBOX * TEXT_BYTES
     }
 
+    /// Adds a message to the last batch, or to a new one. A retained or large message gets a batch of its
+    /// own.
     pub(super) fn push(&mut self, value: &Value<'_>, is_retained: bool) {
         let most = TEXT_BYTES - HEADER_BYTES - crate::engine::rooms::series::BATCH.len();
         let fits = |batch: &Batch| batch.is_open && batch.records.len() + value.size() <= most;
@@ -99,12 +110,12 @@ impl Outbox {
             value.write(&mut batch.records);
             batch.count += 1;
             self.bytes += value.size();
-            // At a response topic that is longer than a subject, 0.2 skips the rest of the envelope.
+            // Version 0.2 skips the rest of an envelope after a response topic that is longer than a subject.
             batch.is_open &= value.properties.len() <= SUBJECT_BYTES;
         }
     }
 
-    /// The latest message refers to this body.
+    /// Holds the body to which the latest message refers.
     pub(super) fn hold(&mut self, body: Body) {
         if let Some(batch) = self.batches.last_mut() {
             self.bytes -= batch.cost();
@@ -113,7 +124,8 @@ impl Outbox {
         }
     }
 
-    /// The latest message has QoS 2. `commit`: the one that stores its packet identifier, if the session outlasts a crash.
+    /// Notes that the latest message has QoS 2. `commit` is the journal commit that stores its packet
+    /// identifier, if its session is journaled.
     pub(super) fn note_exchange(&mut self, slot: usize, id: u16, commit: Option<u64>) {
         if let Some(batch) = self.batches.last_mut() {
             batch.exchanges.push((slot, id));
@@ -121,12 +133,13 @@ impl Outbox {
         }
     }
 
-    /// The number of the envelope with the latest message.
+    /// Returns the number of the envelope with the latest message.
     pub(super) fn latest(&self) -> u32 {
         self.position.number.wrapping_add(self.batches.len() as u32).wrapping_sub(1)
     }
 
-    /// Returns the place of the latest message. Its index holds only until the node has answered for the envelope.
+    /// Returns the position of the latest message. Its index is valid only until the node has answered for
+    /// the envelope.
     pub(super) fn latest_place(&self) -> SeriesPlace {
         let index = self.batches.last().map_or(0, |batch| batch.count.saturating_sub(1));
         SeriesPlace { envelope: Position { number: self.latest(), ..self.position }, index }
@@ -141,7 +154,8 @@ impl Outbox {
         self.batches.is_empty()
     }
 
-    /// The next envelope to give the node. `passed`: the latest commit of the journal that nothing has to wait for.
+    /// Returns the next envelope to give to the node, if one is ready. `passed` is the latest journal commit
+    /// that nothing has to wait for.
     pub(super) fn next(&mut self, passed: u64) -> Option<Data> {
         let is_gathering =
             self.given > 0 && self.given + 1 == self.batches.len() || self.lingers_until().is_some();
@@ -154,36 +168,39 @@ impl Outbox {
         Some(data)
     }
 
-    /// The room has the first envelope.
+    /// Removes the first envelope, which the room has stored.
     pub(super) fn on_stored(&mut self, now: Uptime) {
         self.lingering = self.may_linger.then_some(Uptime(now.0 + 1));
         self.remove(0);
     }
 
-    /// The room has the first envelope, but the disk has not. Returns its exchanges at QoS 2.
+    /// Removes the first envelope, which the room has accepted but could not store on disk. Returns the
+    /// session slot and packet identifier of each of its QoS 2 messages.
     pub(super) fn on_unstored(&mut self) -> Vec<(usize, u16)> {
         self.unstored.push(self.position.number);
         self.remove(0).exchanges
     }
 
-    /// The room has refused the first envelope. Those behind it are given again, too, so that the latest value stays the latest.
+    /// Starts over after the room has refused the first envelope. The envelopes behind it are given to the
+    /// node again too, so that the latest message remains the latest.
     pub(super) fn rewind(&mut self) {
         self.given = 0;
     }
 
-    /// The envelopes that belong into this commit of the journal or a later one.
+    /// Closes and returns the envelopes that belong in the given journal commit or a later one.
     pub(super) fn for_journal(&mut self, commit: u64) -> Vec<Data> {
         (0..self.batches.len())
             .filter_map(|at| if self.batches[at].commit >= Some(commit) { self.close(at) } else { None })
             .collect()
     }
 
-    /// Whether the journal has an envelope for which the node's answer is yet to come.
+    /// Whether the envelope at `position` is journaled, and was given to the node, which has not answered
+    /// yet.
     pub(super) fn is_in_doubt(&self, position: Position) -> bool {
         (0..self.given).any(|at| self.batches[at].commit.is_some() && self.position_of(at) == position)
     }
 
-    /// Takes an envelope of the journal, before any message of this run.
+    /// Adds an envelope from the journal. It must be called before any new message is added.
     pub(super) fn restore(&mut self, former: Position, messages: &[Arc<Publication>]) {
         let Some(first) = messages.first() else { return };
         let mut batch = Batch {
@@ -195,16 +212,16 @@ impl Outbox {
         messages.iter().for_each(|message| message.value().write(&mut batch.records));
         self.bytes += batch.cost();
         self.batches.push(batch);
-        // The series of this run still begins with 0.
+        // Keep the numbers of new envelopes beginning at 0.
         self.position.number = self.position.number.wrapping_sub(1);
     }
 
-    /// Whether it has envelopes from before a crash, which the room may have as well.
+    /// Whether the outbox has envelopes from before a crash, which the room may have already.
     pub(super) fn has_former(&self) -> bool {
         self.batches.first().is_some_and(|batch| batch.former.is_some())
     }
 
-    /// The room has an envelope from before a crash.
+    /// Removes an envelope from before a crash, because the room turns out to have it.
     pub(super) fn on_found(&mut self, former: Position) {
         if let Some(at) = (self.given..self.batches.len()).find(|at| self.batches[*at].former == Some(former))
         {
@@ -217,6 +234,7 @@ impl Outbox {
         self.batches[at].former.unwrap_or(Position { number, ..self.position })
     }
 
+    /// Closes the batch at an index to further messages, and returns its envelope.
     fn close(&mut self, at: usize) -> Option<Data> {
         self.batches[at].is_open = false;
         Data::of_records(self.position_of(at), &self.batches[at].records, self.batches[at].is_retained)
@@ -234,7 +252,7 @@ impl Outbox {
 }
 
 impl Batch {
-    /// Its bytes. One that holds a body counts as full.
+    /// Returns the batch's size for the outbox's limit. A batch that holds a body counts as full.
     fn cost(&self) -> usize {
         if self.body.is_some() { TEXT_BYTES } else { self.records.len() }
     }

@@ -1,11 +1,13 @@
-//! The fields of MQTT packets, 3.1 to 5, read in place. Framing, lengths and the rules for strings are those of
-//! `mqttbytes-core-next`. Numbers of sections are those of MQTT 5. Pure.
+//! Reads and writes the fields of MQTT packets, for versions 3.1 to 5, without copying them.
+//!
+//! `mqttbytes-core-next` provides the framing, the lengths and the rules for strings. Section numbers refer
+//! to the MQTT 5 specification.
 
 use mqttbytes_core::primitives::{self, Error};
 
 use crate::{app::frontend::limits, base::model::limits::SUBJECT_BYTES};
 
-// The first byte of a packet, with the flags that it must have (2.1.2). Those of PUBLISH vary.
+// The first byte of each packet type, with the flags that it must have (2.1.2). The flags of PUBLISH vary.
 pub(super) const CONNECT: u8 = 0x10;
 pub(super) const CONNACK: u8 = 0x20;
 pub(super) const PUBLISH: u8 = 0x30;
@@ -42,7 +44,7 @@ pub(super) const USER_PROPERTY: u8 = 0x26;
 pub(super) const MAXIMUM_PACKET: u8 = 0x27;
 pub(super) const SHARED_AVAILABLE: u8 = 0x2a;
 
-// The properties that a packet may have beside user properties.
+// The properties that each kind of packet may have, apart from user properties.
 pub(super) const OF_PUBLISH: &[u8] = OF_WILL.split_at(1).1;
 pub(super) const OF_WILL: &[u8] =
     &[WILL_DELAY, PAYLOAD_FORMAT, MESSAGE_EXPIRY, CONTENT_TYPE, RESPONSE_TOPIC, CORRELATION_DATA];
@@ -56,11 +58,11 @@ pub(super) const OF_CONNECT: &[u8] = &[
 ];
 pub(super) const OF_DISCONNECT: &[u8] = &[SESSION_EXPIRY, REASON_STRING];
 
-/// Why a connection ends, with its reason code (2.4).
+/// Why a connection is closed. The discriminant is the reason code (2.4).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(super) enum Reason {
-    /// The client has ended it.
+    /// The client has closed the connection.
     Closed = 0,
     NotStored = 0x80,
     Malformed = 0x81,
@@ -82,6 +84,7 @@ pub(super) enum Reason {
 }
 
 impl Reason {
+    /// Returns the text for the log, which follows the client's name.
     pub(super) fn text(self) -> &'static str {
         match self {
             Reason::Closed | Reason::Stopping => "has disconnected",
@@ -103,7 +106,7 @@ impl Reason {
         }
     }
 
-    /// The return code of a CONNACK of MQTT 3.1.1, if there is one.
+    /// Returns the corresponding return code for a CONNACK of MQTT 3.1.1, if there is one.
     pub(super) fn return_code(self) -> Option<u8> {
         match self {
             Reason::Version => Some(1),
@@ -115,16 +118,18 @@ impl Reason {
     }
 }
 
-/// What is left of a packet.
+/// Reads fields from the front of a packet, and holds the unread rest.
 #[derive(Clone, Copy)]
 pub(super) struct Reader<'a>(pub(super) &'a [u8]);
 
-/// Valid properties, without their length.
+/// Encoded properties that have been validated, without their length prefix.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Properties<'a>(pub(super) &'a [u8]);
 
-/// The body of the first packet, the length of the whole, and the bytes that follow of a large PUBLISH, of which these are only the
-/// beginning. `None`: it is incomplete.
+/// Finds the first packet in `input`, or returns `None` if it is incomplete.
+///
+/// Returns the packet's body, the number of bytes that it occupies in `input`, and the number of bytes that
+/// are missing. Bytes are missing only from a large PUBLISH, of which just the beginning is returned.
 pub(super) fn frame(input: &[u8]) -> Result<Option<(Reader<'_>, usize, usize)>, Reason> {
     let header = match primitives::parse_fixed_header(input.iter()) {
         Ok(header) => header,
@@ -148,11 +153,12 @@ impl<'a> Reader<'a> {
         self.0.split_off(..count).ok_or(Reason::Malformed)
     }
 
-    /// A big-endian number of up to four bytes.
+    /// Reads a big-endian number of up to four bytes.
     pub(super) fn number(&mut self, bytes: usize) -> Result<u32, Reason> {
         Ok(self.take(bytes)?.iter().fold(0, |sum, byte| sum << 8 | u32::from(*byte)))
     }
 
+    /// Reads a variable byte integer.
     fn variable(&mut self) -> Result<usize, Reason> {
         let (bytes, number) = primitives::length(self.0.iter()).map_err(|_| Reason::Malformed)?;
         self.take(bytes).map(|_| number)
@@ -166,7 +172,7 @@ impl<'a> Reader<'a> {
         Ok(self.number(2)? as u16)
     }
 
-    /// A packet identifier, which is not 0.
+    /// Reads a packet identifier, which must not be 0.
     pub(super) fn id(&mut self) -> Result<u16, Reason> {
         Some(self.short()?).filter(|id| *id != 0).ok_or(Reason::Protocol)
     }
@@ -180,18 +186,19 @@ impl<'a> Reader<'a> {
         primitives::validate_mqtt_string(self.bytes()?).map_err(|_| Reason::Malformed)
     }
 
-    /// A text that is forwarded. Subscribers may disconnect at characters that it should not have (1.5.4).
+    /// Reads a string that will be forwarded. It rejects characters that could make a subscriber disconnect
+    /// (1.5.4).
     fn printable(&mut self) -> Result<&'a str, Reason> {
         Some(self.text()?).filter(|text| is_printable(text)).ok_or(Reason::Malformed)
     }
 
-    /// MQTT 3.1.1 has none.
+    /// Reads and validates the properties. Before MQTT 5 there are none, and nothing is read.
     pub(super) fn properties(&mut self, is_v5: bool, allowed: &[u8]) -> Result<Properties<'a>, Reason> {
         let length = if is_v5 { self.variable()? } else { 0 };
         Properties::new(self.take(length)?, allowed)
     }
 
-    /// The identifier of a property, and its value if that is a number.
+    /// Reads one property. Returns its identifier, and its value if that is a number, or else 0.
     fn property(&mut self) -> Result<(u8, u32), Reason> {
         let id = self.byte()?;
         let value = match id {
@@ -216,6 +223,8 @@ impl<'a> Reader<'a> {
 }
 
 impl<'a> Properties<'a> {
+    /// Validates encoded properties. Apart from user properties, each must be in `allowed`, and may occur
+    /// only once.
     pub(super) fn new(bytes: &'a [u8], allowed: &[u8]) -> Result<Self, Reason> {
         let mut reader = Reader(bytes);
         let mut seen = 0_u64;
@@ -229,6 +238,7 @@ impl<'a> Properties<'a> {
         Ok(Properties(bytes))
     }
 
+    /// Returns the value of the numeric property with the identifier `wanted`.
     pub(super) fn number(self, wanted: u8) -> Option<u32> {
         let mut reader = Reader(self.0);
         std::iter::from_fn(|| reader.property().ok()).find(|(id, _)| *id == wanted).map(|(_, value)| value)
@@ -242,7 +252,7 @@ impl<'a> Properties<'a> {
         Reader(&reader.0[1..]).text().ok()
     }
 
-    /// Appends all but one.
+    /// Appends all properties to `out`, except the one with the identifier `unwanted`.
     pub(super) fn write_without(self, unwanted: u8, out: &mut Vec<u8>) {
         let mut reader = Reader(self.0);
         let mut before = self.0;
@@ -255,7 +265,7 @@ impl<'a> Properties<'a> {
     }
 }
 
-/// Whether a topic is a valid subject, too, and every client accepts it.
+/// Whether a topic is valid both in MQTT and as a subject of the room, and every client accepts it.
 pub(super) fn is_topic(topic: &str) -> bool {
     topic.len() <= SUBJECT_BYTES && is_name(topic)
 }
@@ -282,14 +292,14 @@ pub(super) fn write(out: &mut Vec<u8>, first: u8, parts: &[&[u8]]) {
     write_head(out, first, parts, 0);
 }
 
-/// The same without its last `missing` bytes.
+/// Appends a packet without its last `missing` bytes, which the caller writes later.
 pub(super) fn write_head(out: &mut Vec<u8>, first: u8, parts: &[&[u8]], missing: usize) {
     out.push(first);
     write_variable(out, parts.iter().map(|part| part.len()).sum::<usize>() + missing);
     parts.iter().filter(|part| !part.is_empty()).for_each(|part| out.extend_from_slice(part));
 }
 
-/// MQTT's variable byte integer is protobuf's.
+/// Appends a variable byte integer, which has the same encoding as protobuf's varint.
 pub(super) fn write_variable(out: &mut Vec<u8>, number: usize) {
     prost::encoding::encode_varint(number as u64, out);
 }

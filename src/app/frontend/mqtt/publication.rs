@@ -1,4 +1,5 @@
-//! What MQTT calls an application message. All queues that have one share it. Pure.
+//! A published message, which MQTT calls an application message. The queues of all sessions that get a
+//! message share one copy of it.
 
 use std::{sync::Arc, time::Duration};
 
@@ -10,9 +11,9 @@ use crate::{app::frontend::limits, base::model::large::Large, engine::rooms::ser
 
 pub(super) struct Publication {
     pub(super) topic: String,
-    /// Or the reference to a large one.
+    /// The payload, or the reference to a large payload.
     pub(super) payload: Vec<u8>,
-    /// Valid for a PUBLISH.
+    /// Encoded properties that are valid for a PUBLISH.
     pub(super) properties: Vec<u8>,
     pub(super) qos: u8,
     pub(super) is_retained: bool,
@@ -20,7 +21,7 @@ pub(super) struct Publication {
 }
 
 impl Publication {
-    /// `value` is valid, and was published `age` ago.
+    /// Creates a message from a validated `value` that was published `age` ago.
     pub(super) fn new(value: &Value<'_>, is_retained: bool, age: Duration, now: Uptime) -> Arc<Self> {
         let mut properties = Vec::new();
         Properties(value.properties).write_without(packet::WILL_DELAY, &mut properties);
@@ -36,11 +37,13 @@ impl Publication {
         Value { subject: &self.topic, qos: self.qos, properties: &self.properties, bytes: &self.payload }
     }
 
+    /// Returns the size of the payload. For a large payload, that is the full size, not that of the
+    /// reference.
     pub(super) fn payload_bytes(&self) -> usize {
         Large::of(&self.payload).map_or(self.payload.len(), |large| large.size)
     }
 
-    /// Bytes that it costs a queue.
+    /// Returns the bytes that the message counts for in a queue.
     pub(super) fn size(&self) -> usize {
         self.topic.len() + self.properties.len() + self.payload.len() + limits::MQTT_ITEM_BYTES
     }
@@ -49,7 +52,8 @@ impl Publication {
         self.expires.is_some_and(|expires| expires <= now)
     }
 
-    /// Appends its properties for a client, with the time that it has left.
+    /// Appends the properties for a client: without any mark, and with the expiry reduced to the time that is
+    /// left.
     pub(super) fn write_properties(&self, out: &mut Vec<u8>, now: Uptime) {
         Properties(mark::strip(&self.properties)).write_without(MESSAGE_EXPIRY, out);
         if let Some(expires) = self.expires {

@@ -1,4 +1,7 @@
-//! The room's retained values by topic. The room has them encrypted: it would decrypt all for each subscription. Pure.
+//! The broker's copy of the room's retained messages, by topic.
+//!
+//! The room stores them encrypted, and would have to decrypt all of them for each subscription. [`Retained`]
+//! also estimates how much of the room's budget they use, and [`Replays`] sends them to new subscriptions.
 
 mod shedding;
 
@@ -17,23 +20,24 @@ use crate::{
 
 #[derive(Default)]
 pub(super) struct Retained {
-    /// Sorted by topic. One without a payload keeps earlier values out.
+    /// Sorted by topic. An entry without a payload is a deletion, which keeps earlier messages out.
     entries: Vec<RetainedEntry>,
-    /// What the room has for them.
+    /// The room's budget for retained messages, in bytes.
     pub(super) budget: usize,
-    /// The room is public, and pads nothing.
+    /// Whether the room is public, and so does not pad its messages.
     pub(super) is_unpadded: bool,
     /// Sum of [`Self::cost`] for each [`Kind`].
     bytes: [usize; 3],
-    /// Their sum after the latest [`Self::keep_only`].
+    /// The total cost of the entries that the latest [`Self::keep_only`] has checked.
     checked_bytes: usize,
-    /// Counts the insertions.
+    /// The number of insertions so far. Each entry records it, which shows whether the entry is older than a
+    /// request or a subscription.
     pub(super) serial: u64,
-    /// No value expires before.
+    /// A lower bound on the time at which the next message expires.
     expiry: Option<Uptime>,
-    /// Subscribers may have values that it does not have.
+    /// Whether subscribers may have got retained messages that are missing from this copy.
     pub(super) has_lost: bool,
-    /// So may other members.
+    /// Whether other members may have retained messages that are missing from this copy.
     has_evicted: bool,
     /// Topics whose shed payloads are to be fetched for restored sessions.
     pub(super) owed: Vec<String>,
@@ -43,48 +47,54 @@ pub(super) struct Retained {
 pub(super) struct RetainedEntry {
     pub(super) message: Arc<Publication>,
     pub(super) version: Version,
+    /// The value of [`Retained::serial`] when the entry was inserted.
     serial: u64,
     kind: Kind,
+    /// Set if the payload was replaced by its hash, to save memory.
     shed: Option<Shed>,
-    /// The hash of its subject in the room, if that is not its topic.
+    /// The hash of the message's subject in the room, if the subject differs from the topic.
     subject: Option<NonZeroU64>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
-    /// A value of this node.
+    /// A message that this node has published.
     Own,
     Foreign,
     Deletion,
 }
 
-/// The room decides which value counts.
+/// Orders the retained messages of one topic. The room decides which message wins.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Version {
-    /// The room has it: its rank there, and the end of its author's peer ID.
+    /// The room has the message. The fields are its rank there, and the last four bytes of its author's peer
+    /// ID.
     Stored(u64, u32),
-    /// It is in the envelope of this number, which beats all that this node has received.
+    /// The message is in the outbox, in the envelope with this number. It wins over all that this node has
+    /// received.
     Pending(u32),
 }
 
-/// The subscriptions of a session that have yet to get retained values. They take no room in its queue, so a client gets all of
-/// them at its own pace.
+/// The subscriptions of a session that have yet to get their retained messages. These messages are queued one
+/// at a time, so a client gets all of them at its own pace.
 #[derive(Default)]
 pub(super) struct Replays {
-    /// Each with [`Retained::serial`] at its beginning: later values reach it as any message does.
+    /// The subscriptions, each with the [`Retained::serial`] at which it began. Later retained messages reach
+    /// it like any other message.
     waiting: VecDeque<(Subscription, u64)>,
-    /// The first one goes on behind this.
+    /// The entry after which the first subscription continues.
     passed: Option<Arc<Publication>>,
-    /// It waits for the shed payload of this topic.
+    /// The topic whose shed payload the replay is waiting for.
     pub(super) lacking: Option<String>,
 }
 
 impl Version {
-    /// The greater one counts.
+    /// Returns the rank. The message with the higher rank wins.
     pub(super) fn rank(self) -> u64 {
         if let Version::Stored(rank, _) = self { rank } else { u64::MAX }
     }
 
+    /// Whether the room has stored both versions, and they have the same author.
     pub(super) fn has_author_of(self, other: Self) -> bool {
         matches!((self, other), (Version::Stored(_, one), Version::Stored(_, other)) if one == other)
     }
@@ -104,23 +114,26 @@ impl Retained {
         Retained { budget, ..Retained::default() }
     }
 
-    /// How many topics have a value.
+    /// Returns the number of topics that have a retained message.
     pub(super) fn count(&self) -> usize {
         self.entries.iter().filter(|entry| !entry.message.payload.is_empty()).count()
     }
 
-    /// The value of a topic, or its deletion.
+    /// Returns the retained message of a topic, or its deletion.
     pub(super) fn get(&self, topic: &str) -> Option<&RetainedEntry> {
         self.find(topic).ok().map(|at| &self.entries[at])
     }
 
-    /// Whether some member may have a value for a topic.
+    /// Whether any member may have a retained message for a topic.
     pub(super) fn may_have(&self, topic: &str) -> bool {
         self.get(topic).map_or(self.has_evicted, |entry| !entry.message.payload.is_empty())
     }
 
-    /// Whether the room can retain a message without forgetting another one, unless a member has far more than this node.
-    /// `added`: the bytes that its connection has added.
+    /// Whether the room can retain a message without evicting another one, except from a member that has far
+    /// more than this node.
+    ///
+    /// `added` is the number of bytes that the publisher's connection has added so far. It is updated if the
+    /// message fits.
     pub(super) fn admits(&self, message: &Publication, added: &mut usize) -> bool {
         let cost = |message: &Publication, shed| {
             if message.payload.is_empty() { 0 } else { self.cost(message, shed) }
@@ -129,11 +142,12 @@ impl Retained {
         let before = known.map_or(0, |entry| cost(&entry.message, entry.shed));
         let after = cost(message, None);
         let total = (*added + after).saturating_sub(before);
-        // A room that is full of deletions drops one such part, and must not need a value for that.
+        // A room that is full of deletions evicts this much at once, and must not have to evict a message for
+        // that.
         let part = self.budget / HISTORY_EVICTED;
         let spared = match total <= limits::MQTT_RETAINED_MODEST_BYTES.max(part) {
             true => part,
-            // Values can still grow when new topics are refused.
+            // Existing topics can still grow when new topics are refused.
             false if before > 0 => 2 * part,
             false => 3 * part,
         };
@@ -148,7 +162,7 @@ impl Retained {
         fits
     }
 
-    /// A value that has expired, and still takes up the budget.
+    /// Returns a message that has expired, but still uses the budget.
     pub(super) fn expired(&mut self, now: Uptime) -> Option<Arc<Publication>> {
         self.expiry.filter(|expiry| *expiry <= now)?;
         let mut next = None;
@@ -164,7 +178,7 @@ impl Retained {
         None
     }
 
-    /// Keeps a message, or returns the later one that it has.
+    /// Stores a message. If the topic has a message of a higher rank, returns that instead.
     pub(super) fn insert(
         &mut self,
         message: &Arc<Publication>,
@@ -200,7 +214,7 @@ impl Retained {
         None
     }
 
-    /// The room has the envelope of a number.
+    /// Sets the version of a pending message, after the room has stored the envelope with this number.
     pub(super) fn on_stored(&mut self, topic: &str, number: u32, version: Version, subject: &Subject) {
         if let Ok(at) = self.find(topic)
             && self.entries[at].version == Version::Pending(number)
@@ -210,7 +224,7 @@ impl Retained {
         }
     }
 
-    /// Notes the subject under which the room has the value of a topic.
+    /// Notes the subject under which the room has a topic's message.
     pub(super) fn set_subject(&mut self, topic: &str, subject: &Subject) {
         if subject.as_str() != topic
             && let Ok(at) = self.find(topic)
@@ -219,19 +233,23 @@ impl Retained {
         }
     }
 
-    /// Returns the hash of the subject under which the room has the value of a topic.
+    /// Returns the hash of the subject under which the room has a topic's message.
     pub(super) fn subject_hash(&self, topic: &str) -> Option<u64> {
         self.get(topic)?.subject_hash()
     }
 
-    /// Whether it is time for [`Self::keep_only`]: the room may have dropped some, since other members write, too.
+    /// Whether the copy has outgrown the budget, so that it is time for [`Self::keep_only`]. Other members
+    /// publish too, so the room may have evicted messages.
     pub(super) fn is_overfull(&self) -> bool {
         let most = self.budget.max(self.checked_bytes + self.budget / HISTORY_EVICTED);
         self.bytes.iter().sum::<usize>() > most
     }
 
-    /// Forgets what the room did not have at a serial, and tells `evicted` the topic of each such value. `subjects`: the hashes of
-    /// those that it had, in ascending order.
+    /// Removes the entries that the room has evicted, and calls `evicted` with the topic of each removed
+    /// message.
+    ///
+    /// `subjects` are the sorted hashes of the subjects that the room had when this copy's serial was
+    /// `serial`.
     pub(super) fn keep_only(&mut self, subjects: &[u64], serial: u64, evicted: &mut dyn FnMut(&str)) {
         let mut entries = std::mem::take(&mut self.entries);
         entries.retain(|entry| {
@@ -249,7 +267,7 @@ impl Retained {
             }
             stays
         });
-        // What has come since the serial needs another check.
+        // Entries that were inserted since `serial` need another check.
         let checked = entries.iter().filter(|entry| entry.serial < serial);
         self.checked_bytes = checked.map(|entry| self.cost(&entry.message, entry.shed)).sum();
         self.entries = entries;
@@ -259,7 +277,7 @@ impl Retained {
         self.entries.binary_search_by(|entry| entry.message.topic.as_str().cmp(topic))
     }
 
-    /// Bytes of the room's budget, at most.
+    /// Returns an upper bound on the bytes that a message uses of the room's budget.
     fn cost(&self, message: &Publication, shed: Option<Shed>) -> usize {
         let [inside, outside] = limits::MQTT_RETAINED_EXTRA_BYTES;
         let size = message.value().size() + shed.map_or(0, |shed| shed.bytes) + inside;
@@ -273,12 +291,13 @@ impl Replays {
         self.waiting.is_empty()
     }
 
-    /// A subscription has none of its own yet: see [`Self::cancel`].
+    /// Schedules the replay for a subscription. The caller must first [cancel](Self::cancel) any replay for
+    /// the same filter.
     pub(super) fn push(&mut self, subscription: Subscription, retained: &Retained) {
         self.waiting.push_back((subscription, retained.serial));
     }
 
-    /// A subscription ends, or begins again.
+    /// Cancels the replay for a filter whose subscription is removed or replaced.
     pub(super) fn cancel(&mut self, filter: &str) {
         if let Some(at) = self.waiting.iter().position(|(other, _)| other.filter.as_str() == filter) {
             self.waiting.remove(at);
@@ -286,12 +305,12 @@ impl Replays {
         }
     }
 
-    /// The one that [`Self::next`] has returned a value for.
+    /// Returns the subscription for which [`Self::next`] has just returned a message.
     pub(super) fn subscription(&self) -> Option<&Subscription> {
         self.waiting.front().map(|(subscription, _)| subscription)
     }
 
-    /// The next value to send. Without one, there may be more in the next turn.
+    /// Returns the next message to send. After `None`, there may still be more in a later turn of the server.
     pub(super) fn next(
         &mut self,
         retained: &Retained,
@@ -329,7 +348,8 @@ impl Replays {
                     return Some(message.clone());
                 }
                 self.passed = before;
-                // To look again while the room is being asked is no work.
+                // Checking again while the payload is being fetched does not count as work, which would cause
+                // another turn.
                 if self.lacking.replace(message.topic.clone()).is_some() {
                     *work -= limits::MQTT_ITEM_BYTES;
                 }

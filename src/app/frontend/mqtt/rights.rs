@@ -1,18 +1,21 @@
-//! Which topics a client may read and write, as mosquitto decides it by its ACL file. Pure.
+//! Decides which topics a client may read and write. The rules come from `--mqtt-acl`, and are applied as
+//! mosquitto applies its ACL file.
 
 use super::{packet::has_wildcard, subscriptions};
 use crate::{base::model::Pattern, engine::settings::AclLine};
 
-/// Filters with the rights that they give. The first one that decides counts. The default, without an ACL, allows all.
+/// One client's topic filters, each with the permission bits that it grants, or 0 for a denial. The first
+/// filter that grants or denies an access decides. The default, without an ACL, allows everything.
 #[derive(Default)]
 pub(super) struct Rights(Option<Vec<(Pattern, u8)>>);
 
 impl Rights {
-    /// `user`: empty for a client without one. `client`: its identifier.
+    /// Selects the rules for a client. `user` is empty for an anonymous client, and `client` is the client
+    /// identifier.
     pub(super) fn new(acl: Option<&[AclLine]>, user: &str, client: &str) -> Self {
         let Some(acl) = acl else { return Rights(None) };
         let mut rules = Vec::new();
-        // A user's topics come before the patterns, and in each of the two the denials come first.
+        // A user's own topics come before the patterns for all users. Within each group, denials come first.
         'rounds: for (owner, denies) in [(Some(user), true), (Some(user), false), (None, true), (None, false)]
         {
             for line in
@@ -21,14 +24,14 @@ impl Rights {
                 let text = line.filter.as_str();
                 let filter = match owner {
                     Some(_) => Some(line.filter.clone()),
-                    // Such a name would widen the pattern.
+                    // A name with a wildcard would widen the pattern.
                     None if has_wildcard(user) || has_wildcard(client) => None,
                     None if user.is_empty() && text.contains("%u") => continue,
                     None => text.replace("%c", client).replace("%u", user).parse().ok(),
                 };
                 match filter {
                     Some(filter) => rules.push((filter, line.rights)),
-                    // Nothing is granted behind a denial that cannot be checked.
+                    // Grant nothing after a denial that cannot be checked.
                     None if denies => break 'rounds,
                     None => {}
                 }
@@ -45,12 +48,13 @@ impl Rights {
         self.decide(topic, AclLine::WRITE) == Some(true)
     }
 
-    /// Only the subscription to a single topic that a line denies is refused. Others just get nothing that they may not read.
+    /// Whether a subscription is accepted. Only a filter without wildcards that a rule denies is refused.
+    /// Other subscriptions succeed, but get no messages that the client may not read.
     pub(super) fn may_subscribe(&self, filter: &str) -> bool {
         has_wildcard(filter) || self.decide(filter, AclLine::READ) != Some(false)
     }
 
-    /// `None`: no line grants or denies it.
+    /// Returns whether the first applicable rule grants the access, or `None` if no rule grants or denies it.
     fn decide(&self, topic: &str, wanted: u8) -> Option<bool> {
         let Some(rules) = &self.0 else { return Some(true) };
         let mut deciding = rules.iter().filter(|(_, rights)| *rights == 0 || rights & wanted != 0);

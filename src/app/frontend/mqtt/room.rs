@@ -1,4 +1,7 @@
-//! The server's side of the node: it joins the room, sends the broker's envelopes there, and brings it the room's messages.
+//! Connects the broker to the node.
+//!
+//! [`RoomLink`] joins the room, sends the envelopes of the broker's outbox there, and passes the room's
+//! messages to the broker. If the node refuses the room, it reports a fault and retries.
 
 use std::{
     collections::VecDeque,
@@ -30,37 +33,40 @@ use crate::{
 
 pub(super) struct RoomLink {
     pub(super) client: RoomClient,
-    /// The broker's own envelopes come back with their time.
+    /// The node's events. They include the broker's own envelopes, once the room has them.
     pub(super) events: EventReader,
-    /// How far the broker has read the room. `None`: it begins with the next message.
+    /// How far the broker has read the room. With `None`, reading begins at the next message.
     pub(super) cursor: Option<Cursor>,
-    /// `--mqtt-late`.
+    /// `--mqtt-late`: whether persistent sessions get messages that arrive out of order.
     pub(super) wants_late: bool,
-    /// The cursor has moved since the journal's latest commit.
+    /// Whether the cursor has moved since the journal's latest commit.
     pub(super) has_advanced: bool,
-    /// An envelope of the journal that has come back before the node's answer. If the cursor passed it now, the start after a crash
-    /// would not find it in the log.
+    /// A journaled envelope that has come back as an event before the node's answer for it. It is held back,
+    /// because if the cursor passed it now, a restart after a crash would not find it in the log.
     early: Option<Arc<Event>>,
-    /// Until then the log may still show the envelopes of the journal.
+    /// Until this time, the log may still turn out to have the envelopes that were recovered from the
+    /// journal. They are not sent again before.
     recall: Uptime,
     mirror: Mirror,
     restorer: Restorer,
-    /// The page of the log that the node is reading for a session. `None` in it: the node has dropped the request.
+    /// The pending read of a log page for a session. It yields `None` if the node has dropped the request.
     page: Option<BoxFuture<'static, Option<LogPage>>>,
     step: NextCommand,
+    /// The pending request to join or follow the room.
     request: Option<Reply>,
-    /// The envelope that waits for a place among the node's commands: one at a time, so that none overtakes another.
+    /// The envelope that is waiting for space in the node's command queue. There is only one at a time, so
+    /// that none overtakes another.
     offer: Option<BoxFuture<'static, Result<Reply, Refusal>>>,
-    /// For the envelopes that the node has, in their order.
+    /// The pending answers for the envelopes that the node has, in order.
     answers: VecDeque<Reply>,
-    /// When to repeat what the node has refused, if an envelope waits.
+    /// When to retry after a refusal, if an envelope is waiting.
     retry: Uptime,
-    /// A standing fault says that clients are refused.
+    /// Whether a fault is active that reports that clients are refused.
     pub(super) has_warned: bool,
     pub(super) faults: FaultList,
 }
 
-/// What to ask of the node next.
+/// The next step in setting up the link. The last one, `Send`, is normal operation.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum NextCommand {
     Join,
@@ -96,13 +102,15 @@ impl RoomLink {
         }
     }
 
-    /// Hands the broker the room's messages. Ready: the node has ended.
+    /// Passes the room's events to the broker, for as long as it accepts them. Returns `Ready` if the node
+    /// has stopped.
     pub(super) fn poll_events(&mut self, broker: &mut Broker, cx: &mut Context<'_>) -> Poll<()> {
         broker.leaf = self.client.leaf();
         if let Some(links) = self.client.take_links() {
             broker.on_links(links);
         }
-        // Envelopes must not overtake the cursor that they move.
+        // While the request to follow is pending, envelopes wait: they must not overtake the cursor that they
+        // advance.
         while broker.is_ready() && !(self.step == NextCommand::Follow && self.request.is_some()) {
             let item = match self.early.take() {
                 Some(event) => Some(Item::Event(event)),
@@ -167,6 +175,7 @@ impl RoomLink {
         }
     }
 
+    /// Advances the cursor past an envelope or a gap.
     fn advance(&mut self, position: Option<&Step>, broker: &Broker) {
         if let (Some(cursor), Some(position)) = (&mut self.cursor, position) {
             cursor.take(position, Timestamp::from_ms(broker.wall_ms));
@@ -174,7 +183,7 @@ impl RoomLink {
         }
     }
 
-    /// Handles the node's answer, and makes the next request.
+    /// Handles the node's answers, and sends the next requests.
     pub(super) fn poll_requests(&mut self, broker: &mut Broker, cx: &mut Context<'_>) {
         broker.outbox.unstored.clear();
         self.restorer.poll(broker, cx);
@@ -199,7 +208,7 @@ impl RoomLink {
         }
     }
 
-    /// Hands the broker the page that the node has read for a session, and asks for the next one.
+    /// Passes the log page that the node has read for a session to the broker, or requests the next page.
     pub(super) fn poll_log(&mut self, broker: &mut Broker, cx: &mut Context<'_>) {
         loop {
             if let Some(request) = &mut self.page {
@@ -220,13 +229,15 @@ impl RoomLink {
         }
     }
 
-    /// When [`Self::poll_requests`] has something to do, unless the node or the journal wakes the server.
+    /// Returns when [`Self::poll_requests`] next has something to do, unless the node or the journal wakes
+    /// the server earlier.
     pub(super) fn due(&self, broker: &Broker) -> Option<Uptime> {
         let retry = (broker.room == RoomState::Closed && !broker.outbox.is_empty()).then_some(self.retry);
         retry.max(broker.outbox.has_former().then_some(self.recall)).filter(|due| *due > broker.now)
     }
 
-    /// A closed room is tried with one command at a time.
+    /// Whether another command may be sent to the node. A closed room is retried with one command at a time,
+    /// and only while an envelope is waiting.
     fn may_ask(&self, broker: &Broker) -> bool {
         let is_idle = self.request.is_none() && self.offer.is_none() && self.answers.is_empty();
         broker.room != RoomState::Closed || is_idle && !broker.outbox.is_empty() && self.retry <= broker.now
@@ -255,6 +266,7 @@ impl RoomLink {
         }
     }
 
+    /// Handles the node's answer for the first envelope of the outbox.
     fn on_sent(&mut self, answer: Result<Answer, Refusal>, broker: &mut Broker) {
         match answer {
             Ok(_) => broker.outbox.on_stored(broker.now),
@@ -287,6 +299,7 @@ impl RoomLink {
         })
     }
 
+    /// Handles the answer to joining or following the room, or the refusal of any request.
     fn on_answer(&mut self, answer: Result<Answer, Refusal>, broker: &mut Broker) {
         broker.work += 1;
         match &answer {
@@ -295,7 +308,7 @@ impl RoomLink {
                 self.step = NextCommand::LoadRetained;
                 broker.on_following(cursor.marks.first().copied().unwrap_or_default());
                 self.recall = broker.now.after(limits::MQTT_RECALL);
-                // It was closed until it could be joined.
+                // The room may have counted as closed until it could be joined.
                 broker.check_room_again();
                 broker.retained.is_unpadded = self.client.is_public();
             }
@@ -316,6 +329,7 @@ impl RoomLink {
         }
     }
 
+    /// Marks the room as open, so that clients are accepted, and clears the fault.
     fn on_open(&mut self, broker: &mut Broker) {
         self.step = NextCommand::Send;
         broker.room = RoomState::Open;

@@ -1,4 +1,8 @@
-//! What the server keeps of a client, also between its connections (4.1). Pure.
+//! A client's session (4.1 of MQTT 5): its subscriptions, its will and its queue of messages.
+//!
+//! The broker offers each message to each session, and the session queues it if a subscription matches. A
+//! *persistent* session outlives its connection. When its queue is full, it *defers* messages, and reads them
+//! from the room's log later (see `deferred.rs`).
 
 mod changes;
 mod choosing;
@@ -28,91 +32,101 @@ use super::{
 };
 use crate::{app::frontend::limits, engine::api::Body};
 
-/// The default is a free slot.
+/// The state of one client. The default value is a free slot in the broker's table.
 #[derive(Default)]
 pub(super) struct Session {
-    /// The client identifier. Empty: the slot is free.
+    /// The client identifier, or empty if the slot is free.
     pub(super) name: String,
-    /// The name of its user, or empty. One user cannot take over the session of another one.
+    /// The user name, or empty. One user cannot take over the session of another.
     pub(super) user: String,
-    /// The number of its latest connection.
+    /// The number of the session's latest connection.
     pub(super) connection: u32,
-    /// That connection had to wait, and has not caught up: a takeover would discard its packets.
+    /// Whether the connection was paused, and has not caught up with its input. A takeover would discard
+    /// those packets.
     pub(super) is_behind: bool,
-    /// Since when it has none.
+    /// Since when the session has no connection. `None` while its client is connected.
     pub(super) offline: Option<Uptime>,
-    /// Seconds for which it outlasts a connection.
+    /// Seconds for which the session outlives its connection.
     pub(super) expiry: u32,
     pub(super) will: Option<Arc<Publication>>,
-    /// Seconds.
+    /// Seconds between the end of the connection and the will.
     pub(super) will_delay: u32,
     pub(super) device: Device,
     pub(super) subscriptions: Subscriptions,
     /// Packet identifiers of the client's messages at QoS 2 that it has not released.
     pub(super) unreleased: Vec<u16>,
     pub(super) queue: Queue,
-    /// It has outlasted a restart, and gets what was said since the stop.
+    /// Whether the session was restored after a restart. It then gets what was published since the stop.
     pub(super) is_restored: bool,
     /// When its client first subscribed, if that was since the node's start. This time includes suspensions of the machine.
     pub(super) subscribed: Option<Uptime>,
+    /// How the session differs from what the journal has.
     pub(super) saved: changes::Saved,
 }
 
-/// Messages for a client, in order.
+/// The messages for one client, in order.
 #[derive(Default)]
 pub(super) struct Queue {
-    /// Those of the client. What it may not read is neither queued nor, after a reload, sent.
+    /// The client's permissions. A message that the client may not read is not queued, and is not sent if a
+    /// reload has revoked the permission.
     pub(super) rights: Rights,
     pub(super) replays: Replays,
     /// The messages that come after `waiting`, and are only in the room's log.
     pub(super) deferred: Deferred,
+    /// Not yet sent over the current connection.
     waiting: VecDeque<Delivery>,
-    /// Sent over this connection, and not acknowledged.
+    /// Sent over the current connection, and not acknowledged.
     in_flight: VecDeque<Delivery>,
-    /// Of both.
+    /// Total size of `waiting` and `in_flight`.
     pub(super) bytes: usize,
-    /// Messages that were dropped and are not reported yet.
+    /// Number of dropped messages that are not reported yet.
     pub(super) dropped: usize,
+    /// The packet identifier that was assigned last.
     latest_id: u16,
-    /// It differs from what the journal has, or the session's unreleased identifiers do.
+    /// Whether the queue or the session's unreleased identifiers differ from what the journal has.
     pub(super) is_changed: bool,
-    /// The serials of the deliveries that only the journal still has.
+    /// The serials of the deliveries that have left the queue, but are still in the journal.
     ended: Vec<u32>,
     latest_serial: u32,
 }
 
+/// A message in a queue, with the state of its delivery to the client.
 struct Delivery {
     message: Arc<Publication>,
     terms: Terms,
-    /// The packet identifier. 0: it was never sent.
+    /// The packet identifier, or 0 if the message was never sent.
     id: u16,
-    /// At QoS 2: the client has the message.
+    /// At QoS 2: whether the client has confirmed the message with a PUBREC, so that only the PUBREL is left
+    /// to send.
     is_released: bool,
-    /// Its name in the journal. 0: it has none.
+    /// Identifies the delivery in the journal, or is 0 if it is not there.
     serial: u32,
-    /// The journal has it as it is.
+    /// Whether the journal has the current state of the delivery.
     is_saved: bool,
 }
 
-/// How a client gets a message, by all of its subscriptions that match (3.3.4).
+/// How a message is delivered to a client. It combines the options of all matching subscriptions (3.3.4).
 #[derive(Default)]
 pub(super) struct Terms {
     qos: u8,
     is_retained: bool,
-    /// It does not wait for the retained values of new subscriptions: it is one of them, or was queued before.
+    /// Whether the message need not wait for the retained messages of new subscriptions, because it is one of
+    /// them or was queued before them.
     is_ahead: bool,
-    /// Its large payload, while it waits for that.
+    /// The pending request for the message's large payload.
     body: Option<Request>,
-    /// It has waited for that in vain, and goes on while it is the retained value.
+    /// Whether a request for the large payload has failed. It is repeated only while the message is the
+    /// retained one of its topic.
     is_overdue: bool,
-    /// Subscription identifiers, as properties.
+    /// The subscription identifiers, encoded as properties.
     properties: Vec<u8>,
-    /// One of the subscriptions has the option No Local. The log cannot tell which client has published a message, so the
-    /// messages of this node's clients are not deferred then.
+    /// Whether one of the subscriptions has the option No Local. The log does not record which client has
+    /// published a message, so the messages of this node's clients are not deferred then.
     has_no_local: bool,
 }
 
 impl Terms {
+    /// Merges in the options of one more subscription that matches `message`.
     pub(super) fn add(&mut self, subscription: &Subscription, message: &Publication) {
         self.qos = self.qos.max(message.qos.min(subscription.options & QOS));
         self.is_retained |= message.is_retained && subscription.options & RETAIN_AS_PUBLISHED != 0;
@@ -124,10 +138,11 @@ impl Terms {
 }
 
 impl Session {
-    /// Queues a message if the client has subscribed to it. `is_own`: it has published it.
+    /// Queues a message if the client has subscribed to it. `is_own` is true if this client has published the
+    /// message.
     ///
-    /// A persistent session defers the message instead if it is behind, or if its queue would exceed `limit` bytes. Returns
-    /// whether it has done that.
+    /// A persistent session defers the message instead if it has deferred messages already, or if its queue
+    /// would exceed `limit` bytes. Returns whether the message was deferred.
     pub(super) fn offer(
         &mut self,
         message: &Arc<Publication>,
@@ -145,7 +160,8 @@ impl Session {
         self.queue_or_defer(message, terms, source, limit);
     }
 
-    /// Queues a message from an offset of the first deferred span, if the client had subscribed to it by then.
+    /// Queues a deferred message that was read from the log at `offset`, if the client had subscribed to it
+    /// by then.
     pub(super) fn offer_deferred(
         &mut self,
         message: &Arc<Publication>,
@@ -169,7 +185,8 @@ impl Session {
         queue.append(message, terms);
     }
 
-    /// Returns how the client gets a message, if it does. With an `offset`, only the subscriptions of that time count.
+    /// Returns how a message is delivered to the client, or `None` if the client does not get it. With an
+    /// `offset`, only the subscriptions that existed at that offset of the log count.
     fn terms(&self, message: &Publication, is_own: bool, offset: Option<u64>) -> Option<Terms> {
         let mut terms = None::<Terms>;
         let mut has_no_local = false;
@@ -188,6 +205,7 @@ impl Session {
         Some(Terms { has_no_local, ..terms })
     }
 
+    /// Queues or defers a message, unless `terms` is `None`. Returns whether the message was deferred.
     fn queue_or_defer(
         &mut self,
         message: &Arc<Publication>,
@@ -223,19 +241,19 @@ impl Session {
         false
     }
 
-    /// Whether its client has subscribed to a topic.
+    /// Whether the client has subscribed to a topic.
     pub(super) fn matches(&self, topic: &str) -> bool {
         let mut matches = false;
         self.subscriptions.for_matching(topic, &mut |_| matches = true);
         matches
     }
 
-    /// Whether its client is connected, and has subscribed to the broker's figures.
+    /// Whether the client is connected, and has subscribed to the broker's statistics.
     pub(super) fn reads_figures(&self) -> bool {
         self.offline.is_none() && self.subscriptions.of_figures > 0
     }
 
-    /// When its will is published, or else when it ends.
+    /// For an offline session, returns when its will is due, or when it expires if it has no will.
     pub(super) fn due(&self) -> Option<Uptime> {
         let seconds = if self.will.is_some() { self.will_delay.min(self.expiry) } else { self.expiry };
         Some(Uptime(self.offline?.0 + 1000 * u64::from(seconds)))
@@ -249,6 +267,7 @@ impl Queue {
         self.append(message, terms);
     }
 
+    /// Adds a message at the end, if the client may read it. Drops the message if the queue overflows.
     fn append(&mut self, message: &Arc<Publication>, terms: Terms) {
         if !self.rights.may_read(&message.topic) {
             return;
@@ -266,7 +285,7 @@ impl Queue {
         !self.waiting.is_empty()
     }
 
-    /// Returns the bytes that this frees.
+    /// Drops the newest message, and returns the bytes that this frees.
     pub(super) fn drop_latest(&mut self) -> usize {
         let Some(latest) = self.waiting.pop_back().or_else(|| self.in_flight.pop_back()) else { return 0 };
         self.end(&latest);
@@ -274,7 +293,8 @@ impl Queue {
         latest.size()
     }
 
-    /// What was not acknowledged is sent again (4.4). What has QoS 0 is dropped, since the client may be back much later.
+    /// Prepares the queue for the next connection. Unacknowledged messages will be sent again (4.4). Messages
+    /// with QoS 0 are dropped, since the client may be back much later.
     pub(super) fn rewind(&mut self) {
         self.waiting.iter_mut().for_each(|delivery| delivery.terms.body = None);
         while let Some(delivery) = self.in_flight.pop_back() {
@@ -296,8 +316,10 @@ impl Queue {
         }
     }
 
-    /// Writes as many messages as the connection takes. Returns whether they have to wait for a commit, as those
-    /// with QoS 2 do if the session `is_journaled`. More of them are written then, since they share it.
+    /// Writes as many messages to the connection's output as it has space for.
+    ///
+    /// Returns whether the output has to wait for a journal commit, as messages with QoS 2 do if the session
+    /// `is_journaled`. More messages are written then, so that they share the commit.
     pub(super) fn send(
         &mut self,
         to: &mut Connection,
@@ -313,7 +335,8 @@ impl Queue {
             && let Some(next) = self.waiting.get(at)
         {
             let id = self.latest_id.checked_add(1).unwrap_or(1);
-            // Identifiers are given out in order, so only the oldest can be in the way.
+            // Identifiers are assigned in order, so only the oldest message in flight can still have the next
+            // one.
             let is_taken = next.id == 0 && self.in_flight.front().is_some_and(|oldest| oldest.id == id);
             if next.terms.qos > 0 && is_taken {
                 break;
@@ -347,7 +370,7 @@ impl Queue {
         is_held
     }
 
-    /// A delivery has left the queue.
+    /// Accounts for a delivery that has left the queue.
     fn end(&mut self, delivery: &Delivery) {
         self.bytes -= delivery.size();
         if delivery.serial != 0 {
@@ -375,7 +398,8 @@ impl Delivery {
         self.message.size() + self.terms.properties.len()
     }
 
-    /// Fails if the client wants no packet that large (3.1.2.11.4).
+    /// Writes the PUBLISH, or the PUBREL if the message is released. Fails if the packet exceeds the client's
+    /// Maximum Packet Size (3.1.2.11.4).
     fn write(
         &self,
         is_repeated: bool,

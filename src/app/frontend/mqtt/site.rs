@@ -1,9 +1,13 @@
-//! `--mqtt-site`: translates between the topics of a leaf's clients and the subjects of its room. Pure.
+//! `--mqtt-site`: translates between the topics of a leaf's clients and the subjects of its room.
+//!
+//! A leaf may publish only under its own name, and receives commands under `to/NAME/` and `all/`. With this
+//! translation, devices at the leaf can keep their usual topics:
 //!
 //! ```text
 //! topic ──▶ NAME/topic          NAME/topic, to/NAME/topic, all/topic ──▶ topic
 //! ```
-//! Sessions, retained messages, wills and the ACL all have the clients' topics, so the clients see one ordinary broker.
+//! Sessions, retained messages, wills and the ACL all use the clients' topics, so the clients see one
+//! ordinary broker.
 
 use super::packet::{self, Properties};
 use crate::{base::model::leaf, engine::rooms::series::Value};
@@ -25,8 +29,9 @@ impl Site<'_> {
         with_response_topic(properties, response.as_deref())
     }
 
-    /// Returns the properties of a value of the room for clients. A command's response topic loses the leaf's name, which the
-    /// response gets back. For a message from this leaf, this undoes [`Self::properties_for_room`].
+    /// Returns the properties of a room's message for clients. The leaf's name is removed from a command's
+    /// response topic, and is added again when the response is published. For a message from this leaf, this
+    /// undoes [`Self::properties_for_room`].
     pub(super) fn properties_for_clients(self, value: &Value<'_>) -> Vec<u8> {
         let scope = if leaf::is_downward(value.subject) { self.0.into() } else { leaf::scope_to(self.0) };
         let response = Properties(value.properties).response_topic();

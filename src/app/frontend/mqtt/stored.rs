@@ -1,13 +1,17 @@
-//! The file in which sessions outlast a clean restart: a first line, and then the record of `broker/lasting.rs`, sealed to the
-//! node's identity.
+//! Loads the MQTT sessions at the start, and stores them at the stop. Two files can hold them.
 //!
-//! To spare flash, it is written at the stop alone, and only if there is a session. The start empties it: after a crash it would
-//! repeat what clients have acknowledged since. If the node stores before it acknowledges, the [`Journal`] has the sessions
-//! meanwhile. That is beside the history, which may be on a disk that bears more writes. Sessions leave one file only when the other
-//! has them, and this one counts if both do.
+//! The *session file* carries sessions over a clean restart. It has a first line, and then the record of
+//! `broker/lasting.rs`, encrypted for the node's identity. To spare flash, it is written only at the stop,
+//! and only if there is a session. It is emptied at the start, because after a crash it would repeat messages
+//! that clients have acknowledged since.
 //!
-//! While the history's disk is missing or silent after a start, or a file cannot be read, persistent clients are refused. A new session would
-//! take the place of the stored one, with its subscriptions and its messages.
+//! The [`Journal`] holds the sessions while the node runs, if the node stores messages before it acknowledges
+//! them. It is beside the history, which may be on a disk that tolerates more writes. Sessions are removed
+//! from one file only when the other has them. If both have sessions, the session file wins.
+//!
+//! Persistent clients are refused while a file cannot be read, or while the history's disk is missing or
+//! unresponsive after a start. A new session would replace the stored one, with its subscriptions and its
+//! messages.
 
 use std::{
     path::{Path, PathBuf},
@@ -32,39 +36,45 @@ use crate::{
     engine::{node, rooms::private::sealed, settings::Config},
 };
 
+/// Identifies the session file and the version of its format.
 const FIRST_LINE: &[u8] = b"warren mqtt sessions 1\n";
 
+/// The session file and the journal of one server.
 pub(crate) struct SessionFile {
     path: Option<PathBuf>,
-    /// The sessions were restored, or wait for `late`.
+    /// Whether loading has begun: the sessions are restored, or `late` is reading them.
     is_begun: bool,
     file: StateFile,
-    /// It still has the sessions of the previous run, since the journal could not take them.
+    /// Whether the session file still has the sessions from before the start, because the journal has not
+    /// stored them yet.
     is_outdated: bool,
     pub(super) journal: Option<Journal>,
-    /// The journal is only read.
+    /// `--sync lazy`: the journal is read at the start, but gets no commits.
     is_lazy: bool,
     pub(super) key: Keypair,
-    /// Bytes of messages that it may hold.
+    /// Maximum bytes of queued messages in the session file.
     budget: usize,
-    /// Without it, there is no journal, and large payloads are not on disk.
+    /// The history's directory. Without it, there is no journal, and large payloads are not on disk.
     history: Option<PathBuf>,
     /// Whether the node keeps messages at all.
     keeps_messages: bool,
-    /// The history's disk is missing or silent, and the sessions can do without the journal there.
+    /// Whether the journal is not read, because the history's disk is missing or unresponsive and the
+    /// sessions can do without it.
     skips_journal: bool,
-    /// The files, when the history's disk has come or one of them has become readable. A thread reads them.
+    /// Reads the files on a thread, once the history's disk has appeared or an unreadable file has become
+    /// readable.
     late: Option<Pin<Box<dyn Future<Output = Files> + Send + Sync>>>,
 }
 
-/// The two files, and what they hold.
+/// The two opened files, each with its contents.
 pub(super) struct Files {
     sessions: (StateFile, Option<Vec<u8>>),
     journal: Option<(Journal, Vec<Vec<u8>>)>,
 }
 
 impl Files {
-    /// A file that may have sessions, and could not be read.
+    /// Returns a file that may have sessions, but could not be read. The journal counts only if
+    /// `has_journal`.
     fn unreadable(&self, has_journal: bool) -> Option<&StateFile> {
         let journal = self.journal.iter().filter(|_| has_journal).map(|(journal, _)| &journal.file);
         journal.chain([&self.sessions.0]).find(|file| file.is_unreadable())
@@ -72,7 +82,8 @@ impl Files {
 }
 
 impl SessionFile {
-    /// In the state directory, or beside the history of a node that has none.
+    /// Places the session file in the state directory, or beside the history if the node has no state
+    /// directory. Nothing is read yet.
     pub(crate) fn new(config: &Config, key: &Keypair) -> Self {
         let name = "mqtt-sessions";
         let path = config
@@ -98,7 +109,8 @@ impl SessionFile {
         }
     }
 
-    /// Has the sessions wait for the history's disk, if they need a file there.
+    /// Delays loading until the history's disk appears, if the sessions need a file there. `missing_disk` is
+    /// a channel that closes then, or `None` if the disk is not missing.
     pub(crate) fn awaiting(mut self, missing_disk: Option<Receiver<()>>, faults: &FaultList) -> Self {
         if missing_disk.is_none() {
             return self;
@@ -112,16 +124,17 @@ impl SessionFile {
         self
     }
 
-    /// Whether a node with this key can read all of a file of sessions.
+    /// Whether a node with this key can decrypt a session file with these bytes.
     pub(crate) fn is_whole(key: &Keypair, bytes: &[u8]) -> bool {
         bytes == FIRST_LINE || unseal(key, bytes).is_some()
     }
 
+    /// Whether a node with this key can read a journal with these bytes without finding damage.
     pub(crate) fn is_journal_whole(key: &Keypair, bytes: &[u8]) -> bool {
         !frames::read(key, bytes).1
     }
 
-    /// Returns the work of reading both files, which blocks.
+    /// Returns a closure that reads both files, and blocks while it does.
     fn reader(&self, faults: &FaultList) -> impl FnOnce() -> Files + Clone + use<> {
         let path = self.path.clone();
         let history = if self.skips_journal { None } else { self.history.clone() };
@@ -136,6 +149,7 @@ impl SessionFile {
         }
     }
 
+    /// Begins to read the files in the background, and retries until they are readable.
     fn read_late(&mut self, missing_disk: Option<Receiver<()>>, faults: &FaultList) {
         let read = self.reader(faults);
         let syncs = self.syncs();
@@ -143,7 +157,7 @@ impl SessionFile {
         self.journal = None;
         self.late = Some(Box::pin(async move {
             if let Some(disk) = missing_disk {
-                // The channel only closes.
+                // Nothing is sent on the channel: it closes when the disk appears.
                 let _ = disk.recv().await;
             }
             loop {
@@ -161,7 +175,7 @@ impl SessionFile {
         self.late.is_some()
     }
 
-    /// Returns the files when they have been read late. They are for [`Self::restore`].
+    /// Returns the files once the background read has finished. The caller passes them to [`Self::restore`].
     pub(super) fn poll_late(&mut self, cx: &mut Context<'_>) -> Option<Files> {
         let Poll::Ready(files) = self.late.as_mut()?.as_mut().poll(cx) else { return None };
         self.late = None;
@@ -185,7 +199,8 @@ impl SessionFile {
         self.file.is_on_disk()
     }
 
-    /// The first call restores the sessions, unless they come late. They also do if the disk does not answer.
+    /// Restores the sessions on the first call, unless they are being read in the background. Falls back to
+    /// the background read if the disk does not respond in time, or a file is unreadable.
     pub(super) fn load(&mut self, broker: &mut Broker, room: &mut RoomLink) {
         if std::mem::replace(&mut self.is_begun, true) || self.path.is_none() {
             return;
@@ -205,7 +220,7 @@ impl SessionFile {
         self.empty();
     }
 
-    /// Gives the sessions to a new broker. They stay in the files until the journal's next commit.
+    /// Restores the sessions into a new broker. They stay in the files until the journal's next commit.
     pub(super) fn restore(&mut self, files: Files, broker: &mut Broker, room: &mut RoomLink) {
         let bytes;
         (self.file, bytes) = files.sessions;
@@ -222,7 +237,8 @@ impl SessionFile {
         }
     }
 
-    /// Tells the broker when the journal has ended a write.
+    /// Notifies the broker when a write to the journal has finished. Empties the session file once it is no
+    /// longer needed.
     pub(super) fn poll_written(&mut self, broker: &mut Broker, cx: &mut Context<'_>) {
         let is_journaled = self.journal.as_mut().is_some_and(|journal| journal.poll_written(broker, cx));
         if (is_journaled || !broker.commits.is_on) && std::mem::take(&mut self.is_outdated) {
@@ -230,7 +246,7 @@ impl SessionFile {
         }
     }
 
-    /// Stores the sessions at the stop. They stay in the journal if this file cannot have all of them.
+    /// Stores the sessions at the stop. They stay in the journal if the session file cannot hold all of them.
     pub(super) fn save(&mut self, broker: &mut Broker, room: &RoomLink) {
         let Some(mut journal) = self.journal.take().filter(|_| broker.commits.is_on) else {
             return self.write(broker, room);
@@ -248,6 +264,7 @@ impl SessionFile {
         }
     }
 
+    /// Adopts the journal, and restores its sessions unless the session file had some.
     fn restore_journal(
         &mut self,
         journal: Journal,
@@ -267,12 +284,14 @@ impl SessionFile {
         broker.commits.is_on = !self.is_lazy && journal.file.is_on_disk();
     }
 
+    /// Empties the session file if it still has the sessions from before the start.
     fn empty(&mut self) {
         if std::mem::take(&mut self.is_outdated) {
             self.file.write_now(FIRST_LINE.to_vec());
         }
     }
 
+    /// Writes the session file, if there are sessions.
     fn write(&self, broker: &mut Broker, room: &RoomLink) {
         if self.is_on_disk()
             && let Some(cursor) = &room.cursor
@@ -288,7 +307,8 @@ impl SessionFile {
         }
     }
 
-    /// A build without private rooms does not encrypt the file, as it does not encrypt the history.
+    /// Encrypts a record. A build without private rooms does not encrypt the file, as it does not encrypt the
+    /// history.
     fn seal(&self, record: &[u8]) -> Option<Vec<u8>> {
         match features::PRIVATE.is_built {
             true => sealed::seal(&self.key, &sealed::public_key(&self.key)?, record),
@@ -297,7 +317,7 @@ impl SessionFile {
     }
 }
 
-/// The record in a file.
+/// Returns the decrypted record of a session file.
 fn unseal(key: &Keypair, file: &[u8]) -> Option<Vec<u8>> {
     let bytes = file.strip_prefix(FIRST_LINE)?;
     if features::PRIVATE.is_built { sealed::open(key, bytes) } else { Some(bytes.to_vec()) }

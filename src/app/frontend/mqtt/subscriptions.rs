@@ -1,4 +1,4 @@
-//! The subscriptions of a session. Pure.
+//! The subscriptions of one session, and the matching of topics against their filters.
 
 use super::packet::has_wildcard;
 use crate::{app::frontend::limits, base::model::Pattern};
@@ -8,31 +8,32 @@ pub(super) const QOS: u8 = 0b11;
 pub(super) const NO_LOCAL: u8 = 0b100;
 pub(super) const RETAIN_AS_PUBLISHED: u8 = 0b1000;
 
-/// The beginning of the broker's own topics.
+/// The prefix of the broker's own topics.
 pub(super) const SYSTEM: &str = "$SYS/";
-/// That of the states of other brokers.
+/// The prefix of the topics with the connection states of other brokers.
 pub(super) const CONNECTIONS: &str = "$SYS/broker/connection/";
 
 #[derive(Clone)]
 pub(super) struct Subscription {
     pub(super) filter: Pattern,
     pub(super) options: u8,
-    /// The subscription identifier. 0: it has none.
+    /// The subscription identifier, or 0 if there is none.
     pub(super) id: u32,
 }
 
-/// Both lists are sorted by filter.
+/// A session's subscriptions, without and with wildcards. Both lists are sorted by filter.
 #[derive(Default)]
 pub(super) struct Subscriptions {
     exact: Vec<Subscription>,
     wild: Vec<Subscription>,
-    /// What they cost.
+    /// The memory that the subscriptions count for.
     pub(super) bytes: usize,
-    /// How many of them may match the broker's figures.
+    /// Number of subscriptions that may match the broker's statistics.
     pub(super) of_figures: usize,
 }
 
 impl Subscription {
+    /// Whether the filter may match the broker's statistics under `$SYS`.
     pub(super) fn is_of_figures(&self) -> bool {
         self.filter.as_str().starts_with(SYSTEM) && !self.filter.as_str().starts_with(CONNECTIONS)
     }
@@ -42,7 +43,7 @@ impl Subscription {
     }
 }
 
-/// A wildcard at the beginning does not match a `$` (4.7.2).
+/// Whether a filter matches a topic. A wildcard at the beginning does not match a `$` (4.7.2).
 pub(super) fn matches(filter: &Pattern, topic: &str) -> bool {
     let is_hidden = matches!((topic.as_bytes(), filter.as_str().as_bytes()), ([b'$', ..], [b'+' | b'#', ..]));
     !is_hidden && filter.matches(topic)
@@ -79,6 +80,7 @@ impl Subscriptions {
         self.wild.len()
     }
 
+    /// Calls `each` for every subscription that matches `topic`.
     pub(super) fn for_matching(&self, topic: &str, each: &mut dyn FnMut(&Subscription)) {
         if let Ok(at) = find(&self.exact, topic) {
             each(&self.exact[at]);

@@ -1,4 +1,5 @@
-//! Which clients may connect. Pure.
+//! Checks the passwords of clients against `--mqtt-users`, and slows down guessing: an address that gives a
+//! wrong password is blocked for a moment.
 
 use std::net::IpAddr;
 
@@ -12,14 +13,15 @@ use crate::{
 
 #[derive(Default)]
 pub(super) struct Users {
-    /// Empty: all clients may.
+    /// The users of the password file. If there are none, all clients may connect.
     pub(super) known: Vec<MqttUser>,
-    /// `None`: they may use all topics.
+    /// The lines of `--mqtt-acl`. With `None`, clients may use all topics.
     pub(super) acl: Option<Vec<AclLine>>,
     /// Addresses that gave a wrong password, and may not try again before `pardon`.
     suspects: Vec<Option<IpAddr>>,
-    /// Addresses that gave a right password, the latest last. They do not pause for the guesses of others.
+    /// Addresses that gave a right password, the latest last. They are not blocked for the guesses of others.
     proven: Vec<Option<IpAddr>>,
+    /// When the blocked addresses may try again.
     pub(super) pardon: Option<Uptime>,
 }
 
@@ -28,13 +30,15 @@ impl Users {
         Users { known, ..Users::default() }
     }
 
+    /// Unblocks the addresses when their time is up.
     pub(super) fn poll(&mut self, now: Uptime) {
         if self.pardon.take_if(|pardon| *pardon <= now).is_some() {
             self.suspects.clear();
         }
     }
 
-    /// Whether a password from an address is checked now.
+    /// Whether a password from an address may be checked now. While too many addresses are blocked, only
+    /// those that have given a right password may try.
     pub(super) fn may_try(&self, from: Option<IpAddr>) -> bool {
         (self.suspects.len() < limits::MQTT_SUSPECTS || self.proven.contains(&from))
             && !self.suspects.contains(&from)
@@ -44,7 +48,7 @@ impl Users {
         Rights::new(self.acl.as_deref(), user, client)
     }
 
-    /// Whether a password that was right for the users `before` a reload still is.
+    /// Whether a password that was right for the users `before` a reload is still right.
     pub(super) fn still_admits(&self, name: &str, password: &[u8], before: &[MqttUser]) -> bool {
         self.known.is_empty()
             || find(&self.known, name).is_some_and(|user| {
@@ -52,7 +56,8 @@ impl Users {
             })
     }
 
-    /// The user of the client's session, if the password is right. Names mean nothing without either file.
+    /// Checks a password. Returns the user name for the client's session, or `None` if the password is wrong.
+    /// Without a password file and an ACL, names have no meaning, and the returned name is empty.
     pub(super) fn check<'a>(
         &mut self,
         name: &'a str,
@@ -62,7 +67,7 @@ impl Users {
     ) -> Option<&'a str> {
         let Some(first) = self.known.first() else { return Some(if self.acl.is_some() { name } else { "" }) };
         let known = find(&self.known, name);
-        // An unknown name takes as long as a known one.
+        // Verify against some user in any case, so that an unknown name takes as long as a known one.
         let user = (verify(known.unwrap_or(first), password) && known.is_some()).then_some(name);
         if user.is_none() {
             self.suspects.push(from);
@@ -85,6 +90,7 @@ fn verify(MqttUser { iterations, salt, hash, .. }: &MqttUser, password: &[u8]) -
     if *iterations != MqttUser::SALTED_SHA512 {
         return pbkdf2::verify(pbkdf2::PBKDF2_HMAC_SHA512, *iterations, salt, password, hash).is_ok();
     }
-    // The time that this takes tells of the hash at most, which is of no use without the salt.
+    // The comparison is not constant-time, but can leak at most the hash, which is of no use without the
+    // salt.
     digest::digest(&digest::SHA512, &[password, salt].concat()).as_ref() == hash
 }

@@ -1,5 +1,8 @@
-//! Serves persistent sessions from the room's log when their queues are full. `session/deferred.rs` describes what a session
-//! notes for that. Pure.
+//! Serves persistent sessions from the room's log when their queues are full.
+//!
+//! Such a session *defers* further messages: it records only where they are in the log (see
+//! `session/deferred.rs`). This module decides when a queue counts as full, and refills the queue from pages
+//! of the log, which `room.rs` requests from the node.
 
 use std::{ops::Range, sync::Arc};
 
@@ -16,13 +19,15 @@ use crate::{
     engine::api::{WholeEnvelope, log_page::LogPage},
 };
 
-/// Bytes of a queue beyond which messages are deferred. The rest of the queue is for those that the log does not have.
+/// Size of a queue beyond which messages are deferred. The rest of the queue is reserved for messages that
+/// are not in the log.
 const FULL_BYTES: usize = limits::MQTT_QUEUE_BYTES - limits::MQTT_CONGESTED_BYTES;
 
-/// Bytes up to which a queue is filled from the log. That is too little to make publishers wait.
+/// Size up to which a queue is refilled from the log. It is too small to make publishers wait.
 const REFILL_BYTES: usize = limits::MQTT_CONGESTED_BYTES / 4 * 3;
 
-/// The next page is read when a queue has shrunk to this part of what it may hold, so that the client need not wait for it.
+/// The next page is read when a queue has shrunk to its refill limit divided by this number, so that the
+/// client need not wait for the page.
 const REFILL_PART: usize = 3;
 
 /// Where the node keeps the messages of the room.
@@ -44,9 +49,10 @@ pub(super) struct LogReading {
     id: u64,
     /// The offset after the latest envelope.
     end: u64,
-    /// The offset at which the next envelope begins unless the broker is spared some. `None`: there was no envelope yet.
+    /// The offset at which the next envelope begins, unless the node skips some. `None` before the first
+    /// envelope.
     expected: Option<u64>,
-    /// The offsets of the envelope that is being handled. Empty if there is none, or if it has no place in the log.
+    /// The offsets of the envelope that is being handled. Empty if there is none, or if it is not in the log.
     current: Range<u64>,
     /// The slot of the session for which the latest page was read.
     slot: usize,
@@ -57,7 +63,7 @@ impl LogReading {
         self.end
     }
 
-    /// Returns the source of the message with an index in the envelope that is being handled.
+    /// Returns the source of the message at `index` in the envelope that is being handled.
     pub(super) fn source(&self, index: usize) -> Source {
         if self.current.is_empty() {
             return Source::Unlogged;
@@ -67,7 +73,8 @@ impl LogReading {
 }
 
 impl Broker {
-    /// Notes that the broker follows the room from a mark on.
+    /// Notes that the broker reads the room's log from `mark` on, and adapts the sessions' deferred messages
+    /// to that.
     pub(in crate::app::frontend::mqtt) fn on_following(&mut self, mark: Mark) {
         self.log = LogReading { id: mark.log, end: mark.offset, ..LogReading::default() };
         for session in &mut self.sessions {
@@ -76,13 +83,15 @@ impl Broker {
         }
     }
 
-    /// Has `handle` distribute the messages of an envelope, and keeps the sessions' places in the log up to date.
+    /// Calls `handle` to distribute the messages of an envelope, and keeps the sessions' positions in the log
+    /// up to date.
     pub(in crate::app::frontend::mqtt) fn with_envelope(
         &mut self,
         envelope: &WholeEnvelope,
         handle: impl FnOnce(&mut Self),
     ) {
-        // The upper half of an ID names the history, which is a new one if the node has left the room and joined it again.
+        // The upper half of a log's ID identifies the history, which is new if the node has left the room and
+        // joined it again.
         if let Some(Mark { log, .. }) = envelope.position.as_ref().map(|step| step.position.mark)
             && log != 0
             && log >> 32 != self.log.id >> 32
@@ -110,8 +119,9 @@ impl Broker {
         self.log.end = self.log.end.max(offsets.end);
     }
 
-    /// Handles an envelope that was not offered to a session. If it comes from this node's clients, the session may be waiting
-    /// for it. Any other message that the session has subscribed to has to stay out of its spans.
+    /// Handles an envelope that was not offered to a session. If the envelope comes from this node's clients,
+    /// the session may be waiting for it. Any other message that the session has subscribed to must stay out
+    /// of the session's spans, or the session would get it from the log.
     fn review_unoffered(&mut self, slot: usize, envelope: &WholeEnvelope) {
         let WholeEnvelope { message, age, is_outdated, .. } = envelope;
         if message.content.is_chat() {
@@ -137,10 +147,11 @@ impl Broker {
         }
     }
 
-    /// Returns the bytes beyond which a persistent session defers a message of this size.
+    /// Returns the queue size beyond which a persistent session defers a message of `size` bytes.
     ///
-    /// With a disk, queues stay so short that neither their common limit, nor the memory budget, nor a restart shortens them.
-    /// Half of that allowance is for whoever comes first, and of the other half each session has an equal share.
+    /// With a history on disk, queues stay so short that neither their common limit, nor the memory budget,
+    /// nor a restart shortens them. Half of that allowance goes to whichever session comes first, and each
+    /// session has an equal share of the other half.
     pub(super) fn queue_limit(&self, size: usize) -> usize {
         let stored_bytes = match self.history {
             HistoryKind::Off => return usize::MAX,
@@ -176,7 +187,8 @@ impl Broker {
         self.queue_limit(REFILL_BYTES).clamp(1, REFILL_BYTES)
     }
 
-    /// Handles the answer to [`Self::next_log_request`], unless its client has gone meanwhile.
+    /// Handles the page that [`Self::next_log_request`] asked for, unless the session's client has
+    /// disconnected meanwhile.
     pub(in crate::app::frontend::mqtt) fn on_log_page(&mut self, page: &LogPage) {
         self.work += 1;
         let slot = self.log.slot;
@@ -196,7 +208,8 @@ impl Broker {
         }
     }
 
-    /// Queues the messages of a page from `start` on, up to the offset `end`. Returns the place at which to read on.
+    /// Queues the messages of a page from `start` up to the offset `end`. Returns the position at which to
+    /// continue.
     fn refill(&mut self, slot: usize, start: LogPlace, end: u64, page: &LogPage) -> LogPlace {
         let limit = self.refill_limit();
         for envelope in page.envelopes.iter().filter(|envelope| envelope.offsets.start < end) {

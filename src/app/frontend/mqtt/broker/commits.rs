@@ -1,14 +1,18 @@
-//! The commits by which sessions outlast a crash, and what waits for them. Pure.
+//! Encodes and decodes the commits of the journal, by which sessions survive a crash, and tracks what waits
+//! for a commit. `journal.rs` writes the commits to disk.
 //!
 //! ```text
 //! commit   = boot, seconds since then, room, cursor, entry*       fields as in `session/record.rs`
 //! entry    = END slot | SESSION slot, changes | ENVELOPE series, number, list(message) | SETTLED series, number
 //! ```
-//! The first commit of a journal has all sessions. In a later cursor, `=` stands for the word that was at that place before.
+//! The first commit of a journal has all sessions, and later commits have their changes. In the cursor of a
+//! later commit, `=` stands for the word at the same position of the previous cursor.
 //!
-//! A commit has the queues as they are at its cursor, so the room's messages need not wait for one: the log gives them again.
-//! A client's message is acknowledged when the queues that have it are committed. At QoS 2, one commit has its packet identifier
-//! and its envelope before the room gets that. Otherwise a crash between the two would lose the message or double it.
+//! A commit has the queues as they are at its cursor. Messages from the room therefore need not wait for a
+//! commit: after a crash they are read from the room's log again. A client's message is acknowledged once the
+//! queues that have it are committed. At QoS 2, one commit stores both its packet identifier and its envelope
+//! before the room gets the envelope. Otherwise a crash between the two would lose the message or duplicate
+//! it.
 
 use std::time::Duration;
 
@@ -27,30 +31,34 @@ use crate::{
     engine::rooms::series::Position,
 };
 
+// The tags of a commit's entries.
 const END: u32 = 0;
 const SESSION: u32 = 1;
 const ENVELOPE: u32 = 2;
 const SETTLED: u32 = 3;
 
-/// Commits count from 1.
+/// The progress of the journal's commits, which are numbered from 1.
 #[derive(Default)]
 pub(in crate::app::frontend::mqtt) struct Commits {
-    /// There is a journal.
+    /// Whether a journal is being written.
     pub(in crate::app::frontend::mqtt) is_on: bool,
-    /// The latest one that something waits for, that was made, and that is on the disk.
+    /// The latest commit that something waits for.
     pub(super) wanted: u64,
+    /// The latest commit that was encoded.
     made: u64,
+    /// The latest commit that is on disk.
     pub(super) stored: u64,
-    /// The disk has refused the latest one. Only receipts wait for it then, so that messages still reach their subscribers.
+    /// Whether the write of the latest commit has failed. Only acknowledgements to publishers wait for a
+    /// commit then, so that messages still reach their subscribers.
     is_failing: bool,
     /// For each slot, whether the journal has a session in it.
     slots: Vec<bool>,
-    /// That of the latest one.
+    /// The cursor of the latest commit.
     cursor: String,
 }
 
 impl Commits {
-    /// Asks for a commit of all changes so far, and returns its number.
+    /// Requests a commit of all changes so far, and returns its number.
     pub(super) fn demand(&mut self) -> u64 {
         self.wanted = self.made + u64::from(self.is_on);
         self.wanted
@@ -60,7 +68,7 @@ impl Commits {
         self.wanted > self.made
     }
 
-    /// The write of the latest commit has ended.
+    /// Records the result of writing the latest commit.
     pub(in crate::app::frontend::mqtt) fn on_written(&mut self, is_stored: bool) {
         self.is_failing = !is_stored;
         if is_stored {
@@ -68,7 +76,8 @@ impl Commits {
         }
     }
 
-    /// The latest commit for which neither outputs nor envelopes wait.
+    /// Returns the latest commit that no longer holds back outputs and envelopes. While writes fail, no
+    /// commit does.
     pub(in crate::app::frontend::mqtt) fn passed(&self) -> u64 {
         if self.is_failing { u64::MAX } else { self.stored }
     }
@@ -77,31 +86,33 @@ impl Commits {
         self.slots.contains(&true)
     }
 
-    /// Whether a connection waits for a commit that is made already. More output could make it wait for the next, and so for ever.
+    /// Whether a connection waits for a commit that is already encoded. The connection must get no more
+    /// output then, which could make it wait for the next commit, and so on for ever.
     pub(super) fn stalls(&self, connection: &Connection) -> bool {
         connection.commit.is_some_and(|commit| commit <= self.made)
     }
 }
 
 impl Broker {
-    /// Whether the journal has the session of a slot, or is to have it.
+    /// Whether the session in `slot` is in the journal, or belongs there.
     pub(super) fn is_journaled(&self, slot: usize) -> bool {
         self.commits.is_on
             && (self.sessions[slot].is_lasting() || self.commits.slots.get(slot) == Some(&true))
     }
 
-    /// Holds back the output of a connection until the journal has its session as it is now.
+    /// Holds back a connection's output until the journal has the current state of its session.
     pub(super) fn hold_output(&mut self, slot: usize, of: &mut Connection) {
         of.commit = self.demand_commit(slot).filter(|_| !self.commits.is_failing);
     }
 
-    /// Asks for a commit with a session as it is now, if the journal is to have it.
+    /// Requests a commit with the current state of a session. Returns its number, or `None` if the session is
+    /// not journaled.
     pub(super) fn demand_commit(&mut self, slot: usize) -> Option<u64> {
         self.sessions[slot].queue.is_changed = true;
         self.is_journaled(slot).then(|| self.commits.demand())
     }
 
-    /// Whether a commit would have more than a cursor.
+    /// Whether the next commit would have more than a cursor.
     pub(in crate::app::frontend::mqtt) fn has_changes(&self) -> bool {
         let is_changed = |(slot, session): (usize, &Session)| match session.is_lasting() {
             true => session.has_changes(),
@@ -110,7 +121,7 @@ impl Broker {
         !self.outbox.settled.is_empty() || self.sessions.iter().enumerate().any(is_changed)
     }
 
-    /// Makes the next commit. `is_first`: it begins a journal.
+    /// Encodes the next commit. If `is_first`, the commit begins a new journal, and has all sessions in full.
     pub(in crate::app::frontend::mqtt) fn commit(
         &mut self,
         room: &Room,
@@ -155,7 +166,8 @@ impl Broker {
         out
     }
 
-    /// Takes the sessions of a journal, and returns their cursor. `None`: there are none for this room.
+    /// Restores the sessions from a journal's commits, and returns their cursor. Returns `None` if the
+    /// journal has neither sessions nor envelopes for this room.
     pub(in crate::app::frontend::mqtt) fn recover(
         &mut self,
         room: &Room,
@@ -185,6 +197,7 @@ impl Broker {
         is_needed.then(|| cursor.parse().map_err(|_| Reason::Malformed)).transpose()
     }
 
+    /// Applies the entries of one commit, which was written `age` ago, to `sessions` and to the outbox.
     fn read_entries(
         &mut self,
         from: &mut Reader<'_>,
@@ -216,7 +229,7 @@ impl Broker {
     }
 }
 
-/// Replaces each word of a text, given the word at the same place of an earlier one.
+/// Maps each word of `text` by `replace`, which also gets the word at the same position of `before`.
 fn map_words<'a>(text: &'a str, before: &'a str, replace: fn(&'a str, &'a str) -> &'a str) -> String {
     let mut before = before.split(' ');
     text.split(' ').map(|word| replace(word, before.next().unwrap_or_default())).collect::<Vec<_>>().join(" ")

@@ -1,4 +1,5 @@
-//! The beginning and the end of a connection (3.1, 3.2, 3.14).
+//! Handles CONNECT and DISCONNECT (3.1, 3.2 and 3.14 of MQTT 5): authenticates a client, attaches its
+//! connection to a session, and detaches it again when the connection closes.
 
 use super::{Broker, RoomState};
 use crate::{
@@ -26,15 +27,17 @@ const WILL_RETAIN: u8 = 0x20;
 const PASSWORD: u8 = 0x40;
 const USER: u8 = 0x80;
 
-/// In the protocol level: mosquitto's `try_private`.
+/// The bit of the protocol level that marks a bridge: mosquitto's `try_private`.
 const BRIDGE: u8 = 0x80;
 
+/// The fields of a CONNECT packet.
 #[derive(Default)]
 struct Connect<'a> {
     flags: u8,
-    /// Seconds.
+    /// In seconds.
     keep_alive: u16,
     properties: Properties<'a>,
+    /// The client identifier.
     name: &'a str,
     will: Value<'a>,
     user: &'a str,
@@ -42,7 +45,7 @@ struct Connect<'a> {
 }
 
 impl<'a> Connect<'a> {
-    /// Reads what follows the version.
+    /// Parses the part of a CONNECT that follows the protocol level.
     fn read(mut body: Reader<'a>, &Connection { is_v5, is_v31, .. }: &Connection) -> Result<Self, Reason> {
         let flags = body.byte()?;
         let keep_alive = body.short()?;
@@ -53,7 +56,7 @@ impl<'a> Connect<'a> {
                 (body.properties(is_v5, packet::OF_WILL)?, (flags & WILL_QOS) >> 3);
             connect.will = Value { properties, qos, subject: body.text()?, bytes: body.bytes()? };
         }
-        // MQTT 3.1 may end before the fields that its flags announce.
+        // In MQTT 3.1, the packet may end before the fields that its flags announce.
         if flags & USER != 0 && !(is_v31 && body.0.is_empty()) {
             connect.user = body.text()?;
         }
@@ -73,7 +76,8 @@ impl<'a> Connect<'a> {
 }
 
 impl Broker {
-    /// Takes what the files say. Returns the users that there were.
+    /// Replaces the users and the ACL, and updates the permissions of all sessions. Returns the previous
+    /// users.
     pub(in crate::app::frontend::mqtt) fn set_access(
         &mut self,
         users: Vec<MqttUser>,
@@ -86,7 +90,8 @@ impl Broker {
         std::mem::replace(&mut self.users.known, users)
     }
 
-    /// Whether a connection has lost its user or password. `before`: the result of [`Self::set_access`].
+    /// Whether a reload has made a connection's user or password invalid. `before` is the result of
+    /// [`Self::set_access`].
     pub(in crate::app::frontend::mqtt) fn is_revoked(
         &self,
         connection: &Connection,
@@ -101,7 +106,8 @@ impl Broker {
         !self.users.known.is_empty()
     }
 
-    /// Ends a connection. Its output says why, where the protocol can.
+    /// Closes a connection, and detaches it from its session. Appends the reason to its output, if the
+    /// protocol version has a way to report it.
     pub(in crate::app::frontend::mqtt) fn close(&mut self, connection: &mut Connection, reason: Reason) {
         let out = &mut connection.output;
         match (connection.session, connection.is_v5, reason.return_code()) {
@@ -127,7 +133,7 @@ impl Broker {
         }
     }
 
-    /// Pauses the connection if the packet has to wait.
+    /// Handles a CONNECT. Pauses the connection if the packet has to wait.
     pub(super) fn on_connect(&mut self, mut body: Reader<'_>, from: &mut Connection) -> Result<(), Reason> {
         let protocol = body.text()?;
         let level = body.byte()?;
@@ -145,6 +151,7 @@ impl Broker {
         if self.room != RoomState::Open || self.lacks_sessions && expiry > 0 {
             return Err(Reason::Unavailable);
         }
+        // A takeover waits until the previous connection's pending packets are handled.
         from.is_paused = self.now < from.heard.after(limits::MQTT_TAKEOVER)
             && self.sessions.iter().any(|other| other.is_behind && other.name == name);
         if from.is_paused {
@@ -161,7 +168,7 @@ impl Broker {
         let slot = self.find_slot(name, user, flags & CLEAN != 0)?;
 
         let session = &mut self.sessions[slot];
-        // MQTT 3.1 has no flag for a session that is present.
+        // MQTT 3.1 has no Session Present flag.
         acknowledge(
             from,
             !session.name.is_empty() && !from.is_v31,
@@ -193,12 +200,13 @@ impl Broker {
         // One and a half times the keep alive (3.1.2.10).
         from.patience_ms = 1500 * u32::from(keep_alive);
         self.hold_output(slot, from);
-        // Acknowledgements for what is sent again may follow at once.
+        // Resend unacknowledged messages now, because the client's acknowledgements for them may follow at
+        // once.
         self.send(from);
         Ok(())
     }
 
-    /// Always ends the connection.
+    /// Handles a DISCONNECT. It always returns an error, which closes the connection.
     pub(super) fn on_disconnect(
         &mut self,
         mut body: Reader<'_>,
@@ -219,7 +227,8 @@ impl Broker {
         Err(Reason::Closed)
     }
 
-    /// The slot with the client's session, or a free one.
+    /// Returns the slot with the client's session, or a free slot. Detaches any connection that the session
+    /// still has.
     fn find_slot(&mut self, name: &str, user: &str, is_clean: bool) -> Result<usize, Reason> {
         if let Some(slot) = self.sessions.iter().position(|other| other.name == name && other.user == user) {
             self.detach(slot);
@@ -235,7 +244,8 @@ impl Broker {
             self.sessions.push(Session::default());
             return Ok(self.sessions.len() - 1);
         }
-        // The latest one makes way, so that a client that invents identifiers ends its own sessions.
+        // Evict the offline session that connected last, so that a client that invents identifiers evicts its
+        // own sessions.
         let offline = self.sessions.iter().enumerate().filter(|(_, other)| other.offline.is_some());
         let (slot, latest) = offline.max_by_key(|(_, other)| other.connection).ok_or(Reason::Quota)?;
         let name = latest.name.clone();
@@ -244,7 +254,7 @@ impl Broker {
         Ok(slot)
     }
 
-    /// A session has no connection any more.
+    /// Marks a session as offline. Ends the session, or publishes its will, if that is due at once.
     fn detach(&mut self, slot: usize) {
         let session = &mut self.sessions[slot];
         session.offline = Some(self.now);
@@ -261,11 +271,12 @@ impl Broker {
     }
 }
 
-/// Writes the CONNACK. `expiry`: what the client asks for. `largest`: bytes of a payload.
+/// Writes the CONNACK. `expiry` is the session expiry that the client has asked for, `assigned` the client
+/// identifier that the broker has chosen, and `largest` the maximum size of a payload in bytes.
 fn acknowledge(to: &mut Connection, is_present: bool, expiry: u32, assigned: Option<&str>, largest: usize) {
     let mut properties = Vec::new();
     if to.is_v5 {
-        // Their length, which is below 128.
+        // A placeholder for the length of the properties. One byte is enough, since the length is below 128.
         properties.push(0);
         write_property(&mut properties, packet::RECEIVE_MAXIMUM, 2, limits::MQTT_IN_FLIGHT as u32);
         write_property(

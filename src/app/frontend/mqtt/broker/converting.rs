@@ -1,4 +1,7 @@
-//! Converts between the messages of clients and the values of the room. Pure.
+//! Converts between the MQTT messages of clients and the values in the room's envelopes.
+//!
+//! An MQTT topic is the same as a subject of the room, except at a leaf with `--mqtt-site`, where `site.rs`
+//! translates between the two.
 
 use std::{sync::Arc, time::Duration};
 
@@ -35,7 +38,7 @@ impl Broker {
         if self.site().is_some() { site::topic(subject) } else { subject }
     }
 
-    /// Returns the reason if this node is a leaf, and cannot publish to a client's topic.
+    /// Returns the reason if this node is a leaf that may not publish to `topic`.
     pub(super) fn leaf_obstacle(&self, topic: &str) -> Option<String> {
         let leaf = self.leaf.as_ref()?;
         if topic.starts_with(SYSTEM) {
@@ -55,7 +58,7 @@ impl Broker {
         leaf.check_subject(&subject).err()
     }
 
-    /// Whether a client's message still fits into an envelope when a site has made its topics longer.
+    /// Whether a client's message still fits into an envelope after `--mqtt-site` has made its topics longer.
     pub(super) fn fits_room(&self, value: &Value<'_>) -> bool {
         let Some(site) = self.site() else { return true };
         let subject = &site.subject(value.subject);
@@ -64,7 +67,7 @@ impl Broker {
             && Value { subject, properties, ..*value }.size() <= limits::MQTT_PACKET_BYTES
     }
 
-    /// Adds a client's message to the outbox. It has to [fit](Self::fits_room).
+    /// Adds a client's message to the outbox. The message has to [fit](Self::fits_room).
     pub(super) fn send_to_room(&mut self, message: &Publication) {
         let value = message.value();
         let Some(site) = self.site() else { return self.outbox.push(&value, message.is_retained) };
@@ -73,7 +76,8 @@ impl Broker {
         self.outbox.push(&Value { subject, properties, ..value }, message.is_retained);
     }
 
-    /// Converts the value with an index in an envelope to a message for clients. `None`: the value is not valid in MQTT.
+    /// Converts the value at `index` of an envelope to a message for clients. Returns `None` if the value is
+    /// not valid in MQTT.
     pub(super) fn publication_of(
         &self,
         envelope: &Message,

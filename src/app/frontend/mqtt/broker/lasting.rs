@@ -1,12 +1,15 @@
-//! The sessions that outlast a restart. Pure.
+//! Encodes and decodes the record in which sessions survive a clean restart. `stored.rs` keeps the record in
+//! a file.
 //!
 //! ```text
 //! sessions = room, cursor, seconds since 1970, session*        fields as in `session/record.rs`
 //! ```
-//! The first session has no name, which 0.3 takes for a free slot. Its expiry and its will delay are the seconds and the boot of
-//! a [`BootTime`]. Only 0.3 reads the seconds since 1970.
+//! The first session is a placeholder without a name, which version 0.3 treats as a free slot. Its expiry and
+//! will delay fields hold the `seconds` and the `boot` of a [`BootTime`]. Only version 0.3 reads the seconds
+//! since 1970.
 //!
-//! Another such session precedes each session with deferred messages, and has the record of `session/deferred.rs` as its user.
+//! Another such placeholder precedes each session that has deferred messages. Its user field holds the record
+//! of `session/deferred.rs`.
 
 use std::time::Duration;
 
@@ -25,8 +28,9 @@ use crate::{
 };
 
 impl Broker {
-    /// All sessions, when no client is connected any more, with at most `most` bytes of messages. `cursor`: how far they have got
-    /// the messages of the room. `None`: there are none.
+    /// Encodes all sessions, after trimming their queues to `most` bytes in all. No client may be connected.
+    /// `cursor` is how far the sessions have got the room's messages. Returns `None` if there are no
+    /// sessions.
     pub(in crate::app::frontend::mqtt) fn sessions_record(
         &mut self,
         room: &Room,
@@ -57,12 +61,13 @@ impl Broker {
         self.sessions.iter().map(|session| session.queue.bytes).sum()
     }
 
-    /// The queued messages of all sessions that have a large payload.
+    /// Returns the number of queued messages, in all sessions, that refer to a large payload.
     pub(in crate::app::frontend::mqtt) fn queued_references(&self) -> usize {
         self.sessions.iter().filter(|session| !session.name.is_empty()).map(Session::references).sum()
     }
 
-    /// Takes the sessions of a record, and returns their cursor. `None`: they belong to another room.
+    /// Restores the sessions of a record, and returns their cursor. Returns `None` if they belong to another
+    /// room.
     pub(in crate::app::frontend::mqtt) fn restore(
         &mut self,
         room: &Room,
@@ -92,7 +97,8 @@ impl Broker {
         Ok(Some(cursor))
     }
 
-    /// Whether sessions that were stored for the room `former` go on. If not, that is logged.
+    /// Whether sessions that were stored for the room `former` belong to `room`. Logs that they are dropped
+    /// otherwise.
     pub(super) fn is_for(&mut self, room: &Room, former: &str) -> bool {
         if former != room.as_str() {
             self.report(format_args!("the stored sessions are dropped: they belong to the room '{former}'"));
@@ -100,7 +106,7 @@ impl Broker {
         former == room.as_str()
     }
 
-    /// Adds a session that was stored.
+    /// Adds a session that was read from disk.
     pub(super) fn adopt(&mut self, mut session: Session) {
         session.queue.rights = self.users.rights(&session.user, &session.name);
         session.device = Device::new(&session.name, session.will.as_deref(), self.now);

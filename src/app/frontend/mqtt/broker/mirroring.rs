@@ -1,4 +1,8 @@
-//! The broker's copy of the room's retained values follows the room, also where no envelope tells of a change.
+//! Keeps the broker's copy of the retained messages in step with the room.
+//!
+//! Most changes reach the broker as envelopes. The [`Mirror`] covers the rest: it loads the retained messages
+//! at the start, reads them again when some may have changed without an envelope, and finds out which ones
+//! the room has evicted.
 
 use std::{
     task::{Context, Poll},
@@ -13,13 +17,15 @@ use crate::{
     engine::api::{Answer, Command, Handle, Refusal, walk::Walk},
 };
 
-/// Reads the retained values of the room. It is a client of its own, so it does not wait behind an envelope.
+/// Reads the room's retained messages. It is a separate client of the node, so that its requests do not wait
+/// behind an envelope.
 pub(in crate::app::frontend::mqtt) struct Mirror {
     client: RoomClient,
+    /// The progress through the room's retained messages, which are read in passes.
     walk: Walk,
-    /// With the serial that the broker's copy had then.
+    /// The pending request, and the serial that the broker's retained messages had when it was sent.
     request: Option<(Reply, u64)>,
-    /// Another pass may find something.
+    /// Whether the retained messages may have changed, so that another pass is needed.
     pub(in crate::app::frontend::mqtt) is_stale: bool,
 }
 
@@ -28,18 +34,18 @@ impl Mirror {
         Mirror { client: RoomClient::new(node, room), walk: Walk::default(), request: None, is_stale: false }
     }
 
-    /// Whether the broker has got all that the room had at first.
+    /// Whether the first pass through the retained messages is complete.
     pub(in crate::app::frontend::mqtt) fn is_loaded(&self) -> bool {
         self.walk.from.is_some()
     }
 
-    /// Handles the node's answer, and makes the next request.
+    /// Sends the next request if one is needed, and handles the node's answer.
     pub(in crate::app::frontend::mqtt) fn poll(
         &mut self,
         broker: &mut Broker,
         cx: &mut Context<'_>,
     ) -> Result<(), Refusal> {
-        // The envelopes that wait for a busy broker come first.
+        // Envelopes that are waiting for a busy broker come first.
         if !broker.is_ready() && !broker.retained.is_overfull() {
             return Ok(());
         }
@@ -78,7 +84,8 @@ impl Mirror {
 }
 
 impl Broker {
-    /// The room has this retained value or deletion. `is_loaded`: it had it when the broker began.
+    /// Handles a retained message or a deletion that the room has. If `is_loaded`, it only updates the
+    /// broker's copy, and subscribers do not get it.
     pub(in crate::app::frontend::mqtt) fn on_retained(
         &mut self,
         message: &Message,
@@ -91,7 +98,7 @@ impl Broker {
         if let Some(own) = data.position().filter(|position| position.series == self.outbox.position.series) {
             self.on_own_stored(data, own.number, version(message, rank));
         } else if self.is_news(message, rank) {
-            // A deletion is for those that may have got a value.
+            // Subscribers get a deletion only if they may have got a message that it deletes.
             let is_told = !data.bytes.is_empty()
                 || self.retained.has_lost
                 || self.retained.may_have(self.topic_of(data.subject.as_str()));
@@ -100,7 +107,7 @@ impl Broker {
         }
     }
 
-    /// Whether a message changes the retained value of its topic.
+    /// Whether a message changes the retained message of its topic.
     pub(super) fn is_news(&self, message: &Message, rank: u64) -> bool {
         let Some(data) = message.content.data().filter(|data| data.is_retained) else { return false };
         self.retained.get(self.topic_of(data.subject.as_str())).is_none_or(|known| {

@@ -1,4 +1,7 @@
-//! A client's PUBLISH (3.3). A large payload is gathered, and becomes a body of the node. Then its message is as small as others.
+//! Handles a client's PUBLISH (3.3 of MQTT 5), and acknowledges it with a *receipt*: a PUBACK or PUBREC.
+//!
+//! A payload that is too large for an envelope is collected in memory, and then *uploaded*: the node stores
+//! it as a body, and returns a small reference. The message is published with that reference as its payload.
 
 use std::{sync::Arc, task::Poll, time::Duration};
 
@@ -25,17 +28,18 @@ const NOT_STORED: u8 = Reason::NotStored as u8;
 const NOT_AUTHORIZED: u8 = 0x87;
 const QUOTA_EXCEEDED: u8 = 0x97;
 
+/// The large payloads on their way from clients to the node.
 #[derive(Default)]
 pub(super) struct Uploads {
-    /// Of the large payloads that are being read, or wait for the node.
+    /// Total size of the large payloads that are being read or are waiting for the node.
     bytes: usize,
-    /// At most one of each connection, and of each topic.
+    /// At most one for each connection, and one for each topic.
     waiting: Vec<Upload>,
-    /// Those that have ended in this turn: the connection's number, the envelope's, and the reason code.
+    /// The uploads that have finished in this turn: connection number, envelope number and reason code.
     ended: Vec<(u32, u32, u8)>,
 }
 
-/// A complete payload that the node has yet to take.
+/// A complete payload that the node has yet to store.
 struct Upload {
     incoming: Incoming,
     request: Request,
@@ -54,14 +58,15 @@ impl Uploads {
         self.waiting.iter().any(|upload| upload.slot == slot && upload.incoming.id == id)
     }
 
-    /// A connection ends.
+    /// Drops the incomplete payload of a connection that closes.
     pub(super) fn abandon(&mut self, of: &mut Connection) {
         self.bytes -= of.incoming.take().map_or(0, |incoming| incoming.reserved);
     }
 }
 
 impl Broker {
-    /// `missing`: the bytes that follow `body`, if the packet is large. Pauses the connection if the packet has to wait.
+    /// Handles a PUBLISH. If the packet is large, `body` is only its beginning, and `missing` more bytes
+    /// follow. Pauses the connection if the packet has to wait.
     pub(super) fn on_publish(
         &mut self,
         first: u8,
@@ -89,7 +94,7 @@ impl Broker {
         }
         let size = body.0.len() + missing;
         let largest = self.bodies.largest();
-        // The reference has to fit where the beginning of the payload did.
+        // The payload's reference has to fit into the space that the beginning of the payload had.
         if size <= largest
             && self.leaf.is_none()
             && body.0.len() >= limits::MQTT_REFERENCE_BYTES
@@ -114,7 +119,8 @@ impl Broker {
         Ok(())
     }
 
-    /// Takes what belongs to the payload that is being read. Returns whether there is one.
+    /// Consumes the bytes of `input` that belong to a large payload. Returns `false` if no such payload is
+    /// being read.
     pub(super) fn on_payload(&mut self, input: &mut &[u8], from: &mut Connection) -> Result<bool, Reason> {
         let (Some(incoming), Some(slot)) = (&mut from.incoming, from.session) else { return Ok(false) };
         let part = input.split_off(..incoming.missing.min(input.len())).unwrap_or_default();
@@ -130,7 +136,7 @@ impl Broker {
         Ok(true)
     }
 
-    /// Publishes the messages whose payloads the node has taken.
+    /// Publishes the messages whose large payloads the node has stored.
     pub(in crate::app::frontend::mqtt) fn poll_uploads(&mut self) {
         self.uploads.ended.clear();
         for mut upload in std::mem::take(&mut self.uploads.waiting) {
@@ -187,7 +193,8 @@ impl Broker {
         }
     }
 
-    /// The node could not store the first envelope. If a client repeats one of its messages, that is a new one.
+    /// Handles the node's failure to store the first envelope of the outbox. If a client repeats one of its
+    /// QoS 2 messages, the repetition counts as a new message.
     pub(in crate::app::frontend::mqtt) fn on_unstored(&mut self) {
         for (slot, id) in self.outbox.on_unstored() {
             self.sessions[slot].unreleased.retain(|other| *other != id);
@@ -195,7 +202,8 @@ impl Broker {
         }
     }
 
-    /// Publishes the message of a PUBLISH with this packet identifier. The rest is as for [`Self::publish`].
+    /// Publishes the message of a PUBLISH with the packet identifier `id`. For `added` and the result, see
+    /// [`Self::publish`].
     fn take(&mut self, message: &Arc<Publication>, id: u16, slot: usize, added: &mut usize) -> bool {
         let announced = self.announce(message, slot);
         let is_kept = self.publish(announced, slot, added);
@@ -206,7 +214,8 @@ impl Broker {
         is_kept
     }
 
-    /// All of a PUBLISH is read.
+    /// Handles a PUBLISH that has been read completely: publishes, uploads or refuses it, and queues its
+    /// receipt.
     fn on_complete(
         &mut self,
         mut incoming: Incoming,
@@ -250,7 +259,8 @@ impl Broker {
         Ok(())
     }
 
-    /// Drops a message that is too large. Its topic's retained value is out of date then.
+    /// Drops a message that is too large, and returns the reason code. If the message has the retain flag,
+    /// the topic's retained message is out of date, and is deleted.
     pub(super) fn refuse(&mut self, message: &Publication) -> u8 {
         self.losses.add(Loss::TooLarge, 1, &message.topic);
         if message.is_retained {
@@ -259,7 +269,8 @@ impl Broker {
         QUOTA_EXCEEDED
     }
 
-    /// The code for a receipt. Before MQTT 5 it cannot refuse. A PUBREC that does ends the exchange (4.3.3).
+    /// Returns the reason code to put into a receipt. Before MQTT 5, a receipt cannot report a failure. A
+    /// PUBREC that reports one ends the QoS 2 exchange (4.3.3), so its packet identifier is released.
     fn conclude(&mut self, code: u8, id: u16, slot: usize, is_v5: bool) -> u8 {
         if is_v5 && code != SUCCESS {
             self.sessions[slot].unreleased.retain(|other| *other != id);

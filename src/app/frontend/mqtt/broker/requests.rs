@@ -1,4 +1,5 @@
-//! The packets of a connected client (3.3 to 3.13).
+//! Handles the packets of a connected client other than PUBLISH: acknowledgements, subscriptions and pings
+//! (3.4 to 3.13 of MQTT 5). It also has the checks that a client's messages and wills must pass.
 
 use std::{sync::Arc, time::Duration};
 
@@ -26,10 +27,11 @@ const FAILURE: u8 = 0x80;
 const INVALID_FILTER: u8 = 0x8f;
 const NOT_SHARED: u8 = 0x9e;
 
-/// A flag in the first byte of a packet.
+/// The DUP flag in the first byte of a packet.
 const DUPLICATE: u8 = 0x08;
 
 impl Broker {
+    /// Handles any packet but CONNECT and PUBLISH. `first` is the packet's first byte.
     pub(super) fn on_packet(
         &mut self,
         first: u8,
@@ -37,7 +39,7 @@ impl Broker {
         slot: usize,
         from: &mut Connection,
     ) -> Result<(), Reason> {
-        // MQTT 3.1 marks each packet that it repeats, not only a PUBLISH.
+        // MQTT 3.1 sets the DUP flag on every packet that it repeats, not only on a PUBLISH.
         let first = if from.is_v31 { first & !DUPLICATE } else { first };
         let session = &mut self.sessions[slot];
         match first {
@@ -65,14 +67,15 @@ impl Broker {
         Ok(())
     }
 
-    /// Validates a message or a will of a client.
+    /// Validates a client's message or will, and converts it to a [`Publication`].
     pub(super) fn check(&self, value: &Value<'_>, is_retained: bool) -> Result<Arc<Publication>, Reason> {
-        // For mosquitto an expiry of 0 is none.
+        // As in mosquitto, an expiry of 0 means that the message does not expire.
         let mut properties = Vec::new();
         let has_no_expiry = Properties(value.properties).number(packet::MESSAGE_EXPIRY) == Some(0);
         Properties(value.properties)
             .write_without(if has_no_expiry { packet::MESSAGE_EXPIRY } else { 0 }, &mut properties);
-        // Without the delay of a will, a mark that was behind it would be the first property.
+        // Remove the will delay before stripping marks. Otherwise a forged mark behind the delay would become
+        // the first property later.
         Properties(&std::mem::take(&mut properties)).write_without(packet::WILL_DELAY, &mut properties);
         let value = &Value { properties: mark::strip(&properties), ..*value };
         match value.qos {
@@ -112,7 +115,7 @@ impl Broker {
             body.properties(from.is_v5, if subscribes { &[packet::SUBSCRIPTION_ID] } else { &[] })?;
         let id = properties.number(packet::SUBSCRIPTION_ID).unwrap_or(0);
         if from.is_v5 {
-            // It has no properties.
+            // The answer has no properties.
             answer.push(0);
         }
         let mut wildcards = 0;
@@ -154,7 +157,7 @@ impl Broker {
         }
     }
 
-    /// Adds a subscription, and queues its retained messages. Returns the granted QoS.
+    /// Adds a subscription, and schedules the retained messages that match it. Returns the granted QoS.
     fn subscribe(&mut self, mut new: Subscription, slot: usize) -> Result<u8, Reason> {
         let all: usize = self.sessions.iter().map(|session| session.subscriptions.bytes).sum();
         let share = self.retained.budget / limits::MQTT_SUBSCRIPTION_SHARE;
@@ -177,7 +180,7 @@ impl Broker {
             return Err(Reason::Quota);
         }
         session.queue.deferred.on_subscribe(new.filter.as_str(), is_new, self.log.end());
-        // Retain Handling: always, only for a new subscription, or never.
+        // The option Retain Handling: 0 means always, 1 only for a new subscription, and 2 never.
         if new.options >> 4 <= u8::from(is_new) {
             new.options |= RETAIN_AS_PUBLISHED;
             self.system.offer(&new, &mut |value, terms| session.queue.push(value, terms));

@@ -1,4 +1,7 @@
-//! Fetches the retained payloads that the broker has shed, when a client is to get them.
+//! Fetches retained payloads back from the room when a client needs them.
+//!
+//! When memory is short, the broker *sheds* payloads, and keeps only their hashes (see
+//! `retained/shedding.rs`).
 
 use std::{
     sync::Arc,
@@ -13,11 +16,13 @@ use crate::{
     engine::api::{Answer, Command, Handle},
 };
 
-/// A client of its own, so that it does not wait behind an envelope.
+/// Requests shed payloads. It is a separate client of the node, so that its requests do not wait behind an
+/// envelope.
 pub(in crate::app::frontend::mqtt) struct Restorer {
     client: RoomClient,
     request: Option<Reply>,
-    /// The messages that are asked for. After the answer, the whole ones, which are not shed again while they are here.
+    /// The messages whose payloads are requested. After the answer, it holds the restored messages, which
+    /// keeps them from being shed again.
     messages: Vec<Arc<Publication>>,
 }
 
@@ -26,7 +31,7 @@ impl Restorer {
         Restorer { client: RoomClient::new(node, room), request: None, messages: Vec::new() }
     }
 
-    /// Handles the node's answer, and makes the next request.
+    /// Sends the next request if one is needed, and handles the node's answer.
     pub(in crate::app::frontend::mqtt) fn poll(&mut self, broker: &mut Broker, cx: &mut Context<'_>) {
         while self.request.is_none()
             && let Some(topic) = broker.next_lacking()
@@ -57,6 +62,7 @@ impl Restorer {
 }
 
 impl Broker {
+    /// Takes the next topic whose shed payload a session is waiting for.
     fn next_lacking(&mut self) -> Option<String> {
         let of_replay = || self.sessions.iter_mut().find_map(|session| session.queue.replays.lacking.take());
         self.retained.owed.pop().or_else(of_replay)

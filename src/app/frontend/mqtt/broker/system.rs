@@ -1,5 +1,7 @@
-//! The topics under `$SYS`, as mosquitto spells them: figures of this broker, and whether the other ones of the room, its leaves
-//! or its hub are there. They are retained, and never leave this node. Pure.
+//! The topics under `$SYS`, with mosquitto's names.
+//!
+//! They have this broker's statistics, and the connection states of the room's other brokers and of this
+//! node's leaves or hub. Their messages are retained, and never leave this node.
 
 use std::{sync::Arc, time::Duration};
 
@@ -20,29 +22,34 @@ use crate::{
     engine::rooms::series::Value,
 };
 
-/// Below `$SYS/broker/`: those of `Counts` in their order, and then those that [`Broker::update_figures`] computes.
+/// The names of the statistics under `$SYS/broker/`: first those of `Counts` in their order, and then those
+/// that [`Broker::update_figures`] computes.
 const FIGURES: &str = "messages/received,messages/sent,bytes/received,bytes/sent,publish/messages/received,\
     publish/messages/sent,publish/messages/dropped,publish/bytes/received,publish/bytes/sent,clients/connected,clients/active,\
     clients/disconnected,clients/inactive,clients/total,subscriptions/count,retained messages/count";
 
+/// The state behind the topics under `$SYS`.
 #[derive(Default)]
 pub(super) struct System {
+    /// The retained messages under `$SYS`, except those of `links`.
     values: Vec<Arc<Publication>>,
     /// The other brokers of the room, each with the topic of its state.
     homes: Vec<(PeerId, String)>,
     /// The links to this node's leaves or to its hub, sorted by name. A hub can have thousands, so they are not among `values`.
     links: Vec<LinkState>,
-    /// When the figures are computed again, if a connected client has subscribed to them.
+    /// When the statistics are next computed, if a connected client has subscribed to them.
     pub(super) due: Uptime,
 }
 
 impl System {
-    /// Returns the topics of a broker that takes the place of this one. The node reports the links only when they change.
+    /// Returns the state for a broker that replaces this one. It keeps the links, since the node reports them
+    /// only when they change.
     pub(super) fn successor(&self) -> Self {
         System { links: self.links.clone(), ..System::default() }
     }
 
-    /// Whether a client may publish to a topic. Under `$SYS` only a bridge may: its own state, as a message and as its will.
+    /// Whether a client may publish to a topic. The only topics allowed under `$SYS` are those on which a
+    /// bridge publishes its own state, as a message and as its will.
     pub(super) fn admits(&self, topic: &str) -> bool {
         let name = topic.strip_prefix(CONNECTIONS).and_then(|rest| rest.strip_suffix("/state"));
         !topic.starts_with(SYSTEM)
@@ -52,7 +59,7 @@ impl System {
                     || self.values.iter().any(|value| value.topic == topic))
     }
 
-    /// Hands over the values that a new subscription gets.
+    /// Calls `each` for every retained message under `$SYS` that matches a new subscription.
     pub(super) fn offer(&self, new: &Subscription, each: &mut dyn FnMut(&Arc<Publication>, Terms)) {
         if !new.filter.as_str().starts_with(SYSTEM) {
             return;
@@ -72,20 +79,22 @@ impl System {
         self.homes.iter().any(|home| home.1 == topic)
     }
 
-    /// Returns the topic of a link's state. A leaf chooses its own name, so a member with that name keeps the topic.
+    /// Returns the topic of a link's state, or `None` if it is invalid or belongs to another broker. A leaf
+    /// chooses its own name, so a member with that name keeps the topic.
     fn link_topic(&self, name: &Nick) -> Option<String> {
         Some(state_topic(name)).filter(|topic| packet::is_topic(topic) && !self.is_of_home(topic))
     }
 }
 
 impl Broker {
-    /// A member of the room is a broker. Unless it `is_there`, this only adds one that is not known yet.
+    /// Notes that a member of the room is a broker, and publishes its state. If `is_there` is false, this
+    /// only adds a broker that is not known yet.
     pub(in crate::app::frontend::mqtt) fn on_home(&mut self, peer: PeerId, nick: &Nick, is_there: bool) {
         if self.local == Some(peer) || !is_there && self.system.homes.iter().any(|home| home.0 == peer) {
             return;
         }
         let topic = state_topic(nick);
-        // It has another name now, or a home that was set up anew has another peer ID.
+        // The broker was renamed, or it was set up anew and has another peer ID.
         while let Some(at) = self.system.homes.iter().position(|home| home.0 == peer || home.1 == topic) {
             if !is_there {
                 return;
@@ -101,14 +110,15 @@ impl Broker {
         }
     }
 
-    /// A peer, which may be a broker, has come or gone.
+    /// Publishes the state of a peer that has come or gone, if the peer is a known broker.
     pub(in crate::app::frontend::mqtt) fn on_presence(&mut self, peer: &PeerId, is_there: bool) {
         if let Some((_, topic)) = self.system.homes.iter().find(|home| home.0 == *peer) {
             self.set_system(&topic.clone(), state_payload(is_there), 1);
         }
     }
 
-    /// Publishes what has changed in the states of all links. A name that is gone turns 0, and is then deleted.
+    /// Publishes the changes in the states of the links. The topic of a link that is gone turns 0, and is
+    /// then deleted.
     pub(in crate::app::frontend::mqtt) fn on_links(&mut self, mut links: Vec<LinkState>) {
         links.sort_unstable_by(|one, other| one.name.as_str().cmp(other.name.as_str()));
         links.shrink_to_fit();
@@ -129,12 +139,12 @@ impl Broker {
 
     fn publish_link(&mut self, name: &Nick, payload: &[u8]) {
         let Some(topic) = self.system.link_topic(name) else { return };
-        // A bridge of mosquitto may have had the name.
+        // A mosquitto bridge may have used the same name.
         self.system.values.retain(|value| value.topic != topic);
         self.distribute(&retained_message(&topic, payload, 1, self.now), None, Source::Unlogged);
     }
 
-    /// Publishes the figures that have changed.
+    /// Publishes the statistics that have changed.
     pub(super) fn update_figures(&mut self) {
         self.system.due = self.now.after(limits::MQTT_FIGURES);
         let mut connected = 0;
@@ -160,7 +170,8 @@ impl Broker {
         }
     }
 
-    /// Retains and publishes a value, unless it is the same as before. An empty one deletes it.
+    /// Retains and publishes a message under `$SYS`, unless its payload is unchanged. An empty payload
+    /// deletes the retained message.
     pub(super) fn set_system(&mut self, subject: &str, bytes: &[u8], qos: u8) {
         let values = &mut self.system.values;
         self.work += values.len();
@@ -190,7 +201,7 @@ fn state_payload(is_up: bool) -> &'static [u8] {
     if is_up { b"1" } else { b"0" }
 }
 
-/// Finds a name among links that are sorted by name.
+/// Finds a link by its name. `links` must be sorted by name.
 fn find_link<'a>(links: &'a [LinkState], name: &str) -> Option<&'a LinkState> {
     links.binary_search_by(|link| link.name.as_str().cmp(name)).ok().map(|at| &links[at])
 }

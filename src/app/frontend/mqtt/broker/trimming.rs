@@ -1,4 +1,5 @@
-//! Keeps the queues of all sessions within their limit, and within the memory budget.
+//! Keeps the queues of all sessions within their common limit, and within the node's memory budget, by
+//! dropping the latest messages of the longest queue.
 
 use super::Broker;
 use crate::{
@@ -6,26 +7,28 @@ use crate::{
     base::memory::{Pressure, Share, Usage, limits::SESSIONS},
 };
 
-/// What the memory budget allows the broker.
+/// The broker's part of the node's memory budget.
 #[derive(Default)]
 pub(super) struct Allowance {
     share: Share,
-    /// For the sum of all [`backlog`]s.
+    /// Limit on the sum of all [`backlog`]s. `None` if the queues' fixed limit is lower.
     backlog_bytes: Option<usize>,
-    /// The part of that which the queues keep under pressure.
+    /// The size that the queues may keep under memory pressure.
     floor_bytes: Option<usize>,
-    /// Large payloads are read one at a time.
+    /// Whether memory is short. Large payloads are then read one at a time.
     pub(super) is_tight: bool,
 }
 
 impl Allowance {
-    /// Returns the bytes of all queues up to which none is shortened.
+    /// Returns the total size of all queues up to which none is shortened.
     pub(super) fn assured_bytes(&self) -> usize {
         self.floor_bytes.unwrap_or(usize::MAX).min(limits::MQTT_QUEUE_BYTES_ALL)
     }
 }
 
 impl Broker {
+    /// Adapts the limits to a new measurement of the memory usage. Under pressure, also sheds retained
+    /// payloads.
     pub(in crate::app::frontend::mqtt) fn on_memory(&mut self, usage: &Usage) {
         let held = || self.sessions.iter().map(backlog).sum();
         if let Some(bytes) = self.allowance.share.follow(usage, SESSIONS, &held) {
@@ -39,6 +42,7 @@ impl Broker {
         }
     }
 
+    /// Drops messages until the queues are within their fixed limit and the memory budget.
     pub(super) fn trim(&mut self) {
         self.trim_to(limits::MQTT_QUEUE_BYTES_ALL);
         if let Some(most) = self.allowance.backlog_bytes {
@@ -50,7 +54,8 @@ impl Broker {
         self.trim_by(|session| session.queue.bytes, most);
     }
 
-    /// The session with the most loses its latest messages.
+    /// Drops the latest messages of the session that is largest by `measure`, until the sum of all is at most
+    /// `most`.
     fn trim_by(&mut self, measure: fn(&Session) -> usize, most: usize) {
         let mut bytes: usize = self.sessions.iter().map(measure).sum();
         while bytes > most
@@ -61,7 +66,8 @@ impl Broker {
     }
 }
 
-/// Bytes of a queue that the memory budget may take. A client that is connected and reads never has any: publishers wait for it.
+/// Returns the bytes of a queue that may be dropped for the memory budget. A connected client that keeps
+/// reading never has any, because publishers wait for it.
 fn backlog(session: &Session) -> usize {
     let spared = limits::MQTT_CONGESTED_BYTES + 2 * limits::MQTT_TURN_BYTES;
     session.queue.bytes.saturating_sub(if session.offline.is_none() { spared } else { 0 })

@@ -1,7 +1,10 @@
-//! Wills (3.1.2.5), also those of devices that move to another broker of the room. Pure.
+//! Publishes wills (3.1.2.5 of MQTT 5), and suppresses the will of a device that has moved to another broker
+//! of the room.
 //!
-//! The former broker drops the will if the device has spoken elsewhere since its last packet. If that broker cannot know, as
-//! when the homes are apart, the present one answers the will with the device's state.
+//! Brokers recognise a device by a *mark* on its messages (see `mark.rs`). The former broker drops the will
+//! if the device has published elsewhere since its last packet. If that broker cannot know this, as when the
+//! two brokers cannot reach each other, it publishes the will. The device's current broker then publishes the
+//! device's *state* again, which is its latest message on the will's topic.
 
 use std::{sync::Arc, time::Duration};
 
@@ -20,7 +23,8 @@ use crate::{
 };
 
 impl Broker {
-    /// Returns whether the session had one.
+    /// Takes a session's will, and publishes it unless the device has moved. Returns whether the session had
+    /// a will.
     pub(super) fn publish_will(&mut self, slot: usize) -> bool {
         let has_moved = self.has_moved(slot);
         let session = &mut self.sessions[slot];
@@ -29,7 +33,7 @@ impl Broker {
         let Device { id, heard, elsewhere, .. } = std::mem::take(&mut session.device);
         if !has_moved && self.may_publish(slot, &will.topic) {
             let id = id.filter(|_| elsewhere.is_none_or(|elsewhere| elsewhere >= heard));
-            // Its expiry counts from now on.
+            // The will's expiry counts from now on.
             let plain = || Publication::new(&will.value(), will.is_retained, Duration::ZERO, self.now);
             let will = id.and_then(|id| self.marked(&will, Sign::Gone, &id)).unwrap_or_else(plain);
             self.publish(will, slot, &mut 0);
@@ -37,20 +41,22 @@ impl Broker {
         true
     }
 
-    /// Drops a will that waits for its delay if the device has moved, since a restart forgets that it has.
+    /// Drops a will that is waiting for its delay if the device has moved, since a restart would forget the
+    /// move.
     pub(super) fn review_will(&mut self, slot: usize) {
         if self.sessions[slot].offline.is_some() && self.has_moved(slot) {
             self.publish_will(slot);
         }
     }
 
-    /// A packet of a client has arrived.
+    /// Notes that a packet of a session's client has arrived.
     pub(super) fn on_heard(&mut self, slot: usize) {
         self.sessions[slot].device.heard = self.now;
         self.restate(slot);
     }
 
-    /// A client's message as the room gets it. The first one has a mark, and so have those on the topic of its will.
+    /// Returns a client's message as the room is to get it. If the client has a will, its first message gets
+    /// a mark, and so does every message on the will's topic.
     pub(super) fn announce(&mut self, message: &Arc<Publication>, slot: usize) -> Arc<Publication> {
         let session = &self.sessions[slot];
         let (Some(will), Some(id)) = (&session.will, &session.device.id) else { return message.clone() };
@@ -71,8 +77,11 @@ impl Broker {
         message
     }
 
-    /// Heeds the mark of another broker's message. `is_beaten`: a later value is retained. Returns whether the message is the
-    /// will of a device that is here, which subscribers do not get.
+    /// Handles the mark on another broker's message. `is_beaten` is true if a later message is retained on
+    /// the topic.
+    ///
+    /// Returns whether the message is the will of a device that is connected here. Subscribers do not get
+    /// such a will.
     pub(super) fn on_mark(&mut self, message: &Publication, age: Duration, is_beaten: bool) -> bool {
         let Some((sign, id, _)) = mark::split(&message.properties) else { return false };
         let Some(slot) = self.sessions.iter().position(|session| session.device.id == Some(*id)) else {
@@ -90,7 +99,8 @@ impl Broker {
             return false;
         }
         device.is_overwritten |= !is_beaten;
-        // Otherwise the will may be right, and only the device's next packet shows that it is still here.
+        // If the device has also published elsewhere, the will may be right, and only the device's next
+        // packet shows that it is still here.
         let is_late = device.elsewhere.is_none() && !self.outbox.is_full();
         if is_late {
             self.restate(slot);
@@ -98,7 +108,10 @@ impl Broker {
         is_late
     }
 
-    /// Two brokers whose marks have crossed would both believe it, so the one whose state is retained does not.
+    /// Whether a device has published at another broker since its last packet here.
+    ///
+    /// Two brokers whose marks have crossed would both believe that. So the answer is no if the state that
+    /// the device published here is the retained message.
     fn has_moved(&self, slot: usize) -> bool {
         let Device { heard, elsewhere, state, .. } = &self.sessions[slot].device;
         let is_retained = |state: &Arc<Publication>| {
@@ -118,7 +131,7 @@ impl Broker {
         }
     }
 
-    /// `None`: an envelope has no room for the mark.
+    /// Returns a copy of a message with a mark, or `None` if the copy would not fit into an envelope.
     fn marked(&self, message: &Publication, sign: Sign, id: &DeviceId) -> Option<Arc<Publication>> {
         let value = Value { properties: &mark::add(sign, id, &message.properties), ..message.value() };
         (value.size() <= limits::MQTT_PACKET_BYTES && self.fits_room(&value))

@@ -1,11 +1,12 @@
-//! The bytes of the journal's file. Pure.
+//! The format of the journal's file: encrypts each commit into a frame, and reads the frames back.
 //!
 //! ```text
 //! file  = first line, [salt of 32 bytes, frame+]
 //! frame = length u32, the same inverted, commit in ChaCha20-Poly1305
 //! ```
-//! Each frame has a key of its own, which HKDF derives from the node's identity, the salt and the frame's offset. So a frame opens
-//! only in its place, and not where a power cut has left the blocks of an earlier file.
+//! Each frame has its own key, which HKDF derives from the node's identity, the salt and the frame's offset.
+//! So a frame decrypts only at its own offset in its own file. Blocks of an earlier file that a power cut has
+//! left behind are not mistaken for frames.
 
 use libp2p::identity::Keypair;
 use ring::aead::{Aad, LessSafeKey};
@@ -15,23 +16,26 @@ use crate::{
     engine::rooms::private::keys::{Derivation, nonce},
 };
 
+/// Identifies the file and the version of its format.
 pub(super) const FIRST_LINE: &[u8] = b"warren mqtt journal 1\n";
 
+/// Size of a frame's header: the length, and the inverted length.
 const HEAD_BYTES: usize = 8;
 
-/// So many zeros in a row are no encrypted bytes, but a block that was never written.
+/// This many zeros in a row are not ciphertext, but a block that was never written.
 const HOLE: [u8; 8] = [0; _];
 
-/// The frames of one file.
+/// Encrypts or decrypts the frames of one file, in order.
 pub(in crate::app::frontend::mqtt) struct Frames {
     keys: Derivation,
     salt: [u8; 32],
-    /// Of all frames so far.
+    /// Total size of the frames so far, which is the offset of the next frame.
     pub(super) bytes: usize,
 }
 
 impl Frames {
-    /// `salt`: random for each file. `None`: the identity cannot be exported.
+    /// Creates the state for a file with a random `salt`. Returns `None` if the identity's key cannot be
+    /// exported.
     pub(in crate::app::frontend::mqtt) fn new(key: &Keypair, salt: [u8; 32]) -> Option<Self> {
         Some(Frames {
             keys: Derivation::new(b"warren-mqtt-journal", &identity::encode(key)?),
@@ -40,7 +44,8 @@ impl Frames {
         })
     }
 
-    /// The next bytes of the file.
+    /// Encrypts a commit, and returns the bytes to append to the file. For the first commit, these include
+    /// the file's header.
     pub(in crate::app::frontend::mqtt) fn seal(&mut self, mut commit: Vec<u8>) -> Option<Vec<u8>> {
         self.cipher()?.seal_in_place_append_tag(nonce(), Aad::empty(), &mut commit).ok()?;
         let start = if self.bytes == 0 { [FIRST_LINE, &self.salt].concat() } else { Vec::new() };
@@ -49,6 +54,7 @@ impl Frames {
         Some([&start[..], &length.to_be_bytes(), &(!length).to_be_bytes(), &commit].concat())
     }
 
+    /// Decrypts the next frame. `all` is the whole file after the salt.
     fn open(&mut self, all: &[u8]) -> Option<Vec<u8>> {
         let mut commit = body(&all[self.bytes..])?.to_vec();
         let length = self.cipher()?.open_in_place(nonce(), Aad::empty(), &mut commit).ok()?.len();
@@ -62,8 +68,9 @@ impl Frames {
     }
 }
 
-/// The commits of a file up to the first that does not open, and whether the file is damaged. A last frame that was not written
-/// to its end is no damage: nothing has been acknowledged for it.
+/// Returns the commits of a file up to the first one that does not decrypt, and whether the file is damaged.
+///
+/// An incomplete last frame does not count as damage, since nothing has been acknowledged for it.
 pub(in crate::app::frontend::mqtt) fn read(key: &Keypair, file: &[u8]) -> (Vec<Vec<u8>>, bool) {
     let parts = file.strip_prefix(FIRST_LINE).and_then(<[u8]>::split_first_chunk);
     let Some((mut frames, all)) = parts.and_then(|(salt, all)| Some((Frames::new(key, *salt)?, all))) else {
@@ -76,7 +83,8 @@ pub(in crate::app::frontend::mqtt) fn read(key: &Keypair, file: &[u8]) -> (Vec<V
     (commits, is_damaged)
 }
 
-/// The encrypted part of the frame with which some bytes begin.
+/// Returns the ciphertext of the frame at the start of `bytes`, if its header is valid and the frame is
+/// complete.
 fn body(bytes: &[u8]) -> Option<&[u8]> {
     let (head, rest) = bytes.split_first_chunk::<HEAD_BYTES>()?;
     let both = u64::from_be_bytes(*head);

@@ -1,4 +1,5 @@
-//! Replaces TLS in a build without QUIC, which refuses the options for it.
+//! The stand-in for `tls.rs` in a build without QUIC, and thus without rustls. Such a build rejects the TLS
+//! options, so `accept` is never called.
 
 use crate::net::transport::{ServerConfig, Unsecured};
 

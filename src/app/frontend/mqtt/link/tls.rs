@@ -1,4 +1,5 @@
-//! The server's side of TLS over a stream. Reading does the handshake.
+//! The server side of TLS for MQTT connections: adapts rustls to an asynchronous stream. The handshake is
+//! driven by reading.
 
 use std::{
     io::{self, ErrorKind, Read, Write},
@@ -15,11 +16,12 @@ use crate::{app::frontend::limits, net::transport::Unsecured};
 struct Tls {
     io: Unsecured,
     session: ServerConnection,
-    /// Bytes that have arrived since the latest plain text. rustls may hold all of them.
+    /// Bytes that have arrived since the latest plaintext. rustls may be buffering all of them.
     unopened: usize,
 }
 
-/// The stream as rustls uses it: a call that has to wait fails with `WouldBlock`, and the task is woken later.
+/// Adapts the stream to the `Read` and `Write` that rustls uses. A call that has to wait fails with
+/// `WouldBlock`, and the task is woken later.
 struct Unblocked<'a, 'b>(&'a mut Unsecured, &'a mut Context<'b>);
 
 pub(super) fn accept(io: Unsecured, config: &Arc<ServerConfig>) -> io::Result<Unsecured> {
@@ -28,6 +30,7 @@ pub(super) fn accept(io: Unsecured, config: &Arc<ServerConfig>) -> io::Result<Un
 }
 
 impl Tls {
+    /// Writes the TLS records that rustls has ready.
     fn poll_send(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while self.session.wants_write() {
             ready!(polled(self.session.write_tls(&mut Unblocked(&mut self.io, cx))))?;
@@ -46,7 +49,8 @@ impl AsyncRead for Tls {
             }
             this.unopened += ready!(polled(this.session.read_tls(&mut Unblocked(&mut this.io, cx))))?;
             let opened = this.session.process_new_packets();
-            // Reading does not wait for the handshake's answers or an alert, and the next write meets the same error.
+            // Reading need not wait until handshake messages or an alert are sent. If sending fails, the next
+            // write gets the same error.
             let _ = this.poll_send(cx);
             let why = match opened {
                 Err(e) => format!("TLS 1.3 is required here, and fails: {e}"),
@@ -63,7 +67,7 @@ impl AsyncRead for Tls {
 impl AsyncWrite for Tls {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         ready!(self.poll_send(cx))?;
-        // Nothing can be said to a client whose handshake has not succeeded.
+        // No data can be sent to a client whose handshake has not succeeded.
         if self.session.is_handshaking() {
             return Poll::Ready(Err(ErrorKind::NotConnected.into()));
         }

@@ -1,4 +1,7 @@
-//! When memory is short, the broker's copy keeps only the hash of a payload. The room has the payload, and is asked for it. Pure.
+//! Frees retained payloads when memory is short.
+//!
+//! The broker's copy then keeps only the hash of a payload, which is called *shedding* it. The room still has
+//! the payload, and `broker/restoring.rs` fetches it when a client needs it.
 
 use std::sync::Arc;
 
@@ -8,18 +11,19 @@ use crate::{
     base::hash::sha256,
 };
 
-/// Of a value whose message has a hash in the place of its payload.
+/// The state of a retained message whose payload is replaced by its hash.
 #[derive(Clone, Copy)]
 pub(super) struct Shed {
-    /// Bytes that this saves.
+    /// The bytes that shedding has saved.
     pub(super) bytes: usize,
-    /// The room has replaced or dropped the value, and the broker has yet to follow.
+    /// Whether the room has replaced or dropped the message, and the broker's copy has yet to follow.
     pub(super) is_gone: bool,
-    /// Restored sessions are to get it.
+    /// Whether sessions that were restored after a restart are to get the message once its payload is back.
     is_owed: bool,
 }
 
 impl RetainedEntry {
+    /// Whether the message has this payload. If the payload is shed, the hashes are compared.
     pub(in crate::app::frontend::mqtt) fn has_payload(&self, payload: &[u8]) -> bool {
         match self.shed {
             Some(_) => self.message.payload == sha256(payload),
@@ -39,7 +43,7 @@ impl RetainedEntry {
 }
 
 impl Retained {
-    /// Frees the payloads that the room has, unless a queue holds them anyway.
+    /// Sheds the larger payloads that the room has stored, unless a queue holds them anyway.
     pub(in crate::app::frontend::mqtt) fn shed(&mut self) {
         for entry in &mut self.entries {
             let payload = &entry.message.payload;
@@ -54,7 +58,8 @@ impl Retained {
         }
     }
 
-    /// Returns `false` if the payload of a topic is at hand. Otherwise [`Self::restore`] will return its message.
+    /// Schedules a topic's shed payload to be fetched for restored sessions. [`Self::restore`] then reports
+    /// the message as owed. Returns `false` if the payload is not shed.
     pub(in crate::app::frontend::mqtt) fn owe(&mut self, topic: &str) -> bool {
         let Some(shed) = self.find(topic).ok().and_then(|at| self.entries[at].shed.as_mut()) else {
             return false;
@@ -65,14 +70,16 @@ impl Retained {
         true
     }
 
-    /// What to ask the room for: the payload of a topic if it is still shed, and those that a replay needs next.
+    /// Returns the messages whose payloads to request from the room: that of `topic`, and the next shed ones,
+    /// which a replay needs next. Returns `None` if the payload of `topic` is not to be fetched.
     pub(in crate::app::frontend::mqtt) fn wanted(&self, topic: &str) -> Option<Vec<Arc<Publication>>> {
         let first = self.find(topic).ok().filter(|at| self.entries[*at].is_fetchable())?;
         let shed = self.entries[first..].iter().filter(|entry| entry.is_fetchable());
         Some(shed.take(limits::MQTT_RESTORED).map(|entry| entry.message.clone()).collect())
     }
 
-    /// The room has this payload for a [wanted](Self::wanted) message. Returns the whole message, and whether it was owed.
+    /// Puts back the payload that the room has returned for a [wanted](Self::wanted) message. Returns the
+    /// complete message and whether it was owed, or `None` if the retained message has changed.
     pub(in crate::app::frontend::mqtt) fn restore(
         &mut self,
         wanted: &Arc<Publication>,

@@ -1,5 +1,5 @@
-//! What has changed in a session since the journal's previous commit. A message that the client has acknowledged by then is
-//! never written. Pure.
+//! Encodes and decodes the changes of a session since the journal's previous commit, for `broker/commits.rs`.
+//! A message that the client acknowledges before the next commit is never written.
 //!
 //! ```text
 //! changes  = list(head), latest packet identifier, list(unreleased identifier), list(filter, list(options, identifier)),
@@ -8,8 +8,8 @@
 //! delivery = serial, packet identifier, whether it is released, and if the serial is new:
 //!            subscription identifiers, QoS, retain flag, index among the commit's messages, and if that is new: message
 //! ```
-//! Fields are as in `record.rs`. If the session has deferred messages, a head without a name comes first, and has the record of
-//! `deferred.rs` as its user. Versions before 0.6 read only the last head.
+//! Fields are encoded as in `record.rs`. If the session has deferred messages, a head without a name comes
+//! first, and has the record of `deferred.rs` in its user field. Versions before 0.6 read only the last head.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -30,17 +30,21 @@ use crate::app::frontend::{
 /// How a session differs from what the journal has.
 #[derive(Default)]
 pub(in crate::app::frontend::mqtt) struct Saved {
-    /// If not, the next commit has all of it.
+    /// Whether the journal has the session. If not, the next commit has the whole session.
     pub(in crate::app::frontend::mqtt) is_known: bool,
+    /// Whether a field of the head (see the format above) has changed.
     pub(in crate::app::frontend::mqtt) is_head_changed: bool,
-    /// Those that the client has subscribed to, or no longer.
+    /// The filters that the client has subscribed to or unsubscribed from since the previous commit.
     filters: Vec<String>,
 }
 
-/// The index of each message that a commit has. Sessions share them.
+/// The index of each message that the current commit has already, so that a message in several queues is
+/// written once.
 pub(in crate::app::frontend::mqtt) type Written = HashMap<*const Publication, u32>;
 
 impl Saved {
+    /// Notes that the subscription for a filter has changed. After too many changes, the whole session is
+    /// written instead.
     pub(in crate::app::frontend::mqtt) fn on_filter(&mut self, filter: &str) {
         self.is_known &= self.filters.len() < limits::MQTT_CHANGED_FILTERS;
         if self.is_known {
@@ -50,7 +54,7 @@ impl Saved {
 }
 
 impl Session {
-    /// Whether it outlasts its connection.
+    /// Whether the session is persistent, that is, outlives its connection.
     pub(in crate::app::frontend::mqtt) fn is_lasting(&self) -> bool {
         self.expiry > 0
     }
@@ -64,7 +68,8 @@ impl Session {
             || self.queue.deferred.is_changed()
     }
 
-    /// Appends its changes. `unreleased`: those of its identifiers whose messages are published.
+    /// Appends the session's changes. `unreleased` are those of its unreleased packet identifiers whose
+    /// messages have been published.
     pub(in crate::app::frontend::mqtt) fn write_changes(
         &mut self,
         out: &mut Vec<u8>,
@@ -82,7 +87,8 @@ impl Session {
             put(out, &[b"", deferred.as_bytes()], &[0; 4]);
         }
         if has_head {
-            // After a crash, the will of a client that was connected would come at any later time.
+            // The will of a connected client is not stored. After a crash, it would be published at an
+            // arbitrary later time.
             let will = self.will.as_ref().filter(|_| self.offline.is_some());
             let [expiry, delay] = self.seconds_left(now);
             let numbers = [expiry, delay, self.offline.is_some().into(), will.is_some().into()];
@@ -104,7 +110,8 @@ impl Session {
         self.queue.write_changes(out, is_known, written, now);
     }
 
-    /// Applies changes that were written `age` ago. `messages`: those of the commit so far.
+    /// Applies changes that were written `age` ago. `messages` are the messages that were read from this
+    /// commit so far.
     pub(in crate::app::frontend::mqtt) fn read_changes(
         &mut self,
         from: &mut Reader<'_>,
@@ -121,7 +128,7 @@ impl Session {
                 self.queue.deferred = Deferred::from_record(record).ok_or(Reason::Malformed)?;
             }
             let left = [from.word()?, from.word()?];
-            // A client that was connected may have been so until a moment ago.
+            // A client that was connected may have stayed connected until a moment ago.
             let away = if from.word()? != 0 { age.as_secs() as u32 } else { 0 };
             [self.expiry, self.will_delay] = left.map(|seconds| seconds.saturating_sub(away));
             self.will = if from.word()? != 0 { Some(from.message(age, now)?) } else { None };
@@ -142,7 +149,8 @@ impl Session {
 }
 
 impl Queue {
-    /// All changes are read. What was sent is sent again first, and in the same order (4.6).
+    /// Sorts the queue after all changes are read. Messages that were sent are sent again first, and in the
+    /// same order (4.6 of MQTT 5).
     pub(in crate::app::frontend::mqtt) fn put_in_order(&mut self) {
         let oldest = self.latest_id.wrapping_add(1);
         let place = |each: &Delivery| (each.id == 0, each.id.wrapping_sub(oldest), each.serial);
@@ -180,7 +188,8 @@ impl Queue {
         self.is_changed = false;
     }
 
-    /// Until [`Self::put_in_order`], all deliveries wait in the order of their serials.
+    /// Applies the changes of the queue. Until [`Self::put_in_order`], all deliveries are in `waiting`,
+    /// sorted by serial.
     fn read_changes(
         &mut self,
         from: &mut Reader<'_>,

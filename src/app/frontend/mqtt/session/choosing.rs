@@ -1,4 +1,7 @@
-//! Which message a client gets next: retained values before later messages, and none waits for the body of another topic.
+//! Chooses the message that a client gets next from its queue.
+//!
+//! The retained messages of a new subscription go before later messages. A message whose large payload is
+//! still being fetched holds up only its own topic, and messages on other topics overtake it.
 
 use std::{sync::Arc, task::Poll, time::Duration};
 
@@ -19,7 +22,7 @@ use crate::{
     engine::api::{Body, Refusal},
 };
 
-/// What a queue needs of the broker to send.
+/// The parts of the broker that a queue needs for sending.
 pub(in crate::app::frontend::mqtt) struct Sources<'a> {
     pub(in crate::app::frontend::mqtt) retained: &'a Retained,
     pub(in crate::app::frontend::mqtt) bodies: &'a Blobs,
@@ -27,11 +30,12 @@ pub(in crate::app::frontend::mqtt) struct Sources<'a> {
     pub(in crate::app::frontend::mqtt) work: &'a mut usize,
 }
 
-/// What is to be written behind the head of a packet.
+/// The large payload to write after the head of a packet, `None` for an ordinary payload, or the reason why
+/// the message is lost.
 pub(super) type Payload = Result<Option<Body>, Loss>;
 
 impl Queue {
-    /// A subscription gets the retained values, behind the messages that wait already.
+    /// Schedules the retained messages for a subscription, behind the messages that are already waiting.
     pub(in crate::app::frontend::mqtt) fn replay(&mut self, subscription: Subscription, retained: &Retained) {
         if self.replays.is_empty() {
             for delivery in self.waiting.iter_mut().rev().take_while(|delivery| !delivery.terms.is_ahead) {
@@ -41,7 +45,7 @@ impl Queue {
         self.replays.push(subscription, retained);
     }
 
-    /// The place of the first message that can be written.
+    /// Returns the index in `waiting` of the first message that can be written, and its payload.
     pub(super) fn choose(&mut self, to: &Connection, sources: &mut Sources<'_>) -> Option<(usize, Payload)> {
         let is_full = self.in_flight.len() >= to.most_in_flight;
         let mut blocked: Vec<Arc<Publication>> = Vec::new();
@@ -72,7 +76,7 @@ impl Queue {
                 continue;
             }
             if is_full && next.terms.qos > 0 {
-                // The node cannot drop a body that waits here, and the client may never take it.
+                // The node cannot drop a body while it is held here, and the client may never accept it.
                 self.waiting
                     .iter_mut()
                     .take(limits::MQTT_OVERTAKEN)
@@ -90,7 +94,8 @@ impl Queue {
 }
 
 impl Delivery {
-    /// `may_stay`: it may wait for as long as the other home is away.
+    /// Fetches the message's large payload, if it has one. If `may_stay`, a message that is still the
+    /// retained one of its topic keeps retrying for as long as no member provides the payload.
     fn poll_payload(&mut self, to: &Connection, sources: &Sources<'_>, may_stay: bool) -> Poll<Payload> {
         let Some(large) = Large::of(&self.message.payload).filter(|_| !self.is_released) else {
             return Poll::Ready(Ok(None));
@@ -120,7 +125,7 @@ impl Delivery {
         Poll::Ready(Err(Loss::NoBody))
     }
 
-    /// Gives up a body that has arrived. It is asked for again.
+    /// Drops a body that has arrived. It is requested again when it is needed.
     fn let_go(&mut self, bodies: &Blobs) {
         self.terms.body.take_if(|request| bodies.poll(request).is_ready());
     }

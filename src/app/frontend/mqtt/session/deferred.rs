@@ -1,11 +1,14 @@
-//! The messages that a persistent session gets from the room's log, because its queue had no room for them. Pure.
+//! Tracks the messages that a persistent session gets from the room's log, because its queue had no space for
+//! them. `broker/catching_up.rs` reads them from the log.
 //!
-//! The broker decides which sessions get a message when the message arrives. If a queue is full, the session notes only the
-//! message's place in the log, and does so for all further messages until it has read the noted places. Neighbouring places
-//! form a [`Span`], so that a backlog of any length takes a few bytes.
+//! The broker decides which sessions get a message when the message arrives. If a queue is full, the session
+//! *defers* the message: it records only the message's position in the log. It does so for all further
+//! messages until it has caught up. Neighbouring positions form a [`Span`], so that a backlog of any length
+//! takes a few bytes.
 //!
-//! A message of one of this node's clients has no place in the log when it is published. The session notes the first such
-//! message, and from there on gets them when their envelopes come back from the room.
+//! A message from one of this node's clients is not in the log yet when it is published. The session records
+//! the first such message, and from there on gets these messages when their envelopes come back from the
+//! room.
 //!
 //! ```text
 //! record = entry*                            each ends with NUL, and its fields are separated by spaces
@@ -21,21 +24,23 @@ use std::{
 
 use crate::{app::frontend::mqtt::publication::Publication, engine::rooms::series::Position};
 
-/// Spans of one session. A span ends at a restart, and at a message that the session must not get. Beyond this number, the last
-/// span grows over such messages, since that is better than to lose all that follow.
+/// Maximum number of spans of one session. A span ends at a restart, and at a message that the session must
+/// not get. Beyond this number, the last span grows over such messages, since that is better than losing all
+/// that follow.
 const SPANS: usize = 128;
 
-/// Retained messages that a session gets again after its backlog. They share their memory with the broker's retained messages.
+/// Maximum number of retained messages that a session gets again after its backlog. They share their memory
+/// with the broker's retained messages.
 const OVERTAKING: usize = 1024;
 
-/// The place of a message in the room's log: the offset of its envelope, and its index there.
+/// The position of a message in the room's log: the offset of its envelope, and its index in the envelope.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::app::frontend::mqtt) struct LogPlace {
     pub(in crate::app::frontend::mqtt) offset: u64,
     pub(in crate::app::frontend::mqtt) index: usize,
 }
 
-/// The place of a client's message among the envelopes that this broker sends to the room.
+/// The position of a client's message among the envelopes that this broker sends to the room.
 #[derive(Clone, Copy)]
 pub(in crate::app::frontend::mqtt) struct SeriesPlace {
     pub(in crate::app::frontend::mqtt) envelope: Position,
@@ -45,7 +50,7 @@ pub(in crate::app::frontend::mqtt) struct SeriesPlace {
 /// Where a message can be found again.
 #[derive(Clone, Copy)]
 pub(in crate::app::frontend::mqtt) enum Source {
-    /// Nowhere: it is under `$SYS`, or comes from the room's retained messages.
+    /// Nowhere: the message is under `$SYS`, or comes from the room's retained messages.
     Unlogged,
     /// In the log, in an envelope whose offsets end at `end`.
     Log { place: LogPlace, end: u64 },
@@ -53,6 +58,7 @@ pub(in crate::app::frontend::mqtt) enum Source {
     Client(SeriesPlace),
 }
 
+/// The deferred messages of one session.
 #[derive(Default)]
 pub(in crate::app::frontend::mqtt) struct Deferred {
     /// In the order of delivery.
@@ -65,9 +71,10 @@ pub(in crate::app::frontend::mqtt) struct Deferred {
     first_own: Option<SeriesPlace>,
     /// The filters that were added while there were spans, each with the first offset that it applies to.
     new_filters: HashMap<String, u64>,
-    /// The end of the log at the latest SUBSCRIBE. Its retained messages wait for the messages before that.
+    /// The end of the log at the latest SUBSCRIBE. The retained messages for that subscription wait for the
+    /// messages before this offset.
     subscribed: u64,
-    /// The end of the log at the latest CONNECT. Messages with QoS 0 from before that are dropped.
+    /// The end of the log at the latest CONNECT. Messages with QoS 0 before this offset are dropped.
     connected: u64,
     /// Retained messages that have overtaken the spans, which may have older messages on the same topics.
     overtaking: Vec<Arc<Publication>>,
@@ -81,16 +88,17 @@ struct Span {
     end: u64,
     /// The number of deferred messages with QoS 1 or 2 that are not queued yet.
     count: usize,
-    /// The history lacks a part of the span, so messages that remain in `count` are lost.
+    /// Whether the history lacks a part of the span, so that messages that remain in `count` are lost.
     has_hole: bool,
 }
 
 impl Deferred {
+    /// Whether the session has messages to read from the log.
     pub(in crate::app::frontend::mqtt) fn is_behind(&self) -> bool {
         !self.spans.is_empty()
     }
 
-    /// Returns the place at which to read on, and the end of its span.
+    /// Returns the position at which to continue reading, and the end of its span.
     pub(in crate::app::frontend::mqtt) fn next(&self) -> Option<(LogPlace, u64)> {
         self.spans.front().map(|span| (span.start, span.end))
     }
@@ -101,7 +109,8 @@ impl Deferred {
         self.next().map(|(start, end)| start.offset..end)
     }
 
-    /// Moves on to a place, after reading all before it. Returns the number of messages that have turned out to be lost.
+    /// Advances the first span to a position, after all before it was read. Returns the number of messages
+    /// that have turned out to be lost.
     pub(in crate::app::frontend::mqtt) fn advance(&mut self, place: LogPlace, has_hole: bool) -> usize {
         let Some(span) = self.spans.front_mut() else { return 0 };
         self.is_changed = true;
@@ -122,8 +131,8 @@ impl Deferred {
 
     /// Adapts the spans to a log that continues at `offset`. Returns the number of messages that are lost.
     ///
-    /// The offset 0 stands for a new history. Any other offset within a span means that a crash has cut the log. The node
-    /// fetches those messages again, and they get about the offsets that they had.
+    /// The offset 0 stands for a new history. Any other offset within a span means that a crash has truncated
+    /// the log. The node fetches those messages again, and they get about the offsets that they had.
     pub(in crate::app::frontend::mqtt) fn rebase(&mut self, offset: u64) -> usize {
         for since in self.new_filters.values_mut().chain([&mut self.subscribed, &mut self.connected]) {
             *since = offset.min(*since);
@@ -163,7 +172,7 @@ impl Deferred {
         self.is_open = false;
     }
 
-    /// Notes a message of the log. Returns `false` if that is impossible, and the message is lost.
+    /// Defers a message of the log. Returns `false` if no span can hold it, so that the message is lost.
     pub(super) fn add(&mut self, place: LogPlace, end: u64, qos: u8) -> bool {
         let count = usize::from(qos > 0);
         let is_full = self.spans.len() >= SPANS;
@@ -192,12 +201,14 @@ impl Deferred {
         self.first_own.is_some()
     }
 
+    /// Defers a message of this node's clients, and all later ones, until they come back from the room.
     pub(super) fn await_own(&mut self, place: SeriesPlace) {
         self.is_changed |= self.first_own.is_none();
         self.first_own.get_or_insert(place);
     }
 
-    /// Whether the session has yet to get a message of this node's clients. Another series is that of a later start.
+    /// Whether the session has yet to get a message of this node's clients. A different series belongs to a
+    /// later start of the broker.
     pub(in crate::app::frontend::mqtt) fn lacks_own(&self, place: SeriesPlace) -> bool {
         self.first_own.is_some_and(|first| {
             let envelopes_later = place.envelope.number.wrapping_sub(first.envelope.number).cast_signed();
@@ -211,7 +222,7 @@ impl Deferred {
         self.is_changed |= self.first_own.take().is_some();
     }
 
-    /// Notes a CONNECT. `log_end`: how far the broker has read the log.
+    /// Notes a CONNECT. `log_end` is how far the broker has read the log.
     pub(in crate::app::frontend::mqtt) fn on_connect(&mut self, log_end: u64) {
         self.connected = log_end;
     }
@@ -270,7 +281,7 @@ impl Deferred {
         self.is_changed = false;
     }
 
-    /// Reads the record that [`fmt::Display`] writes. `None`: it is malformed.
+    /// Parses the record that [`fmt::Display`] writes. Returns `None` if it is malformed.
     pub(in crate::app::frontend::mqtt) fn from_record(record: &str) -> Option<Self> {
         let mut deferred = Deferred::default();
         for entry in record.split_terminator('\0') {

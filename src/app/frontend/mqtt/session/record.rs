@@ -1,4 +1,5 @@
-//! A session as it is stored. Pure.
+//! The format in which a whole session is stored at a clean stop (see `broker/lasting.rs`). The journal
+//! encodes its fields and messages in the same way.
 //!
 //! ```text
 //! session  = name, user, expiry, will delay, latest packet identifier, list(unreleased identifier), list(will: message),
@@ -6,7 +7,8 @@
 //! delivery = message, subscription identifiers as properties, QoS, retain flag, packet identifier, whether it is released
 //! message  = topic, properties, payload, QoS, flags: 1 retain, 2 the payload is the reference to a large one
 //! ```
-//! A number has four bytes, big-endian. Other fields are behind their length, and lists behind their count.
+//! A number has four bytes, big-endian. Other fields are prefixed with their length, and lists with their
+//! count.
 
 use std::{sync::Arc, time::Duration};
 
@@ -22,7 +24,7 @@ use crate::{
     engine::rooms::series::Value,
 };
 
-/// Appends fields, and then numbers.
+/// Appends each of `fields` with its length, and then each of `numbers`.
 pub(in crate::app::frontend::mqtt) fn put(out: &mut Vec<u8>, fields: &[&[u8]], numbers: &[u32]) {
     for field in fields {
         put(out, &[], &[field.len() as u32]);
@@ -32,6 +34,7 @@ pub(in crate::app::frontend::mqtt) fn put(out: &mut Vec<u8>, fields: &[&[u8]], n
 }
 
 impl<'a> Reader<'a> {
+    /// Reads a number of four bytes.
     pub(in crate::app::frontend::mqtt) fn word(&mut self) -> Result<u32, Reason> {
         self.number(4)
     }
@@ -51,6 +54,7 @@ impl<'a> Reader<'a> {
         Ok(Terms { properties, qos, is_retained: self.word()? != 0, ..Terms::default() })
     }
 
+    /// Reads and validates a message that was stored `age` ago.
     pub(in crate::app::frontend::mqtt) fn message(
         &mut self,
         age: Duration,
@@ -70,18 +74,20 @@ impl<'a> Reader<'a> {
 }
 
 impl Session {
-    /// The queued messages whose payloads a record does not hold.
+    /// Returns the number of queued messages with a large payload, of which a record holds only the
+    /// reference.
     pub(in crate::app::frontend::mqtt) fn references(&self) -> usize {
         self.queue.waiting.iter().filter(|next| reference_in(next.message.value().bytes).is_some()).count()
     }
 
-    /// Of its expiry, and of its will's delay.
+    /// Returns the seconds that are left of the session's expiry, and of its will's delay.
     pub(super) fn seconds_left(&self, now: Uptime) -> [u32; 2] {
         let away = ((now.0 - self.offline.unwrap_or(now).0) / 1000) as u32;
         [self.expiry, self.will_delay].map(|seconds| seconds.saturating_sub(away))
     }
 
-    /// Appends its record, with the times that are left. It has no connection, so nothing is in flight.
+    /// Appends the session's record, with the times that are left. The session must be offline, so that
+    /// nothing is in flight.
     pub(in crate::app::frontend::mqtt) fn write(&self, out: &mut Vec<u8>, now: Uptime) {
         let Session { name, user, queue, subscriptions, .. } = self;
         let [expiry, delay] = self.seconds_left(now);
@@ -90,7 +96,7 @@ impl Session {
         self.unreleased.iter().for_each(|id| put(out, &[], &[(*id).into()]));
         put(out, &[], &[self.will.is_some().into()]);
         if let Some(will) = &self.will {
-            // Its expiry has not begun.
+            // A will's expiry counts only from its publication.
             put_value(out, &will.value(), will.is_retained);
         }
         put(out, &[], &[subscriptions.iter().count() as u32]);
@@ -139,7 +145,7 @@ impl Session {
     }
 }
 
-/// Appends a message, with the time that it has left.
+/// Appends a queued message, with its expiry reduced to the time that is left.
 pub(super) fn put_queued(out: &mut Vec<u8>, message: &Publication, now: Uptime) {
     let mut properties = Vec::new();
     message.write_properties(&mut properties, now);
