@@ -1,8 +1,9 @@
 //! A small HTTP/1.1 server for requests without a body. A connection can be upgraded to another protocol.
 //!
-//! It serves a browser and a few scrapers. Hostile clients must not cost more than these: each connection is limited in
-//! bytes, headers and time, and a new connection above [`limits::HTTP_CONNECTIONS`] closes another one: see
-//! `Connections`. Only the task of a connection waits for its client.
+//! It serves the node's web page and the metrics, so it expects a browser and a few scrapers. Hostile clients
+//! must not cost more than those: each connection is limited in bytes, headers and time, and a new connection
+//! above [`limits::HTTP_CONNECTIONS`] closes another one (see `Connections`). Each connection has its own
+//! task, so a slow client holds up no other.
 
 mod message;
 #[cfg(test)]
@@ -37,17 +38,17 @@ pub struct HttpServer {
 
 /// The result of a request.
 pub enum Outcome {
-    /// A response.
+    /// An ordinary response.
     Response(Response),
-    /// The response (status 101). After it the connection is passed to the other protocol.
+    /// A response with status 101, after which the connection is passed to the other protocol.
     Upgrade(Response, Upgrade),
 }
 
-/// Takes over a connection, with the bytes that followed the request. It has to spawn its work and to limit it: the
-/// connection no longer counts for the server.
+/// Takes over a connection, with the bytes that followed the request. The function has to spawn its own task
+/// and enforce its own limits, because the server no longer counts the connection.
 pub type Upgrade = Box<dyn FnOnce(Async<TcpStream>, Vec<u8>) + Send>;
 
-/// Without its type, so that the server is in the program once.
+/// A type-erased request handler, so that the server's code is in the binary only once.
 type Handler = Arc<dyn Fn(Request) -> future::Boxed<Outcome> + Send + Sync>;
 
 impl HttpServer {
@@ -56,12 +57,13 @@ impl HttpServer {
         Ok(Self { listener: Async::new(TcpListener::bind(addr)?)? })
     }
 
-    /// The listen address, with the port that the system assigned.
+    /// Returns the listen address, with the port that the system assigned.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         self.listener.get_ref().local_addr()
     }
 
-    /// Serves until it is dropped. `handler` returns the response to a request; the time for that is limited.
+    /// Serves requests until the future is dropped. `handler` computes the response to a request, within a
+    /// time limit.
     pub async fn run<H, F>(self, executor: Arc<Executor<'static>>, handler: H)
     where
         H: Fn(Request) -> F + Clone + Send + Sync + 'static,
@@ -103,21 +105,23 @@ impl HttpServer {
 struct Connections(Vec<Connection>);
 
 struct Connection {
-    /// Dropping it closes the connection.
+    /// Dropping the task closes the connection.
     task: Task<()>,
     from: IpAddr,
-    /// A request has arrived, and its response is under way.
+    /// Whether a request has arrived, and its response is under way.
     is_answered: Arc<AtomicBool>,
 }
 
 impl Connections {
-    /// Adds a connection. If there are too many, one closes that waits for its client: of the address that has most of
-    /// them, the oldest. Only if all of them are being answered, it is one of those.
+    /// Adds a connection, and closes another one if there are too many.
+    ///
+    /// Connections that are waiting for their client are closed before those that are being answered. Among
+    /// the candidates, the oldest connection of the address with the most connections is chosen.
     fn add(&mut self, new: Connection) {
         self.0.retain(|connection| !connection.task.is_finished());
         if self.0.len() >= limits::HTTP_CONNECTIONS {
             let place = |(at, connection): (usize, &Connection)| {
-                // Neighbours are different machines here, so their network does not matter.
+                // Count by address, not by network: neighbouring addresses are different machines here.
                 let of_address = self.0.iter().filter(|other| other.from == connection.from).count();
                 (connection.is_answered.load(Ordering::Relaxed), Reverse(of_address), at)
             };
@@ -168,8 +172,8 @@ async fn serve(mut stream: tcp::Stream, handler: Handler, is_answered: &AtomicBo
     }
 }
 
-/// Returns the next request, or the error response to an invalid one; `None` at the end. The bytes after the request
-/// stay in `buffer`.
+/// Returns the next request, the error response to an invalid request, or `None` at the end of the stream.
+/// The bytes after the request stay in `buffer`.
 async fn next_request(
     stream: &mut tcp::Stream,
     buffer: &mut Vec<u8>,
@@ -200,7 +204,8 @@ async fn next_request(
     }
 }
 
-/// Reads more bytes, at most [`limits::HTTP_HEAD_BYTES`] in all; returns 0 at the end.
+/// Reads more bytes into `buffer`, up to [`limits::HTTP_HEAD_BYTES`] in all. Returns 0 at the end of the
+/// stream.
 async fn read(stream: &mut tcp::Stream, buffer: &mut Vec<u8>) -> io::Result<usize> {
     let mut bytes = [0; 1024];
     let room = limits::HTTP_HEAD_BYTES.saturating_sub(buffer.len()).clamp(1, bytes.len());
@@ -213,8 +218,8 @@ async fn write(stream: &mut tcp::Stream, bytes: Vec<u8>) -> io::Result<()> {
     stream.write_all(&bytes).await
 }
 
-/// Closes the connection for writing, and waits until the client closes it, too. If it were closed with unread bytes,
-/// it would be reset, and the response might be lost.
+/// Closes the connection for writing, and waits until the client closes it too. Closing a socket with unread
+/// bytes would reset the connection, and the client might lose the response.
 async fn shut_down(mut stream: tcp::Stream) -> io::Result<()> {
     stream.get_ref().shutdown(Shutdown::Write)?;
     let rest = async {
@@ -232,7 +237,7 @@ async fn shut_down(mut stream: tcp::Stream) -> io::Result<()> {
     with_timeout(limits::HTTP_HEAD_TIME, rest, "the client does not close the connection").await
 }
 
-/// The result of `operation`, or an error with the text `late` after `time`.
+/// Returns the result of `operation`, or a `TimedOut` error with the text `late` once `time` has passed.
 fn with_timeout<T>(
     time: Duration,
     operation: impl Future<Output = io::Result<T>>,

@@ -1,15 +1,16 @@
-//! Requests and responses as bytes (RFC 9110, RFC 9112). Pure.
+//! Parses HTTP/1.1 requests and encodes responses (RFC 9110, RFC 9112), for the server in `http.rs`. It does
+//! no I/O.
 
 use std::fmt::Write;
 
 use crate::app::frontend::limits;
 
-/// A request. It has no body: those that do are refused.
+/// The head of a request. Requests with a body are refused.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Request {
     method: String,
     target: String,
-    /// HTTP/1.1; otherwise 1.0.
+    /// Whether the version is HTTP/1.1, rather than 1.0.
     is_11: bool,
     headers: Vec<(String, Vec<u8>)>,
 }
@@ -23,7 +24,7 @@ pub struct Response {
 }
 
 impl Request {
-    /// `GET`, `HEAD` and so on.
+    /// Returns the method, such as `GET` or `HEAD`.
     pub fn method(&self) -> &str {
         &self.method
     }
@@ -32,12 +33,12 @@ impl Request {
         self.method == "HEAD"
     }
 
-    /// The requested path, without the query.
+    /// Returns the requested path, without the query.
     pub fn path(&self) -> &str {
         self.target.split('?').next().unwrap_or_default()
     }
 
-    /// The value of a header field, whatever the case of its name: that of the first such field, if it is UTF-8.
+    /// Returns the value of the first header field with this name, in any case, if the value is UTF-8.
     pub fn header(&self, name: &str) -> Option<&str> {
         let (_, value) = self.headers.iter().find(|(other, _)| other.eq_ignore_ascii_case(name))?;
         std::str::from_utf8(value).ok()
@@ -51,8 +52,8 @@ impl Request {
         if self.is_11 { !has_option("close") } else { has_option("keep-alive") }
     }
 
-    /// Whether the `Host` is an IP address or `localhost`, as it is for programs on this machine. A foreign web page
-    /// whose name was made to resolve to this machine (DNS rebinding) has another one.
+    /// Whether the `Host` is an IP address or `localhost`, as it is for programs on this machine. A foreign
+    /// web page whose name was made to resolve to this machine (DNS rebinding) sends its own name instead.
     pub fn is_for_this_machine(&self) -> bool {
         let Some(host) = self.header("host") else { return false };
         let name = match host.strip_prefix('[') {
@@ -64,12 +65,12 @@ impl Request {
 }
 
 impl Response {
-    /// A body of this media type.
+    /// Creates a response with a body of the given media type.
     pub fn new(status: u16, media_type: &str, body: impl Into<Vec<u8>>) -> Self {
         Self { status, headers: vec![("content-type", media_type.into())], body: body.into() }
     }
 
-    /// Plain text.
+    /// Creates a response with a plain text body.
     pub fn text(status: u16, body: &str) -> Self {
         Self::new(status, "text/plain; charset=utf-8", body)
     }
@@ -80,7 +81,8 @@ impl Response {
         self
     }
 
-    /// The encoded response. `is_head`: without the body, but with its length.
+    /// Encodes the response. If `is_head`, the body is left out, but its length is still given. `keeps`
+    /// announces that the connection stays open.
     pub fn bytes(&self, is_head: bool, keeps: bool) -> Vec<u8> {
         let mut head = format!("HTTP/1.1 {} {}\r\n", self.status, reason(self.status));
         for (name, value) in &self.headers {
@@ -101,8 +103,8 @@ impl Response {
     }
 }
 
-/// Takes a request from the front of `buffer`. `None`: it is incomplete. The error is the response that ends the
-/// connection.
+/// Removes a request from the front of `buffer`, or returns `None` if it is incomplete. The error is the
+/// response to send before closing the connection.
 pub fn take_request(buffer: &mut Vec<u8>) -> Result<Option<Request>, Response> {
     let mut headers = [httparse::EMPTY_HEADER; limits::HTTP_HEADERS];
     let mut parsed = httparse::Request::new(&mut headers);
@@ -124,7 +126,7 @@ pub fn take_request(buffer: &mut Vec<u8>) -> Result<Option<Request>, Response> {
         is_11: version == 1,
         headers: headers.collect(),
     };
-    // The body would be read as the next request.
+    // Refuse a body, which would otherwise be read as the next request.
     let has = |name: &str| request.headers.iter().any(|(other, _)| other.eq_ignore_ascii_case(name));
     let lengths = request.headers.iter().filter(|(name, _)| name.eq_ignore_ascii_case("content-length"));
     if has("transfer-encoding") || lengths.into_iter().any(|(_, length)| length != b"0") {
