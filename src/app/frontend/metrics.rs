@@ -1,6 +1,7 @@
 //! Serves metrics for Prometheus at `/metrics`, a health check at `/healthz`, and a check of readiness at `/readyz`.
 //!
-//! The numbers are the counters of the node ([`Snapshot`]). They are collected and encoded only on a request.
+//! The numbers are the node's counters ([`Snapshot`]), which are collected and encoded only on request.
+//! `/fleet` serves the metrics of the nodes that this node operates.
 
 mod classic;
 mod encode;
@@ -29,10 +30,10 @@ pub struct MetricsServer {
     is_loopback: bool,
 }
 
-/// The text format of OpenMetrics.
+/// The media type of the OpenMetrics text format.
 const OPEN: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
-/// The text format of Prometheus before OpenMetrics.
+/// The media type of the text format that Prometheus used before OpenMetrics.
 const CLASSIC: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 impl MetricsServer {
@@ -50,7 +51,7 @@ impl MetricsServer {
         Ok(Self { server, is_loopback })
     }
 
-    /// Serves requests until it is dropped.
+    /// Serves requests until the future is dropped.
     pub async fn run(self, executor: Arc<Executor<'static>>, handle: Handle) {
         let Self { server, is_loopback } = self;
         let handler = move |request: Request| {
@@ -62,7 +63,7 @@ impl MetricsServer {
 }
 
 async fn respond(request: &Request, is_loopback: bool, handle: &Handle) -> Response {
-    // Metrics on loopback are not for web pages in a browser on this machine.
+    // Web pages in a browser on this machine must not be able to read metrics that are served on loopback.
     if is_loopback && !request.is_for_this_machine() {
         return Response::text(421, "the Host of a request must be an IP address or localhost\n");
     }
@@ -83,14 +84,16 @@ async fn respond(request: &Request, is_loopback: bool, handle: &Handle) -> Respo
     }
 }
 
-/// A node that returns no snapshot in time does not do anything else either.
+/// Returns a snapshot, or `None` if the node does not answer in time. Such a node does nothing else either.
 async fn snapshot(handle: &Handle) -> Option<Box<Snapshot>> {
     timeout(limits::SNAPSHOT_TIMEOUT, handle.snapshot()).await.flatten()
 }
 
-/// As OpenMetrics text. Writing to a string does not fail.
+/// Returns this node's metrics as OpenMetrics text, or `None` if the node does not answer. Encoding cannot
+/// fail, since it writes to a string.
 async fn own_metrics(handle: &Handle) -> Option<String> {
-    // The types of a snapshot are those of 0.2, and have no place for this.
+    // `Snapshot` was released in version 0.2 and cannot get new fields, so newer metrics need further
+    // requests.
     let answer = timeout(limits::SNAPSHOT_TIMEOUT, handle.request(Command::Stats)).await?;
     let Ok(Answer::Stats { lost, reaches, mainline, .. }) = answer else { return None };
     let faults = handle.faults.standing(Instant::now());
@@ -108,7 +111,8 @@ async fn own_metrics(handle: &Handle) -> Option<String> {
     .ok()
 }
 
-/// Metrics in the format that the client accepts.
+/// Responds with OpenMetrics text, converted to the older format unless the client accepts OpenMetrics.
+/// Without a text, responds that the node does not answer.
 fn in_format(request: &Request, text: Option<String>) -> Response {
     let Some(text) = text else { return Response::text(503, "the node does not answer\n") };
     let is_open =

@@ -1,4 +1,5 @@
-//! The text format of Prometheus before OpenMetrics, which most other programs read.
+//! Converts metrics to the text format that Prometheus used before OpenMetrics, which most other programs
+//! read.
 
 /// Converts OpenMetrics to the older format. There the name of a counter in `# HELP` and `# TYPE` ends with `_total`,
 /// like its samples, and there are no units and no `# EOF`.

@@ -1,4 +1,8 @@
-//! Encodes a snapshot as OpenMetrics, with names and units that follow the conventions of Prometheus.
+//! Encodes a snapshot of the node as OpenMetrics text, with names and units that follow the conventions of
+//! Prometheus.
+//!
+//! The node does not update a registry as it runs. Each scrape builds a new one, whose collectors write out
+//! the values that were just fetched from the node.
 
 use std::{
     fmt::{Error, Result},
@@ -30,7 +34,7 @@ use crate::{
     net::named_hosts::{HostState, NamedHost},
 };
 
-/// Encodes all metrics as text. `lost`: the lines in the gaps of each room.
+/// Encodes all metrics as text. `lost` has, for each room, the number of messages in its gaps.
 pub(super) fn encode(
     snapshot: Box<Snapshot>,
     lost: Vec<(Room, u64)>,
@@ -54,9 +58,11 @@ pub(super) fn encode(
     Ok(text)
 }
 
+/// Wraps some of the fetched values, so that [`Collector`] can be implemented for them.
 struct MetricSource<T>(T);
 
-/// A collector must have one. The derived one would link that of all that a snapshot holds.
+/// A collector must implement `Debug`. Deriving it would link in the `Debug` code of everything in a
+/// snapshot.
 impl<T> std::fmt::Debug for MetricSource<T> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> Result {
         f.write_str("MetricSource")
@@ -66,7 +72,7 @@ impl<T> std::fmt::Debug for MetricSource<T> {
 /// Writes metrics, one after the other.
 struct Encoder<'a>(DescriptorEncoder<'a>);
 
-/// A value with its labels' values.
+/// The values of a sample's labels, and the sample's own value.
 type Sample<'a, const N: usize> = ([&'a str; N], u64);
 
 impl Encoder<'_> {
@@ -116,6 +122,7 @@ impl Encoder<'_> {
     }
 }
 
+/// Writes one sample of a metric family. `write` encodes the value as a gauge or as a counter.
 fn sample(
     family: &mut MetricEncoder<'_>,
     labels: &[&str],
@@ -182,7 +189,8 @@ impl Collector for MetricSource<Arc<Monitoring>> {
     }
 }
 
-/// Without their subjects, since anybody who reaches the port would see the paths.
+/// Reports only the number of faults of each kind. Their subjects would show file paths to anybody who
+/// reaches the port.
 impl Collector for MetricSource<Vec<StandingFault>> {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> Result {
         let count = |kind| self.0.iter().filter(|fault| fault.kind == kind).count() as u64;
@@ -382,7 +390,8 @@ fn nat(encoder: &mut Encoder<'_>, snapshot: &Snapshot) -> Result {
     stun(encoder, snapshot)
 }
 
-/// One series a host and metric: as many as the operator has named.
+/// Encodes the state of the bootstrap peers, relays and STUN servers that the user has configured. Each
+/// metric has one series for each host, so their number is bounded by the configuration.
 fn named(encoder: &mut Encoder<'_>, hosts: &[NamedHost]) -> Result {
     let mut gauges = |name: &str, help: &str, value: fn(&NamedHost) -> Option<u64>| {
         let samples =

@@ -1,5 +1,7 @@
-//! The metrics of a fleet at one address: `/fleet` lists its nodes for Prometheus (`http_sd_configs`), and `/fleet/PEER` fetches
-//! those of one through a tunnel.
+//! Serves the metrics of a fleet, the nodes that this node operates, at one address.
+//!
+//! `/fleet` lists the nodes for Prometheus (`http_sd_configs`), and `/fleet/PEER` fetches the metrics of one
+//! node through a tunnel.
 
 use std::{os::fd::OwnedFd, sync::Arc};
 
@@ -20,7 +22,7 @@ use crate::{
     },
 };
 
-/// `path`: what follows `/fleet`.
+/// Responds to a request under `/fleet`. `path` is the rest of the requested path.
 pub(super) async fn respond(request: &Request, path: &str, handle: &Handle) -> Response {
     let Ok(Answer::Fleet(nodes)) =
         handle.request(Command::Tunnel(TunnelCommand::Fleet { or_members: true })).await
@@ -40,6 +42,7 @@ pub(super) async fn respond(request: &Request, path: &str, handle: &Handle) -> R
         return Response::new(200, "application/json", format!("[{}]\n", targets.join(",\n")));
     }
     match nodes.iter().position(|(peer, _)| path.strip_prefix('/') == Some(&peer.to_base58())) {
+        // The first node of the list is this one.
         Some(0) => in_format(request, own_metrics(handle).await),
         Some(at) => match timeout(limits::FLEET_SCRAPE, fetch(nodes[at].0, handle)).await.transpose() {
             Ok(text) => in_format(request, text),
@@ -49,6 +52,7 @@ pub(super) async fn respond(request: &Request, path: &str, handle: &Handle) -> R
     }
 }
 
+/// Fetches a node's metrics as OpenMetrics text through a tunnel. The error is a message for the scraper.
 async fn fetch(peer: PeerId, handle: &Handle) -> Result<String, String> {
     let (ours, socket) = Socket::pair(Domain::UNIX, Type::STREAM, None).map_err(|e| e.to_string())?;
     let open =
@@ -69,10 +73,10 @@ async fn fetch(peer: PeerId, handle: &Handle) -> Result<String, String> {
     whole.ok_or_else(|| format!("{peer} has sent no complete metrics; it may be built without them"))
 }
 
-/// The other end of a fetch.
+/// Writes this node's metrics to a tunnel, for an operator that fetches them.
 pub async fn serve_operator(socket: OwnedFd, handle: Handle) {
     if let Some(text) = own_metrics(&handle).await {
-        // The operator notices that the text has no end.
+        // A failed write needs no handling: the operator notices that the text lacks its `# EOF`.
         timeout(limits::FLEET_SCRAPE, Output::new(socket).write_all(text.as_bytes())).await;
     }
 }

@@ -1,4 +1,5 @@
-//! The resource usage of this process (proc(5)), with the names of Prometheus' client libraries.
+//! Reads the resource usage of this process (proc(5)), for the `process_*` metrics that Prometheus' client
+//! libraries define.
 
 use std::{
     fs,
@@ -16,7 +17,7 @@ pub(super) struct Usage {
     pub(super) cpu_seconds: Option<f64>,
     pub(super) resident_bytes: Option<u64>,
     pub(super) virtual_bytes: Option<u64>,
-    /// Since 1970 by the current wall clock. It changes when that clock is set.
+    /// The start time in seconds since 1970, by the current wall clock. It changes when that clock is set.
     pub(super) start_seconds: Option<f64>,
     pub(super) open_fds: Option<u64>,
     pub(super) max_fds: Option<u64>,
@@ -37,7 +38,7 @@ impl Usage {
             resident_bytes: stat.as_ref().map(|stat| stat.resident_pages * page),
             virtual_bytes: stat.as_ref().map(|stat| stat.virtual_bytes),
             start_seconds: stat.as_ref().and_then(started),
-            // One of them is the directory that is being read.
+            // One of the descriptors is the directory that is being read.
             open_fds: fs::read_dir("/proc/self/fd").ok().map(|fds| (fds.count() as u64).saturating_sub(1)),
             max_fds: getrlimit(Resource::Nofile).current,
             threads: stat.map(|stat| stat.threads),
@@ -50,7 +51,7 @@ impl Usage {
 struct Stat {
     cpu: u64,
     threads: u64,
-    /// Since boot.
+    /// The start time of the process, since boot.
     started: u64,
     virtual_bytes: u64,
     resident_pages: u64,
