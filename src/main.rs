@@ -1,4 +1,5 @@
-//! What belongs to the process: its signal handler, time zone, arguments and heap. The library does the rest.
+//! The entry point of the `warren` binary. It sets up what belongs to the whole process (crash handler, time
+//! zone, arguments and heap), and then calls the library, which does the rest.
 
 mod app {
     pub(crate) mod process;

@@ -1,10 +1,11 @@
-//! What belongs to the process and needs calls to libc. The library forbids `unsafe`, so `main.rs` declares this module.
+//! Process-wide setup, and the operations that only the binary may perform: calls to libc, and starting other
+//! programs. The library forbids `unsafe`, so `main.rs` declares this module.
 
 pub(crate) mod children;
 pub(crate) mod crash;
 pub(crate) mod heap;
 pub(crate) mod hidden_arguments;
-// The library has the same file, and does not export it.
+// The library has the same file as a module, but does not export it.
 #[allow(dead_code)]
 #[path = "../base/files/os_text.rs"]
 pub(crate) mod os_text;

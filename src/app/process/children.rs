@@ -1,4 +1,5 @@
-//! Starts other programs for `warren ssh` and `warren serve`.
+//! Starts other programs for `warren ssh` and `warren serve`. `main` passes these functions to the library,
+//! which cannot start a process by itself.
 
 use std::{
     io,
@@ -10,12 +11,14 @@ use rustix::process::Pid;
 
 use super::os_text::decode;
 
-/// Replaces this process by ssh, and returns if that fails. `words` begins with the program's name.
+/// Replaces this process by ssh, and returns only if that fails. The first of `words` is the program's name,
+/// and the others are its arguments.
 pub(crate) fn ssh(words: &[String]) -> io::Error {
     Command::new("ssh").args(words.iter().skip(1).map(decode)).exec()
 }
 
-/// See `Spawn` in `app/frontend/ctl`.
+/// Starts the command `words` in its own process group, with the given standard input and output. `variable`
+/// is a `NAME=VALUE` to add to its environment. This is the `Spawn` function of `app/frontend/ctl`.
 pub(crate) fn spawn(
     words: &[String],
     variable: &str,

@@ -6,9 +6,10 @@ use std::{mem, ptr};
 
 use libc::{SA_RESETHAND, SA_SIGINFO, SIGILL, SIGTRAP, c_int, c_void, siginfo_t};
 
-/// The signals that an illegal instruction raises: which of them depends on the processor.
+/// The signals that an illegal instruction can raise, depending on the processor.
 const SIGNALS: [c_int; 2] = [SIGILL, SIGTRAP];
 
+/// The message for a crash that is caused by the date: see [`is_past_2038`].
 const PAST_2038: &[u8] =
     b"warren: the date is after 2038-01-19, which this 32-bit build cannot read; set the clock\n";
 
@@ -48,20 +49,21 @@ extern "C" fn report(signal: c_int, info: *mut siginfo_t, _: *mut c_void) {
             let _ = rustix::io::write(rustix::stdio::stderr(), part);
         }
     }
-    // SAFETY: raise may be called in a handler. SA_RESETHAND has restored the default action, which follows when this
-    // one returns.
+    // SAFETY: raise may be called in a handler. SA_RESETHAND has restored the default action, which is taken
+    // when this handler returns.
     unsafe {
         libc::raise(signal);
     }
 }
 
-/// Rust's standard library asks a 32-bit musl for 32 bits of seconds, and panics if the time does not fit.
+/// Whether the time no longer fits into 32 bits of seconds. Rust's standard library asks a 32-bit musl for
+/// the time in that form, and panics if the call fails.
 fn is_past_2038() -> bool {
     // SAFETY: a zeroed timespec is valid, and clock_gettime may be called in a handler.
     unsafe { libc::clock_gettime(libc::CLOCK_REALTIME, &mut mem::zeroed()) != 0 }
 }
 
-/// `number` in hexadecimal, without leading zeros.
+/// Formats `number` in hexadecimal into `digits`, and returns the part without leading zeros.
 fn hex(number: usize, digits: &mut [u8; 2 * size_of::<usize>()]) -> &[u8] {
     let mut first = digits.len();
     let mut rest = number;

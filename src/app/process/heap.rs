@@ -1,5 +1,8 @@
-//! The heap of the process: wipes what is freed, counts what each subsystem holds, and gives freed memory back to the system
-//! where the C library does not.
+//! The global allocator, which is a stack of wrappers around the system's allocator.
+//!
+//! From the outside in: `counting` attributes memory to subsystems for the metrics, `wiping` overwrites freed
+//! blocks, and `reusing` caches freed buffers for musl. [`TRIM`] returns freed memory to the system where the
+//! C library does not.
 
 #[cfg(feature = "metrics")]
 mod counting;
@@ -10,20 +13,23 @@ use std::alloc::System;
 
 use self::{reusing::Reusing, wiping::Wiping};
 
-/// glibc keeps freed blocks by itself, and a build without tunnels has more need of a small binary.
+/// Whether freed buffers are cached. glibc caches them by itself, and for a build without tunnels a small
+/// binary matters more.
 const REUSES: bool = cfg!(all(target_env = "musl", feature = "control"));
 
+/// The allocator without the counting. With the feature `metrics`, `counting` wraps it.
 #[cfg_attr(not(feature = "metrics"), global_allocator)]
 static HEAP: Wiping<Reusing<System, REUSES>> = Wiping(Reusing::new(System));
 
-/// glibc keeps the pages of freed blocks, so a node would stay as large as it was during its largest exchange of history.
+/// Returns freed memory to the system. glibc keeps the pages of freed blocks, so without this a node would
+/// stay as large as it was during its largest exchange of history.
 #[cfg(target_env = "gnu")]
 pub(crate) const TRIM: Option<fn()> = Some(|| {
     HEAP.0.release();
-    // SAFETY: it has no precondition, and takes the locks of the allocator.
+    // SAFETY: `malloc_trim` has no precondition, and takes the allocator's locks.
     unsafe { libc::malloc_trim(0) };
 });
 
-/// musl gives them back by itself, once it has the blocks.
+/// Releases the cached buffers, if there are any. musl returns freed pages to the system by itself.
 #[cfg(not(target_env = "gnu"))]
 pub(crate) const TRIM: Option<fn()> = if REUSES { Some(|| HEAP.0.release()) } else { None };

@@ -1,5 +1,8 @@
-//! Every user of a machine can list the arguments of all programs. So a warren that was given an invitation to a private room
-//! executes itself again, with its true arguments in its environment, which only its own user can read.
+//! Hides secrets in the command line from other users.
+//!
+//! Every user of a machine can list the arguments of all programs. So a warren that was given an invitation
+//! to a private room executes itself again with the secret masked. The real arguments are passed in the
+//! environment, which only the same user can read.
 
 use std::{env, os::unix::process::CommandExt as _, process::Command};
 
@@ -7,17 +10,19 @@ use warren::entry::Invitation;
 
 use super::os_text::{decode, encode};
 
-/// The true arguments, each before a separator that no text has.
+/// The environment variable with the real arguments.
 const VARIABLE: &str = "WARREN_HIDDEN_ARGUMENTS";
+/// Separates the arguments in [`VARIABLE`]. It is a control character that ordinary text does not have.
 const SEPARATOR: char = '\u{1e}';
 
-/// Returns the arguments with their secrets. Replaces this process if others could read one.
+/// Returns the real arguments, with their secrets. If other users could read a secret, it replaces this
+/// process instead, and returns only if that fails.
 pub(crate) fn hide(args: Vec<String>) -> Vec<String> {
     let show =
         |args: &[String]| -> Vec<String> { args.iter().map(|arg| Invitation::hide_secrets(arg)).collect() };
     if let Some(hidden) = env::var_os(VARIABLE).map(encode) {
         let hidden: Vec<String> = hidden.split(SEPARATOR).map(str::to_owned).collect();
-        // Otherwise it is that of an earlier warren, which has started this one.
+        // If they do not match, the variable was inherited from another warren that has started this one.
         if show(&hidden) == args {
             return hidden;
         }
@@ -32,9 +37,10 @@ pub(crate) fn hide(args: Vec<String>) -> Vec<String> {
             .args(shown.iter().map(decode))
             .env(VARIABLE, decode(args.join(&SEPARATOR.to_string())))
             .exec();
-        // SAFETY: this installs no handler. `exec` has restored the default, which would end warren at a closed pipe.
+        // SAFETY: this installs no handler. `exec` has restored the default action, which would end warren at
+        // a closed pipe.
         unsafe { libc::signal(libc::SIGPIPE, libc::SIG_IGN) };
-        // It returns only if it fails. Then the invitation still works.
+        // `exec` returns only if it fails. The invitation still works then.
         log::log!(target: "warren::hidden_arguments", log::Level::Debug, "the arguments are not hidden: {error}");
     }
     args

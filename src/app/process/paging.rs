@@ -1,9 +1,10 @@
-//! How the kernel reads the program's code.
+//! Tunes how the kernel pages in the program's code. `main` uses it on MIPS routers.
 
 /// Turns read-ahead off for the program's code and constants.
 ///
-/// A router that is short of memory drops single pages of them. With read-ahead, squashfs then decompresses a whole block for
-/// each gap around the wanted page, and without it one block. A MIPS build is large enough for that to take most of the CPU.
+/// A router that is short of memory drops single pages of the program. With read-ahead, squashfs then
+/// decompresses a whole block for each gap around the wanted page, and without it only one block. A MIPS
+/// build is large enough for that to take most of the CPU.
 pub(crate) fn read_on_demand() {
     // The linker defines these.
     unsafe extern "C" {
@@ -12,7 +13,8 @@ pub(crate) fn read_on_demand() {
     }
     let start = &raw const __executable_start;
     let end = &raw const etext;
-    // SAFETY: this advice changes no memory. The gap between two segments makes it report an error, and it holds all the same.
+    // SAFETY: this advice changes no memory. The call reports an error because of the gap between two
+    // segments, but the advice still takes effect.
     unsafe { libc::madvise(start.cast_mut().cast(), end.addr() - start.addr(), libc::MADV_RANDOM) };
 }
 

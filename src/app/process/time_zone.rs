@@ -1,10 +1,10 @@
-//! The time zone of this machine, from the C library.
+//! Gets the time zone of this machine from the C library, so that the terminal can show local times.
 
 use std::{env, fs, mem, path::Path};
 
-/// By how many seconds the local time is ahead of UTC, at a time in seconds since 1970.
+/// Returns by how many seconds local time is ahead of UTC, at a time given in seconds since 1970.
 pub(crate) fn offset(seconds: i64) -> i64 {
-    // SAFETY: a `tm` of zeros is a valid one, and both pointers are to values that live as long as the call.
+    // SAFETY: a zeroed `tm` is valid, and both pointers are to values that live as long as the call.
     unsafe {
         let mut local: libc::tm = mem::zeroed();
         match libc::localtime_r(&(seconds as _), &mut local).is_null() {
@@ -14,7 +14,8 @@ pub(crate) fn offset(seconds: i64) -> i64 {
     }
 }
 
-/// OpenWrt writes its time zone into a file that only its own C library reads.
+/// Sets `TZ` from `/etc/TZ`, unless a time zone is configured otherwise. OpenWrt writes its time zone into
+/// that file, which only its own C library reads.
 pub(crate) fn adopt_that_of_openwrt() {
     if env::var_os("TZ").is_none()
         && !Path::new("/etc/localtime").exists()

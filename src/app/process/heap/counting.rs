@@ -1,4 +1,7 @@
-//! Counts what each subsystem holds of the heap.
+//! Counts the heap memory that each subsystem holds, for the metric `warren_heap_bytes`.
+//!
+//! Each subsystem has an *account* in the library. A block is charged to the account for which the allocating
+//! thread works, and is credited to the same account when it is freed.
 
 use std::{
     alloc::{GlobalAlloc, Layout},
@@ -9,31 +12,33 @@ use warren::entry::charge;
 
 use super::HEAP;
 
-/// The heap, with the number of an account in one more byte behind each block. A header would cost as much
-/// as the block's alignment; this byte mostly lies in its padding.
+/// An allocator that stores the number of a block's account in an extra byte after the block. A header would
+/// cost as much as the block's alignment, whereas this byte mostly lies in the block's padding.
 struct Counting;
 
 #[global_allocator]
 static COUNTING: Counting = Counting;
 
-/// `None` for a size that no block can have.
+/// Returns the layout for `size` bytes and the account's number, or `None` if no block can be that large.
 fn with_number(size: usize, layout: Layout) -> Option<Layout> {
     Layout::from_size_align(size + 1, layout.align()).ok()
 }
 
-/// Charges `bytes` for a block, unless it is null, and notes to whom.
+/// Charges `bytes` to `account`, or to the thread's current account, and stores the account's number in the
+/// block. Does nothing if the block is null. Returns the block.
 ///
 /// # Safety
-/// The block has `size + 1` bytes.
+/// The block must be null, or have `size + 1` bytes.
 unsafe fn noted(block: *mut u8, size: usize, account: Option<u8>, bytes: usize) -> *mut u8 {
     if !block.is_null() {
-        // SAFETY: that is its last byte.
+        // SAFETY: the offset `size` is the block's last byte.
         unsafe { block.add(size).write(charge(account, bytes)) };
     }
     block
 }
 
-// SAFETY: each block is one of `HEAP` with the layout of `with_number`, whose last byte no caller knows of.
+// SAFETY: each block comes from `HEAP`, with the layout of `with_number`. Callers do not know of its last
+// byte.
 unsafe impl GlobalAlloc for Counting {
     #[inline(never)]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
@@ -41,7 +46,7 @@ unsafe impl GlobalAlloc for Counting {
         unsafe { noted(HEAP.alloc(whole), layout.size(), None, layout.size()) }
     }
 
-    /// Fresh pages are zero already, and take no memory until they are written.
+    /// Forwarded to `HEAP`, because fresh pages are zero already, and take no memory until they are written.
     #[inline(never)]
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
         let Some(whole) = with_number(layout.size(), layout) else { return ptr::null_mut() };

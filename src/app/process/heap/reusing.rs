@@ -1,7 +1,8 @@
-//! Keeps the latest freed buffers for the next allocations.
+//! An allocator that caches recently freed buffers for the next allocations.
 //!
-//! musl unmaps a group of blocks as soon as all of them are free. Packets come and go in batches, so each page of a transfer
-//! would be mapped, faulted in and unmapped again. On a router that takes longer than to encrypt the page.
+//! musl unmaps a group of blocks as soon as all of them are free. Packets come and go in batches, so each
+//! page of a transfer would be mapped, faulted in and unmapped again. On a router that takes longer than
+//! encrypting the page.
 
 use std::{
     alloc::{GlobalAlloc, Layout},
@@ -9,19 +10,23 @@ use std::{
     sync::{Mutex, MutexGuard},
 };
 
-/// The sizes that are kept, from a packet to a buffer of Noise that has doubled. Unit: bytes.
+/// The sizes in bytes of the blocks that are cached: from a packet up to a Noise buffer that has doubled.
 const SIZES: RangeInclusive<usize> = 1024..=KEPT_BYTES / 2;
 
-/// The most that is kept: the packets of two turns of a socket, and what a stream frees at once.
+/// Maximum number of cached blocks. Together with [`KEPT_BYTES`], it covers the packets of two turns of a
+/// socket, and what a stream frees at once.
 const KEPT_BLOCKS: usize = 96;
+/// Maximum total size of the cached blocks.
 const KEPT_BYTES: usize = 256 * 1024;
 
-/// An allocator that gives blocks back to another one late. Unless it `IS_ON`, it only passes calls on.
+/// An allocator that delays returning freed blocks to the allocator `A`. Unless `IS_ON`, it only forwards the
+/// calls.
 pub(super) struct Reusing<A, const IS_ON: bool> {
     heap: A,
     kept: Mutex<Kept>,
 }
 
+/// The cache of freed blocks.
 struct Kept {
     /// The oldest first.
     blocks: heapless::Vec<(*mut u8, Layout), KEPT_BLOCKS>,
@@ -36,28 +41,30 @@ impl<A: GlobalAlloc, const IS_ON: bool> Reusing<A, IS_ON> {
         Reusing { heap, kept: Mutex::new(Kept { blocks: heapless::Vec::new(), bytes: 0 }) }
     }
 
-    /// Gives all kept blocks back.
+    /// Frees all cached blocks.
     pub(super) fn release(&self) {
         if IS_ON && let Ok(mut kept) = self.kept.try_lock() {
             self.shrink(&mut kept, 0);
         }
     }
 
-    /// Never waits, since the holder of the lock does not exist in the child of a fork.
+    /// Locks the cache, if blocks of this layout are cached. It never waits, because after a fork the thread
+    /// that holds the lock does not exist in the child.
     fn kept_for(&self, layout: Layout) -> Option<MutexGuard<'_, Kept>> {
         if IS_ON && SIZES.contains(&layout.size()) { self.kept.try_lock().ok() } else { None }
     }
 
-    /// Gives the oldest blocks back, until a place is free and at most `bytes` are left.
+    /// Frees the oldest blocks, until the cache has space for another block and holds at most `bytes`.
     fn shrink(&self, kept: &mut Kept, bytes: usize) {
         while kept.bytes > bytes || kept.blocks.is_full() {
             let (block, layout) = kept.remove(0);
-            // SAFETY: it is a block of `heap` with that layout.
+            // SAFETY: the block comes from `heap`, with that layout.
             unsafe { self.heap.dealloc(block, layout) };
         }
     }
 
-    /// The newest block whose size is within an eighth of the wanted one. musl mostly resizes such a block in its place.
+    /// Takes the newest cached block whose size is within an eighth of the wanted size, and resizes it. musl
+    /// mostly does that in place.
     fn reuse(&self, wanted: Layout) -> Option<*mut u8> {
         let mut kept = self.kept_for(wanted)?;
         let size = wanted.size();
@@ -66,7 +73,7 @@ impl<A: GlobalAlloc, const IS_ON: bool> Reusing<A, IS_ON> {
         let at = kept.blocks.iter().rposition(|(_, layout)| fits(layout))?;
         let (mut block, layout) = kept.blocks[at];
         if layout != wanted {
-            // SAFETY: it is a block of `heap` with that layout, and stays one if this fails.
+            // SAFETY: the block comes from `heap`, with that layout, and stays valid if this fails.
             block = unsafe { self.heap.realloc(block, layout, size) };
         }
         (!block.is_null()).then(|| {
@@ -84,7 +91,7 @@ impl Kept {
     }
 }
 
-// SAFETY: each block is one of `A` with the same layout, and belongs either to one caller or to `kept`.
+// SAFETY: each block comes from `A` with the same layout, and belongs either to one caller or to `kept`.
 unsafe impl<A: GlobalAlloc, const IS_ON: bool> GlobalAlloc for Reusing<A, IS_ON> {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         self.reuse(layout).unwrap_or_else(|| unsafe { self.heap.alloc(layout) })
@@ -101,7 +108,7 @@ unsafe impl<A: GlobalAlloc, const IS_ON: bool> GlobalAlloc for Reusing<A, IS_ON>
         };
         self.shrink(&mut kept, KEPT_BYTES - layout.size());
         kept.bytes += layout.size();
-        // A place has just been made.
+        // This cannot fail, since `shrink` has made space.
         let _ = kept.blocks.push((block, layout));
     }
 

@@ -1,21 +1,24 @@
-//! Overwrites blocks of the heap when they are freed.
+//! An allocator that overwrites blocks with zeros when they are freed.
 //!
-//! Types can wipe only the secrets that they own. This also reaches the session keys inside ring and snow, which wipe
-//! nothing, and the copies that an invitation or a password leaves in lines of text and in vectors that have grown.
+//! Types can wipe only the secrets that they own. The allocator also reaches the session keys inside ring and
+//! snow, which wipe nothing, and the copies that an invitation or a password leaves in lines of text and in
+//! vectors that have grown.
 
 use std::{
     alloc::{GlobalAlloc, Layout},
     ptr,
 };
 
-/// The largest block that is wiped. Unit: bytes. Larger ones hold bulk data, and the C library usually maps and unmaps
-/// them one by one: wiping would touch pages that were never used, and growing would need the memory twice.
+/// Size in bytes of the largest block that is wiped. Larger blocks hold bulk data, and the C library usually
+/// maps and unmaps them one by one: wiping would touch pages that were never used, and growing would need the
+/// memory twice.
 const WIPED_BYTES: usize = 128 * 1024;
 
-/// An allocator that gives only wiped blocks back to another one.
+/// An allocator that wipes blocks before it returns them to the allocator `A`.
 pub(super) struct Wiping<A>(pub(super) A);
 
-// SAFETY: each block is one of `A` with the same layout, and is written only within its size and before it is freed.
+// SAFETY: each block comes from `A` with the same layout, and is written only within its size and before it
+// is freed.
 unsafe impl<A: GlobalAlloc> GlobalAlloc for Wiping<A> {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         unsafe { self.0.alloc(layout) }
@@ -35,7 +38,7 @@ unsafe impl<A: GlobalAlloc> GlobalAlloc for Wiping<A> {
         }
     }
 
-    /// Moves the block itself, since `A` would leave a copy behind.
+    /// Allocates, copies and frees explicitly, since `A::realloc` would leave an unwiped copy behind.
     unsafe fn realloc(&self, block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
         unsafe {
             if layout.size() > WIPED_BYTES {
