@@ -1,5 +1,8 @@
-//! Turns options into settings: the command line and the configuration file go in, and a [`Config`] or one clear error
-//! comes out.
+//! Turns options into settings: the command line and the configuration file go in, and a validated [`Config`]
+//! or one clear error comes out.
+//!
+//! `cli` parses the options into strings, and `engine::settings` defines the validated types. This module
+//! runs at the start, and again for each reload.
 
 pub(super) mod file;
 pub(crate) mod mainline;
@@ -59,12 +62,13 @@ use crate::{
 const PUBLIC_STUN: [(&str, u16); 2] = [("stun.l.google.com", 19302), ("global.stun.twilio.com", 3478)];
 
 impl Config {
-    /// Checks the options of a command line, and those of the configuration file that it names.
+    /// Validates the options of a command line, together with those of the configuration file that it names.
     pub(crate) fn new(given: NodeOptions) -> Result<Self, ConfigError> {
         Self::read(given, false)
     }
 
-    /// The same. `is_users_file`: the command line did not name the file, so its own rooms come first.
+    /// Like [`Self::new`]. `is_users_file` is true if the file is the user's default one, which the command
+    /// line did not name. The rooms of the command line then come before those of the file.
     pub(crate) fn read(given: NodeOptions, is_users_file: bool) -> Result<Self, ConfigError> {
         let (file, mut all) = file::ConfigFile::read(&given)?;
         let rooms_of_file = all.room.len();
@@ -79,12 +83,13 @@ impl Config {
                 0 => options.room.clear(),
                 _ => options.room[..rooms_of_file + given_rooms].rotate_left(rooms_of_file),
             }
-            // The file's texts are meant for the file's first room.
+            // The file's `publish` texts are meant for the file's first room, which is no longer the first.
             if options.room.len() > given_rooms {
                 options.publish.clone_from(&given.publish);
             }
         }
-        // Releases print this form for a node without an address, so it cannot be refused.
+        // Released versions print such an invitation for a node without an address, so it only gets a
+        // warning.
         for room in
             options.room.iter().filter(|room| Invitation::begins(room) && !room.contains(['?', '#', '%']))
         {
@@ -113,7 +118,8 @@ impl Config {
         Ok(config)
     }
 
-    /// For the node of a command, which leaves these ports to `warren run`.
+    /// Removes the forwarded ports. A node that a command starts for itself leaves these ports to `warren
+    /// run`.
     pub(crate) fn drop_forwards(&mut self) {
         let mut options = ReadOptions::of(&self.source).into_owned();
         (self.forwards, options.all.forward) = Default::default();
@@ -121,6 +127,7 @@ impl Config {
     }
 }
 
+/// Warns of amounts such as `1.000`, whose dot may be meant as a thousands separator.
 fn warn_of_thousands(options: &NodeOptions) {
     let NodeOptions { keep, keep_bytes, keep_disk, circuit_mib, circuit_minutes, network_mib, .. } = options;
     let amounts =
@@ -134,6 +141,7 @@ fn warn_of_thousands(options: &NodeOptions) {
     }
 }
 
+/// Validates the merged options for `warren run` or `warren relay`.
 fn check(options: NodeOptions) -> Result<Config, ConfigError> {
     options.check_built()?;
     if options.no_public_rooms && (options.plain || options.mqtt_public) {
@@ -148,8 +156,9 @@ fn check(options: NodeOptions) -> Result<Config, ConfigError> {
     }
 }
 
-/// `relay_port`: the node is a relay, at this port.
-// Values are taken, not moved out: each `?` would have to drop the rest of the options one by one.
+/// Validates the options that all nodes have. `relay_port` is set if the node is a relay, and is its port.
+// Values are taken with `take`, not moved out: otherwise each `?` would have to drop the remaining options
+// one by one.
 fn check_node(
     mut options: NodeOptions,
     default_rooms: &[&str],
@@ -225,6 +234,7 @@ fn check_node(
     })
 }
 
+/// Returns the settings for the history on disk.
 fn disk(options: &NodeOptions, keep: Keep) -> Result<DiskKeep, ConfigError> {
     if !features::HISTORY.is_built {
         return Ok(DiskKeep::default());
@@ -237,6 +247,7 @@ fn disk(options: &NodeOptions, keep: Keep) -> Result<DiskKeep, ConfigError> {
     })
 }
 
+/// Copies the options that [`CommonSettings`] validates.
 fn common(options: &NodeOptions) -> CommonSettings {
     CommonSettings {
         nick: options.nick.clone(),
@@ -256,6 +267,8 @@ fn common(options: &NodeOptions) -> CommonSettings {
     }
 }
 
+/// Decides where the node's key comes from: a seed, a named file, the state directory, or else a temporary
+/// key.
 fn identity_source(
     file: Option<String>,
     seed: Option<String>,
@@ -289,7 +302,7 @@ fn stun_servers(values: &[String]) -> Result<Vec<ServerName>, ConfigError> {
     Ok(servers)
 }
 
-/// The UDP port to listen at, if it is chosen.
+/// Returns the port of `--udp-port`, if that option is given.
 fn udp_port(options: &NodeOptions, transports: TransportSet) -> Result<Option<u16>, ConfigError> {
     let Some(value) = &options.udp_port else { return Ok(None) };
     let without = if options.tcp_only { "tcp-only" } else { "disable-udp" };
@@ -313,6 +326,7 @@ fn check_publish(texts: &[String]) -> Result<(), ConfigError> {
     Ok(())
 }
 
+/// Returns the sizes of the gossip mesh for `--mesh-degree`.
 fn mesh_sizes(degree: Option<&str>) -> Result<[usize; 3], ConfigError> {
     let ([least, most], Some(degree)) = (MESH_DEGREES, degree) else { return Ok(MESH) };
     Ok(gossip::limits::mesh_sizes(number("mesh-degree", degree, least as u64, most as u64)? as usize))
@@ -336,7 +350,7 @@ fn lan(values: &[String]) -> Result<Vec<Prefix>, ConfigError> {
     values.iter().map(|value| Ok(spelling::bare(value).parse()?)).collect()
 }
 
-/// They need not exist yet.
+/// Validates the names of `--mdns-interface`. The interfaces need not exist yet.
 fn mdns_interfaces(values: &[String]) -> Result<Vec<String>, ConfigError> {
     let mut names = Vec::new();
     for value in if features::MDNS.is_built { values } else { &[] } {
@@ -359,6 +373,7 @@ fn dht(value: Option<String>) -> Result<Option<DhtNetwork>, ConfigError> {
     }
 }
 
+/// Parses an option's value as a whole number within an inclusive range.
 fn number(option: &'static str, value: &str, least: u64, most: u64) -> Result<u64, ConfigError> {
     let number = spelling::bare(value).parse().ok().filter(|n| (least..=most).contains(n));
     number.ok_or_else(|| ConfigError::Number { option, value: value.into(), least, most })

@@ -1,4 +1,5 @@
-//! The configuration file, which has the options of the command line, one per line; and the file with rooms.
+//! Reads the configuration file, which has the options of the command line, one per line, and the file of
+//! `--room-file`. Errors name the line that has caused them.
 
 use std::path::PathBuf;
 
@@ -20,7 +21,7 @@ use crate::{
     engine::settings::{ConfigError, rooms::named_rooms},
 };
 
-/// The text of a configuration file. The default is no file.
+/// The path and text of a configuration file. The default value stands for no file.
 #[derive(Default)]
 pub(in crate::app) struct ConfigFile {
     path: PathBuf,
@@ -28,8 +29,8 @@ pub(in crate::app) struct ConfigFile {
 }
 
 impl ConfigFile {
-    /// Reads the file that a command line names, and returns its options, too. Each line is checked by itself, so that an error
-    /// has a line number.
+    /// Reads the file that a command line names, and returns it with its options. Each line is validated by
+    /// itself, so that an error has a line number.
     pub(in crate::app) fn read(given: &NodeOptions) -> Result<(Self, NodeOptions), ConfigError> {
         let mut file = ConfigFile::default();
         let mut values = Values::new();
@@ -49,21 +50,22 @@ impl ConfigFile {
                     "all of '{value}' is one value; if that is meant, put it in quotes. A comment begins with ' # ', and \
                      several values take a line each"
                 );
-                // There is no log yet.
+                // Logging is not set up yet.
                 print_error(&file.at(number, why).to_string());
             }
         }
         Ok((file, NodeOptions::given(given.mode, &values)))
     }
 
-    /// Gives an error of all options together the last line with an option that it names, unless the command line has that.
+    /// Adds a line number to an error from validating all options together. It picks the last line with an
+    /// option that the message names, unless the command line has that option too.
     pub(super) fn blame(&self, error: ConfigError, given: &NodeOptions) -> ConfigError {
         let why = error.to_string();
         let is_named = |name: &str| {
             let mut words = why.split([' ', ',', ';', ':']);
             words.any(|word| word.strip_prefix("--") == Some(name)) && !given.has(name)
         };
-        // A message that begins with an option and its value is about that one.
+        // A message that begins with an option and its value is about that option alone.
         let subject = why
             .split_once(" '")
             .and_then(|(word, _)| word.strip_prefix("--"))
@@ -75,38 +77,41 @@ impl ConfigFile {
         }
     }
 
-    /// Whether the file has not even a comment, as after a failed write. `/dev/null` is empty on purpose.
+    /// Whether the file is a regular one without even a comment, as after a failed write. `/dev/null` is
+    /// empty on purpose.
     pub(super) fn is_blank(&self) -> bool {
         self.text.trim().is_empty() && self.path.is_file()
     }
 
+    /// Returns an error for a line of this file.
     fn at(&self, line: usize, why: String) -> ConfigError {
         ConfigError::Line { file: self.path.clone(), line, why }
     }
 }
 
-/// Whether the text of a configuration file sets `--no-public-rooms`, or has a wrong line that seems meant to. The other lines
-/// need not be valid, since an error in them may be why no node runs.
+/// Whether the text of a configuration file sets `--no-public-rooms`, or has an invalid line that seems meant
+/// to. The other lines need not be valid, since an error in them may be the reason why no node is running.
 pub(in crate::app) fn forbids_public_rooms(text: &str) -> bool {
     let mut values = Values::new();
-    // The error for a misspelt option names the one that is meant.
+    // The error for a misspelt option suggests the option that is meant.
     let is_misspelt = option_lines(text).any(|(_, line)| {
         line.add(Mode::Run, &mut values, &|_| Ok(())).is_err_and(|why| why.contains("public-room"))
     });
     is_misspelt || NodeOptions::given(Mode::Run, &values).no_public_rooms
 }
 
-/// The names of the options in a file, as the user has written them.
+/// Returns the names of the options in a file, as the user has written them.
 pub(in crate::app) fn option_names(bytes: &[u8]) -> Vec<String> {
     option_lines(&text_input::decode(bytes)).map(|(_, line)| line.name).collect()
 }
 
-/// The rooms and invitations in a file.
+/// Reads the rooms and invitations in the file of `--room-file`.
 pub(crate) fn room_file(path: &str) -> Result<Vec<String>, ConfigError> {
     let error = |why: String| ConfigError::RoomFile { file: path.into(), why };
     let text = text_input::read(&crate::base::files::os_text::decode(path), limits::CONFIG_FILE_BYTES)
         .map_err(error)?;
     let mut lines = Vec::new();
+    // The number of the first line after an invitation that spans several lines.
     let mut next = 0;
     for (number, line) in entries(&text) {
         let mut room = [without_comment(line).to_owned()];
@@ -130,7 +135,8 @@ pub(crate) fn room_file(path: &str) -> Result<Vec<String>, ConfigError> {
     Ok(lines)
 }
 
-/// An invitation to a private room that begins in `first` and ends in the lines behind it, and how many of those it takes.
+/// Joins an invitation to a private room that was wrapped over several lines. It begins in `first`, and
+/// continues in the lines `behind`. Returns the whole invitation, and how many further lines it spans.
 fn unwrapped<'a>(first: &str, behind: impl Iterator<Item = &'a str>) -> Option<(String, usize)> {
     if !first.contains("?p") || Invitation::has_secret(first) {
         return None;
@@ -148,22 +154,25 @@ fn unwrapped<'a>(first: &str, behind: impl Iterator<Item = &'a str>) -> Option<(
     None
 }
 
-/// The lines with options, and their numbers.
+/// Returns the lines that have options, with their line numbers.
 fn option_lines(text: &str) -> impl Iterator<Item = (usize, Line<'_>)> {
-    // Comments as other formats have them, the start of a document in YAML, and the fences of a copied example.
+    // Skip comments in the style of other formats, the start of a YAML document, and the fences of a copied
+    // example.
     let is_option =
         |line: &str| ![";", "//", "```"].iter().any(|mark| line.starts_with(mark)) && line != "---";
     entries(text).filter(move |(_, line)| is_option(line)).map(|(number, line)| (number, Line::new(line)))
 }
 
+/// Validates the options of a single line, and ignores the errors that other lines may resolve.
 fn check_alone(mut options: NodeOptions) -> Result<(), String> {
     if features::WEB.is_built {
-        // It needs `web`, which is in another line or on the command line. The check of all options sees if that is missing.
+        // `web-host` needs `web`, which is in another line or on the command line. The check of all options
+        // reports if it is missing.
         super::web_hosts(&std::mem::take(&mut options.web_host), true).map_err(|e| e.to_string())?;
     }
     let options = if features::PAIRING.is_built { super::names::without(options) } else { options };
     match check(options) {
-        // It needs other lines, and is checked with all of them.
+        // The MQTT options depend on each other, so they are checked with all lines together.
         Ok(_) | Err(ConfigError::Mqtt(_)) => Ok(()),
         Err(e) => Err(e.to_string()),
     }

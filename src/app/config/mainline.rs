@@ -1,4 +1,4 @@
-//! The options for BitTorrent's mainline DHT.
+//! Validates `--mainline` and `--mainline-node`, the options for BitTorrent's mainline DHT.
 
 use crate::{
     app::cli::NodeOptions,
@@ -7,7 +7,7 @@ use crate::{
     net::{connections::limits, server_name::ServerName},
 };
 
-/// The DHT has no usual port, so the port has to be there.
+/// Parses a value of `--mainline-node`. The port is required, because the DHT has no standard port.
 pub(crate) fn host(value: &str) -> Result<ServerName, ConfigError> {
     match value.parse::<ServerName>() {
         Ok(name) if spelling::host_and_port(value).is_some_and(|(_, port)| port.is_some()) => Ok(name),

@@ -1,4 +1,4 @@
-//! The options of the MQTT server.
+//! Validates the options of the MQTT server, and reads the files that they name.
 
 use crate::{
     app::cli::NodeOptions,
@@ -10,12 +10,15 @@ use crate::{
     },
 };
 
+/// Returns the MQTT server's settings, or `None` without `--mqtt`, and its files with passwords, ACL and
+/// certificate.
 pub(super) fn check_mqtt(options: &NodeOptions) -> Result<(Option<MqttConfig>, MqttFiles), ConfigError> {
     let NodeOptions { mqtt, mqtt_room, mqtt_users, mqtt_public, .. } = options;
     if !features::MQTT.is_built {
         return Ok(Default::default());
     }
-    // The other options are valid without this one: OpenWrt's service checks one line after the other.
+    // The other MQTT options are valid without `--mqtt`, because OpenWrt's service checks one line after the
+    // other.
     let Some(addr) = service::address("mqtt", mqtt.clone(), 1883)? else { return Ok(Default::default()) };
     let room = mqtt_room
         .as_ref()

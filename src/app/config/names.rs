@@ -1,4 +1,7 @@
-//! The names of contacts in options. They are replaced by peer IDs before the options are checked.
+//! Resolves the names of contacts in options such as `--allow` and `--forward`.
+//!
+//! A contact is a peer that this node has paired with. Its name is replaced by its peer ID before the options
+//! are validated, and again when the contacts of a running node change.
 
 use libp2p::PeerId;
 
@@ -22,14 +25,16 @@ use crate::{
     },
 };
 
-/// Looks the names up in the file of the identity that the options name. A name that no contact ever had is an error.
+/// Resolves the names with the stored contacts of the identity that the options select. A name that no
+/// contact ever had is an error.
 pub(super) fn with_stored(mut options: NodeOptions) -> Result<NodeOptions, ConfigError> {
     if replace(&mut options.clone(), &ContactList::default()).is_some() {
         let dir = options.state_dir.clone().map(crate::base::files::os_text::decode);
         let identity =
             identity_source(options.identity.clone(), options.secret_key_seed.clone(), dir.clone())?;
         let mut list = read(Kept::new(&identity, dir).as_ref());
-        // An image names its hub before the first start has made that a contact. Until then, the name has no right.
+        // A device image names its hub before the first start has made the hub a contact. Until then, the
+        // name is accepted, but grants no permission.
         let hub = options
             .room
             .iter()
@@ -43,13 +48,14 @@ pub(super) fn with_stored(mut options: NodeOptions) -> Result<NodeOptions, Confi
     Ok(options)
 }
 
-/// Leaves out the values with names, for a line of a file: another one may say where the contacts are.
+/// Removes the values with names, to validate a single line of a file. Another line may determine where the
+/// contacts are stored.
 pub(super) fn without(mut options: NodeOptions) -> NodeOptions {
     replace(&mut options, &ContactList::default());
     options
 }
 
-/// The contacts of the node that a command would start for this user, as they are on the disk.
+/// Returns the stored contacts of the node that a command would start for this user.
 pub(crate) fn users_contacts(state_dir: Option<String>) -> ContactList {
     let options = NodeOptions {
         config: crate::engine::settings::state::user_file(),
@@ -59,14 +65,15 @@ pub(crate) fn users_contacts(state_dir: Option<String>) -> ContactList {
     read(Config::new(options).ok().and_then(|config| config.kept).as_ref())
 }
 
-/// Gives the names in the options the meaning that they have in this list. Returns whether there are any.
+/// Resolves the names in `options` with `list`, and updates the settings in `config` that depend on them.
+/// Returns whether the options have any names.
 pub(super) fn set_contacts(mut options: NodeOptions, list: &ContactList, config: &mut Config) -> bool {
-    // A program may have set the fields by other means than options.
+    // Without names, leave `config` alone: a program may have set its fields by other means than options.
     if replace(&mut options.clone(), &ContactList::default()).is_none() {
         return false;
     }
     replace(&mut options, list);
-    // All but the names were checked before.
+    // Everything but the names was validated before.
     config.tunnels =
         TunnelConfig::new(&options.allow_forward, &options.operator, &options.fleet).unwrap_or_default();
     config.forwards = ForwardRule::all(&options.forward).unwrap_or_default();
@@ -77,15 +84,17 @@ pub(super) fn set_contacts(mut options: NodeOptions, list: &ContactList, config:
     true
 }
 
+/// Reads the stored contacts. The list is empty if the file is unreadable or from a later version.
 fn read(kept: Option<&Kept>) -> ContactList {
     let bytes = kept.and_then(|kept| store::read(&kept.contacts(), limits::CONTACTS_FILE_BYTES).ok());
     ContactList::parse(&bytes.filter(|bytes| !store::is_later(bytes)).unwrap_or_default()).0
 }
 
-/// Puts peer IDs in place of names, and returns an error for the first one that the list does not know.
+/// Replaces names by peer IDs, and returns an error for the first name that `list` does not know. With an
+/// empty list, an error therefore means that the options have a name.
 ///
-/// The former name of a contact still means it. A value with any other name is left out, so a removed contact has no
-/// right, but stays denied.
+/// The former name of a contact still refers to that contact. A value with any other name is left out, so a
+/// removed contact loses its permissions. In `--deny`, it stays denied.
 fn replace(options: &mut NodeOptions, list: &ContactList) -> Option<ConfigError> {
     let mut error = None;
     for (option, values) in [
@@ -121,7 +130,8 @@ fn replace(options: &mut NodeOptions, list: &ContactList) -> Option<ConfigError>
                 error = Some(ConfigError::Grant { option, why });
             }
             let peer = now.or(once.filter(|peer| option == "deny" || list.get(peer).is_some()));
-            // Without any value, `--allow` would admit all peers.
+            // Without any value, `--allow` would admit all peers, so an unresolved name becomes a random peer
+            // ID.
             if let Some(peer) = peer.or((option == "allow").then(PeerId::random)) {
                 values.push(format!("{before}{peer}{after}"));
             }

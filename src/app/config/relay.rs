@@ -1,4 +1,5 @@
-//! The options that only a relay has: its port, and the limits on what it gives to peers.
+//! Validates the options that only `warren relay` has: its port, the address of a TLS proxy, and the limits
+//! on what it provides to peers.
 
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ use crate::{
 };
 use libp2p::{Multiaddr, multiaddr::Protocol};
 
-/// The default port of `warren relay`, as of most libp2p programs.
+/// The default port of `warren relay`, which most libp2p programs use too.
 pub const RELAY_PORT: u16 = spelling::PEER_PORT;
 
 pub(super) fn check_relay(mut options: cli::NodeOptions) -> Result<Config, ConfigError> {
@@ -44,7 +45,8 @@ pub(super) fn check_relay(mut options: cli::NodeOptions) -> Result<Config, Confi
     Ok(Config { relay_limits, ..config })
 }
 
-/// The address of a proxy that adds TLS to the relay's WebSocket, if a value of `--external` is one.
+/// Returns the address if a value of `--external` is that of a proxy that adds TLS to the relay's WebSocket.
+/// Returns `None` for any other kind of value.
 fn behind_proxy(value: &str) -> Result<Option<Multiaddr>, &'static str> {
     let (true, Ok(mut addr)) = (features::WEBSOCKET.is_built, spelling::multiaddr(value)) else {
         return Ok(None);
@@ -67,7 +69,7 @@ fn behind_proxy(value: &str) -> Result<Option<Multiaddr>, &'static str> {
 fn relay_limits(options: &cli::NodeOptions) -> Result<RelayLimits, ConfigError> {
     let given = |option: &'static str, value: &Option<String>, default: u64, most: u64| {
         let Some(value) = value else { return Ok(default) };
-        // The name of an option has its unit, and the value may have another one.
+        // The option's name ends with its unit, but the value may be given in another unit.
         let (amount, unit) = match option.rsplit('-').next() {
             Some("mib") => (spelling::size(value, 1 << 20), 1 << 20),
             Some("minutes") => (spelling::time(value, 60_000).map(|time| time.as_secs()), 60),

@@ -1,4 +1,5 @@
-//! The options of a running node: reads the configuration file again, and names the options that have changed.
+//! Keeps the options of a running node, so that a reload can read the configuration file again and report
+//! which options have changed. The node uses them through the trait [`Options`].
 
 use std::{any::Any, borrow::Cow, fs, sync::Arc};
 
@@ -12,24 +13,26 @@ use crate::{
     },
 };
 
-/// The options that a [`Config`] was made of.
+/// The options from which a [`Config`] was made.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ReadOptions {
-    /// Those of the command line, among them the name of the configuration file.
+    /// The options of the command line, including the name of the configuration file.
     pub(crate) given: NodeOptions,
-    /// Those of the command line and of the file.
+    /// The options of the file and of the command line, merged.
     pub(crate) all: NodeOptions,
-    /// The configuration file is the user's usual one, which the command line does not name.
+    /// Whether the configuration file is the user's default one, which the command line does not name.
     pub(super) is_users_file: bool,
 }
 
 impl ReadOptions {
-    /// The options of a source. One that the program did not make has none.
+    /// Returns the options behind a source. They are empty if the source was not made from a command line.
     pub(crate) fn of(source: &ConfigSource) -> Cow<'_, Self> {
         let options = source.options.as_deref().and_then(|options| (options as &dyn Any).downcast_ref());
         options.map(Cow::Borrowed).unwrap_or_default()
     }
 
+    /// Converts the options to the source of a [`Config`]. `empty_file` is the file that should name the
+    /// node's rooms, if it is empty.
     pub(super) fn into_source(self, empty_file: Option<String>) -> ConfigSource {
         let ReadOptions { given, all, is_users_file } = &self;
         let has_mqtt_files =
@@ -48,7 +51,8 @@ impl ReadOptions {
                 Vec::new()
             },
             forbids_memory: all.no_remember,
-            // The nodes of commands have these options, too: only the start of a node knows better.
+            // Nodes that commands start have the same options, so only the code that starts a node can set
+            // this.
             is_service: false,
             leaves_state_to_user: *is_users_file && given.identity.is_none() && given.state_dir.is_none(),
             options: Some(Arc::new(self)),
@@ -78,6 +82,7 @@ impl Options for ReadOptions {
     }
 }
 
+/// Returns the `--allow-forward` rules whose port is written with 127.0.0.1, and so does not include ::1.
 fn ipv4_grants(rules: &[String]) -> Vec<(Service, Grantee)> {
     rules
         .iter()

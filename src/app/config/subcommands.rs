@@ -1,4 +1,4 @@
-//! The checked options of `warren id` and `warren nat`.
+//! Validates the options of `warren id` and `warren nat`, which run without a node.
 
 use std::path::PathBuf;
 
@@ -14,7 +14,7 @@ use crate::{
     net::{nat::limits, server_name::ServerName, transport::TransportSet},
 };
 
-/// `warren id`, checked.
+/// The validated options of `warren id`.
 #[derive(Debug)]
 pub struct IdConfig {
     /// Where the key comes from.
@@ -23,27 +23,26 @@ pub struct IdConfig {
     pub generate: fn() -> Keypair,
     /// Where to write a copy of the key.
     pub identity_out: Option<PathBuf>,
-    /// JSON instead of lines.
+    /// Whether to print JSON instead of text.
     pub json: bool,
-    /// The peer ID alone.
+    /// Whether to print only the peer ID.
     pub is_short: bool,
 }
 
-/// `warren nat`, checked.
+/// The validated options of `warren nat`.
 #[derive(Debug)]
 pub struct NatConfig {
     /// The STUN servers to use.
     pub servers: Vec<ServerName>,
     /// The addresses from which to send requests.
     pub listen: Vec<Multiaddr>,
-    /// Request a port mapping from the router.
+    /// Whether to request a port mapping from the router.
     pub portmap: bool,
-    /// JSON instead of lines.
+    /// Whether to print JSON instead of text.
     pub json: bool,
 }
 
 impl IdConfig {
-    /// `warren id`.
     pub(crate) fn check(options: cli::Id) -> Result<Self, ConfigError> {
         let generate: fn() -> Keypair = match options.key_type.as_deref() {
             None | Some("secp256k1") => identity::generate,
@@ -65,7 +64,6 @@ impl IdConfig {
 }
 
 impl NatConfig {
-    /// `warren nat`.
     pub(crate) fn check(options: cli::Nat) -> Result<Self, ConfigError> {
         let mut servers = stun_servers(&options.stun_server)?;
         let can_be_asked = |addr: &Multiaddr| match ServerName::of_relay(addr) {
