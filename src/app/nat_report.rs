@@ -1,4 +1,7 @@
-//! `warren nat`: examines the NATs and the router in front of this machine, for humans or as JSON.
+//! `warren nat`: examines the NATs and the router in front of this machine.
+//!
+//! `examination` runs the tests, and returns a [`NatReport`]. This file formats the report for humans, and
+//! the JSON frontend has its other format.
 
 #[cfg_attr(not(feature = "stun"), path = "nat_report/inert.rs")]
 mod examination;
@@ -15,29 +18,29 @@ use crate::{
     },
 };
 
-/// The result.
+/// The result of `warren nat`.
 #[derive(Debug, Default)]
 pub struct NatReport {
     /// The addresses of this machine, with their prefix lengths.
     pub interfaces: Vec<(IpAddr, u8)>,
-    /// The ways of IPv4 to the Internet, the best first.
+    /// The IPv4 uplinks to the Internet, the best first.
     pub uplinks: Vec<UplinkInfo>,
-    /// This machine has IPv6 only, and no NAT64 was found.
+    /// Whether this machine has only IPv6, and no NAT64 was found.
     pub lacks_nat64: bool,
-    /// The NATs, one an IP family.
+    /// The NATs, one for each IP family.
     pub nats: Vec<NatSummary>,
-    /// No STUN server is known, or no name of one resolves, so none was asked.
+    /// Whether no STUN server was asked, because none is known or none of their names resolves.
     pub has_no_servers: bool,
     /// The port mapping protocols that the router supports, by IP family.
     pub routers: Vec<RouterReport>,
-    /// What the node on this machine advises, or what a relay here would need.
+    /// Advice for the user, such as that of the node on this machine, or what a relay here would need.
     pub advice: Option<String>,
 }
 
 impl NatReport {
-    /// What follows from the ways to the Internet, if they are not the usual ones.
+    /// Returns a sentence on what the uplinks mean for the user, unless they are ordinary.
     fn outlook(&self) -> Option<&'static str> {
-        // RFC 7335.
+        // 464XLAT and DS-Lite use 192.0.0.0/29 (RFC 7335).
         let is_clat =
             |(ip, _): &(IpAddr, u8)| matches!(ip, IpAddr::V4(ip) if matches!(ip.octets(), [192, 0, 0, 0..8]));
         Some(match &self.uplinks[..] {
@@ -53,7 +56,8 @@ impl NatReport {
         })
     }
 
-    /// What a relay on this machine needs, unless the router does it by itself.
+    /// Returns advice on the ports that the router has to forward for a relay on this machine, unless the
+    /// router can be asked to do that automatically.
     pub fn relay_advice(&self) -> Option<String> {
         let router = self.routers.iter().find(|router| !router.is_ipv6)?;
         let found = Forwarding::needed(router)?;
@@ -64,7 +68,7 @@ impl NatReport {
         Some(format!("to run a relay here, {}", Forwarding { external, tcp, udp, ..found }))
     }
 
-    /// What to expect of a router, beyond the protocols that it supports.
+    /// Returns sentences on what to expect of a router, beyond the protocols that it supports.
     fn expectations(&self, router: &RouterReport) -> [Option<&'static str>; 3] {
         let pinholes = match router.external {
             Some(_) => "IPv6: the router opens pinholes, so peers can dial this machine",
@@ -130,6 +134,7 @@ impl fmt::Display for NatReport {
     }
 }
 
+/// Describes a router and the port mapping protocols that it supports, in one line.
 fn router(report: &RouterReport) -> String {
     let family = if report.is_ipv6 { "IPv6" } else { "IPv4" };
     let Some(gateway) = report.gateway else { return format!("{family}: none") };

@@ -1,4 +1,5 @@
-//! The examination behind `warren nat`: STUN requests from a socket of its own, and one port mapping as a test.
+//! Runs the tests of `warren nat`: sends STUN requests from a socket of its own, and tries one port mapping
+//! at the router.
 
 use std::{
     future::poll_fn,
@@ -42,7 +43,8 @@ type Verdicts = LinearMap<Family, Verdict, { FAMILIES }>;
 /// Examines the network for at most [`limits::NAT_REPORT`], after the search for a NAT64 on a machine without IPv4.
 ///
 /// # Errors
-/// There is no socket, or the system has no random numbers. The error is a message for humans.
+/// Fails if no socket can be opened, or the system provides no random numbers. The error is a message for
+/// humans.
 pub fn run(config: &NatConfig) -> Result<NatReport, String> {
     let executor = Executor::new();
     smol::future::block_on(executor.run(examine(config, &executor)))

@@ -1,4 +1,4 @@
-//! Replaces the examination in a build without STUN.
+//! The stand-in for `examination.rs` in a build without STUN.
 
 use super::NatReport;
 use crate::app::config::subcommands::NatConfig;
