@@ -252,7 +252,8 @@ impl Server {
         stored.load(&mut self.broker, &mut self.room);
         let late = stored.poll_late(cx);
         let is_missing = stored.is_waiting();
-        if std::mem::replace(&mut self.broker.lacks_sessions, is_missing) != is_missing {
+        if self.broker.lacks_sessions != is_missing {
+            self.broker.lacks_sessions = is_missing;
             let why = || {
                 "MQTT: clients with persistent sessions are refused until the stored sessions can be read"
                     .into()
@@ -275,9 +276,8 @@ impl Server {
     /// disconnects all clients, and continues with a new broker. It also does so if clients have published
     /// meanwhile, because the series of those messages has to end.
     fn load_late(&mut self, files: stored::Files, cx: &mut Context<'_>) {
-        let (Some(stored), Some((node, room))) = (&mut self.stored, self.broker.bodies.node.clone()) else {
-            return;
-        };
+        let Some(stored) = &mut self.stored else { return };
+        let Some((node, room)) = self.broker.bodies.node.clone() else { return };
         let mut broker =
             self.broker.successor(self.retained_bytes, fastrand::u32(..limits::MQTT_UNQUEUED_SERIES));
         let mut room = RoomLink::new(node, room, self.room.wants_late);
@@ -300,7 +300,9 @@ impl Server {
     fn follow_files(&mut self, cx: &mut Context<'_>) {
         let Some(access) = self.files.take(cx) else { return };
         self.tls = access.tls;
-        if let Some(files) = access.certificate.filter(|_| self.tls.is_none() || self.listener.is_none()) {
+        if let Some(files) = access.certificate
+            && (self.tls.is_none() || self.listener.is_none())
+        {
             self.await_certificate(files);
         }
         let before = self.broker.set_access(access.users, access.acl);
@@ -315,7 +317,10 @@ impl Server {
     fn accept(&mut self, cx: &mut Context<'_>) {
         let now = self.broker.now;
         self.pause.take_if(|until| *until <= now);
-        let (Some(listener), None) = (&mut self.listener, self.pause) else { return };
+        if self.pause.is_some() {
+            return;
+        }
+        let Some(listener) = &mut self.listener else { return };
         let accepted = listener.poll_read(cx, |listener| {
             let (socket, from) = listener.accept()?;
             Caller::Mqtt.admit(&socket)?;
@@ -406,7 +411,9 @@ impl Server {
             }
             congested = congested.or(client.connection.congested);
         }
-        self.broker.work += usize::from(self.broker.congested != congested);
+        if self.broker.congested != congested {
+            self.broker.work += 1;
+        }
         self.broker.congested = congested;
     }
 
@@ -453,7 +460,8 @@ impl Client {
         if broker.wants_input(&self.connection)
             && let Poll::Ready(read) = self.link.poll_read(cx, buffer, origins)
         {
-            if let (Err(e), Some(from)) = (&read, self.connection.from)
+            if let Err(e) = &read
+                && let Some(from) = self.connection.from
                 && e.kind() == io::ErrorKind::InvalidData
             {
                 broker.report(format_args!("a client at {from} is disconnected: {e}"));
@@ -479,6 +487,9 @@ impl Uptime {
 
     /// Returns the earlier of two optional deadlines.
     fn first(one: Option<Self>, other: Option<Self>) -> Option<Self> {
-        one.min(other).or(one).or(other)
+        match (one, other) {
+            (Some(one), Some(other)) => Some(one.min(other)),
+            _ => one.or(other),
+        }
     }
 }

@@ -300,14 +300,17 @@ impl Broker {
             }
             let Some((body, length, missing)) = packet::frame(rest)? else { break };
             from.is_paused = from.is_deaf() || self.must_wait(first, from);
-            if let Some(slot) = from.session.filter(|_| !from.is_paused) {
-                self.on_heard(slot);
-            }
-            match from.session {
-                _ if from.is_paused => {}
-                Some(slot) if first & 0xf0 == PUBLISH => self.on_publish(first, body, missing, slot, from)?,
-                Some(slot) => self.on_packet(first, body, slot, from)?,
-                None => self.on_connect(body, from)?,
+            if !from.is_paused {
+                if let Some(slot) = from.session {
+                    self.on_heard(slot);
+                    if first & 0xf0 == PUBLISH {
+                        self.on_publish(first, body, missing, slot, from)?;
+                    } else {
+                        self.on_packet(first, body, slot, from)?;
+                    }
+                } else {
+                    self.on_connect(body, from)?;
+                }
             }
             if from.session.is_some() && !from.is_deaf() {
                 from.heard = self.now;
@@ -324,7 +327,9 @@ impl Broker {
             let catches_up = (was_paused || was_behind) && rest.len() < input.len();
             let is_behind = catches_up || from.commit.is_some() || from.is_paused && !from.is_deaf();
             self.sessions[slot].is_behind = is_behind;
-            self.work += usize::from(is_behind != was_behind);
+            if is_behind != was_behind {
+                self.work += 1;
+            }
         }
         from.input = if rest.len() == input.len() { input } else { rest.to_vec() };
         if from.commit.is_some() {
@@ -394,7 +399,10 @@ impl Broker {
     /// Handles an envelope that the room delivers in order.
     pub(super) fn on_envelope(&mut self, envelope: &WholeEnvelope) {
         let WholeEnvelope { message, rank, position, age, is_earlier, is_outdated, .. } = envelope;
-        let Some(data) = message.content.data().filter(|_| !message.content.is_chat()) else { return };
+        let Some(data) = message.content.data() else { return };
+        if message.content.is_chat() {
+            return;
+        }
         self.work += 1;
         if let Some(place) = data.position() {
             if self.local.is_some() && message.author == self.local {
@@ -432,7 +440,10 @@ impl Broker {
     /// case.
     pub(super) fn on_late_envelope(&mut self, envelope: &WholeEnvelope, is_wanted: bool) {
         let message = &envelope.message;
-        let Some(data) = message.content.data().filter(|_| !message.content.is_chat()) else { return };
+        let Some(data) = message.content.data() else { return };
+        if message.content.is_chat() {
+            return;
+        }
         if is_wanted || data.is_retained || self.is_of_own_client(message) {
             self.on_envelope(&WholeEnvelope { is_earlier: true, ..envelope.clone() });
         } else {
@@ -543,7 +554,10 @@ impl Broker {
     /// them.
     fn accept(&mut self, envelope: &Message, rank: u64, arrival: Provenance, age: Duration) {
         let Some(data) = envelope.content.data() else { return };
-        if let (Some(author), Some(nick), Some(_)) = (envelope.author, &envelope.nick, data.position()) {
+        if let Some(author) = envelope.author
+            && let Some(nick) = &envelope.nick
+            && data.position().is_some()
+        {
             self.on_home(author, nick, false);
         }
         for (at, value) in data.values().enumerate() {

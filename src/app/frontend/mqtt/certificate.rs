@@ -32,7 +32,9 @@ impl Server {
     /// Closes the port, reports the fault, and begins to retry `files`.
     pub(super) fn await_certificate(&mut self, files: CertificateFiles) {
         self.listener = None;
-        self.files.obstacle().inspect(|why| report(why, &self.room.faults));
+        if let Some(why) = self.files.obstacle() {
+            report(&why, &self.room.faults);
+        }
         self.reopening = Some(Box::pin(reopen(files, self.addr, self.room.faults.clone())));
     }
 

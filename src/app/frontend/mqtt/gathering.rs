@@ -31,7 +31,9 @@ impl Gathering {
     pub(super) fn may_write(&mut self, bytes: usize, now: Uptime) -> bool {
         let is_patient = bytes == self.patient && bytes > 0;
         if is_patient && bytes < limits::MQTT_CHUNK_BYTES && (self.eager_until..self.until).contains(&now) {
-            self.held = if self.held == 0 { bytes } else { self.held };
+            if self.held == 0 {
+                self.held = bytes;
+            }
             return false;
         }
         if is_patient {

@@ -131,7 +131,8 @@ impl Journal {
     /// Empties the file, and blocks until that has finished.
     pub(super) fn clear(&mut self) {
         self.frames = None;
-        if !std::mem::replace(&mut self.is_empty, true) {
+        if !self.is_empty {
+            self.is_empty = true;
             self.file.write_now(FIRST_LINE.to_vec());
         }
     }
@@ -155,7 +156,9 @@ impl Journal {
 
     fn on_written(&mut self, is_stored: bool, broker: &mut Broker) {
         // After a failure, the end of the file is unknown, so the next commit rewrites the file.
-        self.frames.take_if(|_| !is_stored);
+        if !is_stored {
+            self.frames = None;
+        }
         self.pause = if is_stored { Duration::ZERO } else { PAUSES.after(self.pause) };
         broker.commits.on_written(is_stored);
         broker.work += 1;

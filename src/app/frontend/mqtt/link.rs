@@ -54,7 +54,11 @@ impl Link {
         loop {
             let Some(io) = &mut self.io else { return Poll::Ready(Ok(0)) };
             let count = ready!(Pin::new(io).poll_read(cx, buffer))?;
-            self.head.take_if(|head| count == 0 || head.is_empty() && buffer[0] != b'G');
+            if let Some(head) = &self.head
+                && (count == 0 || head.is_empty() && buffer[0] != b'G')
+            {
+                self.head = None;
+            }
             let Some(head) = &mut self.head else { return Poll::Ready(Ok(count)) };
             head.extend_from_slice(&buffer[..count]);
             // A client waits for the answer before it sends more (RFC 6455, section 4.1).

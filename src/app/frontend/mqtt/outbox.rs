@@ -67,16 +67,13 @@ struct Batch {
 
 impl Outbox {
     pub(super) fn new(series: u32) -> Self {
-        let position = Position { series, number: 0 };
-        let batches = Vec::new();
-        let (unstored, settled) = Default::default();
         Outbox {
-            position,
-            batches,
+            position: Position { series, number: 0 },
+            batches: Vec::new(),
             given: 0,
             bytes: 0,
-            unstored,
-            settled,
+            unstored: Vec::new(),
+            settled: Vec::new(),
             may_linger: false,
             lingering: None,
         }
@@ -89,7 +86,10 @@ impl Outbox {
 
     /// Returns until when the only batch waits for more messages, if it does.
     pub(super) fn lingers_until(&self) -> Option<Uptime> {
-        self.lingering.filter(|_| matches!(&self.batches[..], [only] if only.is_open))
+        match &self.batches[..] {
+            [only] if only.is_open => self.lingering,
+            _ => None,
+        }
     }
 
     /// Whether publishers have to wait.
@@ -209,7 +209,9 @@ impl Outbox {
             former: Some(former),
             ..Batch::default()
         };
-        messages.iter().for_each(|message| message.value().write(&mut batch.records));
+        for message in messages {
+            message.value().write(&mut batch.records);
+        }
         self.bytes += batch.cost();
         self.batches.push(batch);
         // Keep the numbers of new envelopes beginning at 0.
@@ -243,8 +245,12 @@ impl Outbox {
     fn remove(&mut self, at: usize) -> Batch {
         let position = self.position_of(at);
         let batch = self.batches.remove(at);
-        self.settled.extend(batch.commit.map(|_| position));
-        self.given -= usize::from(at < self.given);
+        if batch.commit.is_some() {
+            self.settled.push(position);
+        }
+        if at < self.given {
+            self.given -= 1;
+        }
         self.bytes -= batch.cost();
         self.position.number = self.position.number.wrapping_add(1);
         batch

@@ -174,7 +174,10 @@ impl<'a> Reader<'a> {
 
     /// Reads a packet identifier, which must not be 0.
     pub(super) fn id(&mut self) -> Result<u16, Reason> {
-        Some(self.short()?).filter(|id| *id != 0).ok_or(Reason::Protocol)
+        match self.short()? {
+            0 => Err(Reason::Protocol),
+            id => Ok(id),
+        }
     }
 
     pub(super) fn bytes(&mut self) -> Result<&'a [u8], Reason> {
@@ -189,7 +192,8 @@ impl<'a> Reader<'a> {
     /// Reads a string that will be forwarded. It rejects characters that could make a subscriber disconnect
     /// (1.5.4).
     fn printable(&mut self) -> Result<&'a str, Reason> {
-        Some(self.text()?).filter(|text| is_printable(text)).ok_or(Reason::Malformed)
+        let text = self.text()?;
+        if is_printable(text) { Ok(text) } else { Err(Reason::Malformed) }
     }
 
     /// Reads and validates the properties. Before MQTT 5 there are none, and nothing is read.
@@ -296,7 +300,9 @@ pub(super) fn write(out: &mut Vec<u8>, first: u8, parts: &[&[u8]]) {
 pub(super) fn write_head(out: &mut Vec<u8>, first: u8, parts: &[&[u8]], missing: usize) {
     out.push(first);
     write_variable(out, parts.iter().map(|part| part.len()).sum::<usize>() + missing);
-    parts.iter().filter(|part| !part.is_empty()).for_each(|part| out.extend_from_slice(part));
+    for part in parts.iter().filter(|part| !part.is_empty()) {
+        out.extend_from_slice(part);
+    }
 }
 
 /// Appends a variable byte integer, which has the same encoding as protobuf's varint.

@@ -145,11 +145,13 @@ impl Retained {
         // A room that is full of deletions evicts this much at once, and must not have to evict a message for
         // that.
         let part = self.budget / HISTORY_EVICTED;
-        let spared = match total <= limits::MQTT_RETAINED_MODEST_BYTES.max(part) {
-            true => part,
+        let spared = if total <= limits::MQTT_RETAINED_MODEST_BYTES.max(part) {
+            part
+        } else if before > 0 {
             // Existing topics can still grow when new topics are refused.
-            false if before > 0 => 2 * part,
-            false => 3 * part,
+            2 * part
+        } else {
+            3 * part
         };
         let [own, foreign, _] = self.bytes;
         let replaced = if known.is_some_and(|entry| entry.kind == Kind::Own) { before } else { 0 };
@@ -164,7 +166,9 @@ impl Retained {
 
     /// Returns a message that has expired, but still uses the budget.
     pub(super) fn expired(&mut self, now: Uptime) -> Option<Arc<Publication>> {
-        self.expiry.filter(|expiry| *expiry <= now)?;
+        if self.expiry.is_none_or(|expiry| expiry > now) {
+            return None;
+        }
         let mut next = None;
         for RetainedEntry { message, .. } in
             self.entries.iter().filter(|entry| !entry.message.payload.is_empty())
@@ -185,10 +189,12 @@ impl Retained {
         version: Version,
         is_own: bool,
     ) -> Option<RetainedEntry> {
-        let kind = match is_own {
-            _ if message.payload.is_empty() => Kind::Deletion,
-            true => Kind::Own,
-            false => Kind::Foreign,
+        let kind = if message.payload.is_empty() {
+            Kind::Deletion
+        } else if is_own {
+            Kind::Own
+        } else {
+            Kind::Foreign
         };
         let new = RetainedEntry {
             message: message.clone(),
@@ -209,7 +215,9 @@ impl Retained {
             Err(at) => self.entries.insert(at, new),
         }
         self.bytes[kind as usize] += self.cost(message, None);
-        self.expiry = Uptime::first(self.expiry, message.expires.filter(|_| !message.payload.is_empty()));
+        if !message.payload.is_empty() {
+            self.expiry = Uptime::first(self.expiry, message.expires);
+        }
         self.serial += 1;
         None
     }
@@ -301,7 +309,9 @@ impl Replays {
     pub(super) fn cancel(&mut self, filter: &str) {
         if let Some(at) = self.waiting.iter().position(|(other, _)| other.filter.as_str() == filter) {
             self.waiting.remove(at);
-            self.passed.take_if(|_| at == 0);
+            if at == 0 {
+                self.passed = None;
+            }
         }
     }
 

@@ -148,9 +148,10 @@ impl RoomLink {
                 // Version 0.2 does not number its lines, so its order is not promised.
                 let is_late = |step: &Step| step.is_late && step.position.next.run != 0;
                 broker.with_envelope(envelope, |broker| {
-                    match envelope.position.as_ref().is_some_and(is_late) {
-                        true => broker.on_late_envelope(envelope, self.wants_late),
-                        false => broker.on_envelope(envelope),
+                    if envelope.position.as_ref().is_some_and(is_late) {
+                        broker.on_late_envelope(envelope, self.wants_late);
+                    } else {
+                        broker.on_envelope(envelope);
                     }
                 });
                 self.advance(envelope.position.as_ref(), broker);
@@ -177,7 +178,9 @@ impl RoomLink {
 
     /// Advances the cursor past an envelope or a gap.
     fn advance(&mut self, position: Option<&Step>, broker: &Broker) {
-        if let (Some(cursor), Some(position)) = (&mut self.cursor, position) {
+        if let Some(cursor) = &mut self.cursor
+            && let Some(position) = position
+        {
             cursor.take(position, Timestamp::from_ms(broker.wall_ms));
             self.has_advanced = true;
         }
@@ -187,7 +190,9 @@ impl RoomLink {
     pub(super) fn poll_requests(&mut self, broker: &mut Broker, cx: &mut Context<'_>) {
         broker.outbox.unstored.clear();
         self.restorer.poll(broker, cx);
-        self.mirror.is_stale |= self.events.take_earlier();
+        if self.events.take_earlier() {
+            self.mirror.is_stale = true;
+        }
         if self.step >= NextCommand::LoadRetained && self.may_ask(broker) {
             if let Err(refusal) = self.mirror.poll(broker, cx) {
                 self.step = NextCommand::LoadRetained;
@@ -277,7 +282,8 @@ impl RoomLink {
                 broker.on_unstored();
             }
             Err(_) => {
-                (self.offer, self.answers) = Default::default();
+                self.offer = None;
+                self.answers = VecDeque::new();
                 broker.outbox.rewind();
                 return self.on_answer(answer, broker);
             }

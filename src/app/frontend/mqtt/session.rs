@@ -225,7 +225,9 @@ impl Session {
         let defers = (is_full || is_behind) && queue.rights.may_read(&message.topic);
         match source {
             Source::Log { place, end } if defers => {
-                queue.dropped += usize::from(!queue.deferred.add(place, end, terms.qos));
+                if !queue.deferred.add(place, end, terms.qos) {
+                    queue.dropped += 1;
+                }
                 return true;
             }
             Source::Client(place) if (defers || queue.deferred.awaits_own()) && !terms.has_no_local => {
@@ -296,12 +298,16 @@ impl Queue {
     /// Prepares the queue for the next connection. Unacknowledged messages will be sent again (4.4). Messages
     /// with QoS 0 are dropped, since the client may be back much later.
     pub(super) fn rewind(&mut self) {
-        self.waiting.iter_mut().for_each(|delivery| delivery.terms.body = None);
+        for delivery in &mut self.waiting {
+            delivery.terms.body = None;
+        }
         while let Some(delivery) = self.in_flight.pop_back() {
             self.waiting.push_front(delivery);
         }
         self.waiting.retain(|delivery| {
-            self.bytes -= if delivery.terms.qos == 0 { delivery.size() } else { 0 };
+            if delivery.terms.qos == 0 {
+                self.bytes -= delivery.size();
+            }
             delivery.terms.qos > 0
         });
     }
@@ -310,7 +316,9 @@ impl Queue {
     pub(super) fn acknowledge(&mut self, kind: u8, id: u16) {
         let Some(at) = self.in_flight.iter().position(|delivery| delivery.id == id) else { return };
         if kind == PUBREC {
-            (self.in_flight[at].is_released, self.in_flight[at].is_saved) = (true, false);
+            let delivery = &mut self.in_flight[at];
+            delivery.is_released = true;
+            delivery.is_saved = false;
         } else if let Some(done) = self.in_flight.remove(at) {
             self.end(&done);
         }
@@ -350,21 +358,23 @@ impl Queue {
                 self.is_changed = true;
             }
             let is_allowed = next.is_released || self.rights.may_read(&next.message.topic);
-            let is_sent = is_allowed
-                && (is_repeated || !next.message.is_expired(now))
-                && payload
-                    .and_then(|body| next.write(is_repeated, body, to, now))
-                    .map_err(|loss| sources.losses.add(loss, 1, &next.message.topic))
-                    .is_ok();
-            if is_sent {
-                is_held |= is_journaled && next.terms.qos == 2;
-                counts.add(Count::PacketsOut, 1);
-                counts.add(Count::MessagesOut, 1);
-                counts.add(Count::PayloadOut, next.message.payload_bytes());
+            if !is_allowed || !is_repeated && next.message.is_expired(now) {
+                self.end(&next);
+                continue;
             }
-            match is_sent && next.terms.qos > 0 {
-                true => self.in_flight.push_back(next),
-                false => self.end(&next),
+            if let Err(loss) = payload.and_then(|body| next.write(is_repeated, body, to, now)) {
+                sources.losses.add(loss, 1, &next.message.topic);
+                self.end(&next);
+                continue;
+            }
+            is_held |= is_journaled && next.terms.qos == 2;
+            counts.add(Count::PacketsOut, 1);
+            counts.add(Count::MessagesOut, 1);
+            counts.add(Count::PayloadOut, next.message.payload_bytes());
+            if next.terms.qos > 0 {
+                self.in_flight.push_back(next);
+            } else {
+                self.end(&next);
             }
         }
         is_held
@@ -382,7 +392,8 @@ impl Queue {
     /// Releases the memory that a burst needed.
     pub(super) fn shrink(&mut self) {
         if self.bytes == 0 {
-            (self.waiting, self.in_flight) = Default::default();
+            self.waiting = VecDeque::new();
+            self.in_flight = VecDeque::new();
         } else if self.waiting.capacity() / 4 > self.waiting.len() {
             self.waiting.shrink_to_fit();
         }

@@ -76,8 +76,14 @@ impl Files {
     /// Returns a file that may have sessions, but could not be read. The journal counts only if
     /// `has_journal`.
     fn unreadable(&self, has_journal: bool) -> Option<&StateFile> {
-        let journal = self.journal.iter().filter(|_| has_journal).map(|(journal, _)| &journal.file);
-        journal.chain([&self.sessions.0]).find(|file| file.is_unreadable())
+        if has_journal
+            && let Some((journal, _)) = &self.journal
+            && journal.file.is_unreadable()
+        {
+            return Some(&journal.file);
+        }
+        let (file, _) = &self.sessions;
+        file.is_unreadable().then_some(file)
     }
 }
 
@@ -141,7 +147,9 @@ impl SessionFile {
         let key = self.key.clone();
         let faults = faults.clone();
         move || {
-            path.iter().for_each(|path| files::remove_leftovers(path));
+            if let Some(path) = &path {
+                files::remove_leftovers(path);
+            }
             Files {
                 sessions: StateFile::open(path.as_deref(), limits::MQTT_STORED_FILE_BYTES, &faults),
                 journal: history.map(|dir| Journal::open(&dir.join("mqtt-journal"), &key, &faults)),
@@ -222,8 +230,8 @@ impl SessionFile {
 
     /// Restores the sessions into a new broker. They stay in the files until the journal's next commit.
     pub(super) fn restore(&mut self, files: Files, broker: &mut Broker, room: &mut RoomLink) {
-        let bytes;
-        (self.file, bytes) = files.sessions;
+        let (file, bytes) = files.sessions;
+        self.file = file;
         if let Some(bytes) = bytes.filter(|bytes| bytes != FIRST_LINE) {
             let record = unseal(&self.key, &bytes);
             match record.map(|record| broker.restore(&room.client.room, &record)) {
@@ -248,7 +256,10 @@ impl SessionFile {
 
     /// Stores the sessions at the stop. They stay in the journal if the session file cannot hold all of them.
     pub(super) fn save(&mut self, broker: &mut Broker, room: &RoomLink) {
-        let Some(mut journal) = self.journal.take().filter(|_| broker.commits.is_on) else {
+        if !broker.commits.is_on {
+            self.journal = None;
+        }
+        let Some(mut journal) = self.journal.take() else {
             return self.write(broker, room);
         };
         let is_journaled =
@@ -299,7 +310,8 @@ impl SessionFile {
             && let Some(sealed) = self.seal(&record)
         {
             self.file.write_now([FIRST_LINE, &sealed].concat());
-            if let (None, count @ 1..) = (&self.history, broker.queued_references()) {
+            let count = broker.queued_references();
+            if self.history.is_none() && count > 0 {
                 logs::warn!(
                     "MQTT: {count} queued large payloads are lost unless another member has them; give --history"
                 );
@@ -310,9 +322,10 @@ impl SessionFile {
     /// Encrypts a record. A build without private rooms does not encrypt the file, as it does not encrypt the
     /// history.
     fn seal(&self, record: &[u8]) -> Option<Vec<u8>> {
-        match features::PRIVATE.is_built {
-            true => sealed::seal(&self.key, &sealed::public_key(&self.key)?, record),
-            false => Some(record.to_vec()),
+        if features::PRIVATE.is_built {
+            sealed::seal(&self.key, &sealed::public_key(&self.key)?, record)
+        } else {
+            Some(record.to_vec())
         }
     }
 }

@@ -54,9 +54,11 @@ impl Subscriptions {
     pub(super) fn set(&mut self, filter: &str, new: Option<Subscription>) -> bool {
         let list = if has_wildcard(filter) { &mut self.wild } else { &mut self.exact };
         let size = filter.len() + limits::MQTT_ITEM_BYTES;
-        let found @ (Ok(at) | Err(at)) = find(list, filter);
+        let found = find(list, filter);
+        let (Ok(at) | Err(at)) = found;
         if found.is_ok() {
-            self.of_figures -= usize::from(list.remove(at).is_of_figures());
+            let old = list.remove(at);
+            self.of_figures -= usize::from(old.is_of_figures());
             self.bytes -= size;
         }
         if let Some(new) = new {
@@ -85,7 +87,11 @@ impl Subscriptions {
         if let Ok(at) = find(&self.exact, topic) {
             each(&self.exact[at]);
         }
-        self.wild.iter().filter(|subscription| subscription.matches(topic)).for_each(each);
+        for subscription in &self.wild {
+            if subscription.matches(topic) {
+                each(subscription);
+            }
+        }
     }
 }
 

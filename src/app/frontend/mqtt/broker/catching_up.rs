@@ -195,8 +195,10 @@ impl Broker {
         let Some(session) = self.sessions.get(slot).filter(|session| session.offline.is_none()) else {
             return;
         };
-        let next = session.queue.deferred.next();
-        let Some((start, end)) = next.filter(|(start, _)| start.offset == page.offsets.start) else { return };
+        let Some((start, end)) = session.queue.deferred.next() else { return };
+        if start.offset != page.offsets.start {
+            return;
+        }
         let reached = self.refill(slot, start, end, page);
         let session = &mut self.sessions[slot];
         let lost = session.queue.deferred.advance(reached, page.has_hole);

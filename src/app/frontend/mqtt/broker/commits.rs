@@ -102,7 +102,8 @@ impl Broker {
 
     /// Holds back a connection's output until the journal has the current state of its session.
     pub(super) fn hold_output(&mut self, slot: usize, of: &mut Connection) {
-        of.commit = self.demand_commit(slot).filter(|_| !self.commits.is_failing);
+        let commit = self.demand_commit(slot);
+        of.commit = if self.commits.is_failing { None } else { commit };
     }
 
     /// Requests a commit with the current state of a session. Returns its number, or `None` if the session is
@@ -114,9 +115,8 @@ impl Broker {
 
     /// Whether the next commit would have more than a cursor.
     pub(in crate::app::frontend::mqtt) fn has_changes(&self) -> bool {
-        let is_changed = |(slot, session): (usize, &Session)| match session.is_lasting() {
-            true => session.has_changes(),
-            false => self.is_journaled(slot),
+        let is_changed = |(slot, session): (usize, &Session)| {
+            if session.is_lasting() { session.has_changes() } else { self.is_journaled(slot) }
         };
         !self.outbox.settled.is_empty() || self.sessions.iter().enumerate().any(is_changed)
     }
@@ -130,7 +130,9 @@ impl Broker {
     ) -> Vec<u8> {
         let commits = &mut self.commits;
         if is_first {
-            (commits.slots, commits.cursor, self.outbox.settled) = Default::default();
+            commits.slots = Vec::new();
+            commits.cursor = String::new();
+            self.outbox.settled = Vec::new();
         }
         commits.made += 1;
         commits.slots.resize(self.sessions.len(), false);
@@ -158,7 +160,9 @@ impl Broker {
         for data in self.outbox.for_journal(if is_first { 0 } else { commits.made }) {
             let Some(Position { series, number }) = data.position() else { continue };
             put(&mut out, &[], &[ENVELOPE, series, number, data.values().count() as u32]);
-            data.values().for_each(|value| put_value(&mut out, &value, data.is_retained));
+            for value in data.values() {
+                put_value(&mut out, &value, data.is_retained);
+            }
         }
         for Position { series, number } in std::mem::take(&mut self.outbox.settled) {
             put(&mut out, &[], &[SETTLED, series, number]);
@@ -193,8 +197,10 @@ impl Broker {
             session.queue.put_in_order();
             self.adopt(session);
         }
-        let is_needed = !self.sessions.is_empty() || !self.outbox.is_empty();
-        is_needed.then(|| cursor.parse().map_err(|_| Reason::Malformed)).transpose()
+        if self.sessions.is_empty() && self.outbox.is_empty() {
+            return Ok(None);
+        }
+        cursor.parse().map(Some).map_err(|_| Reason::Malformed)
     }
 
     /// Applies the entries of one commit, which was written `age` ago, to `sessions` and to the outbox.

@@ -52,8 +52,8 @@ impl<'a> Connect<'a> {
         let properties = body.properties(is_v5, packet::OF_CONNECT)?;
         let mut connect = Connect { flags, keep_alive, properties, name: body.text()?, ..Connect::default() };
         if flags & WILL != 0 {
-            let (Properties(properties), qos) =
-                (body.properties(is_v5, packet::OF_WILL)?, (flags & WILL_QOS) >> 3);
+            let Properties(properties) = body.properties(is_v5, packet::OF_WILL)?;
+            let qos = (flags & WILL_QOS) >> 3;
             connect.will = Value { properties, qos, subject: body.text()?, bytes: body.bytes()? };
         }
         // In MQTT 3.1, the packet may end before the fields that its flags announce.
@@ -117,7 +117,9 @@ impl Broker {
             (None, false, Some(code)) => packet::write(out, CONNACK, &[&[0, code]]),
             _ => {}
         }
-        if let Some(from) = connection.from.filter(|_| !matches!(reason, Reason::Closed | Reason::Stopping)) {
+        if let Some(from) = connection.from
+            && !matches!(reason, Reason::Closed | Reason::Stopping)
+        {
             let name = connection.session.map_or_else(String::new, |slot| self.sessions[slot].name.clone());
             self.report(format_args!("client {name:?} at {from} {}", reason.text()));
         }

@@ -74,7 +74,9 @@ impl Broker {
         record: &[u8],
     ) -> Result<Option<Cursor>, Reason> {
         let from = &mut Reader(record);
-        let (former, cursor, _) = (from.string()?, from.string()?, from.word()?);
+        let former = from.string()?;
+        let cursor = from.string()?;
+        let _wall_seconds = from.word()?;
         let cursor = cursor.parse().map_err(|_| Reason::Malformed)?;
         if !self.is_for(room, former) {
             return Ok(None);

@@ -103,8 +103,8 @@ impl Broker {
             let mut payload = Vec::new();
             let most = if self.allowance.is_tight { size } else { largest + limits::MQTT_INPUT_BYTES };
             if self.uploads.bytes + size > most {
-                from.is_paused =
-                    self.now < *from.waits_until.get_or_insert(self.now.after(limits::MQTT_UPLOAD_WAIT));
+                let deadline = *from.waits_until.get_or_insert(self.now.after(limits::MQTT_UPLOAD_WAIT));
+                from.is_paused = self.now < deadline;
             } else if payload.try_reserve_exact(size).is_ok() {
                 payload.extend_from_slice(body.0);
                 incoming.payload = Some(payload);
@@ -122,7 +122,8 @@ impl Broker {
     /// Consumes the bytes of `input` that belong to a large payload. Returns `false` if no such payload is
     /// being read.
     pub(super) fn on_payload(&mut self, input: &mut &[u8], from: &mut Connection) -> Result<bool, Reason> {
-        let (Some(incoming), Some(slot)) = (&mut from.incoming, from.session) else { return Ok(false) };
+        let Some(incoming) = &mut from.incoming else { return Ok(false) };
+        let Some(slot) = from.session else { return Ok(false) };
         let part = input.split_off(..incoming.missing.min(input.len())).unwrap_or_default();
         if let Some(payload) = &mut incoming.payload {
             payload.extend_from_slice(part);
@@ -168,7 +169,9 @@ impl Broker {
         let mut is_due = true;
         let lingers = self.outbox.lingers_until().is_some();
         for mut receipt in std::mem::take(&mut to.receipts) {
-            if let Some((_, envelope, code)) = ended.take_if(|_| receipt.envelope.is_none()) {
+            if receipt.envelope.is_none()
+                && let Some((_, envelope, code)) = ended.take()
+            {
                 receipt.envelope = Some(*envelope);
                 receipt.commit = self.commits.wanted;
                 receipt.code = *code;
@@ -182,13 +185,14 @@ impl Broker {
                 receipt.code = receipt.code.max(NOT_STORED);
             }
             // After a refusal the client may use the identifier again, so the journal should no longer have it.
-            is_due &= receipt.commit
-                <= if receipt.code == SUCCESS { self.commits.stored } else { self.commits.passed() };
+            let finished = if receipt.code == SUCCESS { self.commits.stored } else { self.commits.passed() };
+            is_due &= receipt.commit <= finished;
             is_due &= receipt.envelope.is_some_and(|envelope| lingers || self.outbox.is_answered(envelope));
-            let code = &[receipt.code][..usize::from(receipt.code != SUCCESS)];
-            match is_due {
-                true => packet::write(&mut to.output, receipt.kind, &[&receipt.id.to_be_bytes(), code]),
-                false => to.receipts.push(receipt),
+            if is_due {
+                let code: &[u8] = if receipt.code == SUCCESS { &[] } else { &[receipt.code] };
+                packet::write(&mut to.output, receipt.kind, &[&receipt.id.to_be_bytes(), code]);
+            } else {
+                to.receipts.push(receipt);
             }
         }
     }
@@ -230,7 +234,8 @@ impl Broker {
         let unreleased = &mut self.sessions[slot].unreleased;
         let is_repeated = message.qos == 2 && unreleased.contains(&id);
         if message.qos == 2 && !is_repeated {
-            if unreleased.len() >= if is_v5 { limits::MQTT_IN_FLIGHT } else { limits::MQTT_UNRELEASED } {
+            let limit = if is_v5 { limits::MQTT_IN_FLIGHT } else { limits::MQTT_UNRELEASED };
+            if unreleased.len() >= limit {
                 return Err(Reason::InFlight);
             }
             unreleased.push(id);
@@ -245,8 +250,10 @@ impl Broker {
                 None
             }
             _ if is_large => Some(self.refuse(&message)),
-            _ if self.take(&message, id, slot, &mut from.retained_bytes) => Some(SUCCESS),
-            _ => Some(QUOTA_EXCEEDED),
+            _ => {
+                let is_kept = self.take(&message, id, slot, &mut from.retained_bytes);
+                Some(if is_kept { SUCCESS } else { QUOTA_EXCEEDED })
+            }
         };
         if message.qos > 0 {
             let kind = if message.qos == 1 { PUBACK } else { PUBREC };

@@ -123,7 +123,9 @@ impl Broker {
             let filter = body.text()?;
             if subscribes {
                 let mut options = body.byte()?;
-                if options & QOS == 3 || options >= if from.is_v5 { 0x30 } else { 3 } {
+                // Higher values have reserved bits, or a Retain Handling of 3. Before MQTT 5, QoS is the only option.
+                let first_invalid = if from.is_v5 { 0x30 } else { 3 };
+                if options & QOS == 3 || options >= first_invalid {
                     return Err(Reason::Malformed);
                 }
                 if from.is_bridge {
@@ -161,9 +163,10 @@ impl Broker {
     fn subscribe(&mut self, mut new: Subscription, slot: usize) -> Result<u8, Reason> {
         let all: usize = self.sessions.iter().map(|session| session.subscriptions.bytes).sum();
         let share = self.retained.budget / limits::MQTT_SUBSCRIPTION_SHARE;
-        let most = match all < limits::MQTT_SUBSCRIPTION_BYTES_ALL.max(2 * share) {
-            true => limits::MQTT_SUBSCRIPTION_BYTES.max(share),
-            false => limits::MQTT_SUBSCRIPTION_BYTES_ALL / limits::MQTT_SESSIONS,
+        let most = if all < limits::MQTT_SUBSCRIPTION_BYTES_ALL.max(2 * share) {
+            limits::MQTT_SUBSCRIPTION_BYTES.max(share)
+        } else {
+            limits::MQTT_SUBSCRIPTION_BYTES_ALL / limits::MQTT_SESSIONS
         };
         if new.is_of_figures() {
             self.update_figures();
@@ -181,7 +184,8 @@ impl Broker {
         }
         session.queue.deferred.on_subscribe(new.filter.as_str(), is_new, self.log.end());
         // The option Retain Handling: 0 means always, 1 only for a new subscription, and 2 never.
-        if new.options >> 4 <= u8::from(is_new) {
+        let retain_handling = new.options >> 4;
+        if retain_handling == 0 || retain_handling == 1 && is_new {
             new.options |= RETAIN_AS_PUBLISHED;
             self.system.offer(&new, &mut |value, terms| session.queue.push(value, terms));
             if !is_new {

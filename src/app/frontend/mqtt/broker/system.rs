@@ -151,7 +151,11 @@ impl Broker {
         let mut away = 0;
         let mut subscriptions = 0;
         for session in self.sessions.iter().filter(|session| !session.name.is_empty()) {
-            *(if session.offline.is_none() { &mut connected } else { &mut away }) += 1;
+            if session.offline.is_none() {
+                connected += 1;
+            } else {
+                away += 1;
+            }
             subscriptions += session.subscriptions.iter().count();
         }
         let retained = self.retained.count();
@@ -163,10 +167,11 @@ impl Broker {
         set("version", concat!("warren version ", env!("CARGO_PKG_VERSION")));
         set("uptime", &format!("{} seconds", now.0 / 1000));
         for (at, name) in FIGURES.split(',').enumerate() {
-            set(
-                name,
-                &counts.get(at).map_or_else(|| present[at - counts.len()] as u64, |count| *count).to_string(),
-            );
+            let value = match counts.get(at) {
+                Some(count) => *count,
+                None => present[at - counts.len()] as u64,
+            };
+            set(name, &value.to_string());
         }
     }
 

@@ -61,7 +61,9 @@ impl Broker {
         while bytes > most
             && let Some(longest) = self.sessions.iter_mut().max_by_key(|session| measure(session))
         {
-            bytes -= measure(longest).min(longest.queue.drop_latest());
+            let measured = measure(longest);
+            let freed = longest.queue.drop_latest();
+            bytes -= measured.min(freed);
         }
     }
 }

@@ -32,7 +32,9 @@ impl Broker {
         session.saved.is_head_changed = true;
         let Device { id, heard, elsewhere, .. } = std::mem::take(&mut session.device);
         if !has_moved && self.may_publish(slot, &will.topic) {
-            let id = id.filter(|_| elsewhere.is_none_or(|elsewhere| elsewhere >= heard));
+            // If two devices have this ID, a mark would make the other broker dispute the will.
+            let is_id_shared = elsewhere.is_some_and(|elsewhere| elsewhere < heard);
+            let id = if is_id_shared { None } else { id };
             // The will's expiry counts from now on.
             let plain = || Publication::new(&will.value(), will.is_retained, Duration::ZERO, self.now);
             let will = id.and_then(|id| self.marked(&will, Sign::Gone, &id)).unwrap_or_else(plain);
@@ -59,7 +61,8 @@ impl Broker {
     /// a mark, and so does every message on the will's topic.
     pub(super) fn announce(&mut self, message: &Arc<Publication>, slot: usize) -> Arc<Publication> {
         let session = &self.sessions[slot];
-        let (Some(will), Some(id)) = (&session.will, &session.device.id) else { return message.clone() };
+        let Some(will) = &session.will else { return message.clone() };
+        let Some(id) = &session.device.id else { return message.clone() };
         let is_state = will.topic == message.topic;
         if !is_state && session.device.is_announced
             || self.leaf_obstacle(&will.topic).is_some()

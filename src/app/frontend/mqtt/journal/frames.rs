@@ -89,7 +89,8 @@ fn body(bytes: &[u8]) -> Option<&[u8]> {
     let (head, rest) = bytes.split_first_chunk::<HEAD_BYTES>()?;
     let both = u64::from_be_bytes(*head);
     let length = (both >> 32) as u32;
-    rest.get(..length as usize).filter(|_| length == !(both as u32))
+    let inverted = both as u32;
+    if length == !inverted { rest.get(..length as usize) } else { None }
 }
 
 #[cfg(test)]

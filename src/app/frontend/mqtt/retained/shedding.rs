@@ -64,7 +64,8 @@ impl Retained {
         let Some(shed) = self.find(topic).ok().and_then(|at| self.entries[at].shed.as_mut()) else {
             return false;
         };
-        if !std::mem::replace(&mut shed.is_owed, true) {
+        if !shed.is_owed {
+            shed.is_owed = true;
             self.owed.push(topic.into());
         }
         true
@@ -86,7 +87,10 @@ impl Retained {
         payload: &[u8],
     ) -> Option<(Arc<Publication>, bool)> {
         let at = self.find(&wanted.topic).ok()?;
-        let entry = Some(&mut self.entries[at]).filter(|entry| Arc::ptr_eq(&entry.message, wanted))?;
+        let entry = &mut self.entries[at];
+        if !Arc::ptr_eq(&entry.message, wanted) {
+            return None;
+        }
         if !entry.has_payload(payload) {
             entry.shed.as_mut()?.is_gone = true;
             return None;

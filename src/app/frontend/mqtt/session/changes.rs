@@ -89,11 +89,13 @@ impl Session {
         if has_head {
             // The will of a connected client is not stored. After a crash, it would be published at an
             // arbitrary later time.
-            let will = self.will.as_ref().filter(|_| self.offline.is_some());
+            let will = if self.offline.is_some() { self.will.as_ref() } else { None };
             let [expiry, delay] = self.seconds_left(now);
             let numbers = [expiry, delay, self.offline.is_some().into(), will.is_some().into()];
             put(out, &[self.name.as_bytes(), self.user.as_bytes()], &numbers);
-            will.iter().for_each(|will| put_value(out, &will.value(), will.is_retained));
+            if let Some(will) = will {
+                put_value(out, &will.value(), will.is_retained);
+            }
         }
         put(out, &[], &[self.queue.latest_id.into(), unreleased.len() as u32]);
         put(out, &[], unreleased);
@@ -122,7 +124,8 @@ impl Session {
         self.offline = Some(now);
         self.is_restored = true;
         for head in 0..from.word()? {
-            (self.name, self.user) = (from.string()?.into(), from.string()?.into());
+            self.name = from.string()?.into();
+            self.user = from.string()?.into();
             if head == 0 {
                 let record = if self.name.is_empty() { self.user.as_str() } else { "" };
                 self.queue.deferred = Deferred::from_record(record).ok_or(Reason::Malformed)?;
@@ -155,7 +158,9 @@ impl Queue {
         let oldest = self.latest_id.wrapping_add(1);
         let place = |each: &Delivery| (each.id == 0, each.id.wrapping_sub(oldest), each.serial);
         self.waiting.make_contiguous().sort_unstable_by_key(place);
-        self.waiting.iter_mut().for_each(|each| each.serial = 0);
+        for delivery in &mut self.waiting {
+            delivery.serial = 0;
+        }
     }
 
     fn write_changes(&mut self, out: &mut Vec<u8>, is_known: bool, written: &mut Written, now: Uptime) {
@@ -214,7 +219,9 @@ impl Queue {
                 self.restore(messages.get(index).ok_or(Reason::Malformed)?, terms, serial);
             }
             let at = self.find(serial)?;
-            (self.waiting[at].id, self.waiting[at].is_released) = (id, is_released);
+            let delivery = &mut self.waiting[at];
+            delivery.id = id;
+            delivery.is_released = is_released;
         }
         Ok(())
     }

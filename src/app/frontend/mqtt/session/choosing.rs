@@ -77,10 +77,9 @@ impl Queue {
             }
             if is_full && next.terms.qos > 0 {
                 // The node cannot drop a body while it is held here, and the client may never accept it.
-                self.waiting
-                    .iter_mut()
-                    .take(limits::MQTT_OVERTAKEN)
-                    .for_each(|next| next.let_go(sources.bodies));
+                for delivery in self.waiting.iter_mut().take(limits::MQTT_OVERTAKEN) {
+                    delivery.let_go(sources.bodies);
+                }
                 return None;
             }
             match next.poll_payload(to, sources, blocked.len() < limits::MQTT_FETCHES / 2) {
@@ -97,20 +96,24 @@ impl Delivery {
     /// Fetches the message's large payload, if it has one. If `may_stay`, a message that is still the
     /// retained one of its topic keeps retrying for as long as no member provides the payload.
     fn poll_payload(&mut self, to: &Connection, sources: &Sources<'_>, may_stay: bool) -> Poll<Payload> {
-        let Some(large) = Large::of(&self.message.payload).filter(|_| !self.is_released) else {
+        if self.is_released {
+            return Poll::Ready(Ok(None));
+        }
+        let Some(large) = Large::of(&self.message.payload) else {
             return Poll::Ready(Ok(None));
         };
         if large.size > to.most_bytes {
             return Poll::Ready(Err(Loss::TooLarge));
         }
-        let (Sources { retained, bodies, .. }, terms) = (sources, &mut self.terms);
+        let Sources { retained, bodies, .. } = sources;
+        let terms = &mut self.terms;
         let is_current = retained
             .get(&self.message.topic)
             .is_some_and(|last| last.message.payload == self.message.payload);
         let mut pause = Duration::ZERO;
         while !terms.is_overdue || is_current && may_stay {
-            let result =
-                std::task::ready!(bodies.poll(terms.body.get_or_insert_with(|| bodies.fetch(&large, pause))));
+            let request = terms.body.get_or_insert_with(|| bodies.fetch(&large, pause));
+            let result = std::task::ready!(bodies.poll(request));
             terms.body = None;
             match result {
                 Ok((body, _)) => {
@@ -118,7 +121,10 @@ impl Delivery {
                     return Poll::Ready(Ok(Some(body)));
                 }
                 Err(Refusal::TooLarge { .. }) => return Poll::Ready(Err(Loss::TooLarge)),
-                Err(Refusal::NoBody(_)) => (terms.is_overdue, pause) = (true, limits::MQTT_REFETCH),
+                Err(Refusal::NoBody(_)) => {
+                    terms.is_overdue = true;
+                    pause = limits::MQTT_REFETCH;
+                }
                 Err(_) => break,
             }
         }
@@ -127,6 +133,10 @@ impl Delivery {
 
     /// Drops a body that has arrived. It is requested again when it is needed.
     fn let_go(&mut self, bodies: &Blobs) {
-        self.terms.body.take_if(|request| bodies.poll(request).is_ready());
+        if let Some(request) = &mut self.terms.body
+            && bodies.poll(request).is_ready()
+        {
+            self.terms.body = None;
+        }
     }
 }

@@ -203,8 +203,10 @@ impl Deferred {
 
     /// Defers a message of this node's clients, and all later ones, until they come back from the room.
     pub(super) fn await_own(&mut self, place: SeriesPlace) {
-        self.is_changed |= self.first_own.is_none();
-        self.first_own.get_or_insert(place);
+        if self.first_own.is_none() {
+            self.first_own = Some(place);
+            self.is_changed = true;
+        }
     }
 
     /// Whether the session has yet to get a message of this node's clients. A different series belongs to a
@@ -219,7 +221,9 @@ impl Deferred {
 
     /// Notes that all envelopes of this node's clients have come back.
     pub(in crate::app::frontend::mqtt) fn on_own_returned(&mut self) {
-        self.is_changed |= self.first_own.take().is_some();
+        if self.first_own.take().is_some() {
+            self.is_changed = true;
+        }
     }
 
     /// Notes a CONNECT. `log_end` is how far the broker has read the log.
@@ -244,7 +248,9 @@ impl Deferred {
     }
 
     pub(in crate::app::frontend::mqtt) fn on_unsubscribe(&mut self, filter: &str) {
-        self.is_changed |= self.new_filters.remove(filter).is_some();
+        if self.new_filters.remove(filter).is_some() {
+            self.is_changed = true;
+        }
     }
 
     pub(super) fn had_filter_at(&self, filter: &str, offset: u64) -> bool {

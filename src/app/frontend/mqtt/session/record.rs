@@ -30,7 +30,9 @@ pub(in crate::app::frontend::mqtt) fn put(out: &mut Vec<u8>, fields: &[&[u8]], n
         put(out, &[], &[field.len() as u32]);
         out.extend_from_slice(field);
     }
-    numbers.iter().for_each(|number| out.extend_from_slice(&number.to_be_bytes()));
+    for number in numbers {
+        out.extend_from_slice(&number.to_be_bytes());
+    }
 }
 
 impl<'a> Reader<'a> {
@@ -65,7 +67,7 @@ impl<'a> Reader<'a> {
         let bytes = self.field()?;
         let qos = self.word()?.min(2) as u8;
         let flags = self.word()?;
-        let large = Large::decode(bytes).filter(|_| flags & 2 != 0).map(|large| large.to_bytes());
+        let large = if flags & 2 != 0 { Large::decode(bytes).map(|large| large.to_bytes()) } else { None };
         let value = Value { subject, properties, bytes: large.as_deref().unwrap_or(bytes), qos };
         Properties::new(properties, packet::OF_PUBLISH)?;
         let message = Publication::new(&value, flags & 1 != 0, age, now);
@@ -93,7 +95,9 @@ impl Session {
         let [expiry, delay] = self.seconds_left(now);
         put(out, &[name.as_bytes(), user.as_bytes()], &[expiry, delay, queue.latest_id.into()]);
         put(out, &[], &[self.unreleased.len() as u32]);
-        self.unreleased.iter().for_each(|id| put(out, &[], &[(*id).into()]));
+        for id in &self.unreleased {
+            put(out, &[], &[(*id).into()]);
+        }
         put(out, &[], &[self.will.is_some().into()]);
         if let Some(will) = &self.will {
             // A will's expiry counts only from its publication.
@@ -118,7 +122,8 @@ impl Session {
         now: Uptime,
     ) -> Result<Self, Reason> {
         let mut session = Session { offline: Some(now), is_restored: true, ..Session::default() };
-        (session.name, session.user) = (from.string()?.into(), from.string()?.into());
+        session.name = from.string()?.into();
+        session.user = from.string()?.into();
         let seconds = age.as_secs().min(u32::MAX.into()) as u32;
         session.expiry = from.word()?.saturating_sub(seconds);
         session.will_delay = from.word()?.saturating_sub(seconds);
@@ -137,7 +142,8 @@ impl Session {
         }
         for _ in 0..from.word()? {
             let mut delivery = Delivery::new(from.message(age, now)?, from.terms()?);
-            (delivery.id, delivery.is_released) = (from.word()? as u16, from.word()? != 0);
+            delivery.id = from.word()? as u16;
+            delivery.is_released = from.word()? != 0;
             session.queue.bytes += delivery.size();
             session.queue.waiting.push_back(delivery);
         }
