@@ -117,9 +117,10 @@ fn in_format(request: &Request, text: Option<String>) -> Response {
     let Some(text) = text else { return Response::text(503, "the node does not answer\n") };
     let is_open =
         request.header("accept").is_some_and(|types| types.contains("application/openmetrics-text"));
-    let response = match is_open {
-        true => Response::new(200, OPEN, text),
-        false => Response::new(200, CLASSIC, classic::of(&text)),
+    let response = if is_open {
+        Response::new(200, OPEN, text)
+    } else {
+        Response::new(200, CLASSIC, classic::of(&text))
     };
     response.with("vary", "accept")
 }

@@ -92,9 +92,10 @@ impl Encoder<'_> {
         samples: impl IntoIterator<Item = Sample<'s, N>>,
     ) -> Result {
         let mut family = self.0.encode_descriptor(name, help, None, MetricType::Gauge)?;
-        samples
-            .into_iter()
-            .try_for_each(|(values, value)| sample(&mut family, &labels, &values, value, level))
+        for (values, value) in samples {
+            sample(&mut family, &labels, &values, value, level)?;
+        }
+        Ok(())
     }
 
     fn counters<'s, const N: usize>(
@@ -116,9 +117,10 @@ impl Encoder<'_> {
         samples: impl IntoIterator<Item = Sample<'s, N>>,
     ) -> Result {
         let mut family = self.0.encode_descriptor(name, help, unit, MetricType::Counter)?;
-        samples
-            .into_iter()
-            .try_for_each(|(values, value)| sample(&mut family, &labels, &values, value, count))
+        for (values, value) in samples {
+            sample(&mut family, &labels, &values, value, count)?;
+        }
+        Ok(())
     }
 }
 
@@ -151,7 +153,8 @@ impl Collector for MetricSource<Vec<(Room, Reach)>> {
 
 impl Collector for MetricSource<Arc<Monitoring>> {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> Result {
-        let (mut to, Monitoring { devices, waiting, registrations, refusals }) = (Encoder(encoder), &*self.0);
+        let mut to = Encoder(encoder);
+        let Monitoring { devices, waiting, registrations, refusals } = &*self.0;
         to.gauge("relay_registrations", "Registrations at this rendezvous point", *registrations as u64)?;
         let refusals = relay_services::REQUESTS
             .iter()
@@ -201,7 +204,8 @@ impl Collector for MetricSource<Vec<StandingFault>> {
 
 impl Collector for MetricSource<(Snapshot, Vec<(Room, u64)>, Option<Box<MainlineStatus>>)> {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> Result {
-        let (mut encoder, (snapshot, lost, dht)) = (Encoder(encoder), &self.0);
+        let mut encoder = Encoder(encoder);
+        let (snapshot, lost, dht) = &self.0;
         build_info(&mut encoder)?;
         gossip(&mut encoder, snapshot)?;
         messages(&mut encoder, snapshot)?;
