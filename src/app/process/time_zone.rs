@@ -7,10 +7,7 @@ pub(crate) fn offset(seconds: i64) -> i64 {
     // SAFETY: a zeroed `tm` is valid, and both pointers are to values that live as long as the call.
     unsafe {
         let mut local: libc::tm = mem::zeroed();
-        match libc::localtime_r(&(seconds as _), &mut local).is_null() {
-            true => 0,
-            false => local.tm_gmtoff as i64,
-        }
+        if libc::localtime_r(&(seconds as _), &mut local).is_null() { 0 } else { local.tm_gmtoff as i64 }
     }
 }
 

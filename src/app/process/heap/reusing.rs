@@ -76,10 +76,11 @@ impl<A: GlobalAlloc, const IS_ON: bool> Reusing<A, IS_ON> {
             // SAFETY: the block comes from `heap`, with that layout, and stays valid if this fails.
             block = unsafe { self.heap.realloc(block, layout, size) };
         }
-        (!block.is_null()).then(|| {
-            kept.remove(at);
-            block
-        })
+        if block.is_null() {
+            return None;
+        }
+        kept.remove(at);
+        Some(block)
     }
 }
 
@@ -98,8 +99,11 @@ unsafe impl<A: GlobalAlloc, const IS_ON: bool> GlobalAlloc for Reusing<A, IS_ON>
     }
 
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
-        let reused = self.reuse(layout).inspect(|block| unsafe { block.write_bytes(0, layout.size()) });
-        reused.unwrap_or_else(|| unsafe { self.heap.alloc_zeroed(layout) })
+        let Some(block) = self.reuse(layout) else {
+            return unsafe { self.heap.alloc_zeroed(layout) };
+        };
+        unsafe { block.write_bytes(0, layout.size()) };
+        block
     }
 
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
