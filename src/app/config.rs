@@ -99,22 +99,25 @@ impl Config {
         }
         warn_of_thousands(&all);
         let has_no_room = all.room_file.is_some() && options.room.is_empty();
-        let options = match features::PAIRING.is_built {
-            true => names::with_stored(options).map_err(|e| file.blame(e, &given))?,
-            false => options,
+        let options = if features::PAIRING.is_built {
+            names::with_stored(options).map_err(|e| file.blame(e, &given))?
+        } else {
+            options
         };
         let mut config = check(options).map_err(|e| file.blame(e, &given))?;
-        if let Some(why) = config.mqtt_files.obstacle().filter(|_| given.check) {
+        if let Some(why) = config.mqtt_files.obstacle()
+            && given.check
+        {
             return Err(file.blame(ConfigError::Mqtt(why), &given));
         }
         let is_in_default =
             !config.rooms.is_empty() && (has_no_room || all.room.is_empty() && all.room_file.is_none());
-        let empty_file = all.room_file.clone().or(given.config.clone().filter(|_| file.is_blank()));
+        let blank_config = if file.is_blank() { given.config.clone() } else { None };
+        let empty_file = if is_in_default { all.room_file.clone().or(blank_config) } else { None };
         if has_no_room {
             config.rooms.clear();
         }
-        config.source =
-            ReadOptions { given, all, is_users_file }.into_source(empty_file.filter(|_| is_in_default));
+        config.source = ReadOptions { given, all, is_users_file }.into_source(empty_file);
         Ok(config)
     }
 
@@ -122,7 +125,8 @@ impl Config {
     /// run`.
     pub(crate) fn drop_forwards(&mut self) {
         let mut options = ReadOptions::of(&self.source).into_owned();
-        (self.forwards, options.all.forward) = Default::default();
+        self.forwards = Default::default();
+        options.all.forward = Vec::new();
         self.source = options.into_source(self.source.empty_file.take());
     }
 }
@@ -193,7 +197,7 @@ fn check_node(
         web_hosts: web_hosts(&options.web_host, web.is_some())?,
         lan: lan(&options.lan)?,
         mdns_interfaces: mdns_interfaces(&options.mdns_interface)?,
-        dht: dht(options.dht.take())?.filter(|_| !options.no_discovery),
+        dht: dht(options.dht.take(), options.no_discovery)?,
         mainline,
         allow,
         deny,
@@ -290,8 +294,9 @@ fn identity_source(
 }
 
 fn stun_servers(values: &[String]) -> Result<Vec<ServerName>, ConfigError> {
+    let values = if features::STUN.is_built { values } else { &[] };
     let mut servers = Vec::new();
-    for value in if features::STUN.is_built { values } else { &[] } {
+    for value in values {
         if spelling::keyword(value) == "public" {
             servers.extend(PUBLIC_STUN.map(|(host, port)| ServerName { host: host.into(), port }));
         } else {
@@ -305,12 +310,14 @@ fn stun_servers(values: &[String]) -> Result<Vec<ServerName>, ConfigError> {
 /// Returns the port of `--udp-port`, if that option is given.
 fn udp_port(options: &NodeOptions, transports: TransportSet) -> Result<Option<u16>, ConfigError> {
     let Some(value) = &options.udp_port else { return Ok(None) };
-    let without = if options.tcp_only { "tcp-only" } else { "disable-udp" };
-    match (transports.has_quic(), options.listen.is_empty()) {
-        (false, _) => Err(ConfigError::Conflict("udp-port", without)),
-        (true, false) => Err(ConfigError::Conflict("udp-port", "listen")),
-        (true, true) => Ok(Some(number("udp-port", value, 1, u16::MAX.into())? as u16)),
+    if !transports.has_quic() {
+        let other = if options.tcp_only { "tcp-only" } else { "disable-udp" };
+        return Err(ConfigError::Conflict("udp-port", other));
     }
+    if !options.listen.is_empty() {
+        return Err(ConfigError::Conflict("udp-port", "listen"));
+    }
+    Ok(Some(number("udp-port", value, 1, u16::MAX.into())? as u16))
 }
 
 fn check_publish(texts: &[String]) -> Result<(), ConfigError> {
@@ -328,7 +335,8 @@ fn check_publish(texts: &[String]) -> Result<(), ConfigError> {
 
 /// Returns the sizes of the gossip mesh for `--mesh-degree`.
 fn mesh_sizes(degree: Option<&str>) -> Result<[usize; 3], ConfigError> {
-    let ([least, most], Some(degree)) = (MESH_DEGREES, degree) else { return Ok(MESH) };
+    let Some(degree) = degree else { return Ok(MESH) };
+    let [least, most] = MESH_DEGREES;
     Ok(gossip::limits::mesh_sizes(number("mesh-degree", degree, least as u64, most as u64)? as usize))
 }
 
@@ -352,8 +360,9 @@ fn lan(values: &[String]) -> Result<Vec<Prefix>, ConfigError> {
 
 /// Validates the names of `--mdns-interface`. The interfaces need not exist yet.
 fn mdns_interfaces(values: &[String]) -> Result<Vec<String>, ConfigError> {
+    let values = if features::MDNS.is_built { values } else { &[] };
     let mut names = Vec::new();
-    for value in if features::MDNS.is_built { values } else { &[] } {
+    for value in values {
         let name = spelling::bare(value);
         if !(1..libc::IFNAMSIZ).contains(&name.len()) || name.contains(['/', ':', ',', ' ']) {
             let why = format!("'{value}' is not the name of an interface; 'ip link' lists them");
@@ -364,13 +373,15 @@ fn mdns_interfaces(values: &[String]) -> Result<Vec<String>, ConfigError> {
     Ok(names)
 }
 
-fn dht(value: Option<String>) -> Result<Option<DhtNetwork>, ConfigError> {
-    match value.as_deref() {
-        None | Some("private") => Ok(Some(DhtNetwork::Private)),
-        Some("public") => Ok(Some(DhtNetwork::Public)),
-        Some("off") => Ok(None),
-        Some(value) => Err(ConfigError::Dht { value: value.into(), known: "private, public or off" }),
-    }
+/// Returns the DHT to join, if any. The value of `--dht` is validated even with `--no-discovery`.
+fn dht(value: Option<String>, no_discovery: bool) -> Result<Option<DhtNetwork>, ConfigError> {
+    let network = match value.as_deref() {
+        None | Some("private") => Some(DhtNetwork::Private),
+        Some("public") => Some(DhtNetwork::Public),
+        Some("off") => None,
+        Some(value) => return Err(ConfigError::Dht { value: value.into(), known: "private, public or off" }),
+    };
+    Ok(if no_discovery { None } else { network })
 }
 
 /// Parses an option's value as a whole number within an inclusive range.

@@ -120,7 +120,8 @@ pub(crate) fn room_file(path: &str) -> Result<Vec<String>, ConfigError> {
                 continue;
             }
             if let Some((whole, count)) = unwrapped(&room[0], text.split('\n').skip(number)) {
-                (room[0], next) = (whole, number + count + 1);
+                room[0] = whole;
+                next = number + count + 1;
             }
         }
         named_rooms(&room, &[]).map_err(|e| error(format!("line {number}: {e}")))?;

@@ -35,11 +35,11 @@ pub(super) fn with_stored(mut options: NodeOptions) -> Result<NodeOptions, Confi
         let mut list = read(Kept::new(&identity, dir).as_ref());
         // A device image names its hub before the first start has made the hub a contact. Until then, the
         // name is accepted, but grants no permission.
-        let hub = options
-            .room
-            .iter()
-            .filter(|_| features::LEAVES.is_built)
-            .find_map(|room| hub_of(&room.parse().ok()?));
+        let hub = if features::LEAVES.is_built {
+            options.room.iter().find_map(|room| hub_of(&room.parse().ok()?))
+        } else {
+            None
+        };
         list.former.extend(HUB.parse().ok().zip(hub));
         if let Some(error) = replace(&mut options, &list) {
             return Err(error);
@@ -116,9 +116,12 @@ fn replace(options: &mut NodeOptions, list: &ContactList) -> Option<ConfigError>
             let (before, rest) = value.split_at(word.as_ptr().addr() - value.as_ptr().addr());
             let after = &rest[word.len()..];
             let name = contacts::name(word).or_else(|_| contacts::name(&spelling::bare(word)));
-            let Some(name) = name.ok().filter(|_| spelling::peer(word).is_none()) else {
-                values.push(value);
-                continue;
+            let name = match name {
+                Ok(name) if spelling::peer(word).is_none() => name,
+                _ => {
+                    values.push(value);
+                    continue;
+                }
             };
             let now = list.called(&name).map(|contact| contact.peer);
             let once = list.once_called(&name);

@@ -48,9 +48,10 @@ pub(super) fn check_relay(mut options: cli::NodeOptions) -> Result<Config, Confi
 /// Returns the address if a value of `--external` is that of a proxy that adds TLS to the relay's WebSocket.
 /// Returns `None` for any other kind of value.
 fn behind_proxy(value: &str) -> Result<Option<Multiaddr>, &'static str> {
-    let (true, Ok(mut addr)) = (features::WEBSOCKET.is_built, spelling::multiaddr(value)) else {
+    if !features::WEBSOCKET.is_built {
         return Ok(None);
-    };
+    }
+    let Ok(mut addr) = spelling::multiaddr(value) else { return Ok(None) };
     if let Some(Protocol::P2p(_)) = addr.iter().last() {
         addr.pop();
     }
