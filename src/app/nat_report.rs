@@ -117,9 +117,11 @@ impl fmt::Display for NatReport {
         for nat in &self.nats {
             writeln!(f, "so         {}: {}", nat.family, nat.reach)?;
         }
-        for report in self.routers.iter().filter(|_| crate::base::features::PORTMAP.is_built) {
-            for sentence in self.expectations(report).into_iter().flatten() {
-                writeln!(f, "so         {sentence}")?;
+        if crate::base::features::PORTMAP.is_built {
+            for report in &self.routers {
+                for sentence in self.expectations(report).into_iter().flatten() {
+                    writeln!(f, "so         {sentence}")?;
+                }
             }
         }
         if let Some(outlook) = self.outlook() {
@@ -130,7 +132,10 @@ impl fmt::Display for NatReport {
         } else if self.nats.is_empty() {
             writeln!(f, "so         no server responds: UDP may be blocked, or the server may be down")?;
         }
-        self.advice.iter().try_for_each(|advice| writeln!(f, "so         {advice}"))
+        if let Some(advice) = &self.advice {
+            writeln!(f, "so         {advice}")?;
+        }
+        Ok(())
     }
 }
 

@@ -82,11 +82,11 @@ async fn examine(config: &NatConfig, executor: &Executor<'static>) -> Result<Nat
         timeout(limits::NAT_REPORT, collect_verdicts(&stun.events, &mut verdicts)).await;
     }
     let port = quic.datagrams(DatagramKind::Punch).local_addrs().first().map(SocketAddr::port);
-    let routers = match port.filter(|_| config.portmap) {
-        Some(port) => {
+    let routers = match port {
+        Some(port) if config.portmap => {
             portmap::probe(port, executor, limits::NAT_REPORT.saturating_sub(begun.elapsed())).await
         }
-        None => Vec::new(),
+        _ => Vec::new(),
     };
     logs::debug!("the examination took {:.1} s", begun.elapsed().as_secs_f64());
     let hosts = stun.named.report(Instant::now());
@@ -101,7 +101,7 @@ async fn examine(config: &NatConfig, executor: &Executor<'static>) -> Result<Nat
         nats: Family::ALL.iter().filter_map(|family| verdicts.get(family)).map(NatSummary::of).collect(),
         has_no_servers,
         routers,
-        advice: hosts.first().filter(|_| has_no_servers).map(remedy),
+        advice: if has_no_servers { hosts.first().map(remedy) } else { None },
     })
 }
 
