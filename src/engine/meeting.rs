@@ -1,11 +1,14 @@
-//! Meeting without a server: nodes that share a secret find each other in the mainline DHT, and punch without a relay.
+//! Meeting without a server: nodes that share a secret find each other in BitTorrent's mainline DHT, and then punch
+//! through their NATs without a relay.
 //!
-//! For each [`Relation`](crate::base::model::relation::Relation) a node keeps a [card](peer_record) in a slot of the DHT. The card names
-//! the node's *bell*, a random slot into which callers put their own cards. So a node that waits polls one slot, however
-//! many peers it waits for. [`schedule`] decides when, and `node/meeting.rs` says for whom.
+//! For each shared secret, or [`Relation`](crate::base::model::relation::Relation), a node publishes an
+//! [address record](peer_record) in a slot of the DHT. The record names the node's *signalling slot*, a random slot
+//! into which callers write their own records. So a waiting node polls one slot, however many peers it waits for.
+//! [`schedule`] decides when to read and write slots, and `node/meeting.rs` decides which peers to look for.
 //!
-//! Reading the cards of a dozen members, of which most are off, takes minutes. So the members of a room also put their cards
-//! into one common slot, the *board*, when they start and when another member leaves. Its latest writer is likely online.
+//! Reading the records of a dozen members, of which most are offline, takes minutes. So the members of a room also
+//! write their records into one *shared slot* (`board` in the code), when they start and when another member
+//! leaves. The latest writer of that slot is likely online.
 
 pub(crate) mod limits;
 mod obstacle;
@@ -44,32 +47,34 @@ use crate::{
     },
 };
 
+/// Connects the [`Schedule`] to the DHT client, and diagnoses why a meeting fails.
 pub(crate) struct Meeting {
     key: Keypair,
-    /// `None`: this node has no QUIC socket.
+    /// The DHT client, or `None` if this node has no QUIC socket.
     mainline: Option<Mainline>,
-    /// `None`: the DHT is off.
+    /// `None` while the DHT is off.
     schedule: Option<Schedule>,
     due: Option<Instant>,
-    /// When the relations may be reviewed again.
+    /// The earliest time at which the relations may be reviewed again.
     review: Instant,
     /// Those of the private rooms, which are costly to derive, and the state of the rooms that they are for.
     of_rooms: (u64, Vec<(Room, Relation)>),
-    /// The peers that invitations to public rooms name, the latest first. That may be this node.
+    /// The peers that invitations to public rooms lead to, the latest first. This node may be among them.
     hosts: Vec<(Room, PeerId)>,
-    /// An invitation has asked for the DHT, or an earlier run has used it.
+    /// Whether an invitation has asked for the DHT, or the node has used the DHT before its restart.
     is_needed: bool,
     pub(crate) is_metered: bool,
-    /// While the DHT is silent.
+    /// The test for blocked UDP, while the DHT does not answer.
     probe: Option<Probe>,
-    /// What the user was last told.
+    /// The obstacle that was last reported to the user.
     told: Option<Obstacle>,
     faults: FaultList,
 }
 
-/// What the meeting wants of the node.
+/// The work that [`Meeting::poll`] asks the node to do.
 #[derive(Default)]
 pub(crate) struct Requests {
+    /// Peers to dial, or to punch a hole towards.
     pub(crate) reach: Vec<Reach>,
     /// Peers whose connections may be dead.
     pub(crate) check: Vec<PeerId>,
@@ -95,7 +100,7 @@ impl Meeting {
         }
     }
 
-    /// While it is off, nothing is sent to the DHT.
+    /// Turns the use of the DHT on or off. While it is off, nothing is sent to the DHT.
     pub(crate) fn set_on(&mut self, is_on: bool) {
         match &mut self.mainline {
             Some(_) if is_on => {
@@ -119,7 +124,7 @@ impl Meeting {
         self.schedule.is_some()
     }
 
-    /// The user joins by an invitation that asks for the DHT, or returns to rooms that had it.
+    /// Notes that the user joins by an invitation that asks for the DHT, or returns to rooms that have used it.
     pub(crate) fn on_needed(&mut self) {
         self.is_needed = true;
     }
@@ -128,12 +133,12 @@ impl Meeting {
         self.is_needed
     }
 
-    /// `None`: it is off.
+    /// Returns the DHT client, or `None` while the DHT is off.
     pub(crate) fn mainline(&self) -> Option<&Mainline> {
         self.mainline.as_ref().filter(|_| self.is_on())
     }
 
-    /// Waits for the next event, which is for [`Self::on_event`].
+    /// Waits for the next event of the DHT, which must be passed to [`Self::on_event`].
     pub(crate) async fn next(&mut self) -> Event {
         match &mut self.mainline {
             Some(mainline) if self.schedule.is_some() => mainline.next().await,
@@ -148,7 +153,7 @@ impl Meeting {
             Event::Done(outcome) => {
                 let is_reached = outcome.nodes > 0 && outcome.is_near;
                 schedule.on_done(&outcome.key, is_reached, now);
-                // A failure may be the beginning of a silence, or have a card put again.
+                // After a failure, the DHT may be unreachable, or our record may need republishing.
                 if is_reached {
                     return;
                 }
@@ -162,13 +167,14 @@ impl Meeting {
         self.due
     }
 
-    /// Whether to call [`Self::poll`] now. Any event of the node may have changed the relations, so that is never far off.
+    /// Returns whether to call [`Self::poll`] now. Any event of the node may have changed the relations, so if the
+    /// poll is not due yet, this schedules it for the next review.
     pub(crate) fn is_due(&mut self, now: Instant) -> bool {
         self.due = self.is_on().then_some(self.review);
         self.due.is_some_and(|due| due <= now)
     }
 
-    /// Brings [`Self::of_rooms`] up to date.
+    /// Updates [`Self::of_rooms`] if the private rooms have changed.
     pub(crate) fn follow(&mut self, rooms: &Rooms) {
         let stamp = rooms.membership().private().relations_stamp();
         if stamp != self.of_rooms.0 {
@@ -176,23 +182,24 @@ impl Meeting {
         }
     }
 
-    /// The relations of all joined private rooms.
+    /// Returns the relations of all joined private rooms.
     pub(crate) fn of_rooms(&self) -> &[(Room, Relation)] {
         &self.of_rooms.1
     }
 
-    /// This node has made or taken an invitation to a public room, which leads to a peer.
+    /// Notes that this node has created or accepted an invitation to a public room, which leads to `peer`.
     pub(crate) fn on_invitation(&mut self, room: &Room, peer: PeerId) {
         self.hosts.retain(|(other, host)| (other, *host) != (room, peer));
         self.hosts.insert(0, (room.clone(), peer));
         self.hosts.truncate(RELATIONS);
     }
 
+    /// Returns the peers that invitations to public rooms lead to, the latest first.
     pub(crate) fn hosts(&self) -> &[(Room, PeerId)] {
         &self.hosts
     }
 
-    /// The NAT and the IPv6 socket of this node, as the DHT sees them.
+    /// Returns the NAT and the external IPv6 address of this node, as the DHT's nodes observe them.
     pub(crate) fn seen(&self) -> (Option<Nat>, Option<SocketAddr>) {
         let seen = |is_ipv6| self.mainline()?.seen(is_ipv6);
         let nat = seen(false).and_then(|seen| match seen.addr {
@@ -205,7 +212,9 @@ impl Meeting {
         (nat, seen(true).filter(|seen| seen.is_stable).map(|seen| seen.addr))
     }
 
-    /// Does what is due. `place`: `None` while the DHT has not told this node its address.
+    /// Updates the relations and this node's addresses, and starts the DHT operations that are due.
+    ///
+    /// `place` is `None` until the DHT has reported this node's external address.
     pub(crate) fn poll(
         &mut self,
         wishes: &[Wish],
@@ -241,14 +250,17 @@ impl Meeting {
         requests
     }
 
-    /// The NAT that the cards of this node name.
+    /// Returns the NAT that this node's address records describe.
     pub(crate) fn nat(&self) -> Option<Nat> {
         self.schedule.as_ref()?.place()?.nat
     }
 
-    /// Why this node does not meet a peer. `has_udp`: other UDP is known to get answers. `is_alone`: no member is there.
+    /// Returns why this node fails to meet a peer, if it does.
+    ///
+    /// `has_udp` is whether other UDP traffic is known to get answers. `is_alone` is whether no member of any room
+    /// is connected.
     pub(crate) fn trouble(&self, has_udp: bool, is_alone: bool, now: Instant) -> Option<Trouble> {
-        // A DHT that has answered before may be silent because the line is congested.
+        // A DHT that has answered before may be silent because the uplink is congested.
         let has_udp = has_udp || self.mainline()?.counts().answers > 0;
         match &self.probe {
             Some(probe) if probe.is_udp_blocked()? && !has_udp => Some((Obstacle::UdpBlocked, None)),
@@ -257,7 +269,7 @@ impl Meeting {
         }
     }
 
-    /// The present trouble, unless the user knows it.
+    /// Returns `trouble` unless its obstacle is the one that was last reported to the user.
     pub(crate) fn news(&mut self, trouble: Option<Trouble>) -> Option<Trouble> {
         let obstacle = trouble.map(|(obstacle, _)| obstacle);
         let told = std::mem::replace(&mut self.told, obstacle);

@@ -1,4 +1,4 @@
-//! Replaces the meeting in a build without the mainline DHT: it is always off.
+//! Replaces the module `meeting` in a build without the mainline DHT. This `Meeting` is always off.
 
 use std::time::Instant;
 

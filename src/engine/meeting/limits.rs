@@ -1,39 +1,41 @@
-//! Limits of meeting by the mainline DHT. A poll of a slot costs about 1.5 kB, and a put with its lookup about 25 kB.
+//! Limits of meeting in the mainline DHT that several files share.
 
 use std::time::Duration;
 
-/// The size to which a card is padded. Unit: bytes.
+/// The size to which the plaintext of an address record is padded.
 pub(crate) const CARD_BYTES: usize = 480;
 
-/// How long a card counts: the DHT may forget an item after that (BEP 44). Unit: time.
+/// How long an address record is valid. The DHT may forget an item after that (BEP 44).
 pub(crate) const CARD_AGE: Duration = Duration::from_secs(2 * 60 * 60);
 
-/// A card is put again after this. Unit: time.
+/// Interval at which an address record is republished.
 pub(crate) const CARD_REFRESH: Duration = Duration::from_secs(55 * 60);
 
-/// A card that did not reach its slot is put again after this. The pause doubles up to [`CARD_REFRESH`]. Unit: time.
+/// First pause before a record that did not reach its slot is published again. The pause doubles up to
+/// [`RECORD_REFRESH`].
 pub(crate) const CARD_RETRY: Duration = Duration::from_secs(4);
 
-/// With so few relations, all their lookups fit into the NAT at once. Unit: relations.
+/// Maximum number of relations whose lookups all fit into the NAT's table at once.
 pub(crate) const FEW_RELATIONS: usize = 3;
 
-/// How often in a row all cards are put again because the addresses of this node have changed. Unit: times.
+/// How many times in a row all records may be republished because this node's addresses have changed.
 pub(crate) const CARD_BURST: u32 = 8;
 
-/// ... and once more after this. Unit: time.
+/// Interval between such republications once the burst is spent.
 pub(crate) const CARD_PACE: Duration = Duration::from_secs(5 * 60);
 
-/// How long a node polls quickly after its start, an invitation, or the beginning of a wait. Unit: time.
+/// How long a node polls quickly after its start, after an invitation, or after it begins to wait for a peer.
 pub(crate) const MEETING_QUICK: Duration = Duration::from_secs(10 * 60);
 
-/// Between the polls of a bell while an answer is expected, for [`CALL_PATIENCE`]. Unit: time.
+/// Interval between polls of a signalling slot while an answer is expected. A poll costs about 1.5 kB, and a put
+/// with its lookup about 25 kB.
 pub(crate) const BELL_CALLING: Duration = Duration::from_millis(700);
 
-/// The same during [`MEETING_QUICK`]. Unit: time.
+/// Interval between polls of a signalling slot during [`QUICK_PERIOD`].
 pub(crate) const BELL_QUICK: Duration = Duration::from_millis(1500);
 
-/// The same afterwards, when a poll asks one node: 6 MB a day. The polls also keep the NAT's mapping, which may last only
-/// 30 s. Unit: time.
+/// Interval between polls of a signalling slot after [`QUICK_PERIOD`]. Such a poll asks one node, which costs 6 MB
+/// a day. The polls also keep the NAT's mapping alive, which may last only 30 s.
 pub(crate) const BELL_SLOW: Duration = Duration::from_secs(10);
 
 /// The same for a node with contacts, whose users wait at a prompt: without IPv6, and with it. Either costs about 11 MB a
@@ -43,51 +45,53 @@ pub(crate) const BELL_CONTACTS: [Duration; 2] = [Duration::from_secs(6), Duratio
 /// [`BELL_QUICK`] and [`BELL_SLOW`] on a metered line. Unit: time. The second still keeps the NAT's mapping.
 pub(crate) const BELL_METERED: [Duration; 2] = [Duration::from_secs(6), Duration::from_secs(25)];
 
-/// Between the first two reads of a peer's card. The pause doubles up to one of the next three. Unit: time.
+/// Pause between the first two reads of a peer's record. It doubles up to `READ_QUICK`, [`READ_SLOW`] or
+/// [`READ_MISSING`].
 pub(crate) const READ_FIRST: Duration = Duration::from_secs(1);
 
-/// The longest pause while a user has waited for less than [`MEETING_QUICK`]. Unit: time.
+/// Maximum pause between reads of a peer's record during the first minutes in which a user waits for that peer.
 pub(crate) const READ_QUICK: Duration = Duration::from_secs(4);
 
-/// The same afterwards. Unit: time.
+/// Maximum pause between reads of an awaited peer's record after [`QUICK_PERIOD`].
 pub(crate) const READ_SLOW: Duration = Duration::from_secs(30);
 
-/// The longest pause for a member that is missing, times their number. A member that returns calls by itself, so these
-/// reads matter only if a bell is jammed. Unit: time.
+/// Maximum pause between reads of a missing member's record, to be multiplied by the number of missing members. A
+/// member that returns calls by itself, so these reads matter only if a signalling slot is jammed.
 pub(crate) const READ_MISSING: Duration = Duration::from_secs(20 * 60);
 
-/// The slots of yesterday and tomorrow are read once in so many reads, for a peer with a wrong clock. Unit: reads.
+/// The slots of yesterday and tomorrow are read once in this many reads, to find a peer with a wrong clock.
 pub(crate) const OTHER_DAYS: u32 = 8;
 
-/// The same at the pace of [`READ_SLOW`], where each costs a lookup. Unit: reads.
+/// Replaces [`OTHER_DAYS`] at the pace of [`READ_SLOW`], where each such read costs a lookup.
 pub(crate) const OTHER_DAYS_SLOW: u32 = 64;
 
-/// Between the first two calls of a peer, which another caller may have overwritten. The pause doubles. Unit: time.
+/// Pause before a call is first repeated, since another caller may have overwritten it. The pause doubles.
 pub(crate) const CALL_FIRST: Duration = Duration::from_secs(12);
 
-/// The calls of a missing member that never rings end at this pause, until its card is put again. Unit: time.
+/// Calls to a missing member that never signals stop when the pause reaches this length. They resume when the
+/// member republishes its record.
 pub(crate) const CALL_LAST: Duration = Duration::from_secs(96);
 
-/// The longest pause between calls. Unit: time.
+/// Maximum pause between calls.
 pub(crate) const CALL_MOST: Duration = Duration::from_secs(20 * 60);
 
-/// How long a call may take: the callee's poll, its answer and the punch. Unit: time.
+/// How long a call may take, including the callee's poll, its answer and the hole punch.
 pub(crate) const CALL_PATIENCE: Duration = Duration::from_secs(40);
 
-/// The least pause after a ring. If the punch fails, only silence lets a gateway forget a port that it gave away, which
-/// takes 30 s from the last dial. Unit: time.
+/// Minimum pause before the next call after a peer's signal. If the punch fails, only silence lets a gateway forget
+/// a port that it gave away, which takes 30 s from the last dial.
 pub(crate) const CALL_REST: Duration = Duration::from_secs(60);
 
-/// After this, a user learns that the DHT has no card of the peer. Unit: time.
+/// How long to look for a peer's record before reporting to the user that the DHT has none.
 pub(crate) const CARD_PATIENCE: Duration = Duration::from_secs(20);
 
-/// Hosts of a silent DHT that are tried by TCP. Unit: addresses.
+/// Maximum number of hosts of a silent DHT that are tried by TCP.
 pub(crate) const PROBED_HOSTS: usize = 6;
 
-/// How long their answers may take. Unit: time.
+/// How long to wait for the answers of those hosts.
 pub(crate) const PROBE_PATIENCE: Duration = Duration::from_secs(2);
 
-/// The relations are compared with rooms, contacts and connections at most this often. Unit: time.
+/// Minimum interval between two comparisons of the relations with the rooms, contacts and connections.
 pub(crate) const MEETING_REVIEW: Duration = Duration::from_millis(250);
 
 const _: () = assert!(2 * CARD_REFRESH.as_secs() < CARD_AGE.as_secs());

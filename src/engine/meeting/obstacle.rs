@@ -1,29 +1,31 @@
-//! Why two nodes do not meet, and what helps. Pure.
+//! The reasons why two nodes fail to meet in the mainline DHT, and the advice that the user gets for each.
 
 use libp2p::PeerId;
 
-/// With the peer that it concerns, if that is known.
+/// An obstacle, and the peer that it concerns if that is known.
 pub(crate) type Trouble = (Obstacle, Option<PeerId>);
 
-/// The most certain first.
+/// A reason why a meeting fails. The variants are ordered by certainty, the most certain first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Obstacle {
+    /// The hosts of the DHT answer by TCP, but not by UDP.
     UdpBlocked,
     /// No node of the DHT answers, for another reason or an unknown one.
     Silence,
+    /// Both NATs pick random ports, so a hole punch is impossible.
     RandomPorts,
-    /// The peer rang, but no packet got through.
+    /// The peer has signalled through the DHT, but no packet got through.
     NoPath,
-    /// It has a card, and a call has reached its bell, but it does not ring.
+    /// The peer has an address record, and a call has reached its signalling slot, but the peer does not answer.
     NoAnswer,
-    /// The nodes that would have its card have answered without one.
+    /// The DHT nodes that would store the peer's address record have answered without one.
     NoCard,
-    /// The DHT answers, but not the nodes near a slot that the meeting needs. So nothing is known of the peer.
+    /// The DHT answers, but the nodes near a needed slot do not. So nothing is known about the peer.
     OutOfReach,
 }
 
 impl Obstacle {
-    /// One sentence for the user. `other`: what to call the other end.
+    /// Returns one sentence of advice for the user. `other` is the name for the other node.
     pub(crate) fn advice(self, other: &str) -> String {
         let (subject, what) = match self {
             Obstacle::UdpBlocked => {

@@ -1,12 +1,15 @@
-//! A peer record says where a node is, to those that share a secret with it. The protocol calls it a card. Pure, but for a
-//! random nonce.
+//! The address record: a signed and encrypted item in the mainline DHT that gives a node's addresses to the peers
+//! that share a secret with it. On the wire it is labelled "card".
+//!
+//! This module encodes records, and derives the keys of their slots. It does no I/O except for drawing a nonce.
 //!
 //! ```text
 //!   value      nonce (12), then ChaCha20-Poly1305 of the plaintext, with the slot's public key as associated data
-//!   plaintext  the signature and the record, each behind its length as a varint; zeros up to CARD_BYTES
+//!   plaintext  the signature and the record, each prefixed with its length as a varint; zeros up to RECORD_BYTES
 //!   signature  by the writer's identity, over "warren-card:", the slot's public key and the record
 //! ```
-//! The key of a slot follows from the secret, the writer and the day, so the DHT cannot link the slots of two days.
+//! The key of a slot is derived from the secret, the writer and the day, so the DHT cannot link the slots of two
+//! days.
 
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
@@ -28,45 +31,51 @@ use crate::{
     net::{address::Endpoint, nat::hole_punch::udp::Nat},
 };
 
-/// What the key of a bell follows from.
+/// The random seed from which the key of a node's signalling slot is derived.
 pub(super) type Bell = [u8; 16];
 
-/// Where a node is.
+/// How a node can be reached: its addresses and its NAT.
 #[derive(Clone, Default, PartialEq)]
 pub(crate) struct Place {
+    /// The kind and the external address of the node's IPv4 NAT.
     pub(crate) nat: Option<Nat>,
-    /// Its QUIC socket in IPv6, which may be behind a firewall.
+    /// The node's QUIC address in IPv6, which may be behind a firewall.
     pub(crate) ipv6: Option<Multiaddr>,
-    /// Addresses that need no punch, the best first.
+    /// Addresses that need no hole punch, the best first.
     pub(crate) addrs: Vec<Multiaddr>,
-    /// Peers in the Internet can dial one of these.
+    /// Whether peers on the Internet can dial one of `addrs`.
     pub(crate) is_dialable: bool,
 }
 
-/// Why a card was written.
+/// Why a record was written.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Purpose {
-    /// It lies in the slot of a relation until a peer needs it.
+    /// The record waits in the slot of a relation until a peer needs it.
     Listing,
-    /// It is in a bell, and asks for an answer.
+    /// The record is in a peer's signalling slot, and asks for an answer.
     Call,
+    /// The record is in a caller's signalling slot, and answers its call.
     Answer,
 }
 
+/// A decrypted and verified address record.
 #[derive(Clone)]
 pub(super) struct PeerRecord {
     pub(super) purpose: Purpose,
+    /// The writer.
     pub(super) peer: PeerId,
-    /// By the writer's clock, in seconds since 1970.
+    /// The time of expiry by the writer's clock, in seconds since 1970.
     pub(super) expires: u32,
     pub(super) place: Place,
-    /// Changes with the external addresses. Never 0.
+    /// A random number that changes with the writer's external addresses. It is never 0.
     pub(super) number: u32,
-    /// The number of the reader's card towards which the writer has opened its NAT, or 0.
+    /// The `number` of the reader's record towards whose address the writer has opened its NAT, or 0.
     pub(super) opened: u32,
+    /// Identifies the writer's signalling slot.
     pub(super) bell: Bell,
 }
 
+/// The protobuf encoding of a [`PeerRecord`].
 #[derive(Clone, PartialEq, prost::Message)]
 #[prost(skip_debug)]
 struct Wire {
@@ -92,11 +101,12 @@ struct Wire {
     is_dialable: bool,
 }
 
-/// Bytes of the longest signature, secp256k1 in DER, and of both lengths.
+/// The overhead in the plaintext: the longest signature (secp256k1 in DER), and both length prefixes.
 const FRAME_BYTES: usize = 72 + 3;
 
 impl PeerRecord {
-    /// The value for a slot. Addresses that do not fit are left out. `None`: the system has no random numbers.
+    /// Signs and encrypts the record for a slot. Addresses that do not fit are omitted. Returns `None` if that
+    /// fails, for example because the system has no random numbers.
     pub(super) fn seal(&self, key: &Keypair, secret: &[u8; 32], slot: &[u8; 32]) -> Option<Vec<u8>> {
         let mut wire = Wire {
             purpose: self.purpose as u32,
@@ -128,7 +138,7 @@ impl PeerRecord {
         Some([&nonce[..], &bytes].concat())
     }
 
-    /// `None`: the value is of another relation or slot, or is forged.
+    /// Decrypts and verifies a slot's value. Returns `None` if it belongs to another relation or slot, or is forged.
     pub(super) fn open(value: &[u8], secret: &[u8; 32], slot: &[u8; 32]) -> Option<PeerRecord> {
         let (nonce, sealed) = value.split_first_chunk()?;
         let cipher = derivation(secret).cipher(b"card", &[]).ok()?;
@@ -162,26 +172,29 @@ impl PeerRecord {
         })
     }
 
-    /// Whether the addresses may still hold at a time, in seconds since 1970. Otherwise it is old, or a clock is wrong.
+    /// Whether the addresses may still be valid at `time`, in seconds since 1970. Otherwise the record is old, or a
+    /// clock is wrong.
     pub(super) fn is_fresh(&self, time: u32) -> bool {
         let left = self.expires.saturating_sub(time);
         (1..=2 * limits::CARD_AGE.as_secs() as u32).contains(&left)
     }
 }
 
-/// The key that signs a slot, and its public half.
+/// The key pair that signs the values of a slot. Its public key identifies the slot.
 pub(super) struct SlotKey {
     pub(super) signer: Keypair,
     pub(super) public: [u8; 32],
 }
 
 impl SlotKey {
-    /// Of the card that a relation has on a day. `writer`: `None` if only one end has a card.
+    /// Derives the key of the slot that holds a relation's record on a day. `writer` is `None` if the relation has
+    /// only one such slot.
     pub(super) fn of_card(secret: &[u8; 32], writer: Option<PeerId>, day: u32) -> Option<Self> {
         let writer = writer.map(PeerId::to_bytes).unwrap_or_default();
         Self::new(secret, &[&day.to_be_bytes()[..], &writer].concat())
     }
 
+    /// Derives the key of a signalling slot.
     pub(super) fn of_bell(bell: &Bell) -> Option<Self> {
         Self::new(bell, &[])
     }
@@ -192,12 +205,13 @@ impl SlotKey {
     }
 }
 
-/// What identifies the punch between the writers of two cards, by whichever relation they have met.
+/// Derives the token that identifies the hole punch between two nodes from the `number`s of their records. It does
+/// not depend on the relation through which they have met.
 pub(super) fn token(numbers: [u32; 2]) -> Option<[u8; 16]> {
     derivation(&(numbers[0] ^ numbers[1]).to_be_bytes()).secret(b"punch", &[]).ok()?.first_chunk().copied()
 }
 
-/// The secret of all that know a peer's ID.
+/// Derives the secret of an open relation, which is shared by everyone who knows the peer's ID.
 pub(crate) fn open_secret(peer: &PeerId) -> [u8; 32] {
     *derivation(&peer.to_bytes()).secret(b"open", &[]).unwrap_or_default()
 }
@@ -206,6 +220,7 @@ fn derivation(secret: &[u8]) -> Derivation {
     Derivation::new(b"warren-meeting", secret)
 }
 
+/// Returns the bytes that the writer signs.
 fn signed(slot: &[u8; 32], body: &[u8]) -> Vec<u8> {
     [b"warren-card:", &slot[..], body].concat()
 }

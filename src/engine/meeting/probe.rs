@@ -1,4 +1,6 @@
-//! Tells blocked UDP from a DHT that is down: its hosts then still answer by TCP, if only with a refusal.
+//! Finds out why the mainline DHT does not answer: either this network blocks UDP, or the DHT is down.
+//!
+//! If UDP is blocked, the DHT's hosts still answer by TCP, if only with a refusal.
 
 use std::{io::ErrorKind, net::SocketAddr, time::Instant};
 
@@ -6,9 +8,9 @@ use socket2::{Domain, Socket, Type};
 
 use super::limits;
 
-/// One for each silence of the DHT.
+/// One test of the DHT's hosts. A new one starts each time that the DHT falls silent.
 pub(super) struct Probe {
-    /// A UDP and a TCP socket for each host, until the end.
+    /// A UDP and a TCP socket for each host, until the probe has finished.
     sockets: Vec<[Socket; 2]>,
     end: Instant,
     is_udp_blocked: bool,
@@ -19,13 +21,13 @@ impl Probe {
         let connect = |host: SocketAddr, kind| {
             let socket = Socket::new(Domain::for_address(host), kind, None).ok()?;
             socket.set_nonblocking(true).ok()?;
-            // That of TCP is still in progress.
+            // A non-blocking TCP connect reports that it is still in progress.
             let _ = socket.connect(&host.into());
             Some(socket)
         };
         let of_host = |host: &SocketAddr| {
             let udp = connect(*host, Type::DGRAM)?;
-            // The silence is known; only an error that comes back is news.
+            // No answer is expected. The datagram only provokes an error if the port is closed.
             let _ = udp.send(&[0]);
             Some([udp, connect(*host, Type::STREAM)?])
         };
@@ -33,7 +35,7 @@ impl Probe {
         Probe { sockets, end: now + limits::PROBE_PATIENCE, is_udp_blocked: false }
     }
 
-    /// Returns when to call it again.
+    /// Evaluates the sockets once the time is up. Until then, returns when to poll again.
     pub(super) fn poll(&mut self, now: Instant) -> Option<Instant> {
         if now < self.end {
             return Some(self.end);
@@ -46,7 +48,7 @@ impl Probe {
         None
     }
 
-    /// `None` until the probe has ended.
+    /// Returns the result, or `None` until the probe has finished.
     pub(super) fn is_udp_blocked(&self) -> Option<bool> {
         self.sockets.is_empty().then_some(self.is_udp_blocked)
     }

@@ -1,4 +1,11 @@
-//! When cards are put and read, and bells polled and rung. Pure, but for random numbers.
+//! Decides when to publish and read address records in the mainline DHT, and when to poll signalling slots.
+//!
+//! The schedule has one [`Entry`] for each relation, which is a secret shared with a peer or a group. An entry
+//! publishes this node's record, reads the other end's record, and *calls* that end by writing to its signalling
+//! slot (see [`call`]). The parent module explains the slots.
+//!
+//! The schedule does no I/O except for drawing random numbers. It takes the time as an argument, and returns
+//! [`Action`]s.
 
 mod call;
 #[cfg(test)]
@@ -23,130 +30,148 @@ use crate::{
     net::{discovery::mainline::Urgency, nat::hole_punch::Stage},
 };
 
+/// Seconds in a day. The slots of records change daily.
 const DAY: u32 = 24 * 60 * 60;
 
-/// Between the puts of a card that do not reach its slot.
+/// Pauses between the puts of a record that do not reach its slot.
 const RETRIES: Backoff = Backoff { first: limits::CARD_RETRY, most: limits::CARD_REFRESH };
 
-/// Puts of all cards after a change, and as many of the boards after a member has left.
+/// Rate limit for republishing all records after a change. The same rate applies separately to rewriting the shared
+/// slots after a member has left.
 const CHANGES: Rate = Rate { burst: limits::CARD_BURST, interval: limits::CARD_PACE };
 
 /// A relation, and whether this node looks for its other end.
 #[derive(Clone, Copy)]
 pub(crate) struct Wish {
     pub(crate) relation: Relation,
-    /// The secret follows from a peer ID, so the other end may be anybody. Only that peer has a card.
+    /// Whether the secret is derived from a peer ID, so that anybody can know it. Only that peer publishes a record.
     pub(crate) is_open: bool,
-    /// The other end is a member of a room with a board.
+    /// Whether the other end is a member of a room that has a shared slot.
     pub(crate) has_board: bool,
     pub(crate) is_contact: bool,
     pub(crate) want: Want,
 }
 
+/// How much this node wants to reach the other end of a relation.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Want {
     No,
-    /// A member of a room. It calls by itself when it returns.
+    /// The other end is an absent member of a room. It calls by itself when it returns.
     Missing,
-    /// It does not know that this node waits for it.
+    /// The other end does not know that this node waits for it, so this node has to keep looking.
     Awaited,
 }
 
-/// The time by both clocks.
+/// The present time by the monotonic clock and by the wall clock.
 #[derive(Clone, Copy)]
 pub(super) struct Time {
     pub(super) now: Instant,
-    /// Since 1970.
+    /// Seconds since 1970.
     pub(super) seconds: u32,
 }
 
+/// An operation that the schedule asks its owner to perform.
 pub(super) enum Action {
+    /// Read a slot.
     Get([u8; 32], Urgency),
-    /// A get that asks one node instead of two.
+    /// Read a slot, but ask one DHT node instead of two.
     Glance([u8; 32]),
+    /// Write a value to the slot of a key pair.
     Put(Keypair, Vec<u8>, Urgency),
     Reach(Reach),
-    /// A peer that seems to be connected has called: it may have restarted.
+    /// Check the connections to a peer. It seems to be connected, but has called, so it may have restarted.
     Check(PeerId),
 }
 
-/// Packets are to be sent towards a peer.
+/// A request to send packets towards a peer, either to open this node's NAT or to dial.
 pub(crate) struct Reach {
     pub(crate) peer: PeerId,
     pub(crate) place: Place,
     pub(crate) stage: Stage,
+    /// Identifies the hole punch at both ends.
     pub(crate) token: [u8; 16],
-    /// The place is from the card of a member or a contact.
+    /// Whether the addresses come from a relation that is not open, such as that with a member or a contact.
     pub(crate) is_trusted: bool,
 }
 
 pub(super) struct Schedule {
     own: Own,
     entries: Vec<Entry>,
-    /// When all cards are put again. `None`: the external address is not known yet.
+    /// When all records are republished. `None` until the external address is known.
     refresh: Option<Instant>,
-    /// The day for which they were put.
+    /// The day for which the records were published, counted from 1970.
     day: u32,
+    /// The token bucket for republishing after a change.
     changes: Option<Bucket>,
-    /// They do not say the truth any more.
+    /// Whether the published records are out of date.
     is_outdated: bool,
+    /// The token bucket for rewriting the shared slots.
     departures: Option<Bucket>,
-    /// A member has left, whose card may be the one on a board.
+    /// Whether a member has left. Its record may be the one in a shared slot.
     has_departure: bool,
-    /// A peer that knew a bell has lost its relation.
+    /// Whether the signalling slots must be replaced, because a peer that knew one has lost its relation.
     needs_bells: bool,
-    /// Until when a call is likely.
+    /// Until when a call is likely, so that the signalling slots are polled quickly.
     quick: Instant,
-    /// The DHT does not answer.
+    /// Whether the DHT does not answer.
     is_silent: bool,
     pub(super) is_metered: bool,
 }
 
-/// What the cards of this node say.
+/// This node's identity, and the content of its records.
 struct Own {
     key: Keypair,
     peer: PeerId,
     place: Option<Place>,
+    /// See [`PeerRecord::number`].
     number: u32,
-    /// For relations with trust, and for open ones: a stranger must not be able to jam the first.
+    /// The signalling slots for trusted and for open relations, indexed by `is_open`. They are separate so that a
+    /// stranger cannot jam the first.
     bells: [OwnBell; 2],
 }
 
+/// One of this node's signalling slots.
 #[derive(Default)]
 struct OwnBell {
     seed: Bell,
     slot: Visit,
+    /// When the slot was last polled.
     polled: Option<Instant>,
-    /// When this node last called a peer that answers there.
+    /// When this node last called a peer that will answer in this slot.
     called: Option<Instant>,
 }
 
-/// A slot, and whether the latest work on it has reached the nodes that others find too.
+/// A slot, and whether the latest operation on it has reached the DHT nodes that other peers find, too.
 #[derive(Default)]
 struct Visit {
     key: [u8; 32],
     is_reached: bool,
 }
 
+/// The state of one relation.
 struct Entry {
     wish: Wish,
-    /// When the want began.
+    /// Since when this node has been looking for the other end.
     since: Instant,
-    /// The relation is an invitation or a code that was made a moment ago.
+    /// Whether the relation is an invitation or a pairing code that was created a moment ago.
     is_new: bool,
     /// When this node's card is put next, apart from the refresh of all, and the pause after the latest failure.
     list: Option<Instant>,
     retry: Duration,
-    /// The slots of this node's card, of the other end's card of today, and of that end's bell.
+    /// The slot in which this node's record was last published.
     listed: [u8; 32],
+    /// The slot of the other end's record for today.
     sought: Visit,
+    /// The other end's signalling slot.
     rung: Visit,
     /// When the other end's card is read next, the pause before that, and how often it was.
     read: Instant,
     pause: Duration,
+    /// The number of reads since `since`.
     reads: u32,
+    /// The other end, once its record is known.
     other: Option<Other>,
-    /// Whether the writer of that card is connected.
+    /// Whether the writer of that record is connected.
     is_connected: bool,
 }
 
@@ -172,7 +197,7 @@ impl Schedule {
         }
     }
 
-    /// Takes over all relations, and who is connected.
+    /// Replaces the set of relations, keeping the state of known ones, and notes which other ends are connected.
     pub(super) fn review(&mut self, wishes: &[Wish], is_connected: &dyn Fn(&PeerId) -> bool, now: Instant) {
         let mut former = std::mem::take(&mut self.entries);
         let is_running = !former.is_empty();
@@ -197,10 +222,12 @@ impl Schedule {
         self.is_outdated |= self.needs_bells;
     }
 
+    /// Returns the addresses that this node publishes.
     pub(super) fn place(&self) -> Option<&Place> {
         self.own.place.as_ref()
     }
 
+    /// Sets the addresses that this node publishes. A new external address restarts all searches.
     pub(super) fn set_place(&mut self, place: Place, now: Instant) {
         let former = self.own.place.as_ref();
         if former.is_none_or(|former| former.nat != place.nat || former.ipv6 != place.ipv6) {
@@ -211,7 +238,7 @@ impl Schedule {
         self.own.place = Some(place);
     }
 
-    /// After a silence, whatever was asked meanwhile has to be asked again.
+    /// Sets whether the DHT is silent. When it answers again, everything that was asked meanwhile is asked again.
     pub(super) fn set_silent(&mut self, is_silent: bool, now: Instant) {
         if std::mem::replace(&mut self.is_silent, is_silent) && !is_silent {
             self.is_outdated = true;
@@ -219,7 +246,7 @@ impl Schedule {
         }
     }
 
-    /// A slot has a new value. Call [`Self::review`] before the next poll.
+    /// Handles a new value of a slot. Call [`Self::review`] before the next poll.
     pub(super) fn on_value(&mut self, slot: &[u8; 32], value: &[u8], now: Instant) {
         let bell = self.own.bells.iter().position(|bell| bell.slot.key == *slot);
         let mut on_board = None;
@@ -238,7 +265,8 @@ impl Schedule {
                 }
             }
         }
-        // The call is made under the secret of the two, so a board leads only to a member that this node would seek anyway.
+        // The call uses the secret of the two members, so a shared slot leads only to a member that this node would
+        // look for anyway.
         if let Some(card) = on_board {
             let is_writer = |entry: &&mut Entry| {
                 entry.wish.has_board && entry.wish.relation.with == With::Peer(card.peer)
@@ -250,7 +278,8 @@ impl Schedule {
         }
     }
 
-    /// The work on a slot has ended. `is_reached`: at the nodes that others find too.
+    /// Handles the end of an operation on a slot, and schedules a retry if a put has failed. `is_reached` is whether
+    /// the operation has reached the DHT nodes that other peers find, too.
     pub(super) fn on_done(&mut self, slot: &[u8; 32], is_reached: bool, now: Instant) {
         let note = |visit: &mut Visit| {
             if visit.key == *slot {
@@ -268,7 +297,7 @@ impl Schedule {
         }
     }
 
-    /// Does what is due, and returns when there is more.
+    /// Appends the actions that are due, and returns when to poll again.
     pub(super) fn poll(&mut self, time: Time, actions: &mut Vec<Action>) -> Option<Instant> {
         let are_few = self.entries.len() <= limits::FEW_RELATIONS;
         let mut due = self.list(are_few, time, actions);
@@ -334,7 +363,8 @@ impl Schedule {
         }
         let is_board_due = self.has_departure && CHANGES.admit(&mut self.departures, now);
         self.has_departure &= !is_board_due;
-        // The polls of a bell wake the node often enough to notice a new day, and that a board may be put again.
+        // Polling the signalling slots wakes the node often enough to notice a new day, or that the rate limit allows
+        // rewriting a shared slot.
         let mut due = self.refresh?;
         for entry in self.entries.iter_mut().filter(|entry| entry.has_card()) {
             let Relation { secret, with } = entry.wish.relation;
@@ -342,7 +372,7 @@ impl Schedule {
                 && let Some(slot) = SlotKey::of_card(&secret, with.peer().map(|_| self.own.peer), self.day)
             {
                 let is_new = std::mem::take(&mut entry.is_new);
-                // A card that is only repeated is in no hurry.
+                // A record that is only repeated is not urgent.
                 let is_first = std::mem::replace(&mut entry.listed, slot.public) != slot.public;
                 let urgency = match are_few || is_first || changed.is_some() {
                     true => entry.urgency(are_few || is_new),
@@ -355,8 +385,10 @@ impl Schedule {
         Some(if self.is_outdated { due.min(CHANGES.next_token(self.changes, now)) } else { due })
     }
 
-    /// What keeps this node from a peer, the most certain first, and that peer if it is known. `is_alone`: no member is
-    /// there. Otherwise a peer that is just off, or that this node does not want, is not worth a word.
+    /// Returns the most certain obstacle between this node and a peer, and that peer if it is known.
+    ///
+    /// `is_alone` is whether no member is connected. Unless it is set, nothing is reported about a peer that is just
+    /// offline, or that this node does not look for.
     pub(super) fn obstacle(&self, is_alone: bool, now: Instant) -> Option<Trouble> {
         let of = |entry: &Entry| {
             let Wish { relation, is_open, want, .. } = entry.wish;
@@ -383,15 +415,17 @@ impl Schedule {
 }
 
 impl Own {
+    /// Replaces both signalling slots by new random ones.
     fn renew_bells(&mut self) {
         for bell in &mut self.bells {
-            // Without random numbers no card is sealed, so nobody learns of this bell.
+            // Without random numbers no record can be sealed, so nobody learns of this predictable slot.
             bell.seed = random::bytes().unwrap_or_default();
             bell.slot.aim(SlotKey::of_bell(&bell.seed).map(|key| key.public).unwrap_or_default());
             bell.polled = None;
         }
     }
 
+    /// Returns the action that writes this node's record to `slot`. See [`PeerRecord`] for `purpose` and `opened`.
     fn put(
         &self,
         wish: &Wish,
@@ -409,6 +443,7 @@ impl Own {
 }
 
 impl Visit {
+    /// Tracks the slot `key`, which counts as not reached if it is a different one.
     fn aim(&mut self, key: [u8; 32]) {
         self.is_reached &= std::mem::replace(&mut self.key, key) == key;
     }
@@ -434,7 +469,7 @@ impl Entry {
         }
     }
 
-    /// Whether this end has a card in the relation's slot.
+    /// Whether this node publishes a record for the relation.
     fn has_card(&self) -> bool {
         match self.wish.relation.with {
             With::Guests | With::Members => true,
@@ -443,7 +478,7 @@ impl Entry {
         }
     }
 
-    /// Of the work on both cards. `is_pressing`: whatever the relation is.
+    /// Returns the urgency of publishing and reading the relation's records. `is_pressing` forces the highest.
     fn urgency(&self, is_pressing: bool) -> Urgency {
         match (self.wish.want, self.wish.relation.with) {
             _ if is_pressing => Urgency::Now,
@@ -453,7 +488,8 @@ impl Entry {
         }
     }
 
-    /// Takes a card of the other end. A member's cards lie in two slots, of which one may be from an earlier run.
+    /// Handles a record of the other end. A member's records are in two slots, its own and the shared one, and one
+    /// of them may date from before the member's restart.
     fn on_card(&mut self, card: PeerRecord, is_from_board: bool, now: Instant) {
         if !(self.wish.has_board && self.other.as_ref().is_some_and(|other| other.outdates(&card, now))) {
             let other = Other::after(self.other.take(), card, now);
@@ -461,7 +497,7 @@ impl Entry {
         }
     }
 
-    /// Earlier failures do not count any more.
+    /// Restarts the search for the other end, and forgets earlier failures.
     fn begin(&mut self, now: Instant) {
         self.since = now;
         self.read = now;
@@ -470,7 +506,8 @@ impl Entry {
         self.other.iter_mut().for_each(Other::begin);
     }
 
-    /// Reads the other end's card, if that is due.
+    /// Reads the other end's record if that is due, and returns when the next read is. `missing` is the number of
+    /// relations with [`Want::Missing`].
     fn read(
         &mut self,
         missing: u32,
@@ -518,7 +555,7 @@ impl Entry {
         Some(self.read)
     }
 
-    /// Calls the other end, or answers it, if that is due.
+    /// Calls or answers the other end if that is due, and returns when the next call is.
     fn call(
         &mut self,
         own: &mut Own,
@@ -552,7 +589,7 @@ impl Entry {
             let urgency = if is_pressing { Urgency::Now } else { Urgency::Soon };
             self.rung.aim(slot.public);
             actions.extend(own.put(wish, (purpose, opened), slot, urgency, time.seconds));
-            // A stranger's calls do not keep this node polling quickly.
+            // A stranger's calls must not keep this node polling quickly.
             if purpose == Purpose::Call && (!wish.is_open || wish.want != Want::No) {
                 own.bells[usize::from(wish.is_open)].called = Some(time.now);
             }

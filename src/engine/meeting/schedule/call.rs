@@ -1,14 +1,18 @@
-//! The exchange with one peer whose card this node has. Pure.
+//! The exchange through the DHT that leads to a hole punch with one peer, once this node has the peer's address
+//! record. It does no I/O and takes the time as an argument.
+//!
+//! A *signal* is a record that a node writes to the other's signalling slot: either a call or an answer.
 //!
 //! ```text
-//!   caller                                      callee
-//!   reads the card, and opens its NAT
-//!           ── call, into the card's bell ──▶   opens its NAT, and dials
-//!   dials   ◀── answer, into the caller's ───
+//!   caller                                                  callee
+//!   reads the record, and opens its NAT
+//!           ── call, to the callee's signalling slot ──▶    opens its NAT, and dials
+//!   dials   ◀── answer, to the caller's signalling slot ──
 //! ```
-//! No packet may reach the far NAT before that one is open. So a node dials only after a ring that names its present card.
-//! It replies to any other ring with a call of its own. A bell is new at each start, so a ring proves that its writer is
-//! there whatever the clocks say; an expired card is rung, but gets no packet.
+//! No packet may reach the far NAT before that NAT is open. So a node dials only after a signal that names its
+//! present record, and replies to any other signal with a call of its own. A signalling slot is new at each start,
+//! so a signal proves that its writer is online whatever the clocks say. The writer of an expired record is called,
+//! but gets no packet.
 
 use std::time::{Duration, Instant};
 
@@ -22,43 +26,47 @@ use crate::{
     net::nat::hole_punch::{Stage, udp::Nat},
 };
 
+/// Pauses between the calls to one peer.
 const CALLS: Backoff = Backoff { first: limits::CALL_FIRST, most: limits::CALL_MOST };
 
-/// The other end of a relation.
+/// The state of the exchange with the other end of a relation.
 pub(super) struct Other {
-    /// The latest one.
+    /// The peer's latest record.
     pub(super) card: PeerRecord,
-    /// When it was read, or found to be put again.
+    /// When the record was read, or found to be republished.
     heard: Instant,
-    /// It is a ring to which this node has not replied.
+    /// Whether the record is a signal to which this node has not replied.
     is_pending: bool,
-    /// The connections to its writer were checked after it.
+    /// Whether the connections to the peer have been checked since that signal.
     is_checked: bool,
-    /// When this node last opened its NAT towards it.
+    /// When this node last opened its NAT towards the record's address.
     opened: Option<Instant>,
-    /// When this node first tried to reach the peer there.
+    /// When this node first tried to reach the peer at that address.
     tried: Option<Instant>,
-    /// Since then the peer has rung.
+    /// Whether the peer has sent a signal since then.
     has_rung: bool,
-    /// The card was on a board, and has not been called yet.
+    /// Whether the record came from a room's shared slot, and the peer has not been called yet.
     pub(super) is_from_board: bool,
-    /// When to call again, and the pause before that. `None`: at once.
+    /// When to call again. `None` means at once.
     again: Option<Instant>,
+    /// The pause between calls, which grows with each call.
     pause: Duration,
 }
 
-/// What to do now.
+/// The next step of the exchange.
 #[derive(Default)]
 pub(super) struct Step {
+    /// The stage of the hole punch to perform, if any.
     pub(super) stage: Option<Stage>,
-    /// With the value for [`PeerRecord::opened`].
+    /// The signal to send, if any: its purpose, and its value for [`PeerRecord::opened`].
     pub(super) ring: Option<(Purpose, u32)>,
-    /// The peer is likely online.
+    /// Whether the peer is likely online.
     pub(super) is_promising: bool,
 }
 
 impl Other {
-    /// The state after a card has been read.
+    /// Returns the state after a record has been read. The `former` state is kept if the peer's addresses and its
+    /// signalling slot are unchanged.
     pub(super) fn after(former: Option<Other>, card: PeerRecord, now: Instant) -> Self {
         let is_pending = card.purpose != Purpose::Listing;
         let is_same = |former: &Other| {
@@ -72,7 +80,7 @@ impl Other {
                 Other { card, heard: now, is_pending, is_checked: false, has_rung: true, tried, ..former }
             }
             Some(former) if former.is_pending => former,
-            // Its writer has put it again, and so is still there.
+            // The peer has republished the record, so it is still online.
             Some(former) if !former.has_rung && card.expires != former.card.expires => {
                 Other { card, heard: now, again: None, pause: Duration::ZERO, ..former }
             }
@@ -92,7 +100,7 @@ impl Other {
         }
     }
 
-    /// The peer is wanted anew, or this node has moved.
+    /// Forgets earlier attempts, because the peer is wanted anew or this node's address has changed.
     pub(super) fn begin(&mut self) {
         self.opened = None;
         self.tried = None;
@@ -101,34 +109,38 @@ impl Other {
         self.has_rung = self.is_pending;
     }
 
-    /// Whether a listed card is older than the one that was just heard. Later on, the writer's clock may have been set back.
+    /// Whether `record` is a listing that is older than a record that was just read. This holds only briefly, since
+    /// the writer's clock may have been set back.
     pub(super) fn outdates(&self, card: &PeerRecord, now: Instant) -> bool {
         card.purpose == Purpose::Listing
             && card.expires < self.card.expires
             && now < self.heard + limits::CALL_PATIENCE
     }
 
+    /// Whether the record was read so long ago that it should be dropped.
     pub(super) fn is_forgotten(&self, now: Instant) -> bool {
         now >= self.heard + limits::CARD_AGE
     }
 
-    /// The peer is connected. Returns whether that is in doubt: then its call waits for the connection to close.
+    /// Notes that the peer is connected. Returns `true` once if the peer has called nevertheless, so that the
+    /// connection should be checked. The call stays pending in case the connection closes.
     pub(super) fn on_connected(&mut self) -> bool {
         self.is_pending &= self.card.purpose == Purpose::Call;
         self.begin();
         self.is_pending && !std::mem::replace(&mut self.is_checked, true)
     }
 
-    /// Whether this node calls when that is due. A missing member that returns calls by itself.
+    /// Whether this node keeps calling the peer. It gives up on a missing member, which calls when it returns.
     fn is_called(&self, want: Want) -> bool {
         want == Want::Awaited || want == Want::Missing && (self.has_rung || self.pause < limits::CALL_LAST)
     }
 
+    /// Returns when the next call is due.
     pub(super) fn due(&self, want: Want) -> Option<Instant> {
         self.again.filter(|_| self.is_called(want))
     }
 
-    /// `number`: that of this node's card.
+    /// Advances the exchange, and returns what to send now. `number` is that of this node's record.
     pub(super) fn step(&mut self, wish: &Wish, number: u32, Time { now, seconds }: Time) -> Step {
         let is_recent = |at: Instant| now < at + limits::CALL_PATIENCE;
         let is_rung = std::mem::take(&mut self.is_pending) && is_recent(self.heard);
@@ -137,7 +149,7 @@ impl Other {
             _ if is_rung => Some(Stage::Open),
             _ if !self.is_called(wish.want) => return Step::default(),
             Some(again) if now < again => return Step::default(),
-            // One card that nobody stands behind costs its network one dial.
+            // Repeated calls send no packets, so a record without a node behind it costs its network only one dial.
             Some(_) => None,
             None => self.card.is_fresh(seconds).then_some(Stage::Open),
         };
@@ -151,7 +163,7 @@ impl Other {
         let purpose = match (stage, self.card.purpose) {
             (Some(Stage::Go), Purpose::Call) => Some(Purpose::Answer),
             (Some(Stage::Go), _) => None,
-            // Anybody can read what is rung there, and a dial is enough.
+            // Anybody can read a call of an open relation, and a dial is enough.
             (Some(_), _) if wish.is_open && self.card.place.is_dialable && !is_rung => None,
             _ => Some(Purpose::Call),
         };
@@ -160,7 +172,7 @@ impl Other {
         Step { stage, ring: purpose.map(|purpose| (purpose, opened)), is_promising }
     }
 
-    /// Why the peer is not connected. `is_awaited`: its mere absence is worth a word.
+    /// Returns why the peer is not connected. The mere lack of an answer is reported only if `is_awaited`.
     pub(super) fn obstacle(&self, own: &Place, is_awaited: bool, now: Instant) -> Option<Obstacle> {
         let waited = now.saturating_duration_since(self.tried?);
         let other = &self.card.place;
