@@ -210,7 +210,7 @@ impl Future for Server {
         if server.broker.may_have_slept(now, wall_ms) {
             server.broker.on_wake(now, boot::BootTime::now());
         }
-        server.broker.begin(now, wall_ms);
+        server.broker.begin_turn(now, wall_ms);
         server.broker.bodies.waker.clone_from(cx.waker());
         if let Some(usage) = memory::usage(Instant::now()) {
             server.broker.on_memory(&usage);
@@ -396,7 +396,7 @@ impl Server {
 
     /// Fills each client's output from its session, and writes as much as the socket accepts.
     fn write(&mut self, cx: &mut Context<'_>) {
-        let mut congested = None;
+        let mut congested_until = None;
         for client in &mut self.clients {
             loop {
                 self.broker.send(&mut client.connection);
@@ -409,24 +409,26 @@ impl Server {
                     .add(Count::BytesOut, before.saturating_sub(client.connection.unwritten().len()));
                 self.broker.work += 1;
             }
-            congested = congested.or(client.connection.congested);
+            congested_until = congested_until.or(client.connection.congested_until);
         }
-        if self.broker.congested != congested {
+        if self.broker.congested_until != congested_until {
             self.broker.work += 1;
         }
-        self.broker.congested = congested;
+        self.broker.congested_until = congested_until;
     }
 
     /// Frees idle buffers, and sets the timer to the earliest deadline. Returns `Ready` if that has passed
     /// already.
     fn sleep(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        let mut due =
-            Uptime::first(self.pause, Uptime::first(self.broker.rest(), self.room.due(&self.broker)));
-        due = Uptime::first(due, self.stored.as_ref().and_then(|stored| stored.journal.as_ref()?.due));
+        let mut due = Uptime::earliest(
+            self.pause,
+            Uptime::earliest(self.broker.prepare_sleep(), self.room.due(&self.broker)),
+        );
+        due = Uptime::earliest(due, self.stored.as_ref().and_then(|stored| stored.journal.as_ref()?.due));
         for Client { connection, .. } in &mut self.clients {
-            due = Uptime::first(due, Uptime::first(connection.deadline(), connection.congested));
-            due = Uptime::first(due, connection.waits_until.filter(|until| *until > self.broker.now));
-            due = Uptime::first(due, Uptime::first(connection.gathering.due(), connection.unstored));
+            due = Uptime::earliest(due, Uptime::earliest(connection.deadline(), connection.congested_until));
+            due = Uptime::earliest(due, connection.waits_until.filter(|until| *until > self.broker.now));
+            due = Uptime::earliest(due, Uptime::earliest(connection.gathering.due(), connection.unstored));
             if connection.output.is_empty() {
                 connection.output = Vec::new();
             }
@@ -486,7 +488,7 @@ impl Uptime {
     }
 
     /// Returns the earlier of two optional deadlines.
-    fn first(one: Option<Self>, other: Option<Self>) -> Option<Self> {
+    fn earliest(one: Option<Self>, other: Option<Self>) -> Option<Self> {
         match (one, other) {
             (Some(one), Some(other)) => Some(one.min(other)),
             _ => one.or(other),

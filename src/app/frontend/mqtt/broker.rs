@@ -24,20 +24,21 @@ use libp2p::PeerId;
 
 pub(super) use self::{catching_up::HistoryKind, mirroring::Mirror};
 use self::{
-    catching_up::LogReading, commits::Commits, publishing::Uploads, system::System, trimming::Allowance,
+    catching_up::LogReading, commits::Commits, publishing::Uploads, system::SystemTopics,
+    trimming::MemoryAllowance,
 };
 use super::{
     Uptime,
     boot::BootTime,
     connection::Connection,
     counts::{Count, Counts},
-    large::Blobs,
+    large::Bodies,
     losses::{Loss, Losses},
     outbox::Outbox,
     packet::{self, CONNECT, DISCONNECT, PUBLISH, Reason, SUBSCRIBE},
     publication::Publication,
     retained::{Retained, RetainedEntry, Version},
-    session::{Session, Source, Sources},
+    session::{SendContext, Session, Source},
     subscriptions::SYSTEM,
     users::Users,
 };
@@ -64,9 +65,9 @@ pub(super) struct Broker {
     users: Users,
     pub(super) retained: Retained,
     /// Access to large payloads, which the node stores.
-    pub(super) bodies: Blobs,
+    pub(super) bodies: Bodies,
     uploads: Uploads,
-    allowance: Allowance,
+    allowance: MemoryAllowance,
     pub(super) outbox: Outbox,
     pub(super) commits: Commits,
     pub(super) history: HistoryKind,
@@ -87,10 +88,10 @@ pub(super) struct Broker {
     /// own clients.
     pub(super) lacks_own: bool,
     /// While publishers wait for a slow subscriber, the time at which they stop waiting.
-    pub(super) congested: Option<Uptime>,
+    pub(super) congested_until: Option<Uptime>,
     /// Set after publishers have waited for a subscriber in vain. Until this time they wait neither for a
     /// slow connection nor for a new one, which may be the same client.
-    impatient: Uptime,
+    no_waiting_until: Uptime,
     /// The work done in this turn, roughly in bytes that were queued or compared. It bounds the turn. If it
     /// is not zero, the server runs another turn, which may have more to do.
     pub(super) work: usize,
@@ -106,8 +107,8 @@ pub(super) struct Broker {
     /// time, but the ages of messages do.
     suspended: Duration,
     /// The earliest time at which [`Self::report`] logs another warning.
-    quiet: Uptime,
-    system: System,
+    next_warning: Uptime,
+    system: SystemTopics,
     /// Whether some envelopes of the room have been missed.
     pub(super) has_gap: bool,
     pub(super) counts: Counts,
@@ -154,9 +155,9 @@ impl Broker {
             sessions: Vec::new(),
             users: Users::new(users),
             retained: Retained::new(retained_bytes),
-            bodies: Blobs::new(),
+            bodies: Bodies::new(),
             uploads: Uploads::default(),
-            allowance: Allowance::default(),
+            allowance: MemoryAllowance::default(),
             outbox: Outbox::new(series),
             commits: Commits::default(),
             history: HistoryKind::default(),
@@ -168,16 +169,16 @@ impl Broker {
             leaf: None,
             is_site: false,
             lacks_own: false,
-            congested: None,
-            impatient: Uptime(0),
+            congested_until: None,
+            no_waiting_until: Uptime(0),
             work: 0,
             connections: 0,
             now: Uptime(0),
             wall_ms: 0,
             began: BootTime::default(),
             suspended: Duration::ZERO,
-            quiet: Uptime(0),
-            system: System::default(),
+            next_warning: Uptime(0),
+            system: SystemTopics::default(),
             has_gap: false,
             counts: Counts::default(),
             local: None,
@@ -197,7 +198,8 @@ impl Broker {
         new
     }
 
-    /// Returns whether the wall clock has jumped ahead since the last turn, as it does while the machine is suspended.
+    /// Returns whether the wall clock has jumped ahead since the last turn, as it does while the machine is
+    /// suspended.
     pub(super) fn may_have_slept(&self, now: Uptime, wall_ms: u64) -> bool {
         wall_ms > self.wall_ms + now.after(BootTime::RESOLUTION).0.saturating_sub(self.now.0)
     }
@@ -215,7 +217,7 @@ impl Broker {
 
     /// Begins a turn: sets the clock, and handles the deadlines that have passed, such as those of wills and
     /// sessions.
-    pub(super) fn begin(&mut self, now: Uptime, wall_ms: u64) {
+    pub(super) fn begin_turn(&mut self, now: Uptime, wall_ms: u64) {
         self.now = now;
         self.wall_ms = wall_ms;
         self.work = 0;
@@ -230,8 +232,8 @@ impl Broker {
                 }
             }
         }
-        if self.system.due <= now && self.sessions.iter().any(Session::reads_figures) {
-            self.update_figures();
+        if self.system.due <= now && self.sessions.iter().any(Session::reads_statistics) {
+            self.update_statistics();
         }
     }
 
@@ -257,15 +259,15 @@ impl Broker {
             && self.sessions.iter().all(|session| session.offline.is_some() || session.queue.bytes == 0)
     }
 
-    /// Frees spare memory before the server sleeps. Returns when [`Self::begin`] next has something to do.
-    pub(super) fn rest(&mut self) -> Option<Uptime> {
-        let mut due = Uptime::first(self.users.pardon, self.losses.report(self.now));
-        due = Uptime::first(due, self.stop.map(|(until, _)| until));
-        due = Uptime::first(due, self.outbox.lingers_until());
+    /// Frees spare memory before the server sleeps. Returns when [`Self::begin_turn`] next has something to do.
+    pub(super) fn prepare_sleep(&mut self) -> Option<Uptime> {
+        let mut due = Uptime::earliest(self.users.blocked_until, self.losses.report(self.now));
+        due = Uptime::earliest(due, self.stop.map(|(until, _)| until));
+        due = Uptime::earliest(due, self.outbox.lingers_until());
         for session in &mut self.sessions {
             session.queue.shrink();
-            due = Uptime::first(due, session.due());
-            due = Uptime::first(due, session.reads_figures().then_some(self.system.due));
+            due = Uptime::earliest(due, session.due());
+            due = Uptime::earliest(due, session.reads_statistics().then_some(self.system.due));
         }
         due
     }
@@ -299,7 +301,7 @@ impl Broker {
                 return Err(Reason::Protocol);
             }
             let Some((body, length, missing)) = packet::frame(rest)? else { break };
-            from.is_paused = from.is_deaf() || self.must_wait(first, from);
+            from.is_paused = from.is_not_reading() || self.must_wait(first, from);
             if !from.is_paused {
                 if let Some(slot) = from.session {
                     self.on_heard(slot);
@@ -312,7 +314,7 @@ impl Broker {
                     self.on_connect(body, from)?;
                 }
             }
-            if from.session.is_some() && !from.is_deaf() {
+            if from.session.is_some() && !from.is_not_reading() {
                 from.heard = self.now;
             }
             if from.is_paused {
@@ -325,7 +327,7 @@ impl Broker {
         if let Some(slot) = from.session {
             let was_behind = self.sessions[slot].is_behind;
             let catches_up = (was_paused || was_behind) && rest.len() < input.len();
-            let is_behind = catches_up || from.commit.is_some() || from.is_paused && !from.is_deaf();
+            let is_behind = catches_up || from.commit.is_some() || from.is_paused && !from.is_not_reading();
             self.sessions[slot].is_behind = is_behind;
             if is_behind != was_behind {
                 self.work += 1;
@@ -363,9 +365,9 @@ impl Broker {
         let before = to.output.len();
         let is_journaled = self.is_journaled(slot);
         let Broker { retained, bodies, losses, work, .. } = self;
-        let sources = Sources { retained, bodies, losses, work };
+        let context = SendContext { retained, bodies, losses, work };
         if !self.commits.stalls(to)
-            && self.sessions[slot].queue.send(to, self.now, &mut self.counts, sources, is_journaled)
+            && self.sessions[slot].queue.send(to, self.now, &mut self.counts, context, is_journaled)
         {
             self.hold_output(slot, to);
         }
@@ -376,24 +378,24 @@ impl Broker {
             queue.has_backlog() || to.commit.is_some() || to.download.is_some(),
         );
         let is_long = queue.bytes > limits::MQTT_CONGESTED_BYTES;
-        to.is_slow &= is_long || self.now < self.impatient;
+        to.is_slow &= is_long || self.now < self.no_waiting_until;
         // A session that is behind gets further messages from the log, so nobody has to wait for it.
         if queue.bytes == 0 || queue.deferred.is_behind() || queue.deferred.awaits_own() {
-            to.congested = None;
-        } else if to.congested.take_if(|until| *until <= self.now).is_some() {
+            to.congested_until = None;
+        } else if to.congested_until.take_if(|until| *until <= self.now).is_some() {
             to.is_slow = true;
-            self.impatient = self.now.after(limits::MQTT_IMPATIENT);
+            self.no_waiting_until = self.now.after(limits::MQTT_IMPATIENT);
         } else if is_long && !to.is_slow {
             // All connections share one deadline, so that they cannot take turns in holding up the
             // publishers.
-            let until = self.congested.unwrap_or(self.now.after(limits::MQTT_CONGESTED));
-            to.congested = (self.now < until).then_some(until);
+            let until = self.congested_until.unwrap_or(self.now.after(limits::MQTT_CONGESTED));
+            to.congested_until = (self.now < until).then_some(until);
         }
     }
 
     /// Whether the broker accepts more messages from the room in this turn.
     pub(super) fn is_ready(&self) -> bool {
-        self.stop.is_none() && self.congested.is_none() && self.work < limits::MQTT_TURN_BYTES
+        self.stop.is_none() && self.congested_until.is_none() && self.work < limits::MQTT_TURN_BYTES
     }
 
     /// Handles an envelope that the room delivers in order.
@@ -404,16 +406,17 @@ impl Broker {
             return;
         }
         self.work += 1;
-        if let Some(place) = data.position() {
+        if let Some(in_series) = data.position() {
             if self.local.is_some() && message.author == self.local {
                 // Messages of this node's clients are usually in the queues already, even those from before a
                 // restart.
-                self.outbox.on_found(place);
-                let is_queued = !self.lacks_own && place.series < limits::MQTT_UNQUEUED_SERIES;
-                if is_queued || place.series == self.outbox.position.series {
+                self.outbox.on_found(in_series);
+                let is_queued = !self.lacks_own && in_series.series < limits::MQTT_UNQUEUED_SERIES;
+                if is_queued || in_series.series == self.outbox.position.series {
                     return self.on_retained(message, *rank, *age, false);
                 }
-            } else if data.values().any(|value| value.qos == 2) && self.is_repeated(message.author, place) {
+            } else if data.values().any(|value| value.qos == 2) && self.is_repeated(message.author, in_series)
+            {
                 return self.on_retained(message, *rank, *age, true);
             }
         }
@@ -424,9 +427,9 @@ impl Broker {
         } else if !is_earlier {
             self.on_message(message, *rank, *age);
         } else if position.is_some() || data.is_retained {
-            let is_news = self.is_news(message, *rank);
+            let changes_retained = self.changes_retained(message, *rank);
             self.on_retained(message, *rank, *age, false);
-            if is_news && self.has_gap {
+            if changes_retained && self.has_gap {
                 return;
             }
             self.accept(message, *rank, Provenance::Missed, *age);
@@ -459,8 +462,9 @@ impl Broker {
         if let Some(own) = data.position().filter(|position| position.series == self.outbox.position.series) {
             self.on_own_stored(data, own.number, version(message, rank));
         } else {
-            let arrival = if data.position().is_some() { Provenance::InOrder } else { Provenance::Unordered };
-            self.accept(message, rank, arrival, age);
+            let provenance =
+                if data.position().is_some() { Provenance::InOrder } else { Provenance::Unordered };
+            self.accept(message, rank, provenance, age);
         }
     }
 
@@ -506,14 +510,14 @@ impl Broker {
         let mut level = log::Level::Info;
         if self.may_warn() {
             level = log::Level::Warn;
-            self.quiet = self.now.after(limits::MQTT_REPORT);
+            self.next_warning = self.now.after(limits::MQTT_REPORT);
         }
         logs::at!(level, "MQTT: {text}");
     }
 
     /// Whether the next [`Self::report`] is logged as a warning.
     pub(super) fn may_warn(&self) -> bool {
-        self.quiet <= self.now
+        self.next_warning <= self.now
     }
 
     /// Lets CONNECT packets wait for another attempt to use a closed room, which may have been opened since.
@@ -525,7 +529,7 @@ impl Broker {
 
     /// Whether the packet that begins with the byte `first` cannot be handled yet.
     fn must_wait(&self, first: u8, from: &Connection) -> bool {
-        let is_tired = self.work >= limits::MQTT_TURN_BYTES;
+        let is_turn_used_up = self.work >= limits::MQTT_TURN_BYTES;
         match first {
             _ if self.commits.stalls(from) => true,
             DISCONNECT => from.commit.is_some(),
@@ -535,11 +539,14 @@ impl Broker {
                 self.outbox.is_full() || !self.users.may_try(from.from)
             }
             CONNECT => self.room == RoomState::Unknown,
-            SUBSCRIBE => is_tired,
+            SUBSCRIBE => is_turn_used_up,
             _ if first & 0xf0 == PUBLISH => {
                 // A congested client is not paused, because its acknowledgements may be behind this packet.
-                let is_held = self.congested.is_some() && from.congested.is_none();
-                is_tired || is_held || self.outbox.is_full() || from.receipts.len() >= limits::MQTT_IN_FLIGHT
+                let is_held = self.congested_until.is_some() && from.congested_until.is_none();
+                is_turn_used_up
+                    || is_held
+                    || self.outbox.is_full()
+                    || from.receipts.len() >= limits::MQTT_IN_FLIGHT
             }
             _ => false,
         }
@@ -552,25 +559,26 @@ impl Broker {
 
     /// Retains the messages of an envelope as needed, and distributes them to the sessions that are to get
     /// them.
-    fn accept(&mut self, envelope: &Message, rank: u64, arrival: Provenance, age: Duration) {
+    fn accept(&mut self, envelope: &Message, rank: u64, provenance: Provenance, age: Duration) {
         let Some(data) = envelope.content.data() else { return };
         if let Some(author) = envelope.author
             && let Some(nick) = &envelope.nick
             && data.position().is_some()
         {
-            self.on_home(author, nick, false);
+            self.on_other_broker(author, nick, false);
         }
         for (at, value) in data.values().enumerate() {
             let Some(message) = self.publication_of(envelope, at, &value, age) else {
                 self.report(format_args!("a message of a member is not valid in MQTT"));
                 continue;
             };
-            // A leaf's link drops stale commands, but the leaf cannot tell the age of one that it stored before a restart.
-            let is_old_command = arrival == Provenance::Missed
+            // A leaf's link drops stale commands, but the leaf cannot tell the age of one that it stored
+            // before a restart.
+            let is_old_command = provenance == Provenance::Missed
                 && envelope.taken_ms.is_some()
                 && leaf::is_downward(value.subject);
             if value.qos == 0 && !data.is_retained && (age >= limits::MQTT_STALE || is_old_command) {
-                self.losses.add(Loss::Stale, usize::from(arrival != Provenance::Missed), value.subject);
+                self.losses.add(Loss::Stale, usize::from(provenance != Provenance::Missed), value.subject);
                 continue;
             }
             let topic = message.topic.as_str();
@@ -579,7 +587,7 @@ impl Broker {
             }
             let version = version(envelope, rank);
             let is_own = self.local.is_some() && envelope.author == self.local;
-            let later = match arrival {
+            let later = match provenance {
                 _ if data.is_retained => self.retain(&message, data, version, is_own),
                 // A missed message has lost its retain flag if the topic has a later retained message.
                 Provenance::Missed => {
@@ -587,35 +595,35 @@ impl Broker {
                 }
                 _ => None,
             };
-            if arrival == Provenance::Loaded || !is_own && self.on_mark(&message, age, later.is_some()) {
+            if provenance == Provenance::Loaded || !is_own && self.on_mark(&message, age, later.is_some()) {
                 continue;
             }
             let has_gap = self.has_gap;
             let now = self.elapsed();
             // A message that is not retained has the rank `u64::MAX`.
-            let is_missed = arrival == Provenance::Missed && rank == u64::MAX;
+            let is_missed = provenance == Provenance::Missed && rank == u64::MAX;
             let has_waited = |session: &Session| {
                 is_missed && session.subscribed.is_some_and(|since| since.after(age) <= now)
             };
             let loses =
-                |session: &Session| has_waited(session) && !session.is_lasting() && session.matches(topic);
+                |session: &Session| has_waited(session) && !session.is_persistent() && session.matches(topic);
             if is_missed && self.sessions.iter().any(loses) {
                 self.losses.add(Loss::Late, 1, topic);
             }
-            let is_for = &|session: &Session| match arrival {
+            let is_for = &|session: &Session| match provenance {
                 // Sessions that were not restored get retained messages from the mirror.
                 Provenance::Mirrored => has_gap || !session.is_restored,
-                Provenance::Missed => session.is_restored || has_waited(session) && session.is_lasting(),
+                Provenance::Missed => session.is_restored || has_waited(session) && session.is_persistent(),
                 _ => true,
             };
             // A subscriber's last message must be the retained one, so it must not get a message that has
             // been replaced. The exception is an ordered message whose replacement, by the same author, is
             // still to come.
-            let is_ordered = matches!(arrival, Provenance::InOrder | Provenance::Missed);
+            let is_ordered = matches!(provenance, Provenance::InOrder | Provenance::Missed);
             match later.filter(|later| !(is_ordered && later.version.has_author_of(version))) {
                 None => self.distribute_to(is_for, &message, None, self.log.source(at)),
                 // A restored session may not have the later message yet.
-                Some(later) if arrival == Provenance::Missed && !self.retained.owe(topic) => {
+                Some(later) if provenance == Provenance::Missed && !self.retained.owe(topic) => {
                     self.distribute_to(is_for, &later.message, None, Source::Unlogged)
                 }
                 Some(_) => {}
@@ -652,7 +660,7 @@ impl Broker {
             message = Publication::new(&message.value(), false, Duration::ZERO, self.now);
         }
         self.store(&message);
-        self.distribute(&message, Some(slot), Source::Client(self.outbox.latest_place()));
+        self.distribute(&message, Some(slot), Source::Client(self.outbox.latest_position()));
         message.is_retained == is_retained
     }
 
@@ -700,7 +708,8 @@ impl Broker {
             // The acknowledgement promises the publisher that persistent sessions have the message, so it
             // needs a commit.
             let is_queued = session.queue.bytes > before && session.queue.is_changed;
-            if (is_queued || is_deferred) && session.is_lasting() && publisher.is_some() && message.qos > 0 {
+            if (is_queued || is_deferred) && session.is_persistent() && publisher.is_some() && message.qos > 0
+            {
                 self.commits.demand();
             }
             self.work += 1 + session.subscriptions.wildcards() + session.queue.bytes - before;

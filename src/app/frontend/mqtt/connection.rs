@@ -45,15 +45,15 @@ pub(super) struct Connection {
     /// When the client's latest packet arrived.
     pub(super) heard: Uptime,
     /// How long the client may be silent, or 0 for no limit.
-    pub(super) patience_ms: u32,
+    pub(super) max_silence_ms: u32,
     /// The client's Receive Maximum, capped by the server's own limit.
-    pub(super) most_in_flight: usize,
+    pub(super) max_in_flight: usize,
     /// The client's Maximum Packet Size.
-    pub(super) most_bytes: usize,
+    pub(super) max_packet_bytes: usize,
     /// Acknowledgements that are not written yet, in the order of the client's messages.
     pub(super) receipts: Vec<Receipt>,
     /// While publishers wait for this subscriber, the time at which they stop waiting.
-    pub(super) congested: Option<Uptime>,
+    pub(super) congested_until: Option<Uptime>,
     /// Whether publishers have given up waiting for this subscriber.
     pub(super) is_slow: bool,
     /// Bytes that this connection has added to the retained messages.
@@ -90,8 +90,8 @@ pub(super) struct Receipt {
 
 impl Connection {
     pub(super) fn new(from: Option<IpAddr>, now: Uptime) -> Self {
-        let patience_ms = limits::MQTT_CONNECT.as_millis() as u32;
-        Connection { from, heard: now, patience_ms, ..Connection::default() }
+        let max_silence_ms = limits::MQTT_CONNECT.as_millis() as u32;
+        Connection { from, heard: now, max_silence_ms, ..Connection::default() }
     }
 
     /// Writes a packet whose body is only a packet identifier.
@@ -106,17 +106,17 @@ impl Connection {
 
     /// Whether so much output has piled up that the client seems not to read. Such a client gets no more
     /// answers, and counts as silent.
-    pub(super) fn is_deaf(&self) -> bool {
+    pub(super) fn is_not_reading(&self) -> bool {
         self.output.len() > 3 * limits::MQTT_CHUNK_BYTES
     }
 
     /// Returns when the connection times out, because the client is silent or has stalled within a large
     /// packet.
     pub(super) fn deadline(&self) -> Option<Uptime> {
-        let silent = (self.patience_ms > 0).then(|| Uptime(self.heard.0 + u64::from(self.patience_ms)));
+        let silent = (self.max_silence_ms > 0).then(|| Uptime(self.heard.0 + u64::from(self.max_silence_ms)));
         let stalled = self.incoming.as_ref().map(|_| self.heard.after(limits::MQTT_STALLED));
-        Uptime::first(
-            Uptime::first(silent, stalled),
+        Uptime::earliest(
+            Uptime::earliest(silent, stalled),
             self.download.as_ref().map(|download| download.deadline),
         )
     }

@@ -23,7 +23,7 @@ impl Server {
             Some((until, _)) if broker.now < until && (broker.work > 0 || !broker.is_drained()) => {}
             Some(_) => {
                 if !broker.outbox.is_empty() {
-                    logs::warn!("MQTT: the room takes no messages; the last ones reach no other home");
+                    logs::warn!("MQTT: the room accepts no messages; the last ones reach no other node");
                 }
                 while !self.clients.is_empty() {
                     self.close(0, Reason::Stopping, cx);

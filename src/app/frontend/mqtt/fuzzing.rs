@@ -58,7 +58,7 @@ fn play(script: &[u8]) -> (Broker, bool) {
                 assert!(record.is_none_or(|record| broker.restore(&room, &record).is_ok()));
             }
         }
-        broker.begin(now, now.0);
+        broker.begin_turn(now, now.0);
         for client in &mut clients {
             if let Err(reason) = broker.receive(client) {
                 broker.close(client, reason);
@@ -76,7 +76,7 @@ fn play(script: &[u8]) -> (Broker, bool) {
             broker.send(client);
             has_delivered |= has_publish(&std::mem::take(&mut client.output), client.is_v5);
         }
-        broker.rest();
+        broker.prepare_sleep();
     }
     (broker, has_delivered)
 }

@@ -13,7 +13,7 @@ pub(super) struct Gathering {
     /// The end of the millisecond in which messages were last written.
     until: Uptime,
     /// Size of the output if it consists only of messages that may wait, and otherwise 0.
-    patient: usize,
+    delayable_bytes: usize,
     /// Size of the output when it began to wait, or 0 if it is not waiting.
     held: usize,
     /// Until this time, all output is written at once.
@@ -24,26 +24,26 @@ impl Gathering {
     /// Notes that messages have grown the output from `before` to `after` bytes. `has_backlog` is true if
     /// more are queued.
     pub(super) fn on_messages(&mut self, before: usize, after: usize, has_backlog: bool) {
-        self.patient = if before == self.patient && !has_backlog { after } else { 0 };
+        self.delayable_bytes = if before == self.delayable_bytes && !has_backlog { after } else { 0 };
     }
 
     /// Whether an output of `bytes` is to be written now.
     pub(super) fn may_write(&mut self, bytes: usize, now: Uptime) -> bool {
-        let is_patient = bytes == self.patient && bytes > 0;
-        if is_patient && bytes < limits::MQTT_CHUNK_BYTES && (self.eager_until..self.until).contains(&now) {
+        let is_delayable = bytes == self.delayable_bytes && bytes > 0;
+        if is_delayable && bytes < limits::MQTT_CHUNK_BYTES && (self.eager_until..self.until).contains(&now) {
             if self.held == 0 {
                 self.held = bytes;
             }
             return false;
         }
-        if is_patient {
+        if is_delayable {
             self.until = Uptime(now.0 + 1);
             // No other message came, so the publisher may be waiting for this subscriber.
             if self.held == bytes {
                 self.eager_until = now.after(limits::MQTT_EAGER);
             }
         }
-        self.patient = 0;
+        self.delayable_bytes = 0;
         self.held = 0;
         true
     }

@@ -38,7 +38,7 @@ pub(super) struct Journal {
     /// The encryption state of the file, or `None` if the next commit rewrites the file.
     frames: Option<Frames>,
     /// The size in bytes beyond which the file is rewritten.
-    most: usize,
+    max_bytes: usize,
     /// Whether the file has no commit.
     is_empty: bool,
     /// Receives the result of the commit that is being written.
@@ -69,7 +69,7 @@ impl Journal {
                 was_damaged: is_damaged,
                 key,
                 frames: None,
-                most: 0,
+                max_bytes: 0,
                 is_empty,
                 write: None,
                 due: None,
@@ -95,7 +95,7 @@ impl Journal {
         if !broker.commits.is_on || self.write.is_some() || room.cursor.is_none() {
             return;
         }
-        let patience = if !self.pause.is_zero() {
+        let delay = if !self.pause.is_zero() {
             self.pause
         } else if broker.commits.is_demanded() {
             Duration::ZERO
@@ -107,7 +107,7 @@ impl Journal {
             self.due = None;
             return;
         };
-        self.due = Uptime::first(self.due, Some(broker.now.after(patience)));
+        self.due = Uptime::earliest(self.due, Some(broker.now.after(delay)));
         if self.due.take_if(|due| *due <= broker.now).is_some() {
             room.has_advanced = false;
             match self.begin(broker, room) {
@@ -139,12 +139,12 @@ impl Journal {
 
     /// Encodes and encrypts the next commit, and starts writing it. Returns `None` if no write was started.
     fn begin(&mut self, broker: &mut Broker, room: &RoomLink) -> Option<()> {
-        let frames = self.frames.take().filter(|frames| frames.bytes <= self.most);
+        let frames = self.frames.take().filter(|frames| frames.bytes <= self.max_bytes);
         let mut frames = frames.or_else(|| Frames::new(&self.key, random::bytes().ok()?))?;
         let is_first = frames.bytes == 0;
         let bytes = frames.seal(broker.commit(&room.client.room, room.cursor.as_ref()?, is_first))?;
         if is_first {
-            self.most = limits::MQTT_JOURNAL_BYTES.max(2 * bytes.len());
+            self.max_bytes = limits::MQTT_JOURNAL_BYTES.max(2 * bytes.len());
             self.file.write(bytes);
         } else {
             self.file.append(bytes);

@@ -27,7 +27,7 @@ use crate::{
 
 /// The broker's access to the node's bodies. Its requests wait neither for each other nor for envelopes.
 #[derive(Clone)]
-pub(super) struct Blobs {
+pub(super) struct Bodies {
     /// The node and the room, or `None` if the broker runs without a node, and so has no bodies.
     pub(super) node: Option<(Handle, Room)>,
     /// The waker of the server's task.
@@ -51,9 +51,9 @@ pub(super) struct Download {
     pub(super) deadline: Uptime,
 }
 
-impl Blobs {
+impl Bodies {
     pub(super) fn new() -> Self {
-        Blobs { node: None, waker: Waker::noop().clone() }
+        Bodies { node: None, waker: Waker::noop().clone() }
     }
 
     /// Returns the maximum size of a payload in bytes.

@@ -1,7 +1,7 @@
 //! Encodes the *mark* by which brokers recognise a device that moves between them (see `broker/wills.rs`).
 //!
 //! The mark is the first property of a message in the room. It is a user property, since older brokers drop a
-//! message with an unknown property. Its name is `warren`, and its value is a [`Sign`] and 16 hexadecimal
+//! message with an unknown property. Its name is `warren`, and its value is a [`MarkKind`] and 16 hexadecimal
 //! digits. Clients neither receive a mark nor can set one.
 
 /// The property's identifier, its name, and the length of its value.
@@ -12,7 +12,7 @@ pub(super) type DeviceId = [u8; 16];
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
-pub(super) enum Sign {
+pub(super) enum MarkKind {
     /// The device has published the message.
     Alive = b'+',
     /// The message is the device's will.
@@ -20,16 +20,16 @@ pub(super) enum Sign {
 }
 
 /// Returns `properties` with a mark in front.
-pub(super) fn add(sign: Sign, id: &DeviceId, properties: &[u8]) -> Vec<u8> {
-    [HEAD, &[sign as u8], id, properties].concat()
+pub(super) fn add(kind: MarkKind, id: &DeviceId, properties: &[u8]) -> Vec<u8> {
+    [HEAD, &[kind as u8], id, properties].concat()
 }
 
 /// Splits valid properties into the two parts of their mark, and the remaining properties. Returns `None` if
 /// they do not begin with a mark.
-pub(super) fn split(properties: &[u8]) -> Option<(Sign, &DeviceId, &[u8])> {
+pub(super) fn split(properties: &[u8]) -> Option<(MarkKind, &DeviceId, &[u8])> {
     let (first, rest) = properties.strip_prefix(HEAD)?.split_first()?;
-    let sign = [Sign::Alive, Sign::Gone].into_iter().find(|sign| *sign as u8 == *first)?;
-    rest.split_first_chunk().map(|(id, rest)| (sign, id, rest))
+    let kind = [MarkKind::Alive, MarkKind::Gone].into_iter().find(|kind| *kind as u8 == *first)?;
+    rest.split_first_chunk().map(|(id, rest)| (kind, id, rest))
 }
 
 /// Returns valid properties without their leading marks.

@@ -12,7 +12,7 @@
 
 use std::sync::Arc;
 
-use super::{Uptime, publication::Publication, session::SeriesPlace};
+use super::{Uptime, publication::Publication, session::SeriesPosition};
 use crate::{
     app::frontend::limits,
     base::model::{
@@ -100,8 +100,8 @@ impl Outbox {
     /// Adds a message to the last batch, or to a new one. A retained or large message gets a batch of its
     /// own.
     pub(super) fn push(&mut self, value: &Value<'_>, is_retained: bool) {
-        let most = TEXT_BYTES - HEADER_BYTES - crate::engine::rooms::series::BATCH.len();
-        let fits = |batch: &Batch| batch.is_open && batch.records.len() + value.size() <= most;
+        let max = TEXT_BYTES - HEADER_BYTES - crate::engine::rooms::series::BATCH.len();
+        let fits = |batch: &Batch| batch.is_open && batch.records.len() + value.size() <= max;
         let is_single = is_retained || reference_in(value.bytes).is_some();
         if is_single || !self.batches.last().is_some_and(fits) {
             self.batches.push(Batch { is_retained, is_open: !is_single, ..Batch::default() });
@@ -140,9 +140,9 @@ impl Outbox {
 
     /// Returns the position of the latest message. Its index is valid only until the node has answered for
     /// the envelope.
-    pub(super) fn latest_place(&self) -> SeriesPlace {
+    pub(super) fn latest_position(&self) -> SeriesPosition {
         let index = self.batches.last().map_or(0, |batch| batch.count.saturating_sub(1));
-        SeriesPlace { envelope: Position { number: self.latest(), ..self.position }, index }
+        SeriesPosition { envelope: Position { number: self.latest(), ..self.position }, index }
     }
 
     /// Whether the node has answered for an envelope.

@@ -136,15 +136,15 @@ pub(super) fn frame(input: &[u8]) -> Result<Option<(Reader<'_>, usize, usize)>, 
         Err(Error::InsufficientBytes(_)) => return Ok(None),
         Err(_) => return Err(Reason::Malformed),
     };
-    let most = match header.byte1 {
+    let max = match header.byte1 {
         SUBSCRIBE | UNSUBSCRIBE => limits::MQTT_FILTERS_BYTES,
         _ => limits::MQTT_PACKET_BYTES,
     };
     let length = header.frame_length();
-    if length > most && header.byte1 & 0xf0 != PUBLISH {
+    if length > max && header.byte1 & 0xf0 != PUBLISH {
         return Err(Reason::TooLarge);
     }
-    let end = length.min(most);
+    let end = length.min(max);
     Ok(input.get(length - header.remaining_len..end).map(|body| (Reader(body), end, length - end)))
 }
 
@@ -316,7 +316,8 @@ pub(super) fn write_property(out: &mut Vec<u8>, id: u8, bytes: usize, value: u32
     out.extend_from_slice(&value.to_be_bytes()[4 - bytes..]);
 }
 
-/// Appends a property that consists of strings. They come from packets and envelopes, which are far shorter than 64 KiB.
+/// Appends a property that consists of strings. They come from packets and envelopes, which are far shorter
+/// than 64 KiB.
 pub(super) fn write_text_property(out: &mut Vec<u8>, id: u8, texts: &[&str]) {
     out.push(id);
     for text in texts {

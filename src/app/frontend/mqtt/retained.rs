@@ -8,7 +8,7 @@ mod shedding;
 use std::{collections::VecDeque, num::NonZeroU64, sync::Arc};
 
 use self::shedding::Shed;
-use super::{Uptime, publication::Publication, rights::Rights, subscriptions::Subscription};
+use super::{Uptime, publication::Publication, rights::Permissions, subscriptions::Subscription};
 use crate::{
     app::frontend::limits,
     base::model::Subject,
@@ -176,7 +176,7 @@ impl Retained {
             if message.is_expired(now) {
                 return Some(message.clone());
             }
-            next = Uptime::first(next, message.expires);
+            next = Uptime::earliest(next, message.expires);
         }
         self.expiry = next;
         None
@@ -216,7 +216,7 @@ impl Retained {
         }
         self.bytes[kind as usize] += self.cost(message, None);
         if !message.payload.is_empty() {
-            self.expiry = Uptime::first(self.expiry, message.expires);
+            self.expiry = Uptime::earliest(self.expiry, message.expires);
         }
         self.serial += 1;
         None
@@ -249,8 +249,8 @@ impl Retained {
     /// Whether the copy has outgrown the budget, so that it is time for [`Self::keep_only`]. Other members
     /// publish too, so the room may have evicted messages.
     pub(super) fn is_overfull(&self) -> bool {
-        let most = self.budget.max(self.checked_bytes + self.budget / HISTORY_EVICTED);
-        self.bytes.iter().sum::<usize>() > most
+        let max = self.budget.max(self.checked_bytes + self.budget / HISTORY_EVICTED);
+        self.bytes.iter().sum::<usize>() > max
     }
 
     /// Removes the entries that the room has evicted, and calls `evicted` with the topic of each removed
@@ -324,7 +324,7 @@ impl Replays {
     pub(super) fn next(
         &mut self,
         retained: &Retained,
-        rights: &Rights,
+        permissions: &Permissions,
         work: &mut usize,
     ) -> Option<Arc<Publication>> {
         for _ in 0..limits::MQTT_REPLAY_PASSED {
@@ -351,7 +351,7 @@ impl Replays {
             if own < serial
                 && !message.payload.is_empty()
                 && subscription.matches(&message.topic)
-                && rights.may_read(&message.topic)
+                && permissions.may_read(&message.topic)
                 && shed.is_none_or(|shed| !shed.is_gone)
             {
                 if shed.is_none() {

@@ -7,13 +7,13 @@ use crate::{base::model::Pattern, engine::settings::AclLine};
 /// One client's topic filters, each with the permission bits that it grants, or 0 for a denial. The first
 /// filter that grants or denies an access decides. The default, without an ACL, allows everything.
 #[derive(Default)]
-pub(super) struct Rights(Option<Vec<(Pattern, u8)>>);
+pub(super) struct Permissions(Option<Vec<(Pattern, u8)>>);
 
-impl Rights {
+impl Permissions {
     /// Selects the rules for a client. `user` is empty for an anonymous client, and `client` is the client
     /// identifier.
     pub(super) fn new(acl: Option<&[AclLine]>, user: &str, client: &str) -> Self {
-        let Some(acl) = acl else { return Rights(None) };
+        let Some(acl) = acl else { return Permissions(None) };
         let mut rules = Vec::new();
         // A user's own topics come before the patterns for all users. Within each group, denials come first.
         'rounds: for (owner, denies) in [(Some(user), true), (Some(user), false), (None, true), (None, false)]
@@ -37,7 +37,7 @@ impl Rights {
                 }
             }
         }
-        Rights(Some(rules))
+        Permissions(Some(rules))
     }
 
     pub(super) fn may_read(&self, topic: &str) -> bool {
@@ -101,13 +101,15 @@ mod tests {
             ("ada", "#", "state/c", (false, false)),
             ("ada", "#", "home/door", (true, true)),
         ] {
-            let rights = Rights::new(Some(&acl), user, client);
+            let rights = Permissions::new(Some(&acl), user, client);
             assert_eq!(
                 (rights.may_read(topic), rights.may_write(topic)),
                 expected,
                 "{user} {client} {topic}"
             );
         }
-        assert!(!Rights::new(Some(&[]), "ada", "c").may_read("t") && Rights::default().may_write("t"));
+        assert!(
+            !Permissions::new(Some(&[]), "ada", "c").may_read("t") && Permissions::default().may_write("t")
+        );
     }
 }

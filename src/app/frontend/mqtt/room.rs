@@ -166,7 +166,7 @@ impl RoomLink {
                 self.advance(position.as_ref(), broker);
             }
             Event::RoomFounded(room) | Event::RoomOpened(room) if room == own => broker.check_room_again(),
-            Event::Broker(peer, Some(nick)) => broker.on_home(*peer, nick, true),
+            Event::Broker(peer, Some(nick)) => broker.on_other_broker(*peer, nick, true),
             Event::PeerConnected { peer, .. } => broker.on_presence(peer, true),
             Event::Broker(peer, None) | Event::PeerDisconnected { peer, .. } => {
                 broker.on_presence(peer, false)

@@ -12,9 +12,9 @@ mod record;
 use std::{collections::VecDeque, sync::Arc};
 
 pub(super) use self::{
-    changes::Written,
-    choosing::Sources,
-    deferred::{Deferred, LogPlace, SeriesPlace, Source},
+    changes::MessageIndices,
+    choosing::SendContext,
+    deferred::{Deferred, LogPosition, SeriesPosition, Source},
     record::{put, put_value},
 };
 use super::{
@@ -27,7 +27,7 @@ use super::{
     packet::{self, PUBLISH, PUBREC, PUBREL},
     publication::Publication,
     retained::Replays,
-    rights::Rights,
+    rights::Permissions,
     subscriptions::{NO_LOCAL, QOS, RETAIN_AS_PUBLISHED, SYSTEM, Subscription, Subscriptions},
 };
 use crate::{app::frontend::limits, engine::api::Body};
@@ -58,10 +58,11 @@ pub(super) struct Session {
     pub(super) queue: Queue,
     /// Whether the session was restored after a restart. It then gets what was published since the stop.
     pub(super) is_restored: bool,
-    /// When its client first subscribed, if that was since the node's start. This time includes suspensions of the machine.
+    /// When its client first subscribed, if that was since the node's start. This time includes suspensions
+    /// of the machine.
     pub(super) subscribed: Option<Uptime>,
     /// How the session differs from what the journal has.
-    pub(super) saved: changes::Saved,
+    pub(super) saved: changes::JournalState,
 }
 
 /// The messages for one client, in order.
@@ -69,7 +70,7 @@ pub(super) struct Session {
 pub(super) struct Queue {
     /// The client's permissions. A message that the client may not read is not queued, and is not sent if a
     /// reload has revoked the permission.
-    pub(super) rights: Rights,
+    pub(super) permissions: Permissions,
     pub(super) replays: Replays,
     /// The messages that come after `waiting`, and are only in the room's log.
     pub(super) deferred: Deferred,
@@ -93,7 +94,7 @@ pub(super) struct Queue {
 /// A message in a queue, with the state of its delivery to the client.
 struct Delivery {
     message: Arc<Publication>,
-    terms: Terms,
+    options: DeliveryOptions,
     /// The packet identifier, or 0 if the message was never sent.
     id: u16,
     /// At QoS 2: whether the client has confirmed the message with a PUBREC, so that only the PUBREL is left
@@ -107,7 +108,7 @@ struct Delivery {
 
 /// How a message is delivered to a client. It combines the options of all matching subscriptions (3.3.4).
 #[derive(Default)]
-pub(super) struct Terms {
+pub(super) struct DeliveryOptions {
     qos: u8,
     is_retained: bool,
     /// Whether the message need not wait for the retained messages of new subscriptions, because it is one of
@@ -125,7 +126,7 @@ pub(super) struct Terms {
     has_no_local: bool,
 }
 
-impl Terms {
+impl DeliveryOptions {
     /// Merges in the options of one more subscription that matches `message`.
     pub(super) fn add(&mut self, subscription: &Subscription, message: &Publication) {
         self.qos = self.qos.max(message.qos.min(subscription.options & QOS));
@@ -150,14 +151,14 @@ impl Session {
         source: Source,
         limit: usize,
     ) -> bool {
-        let terms = self.terms(message, is_own, None);
-        self.queue_or_defer(message, terms, source, limit)
+        let options = self.delivery_options(message, is_own, None);
+        self.queue_or_defer(message, options, source, limit)
     }
 
     /// Offers a message of this node's clients that has come back from the room, like [`Self::offer`].
     pub(super) fn offer_returned(&mut self, message: &Arc<Publication>, source: Source, limit: usize) {
-        let terms = self.terms(message, false, None).filter(|terms| !terms.has_no_local);
-        self.queue_or_defer(message, terms, source, limit);
+        let options = self.delivery_options(message, false, None).filter(|options| !options.has_no_local);
+        self.queue_or_defer(message, options, source, limit);
     }
 
     /// Queues a deferred message that was read from the log at `offset`, if the client had subscribed to it
@@ -169,10 +170,10 @@ impl Session {
         is_of_own_client: bool,
         is_stale: bool,
     ) {
-        let Some(mut terms) = self.terms(message, false, Some(offset)) else { return };
+        let Some(mut options) = self.delivery_options(message, false, Some(offset)) else { return };
         let queue = &mut self.queue;
-        if is_of_own_client && terms.has_no_local
-            || terms.qos == 0 && !queue.deferred.was_connected_at(offset)
+        if is_of_own_client && options.has_no_local
+            || options.qos == 0 && !queue.deferred.was_connected_at(offset)
         {
             return;
         }
@@ -180,15 +181,20 @@ impl Session {
             queue.dropped += 1;
             return;
         }
-        terms.is_ahead = queue.deferred.precedes_subscription(offset);
-        queue.deferred.on_queued(terms.qos);
-        queue.append(message, terms);
+        options.is_ahead = queue.deferred.precedes_subscription(offset);
+        queue.deferred.on_queued(options.qos);
+        queue.append(message, options);
     }
 
     /// Returns how a message is delivered to the client, or `None` if the client does not get it. With an
     /// `offset`, only the subscriptions that existed at that offset of the log count.
-    fn terms(&self, message: &Publication, is_own: bool, offset: Option<u64>) -> Option<Terms> {
-        let mut terms = None::<Terms>;
+    fn delivery_options(
+        &self,
+        message: &Publication,
+        is_own: bool,
+        offset: Option<u64>,
+    ) -> Option<DeliveryOptions> {
+        let mut options = None::<DeliveryOptions>;
         let mut has_no_local = false;
         self.subscriptions.for_matching(&message.topic, &mut |subscription| {
             let filter = subscription.filter.as_str();
@@ -198,40 +204,40 @@ impl Session {
             let is_no_local = subscription.options & NO_LOCAL != 0;
             has_no_local |= is_no_local;
             if !is_own || !is_no_local {
-                terms.get_or_insert_default().add(subscription, message);
+                options.get_or_insert_default().add(subscription, message);
             }
         });
-        let terms = terms.filter(|terms| terms.qos > 0 || self.offline.is_none())?;
-        Some(Terms { has_no_local, ..terms })
+        let options = options.filter(|options| options.qos > 0 || self.offline.is_none())?;
+        Some(DeliveryOptions { has_no_local, ..options })
     }
 
-    /// Queues or defers a message, unless `terms` is `None`. Returns whether the message was deferred.
+    /// Queues or defers a message, unless `options` is `None`. Returns whether the message was deferred.
     fn queue_or_defer(
         &mut self,
         message: &Arc<Publication>,
-        terms: Option<Terms>,
+        options: Option<DeliveryOptions>,
         source: Source,
         limit: usize,
     ) -> bool {
-        if let Source::Log { place, .. } = source {
-            self.queue.deferred.on_offered(place.offset);
+        if let Source::Log { position, .. } = source {
+            self.queue.deferred.on_offered(position.offset);
         }
-        let Some(terms) = terms else { return false };
+        let Some(options) = options else { return false };
         // A client that keeps up gets a message of any size at once.
         let is_waiting = self.offline.is_none() && self.queue.bytes == 0;
-        let is_full = self.is_lasting() && !is_waiting && self.queue.bytes + message.size() > limit;
+        let is_full = self.is_persistent() && !is_waiting && self.queue.bytes + message.size() > limit;
         let queue = &mut self.queue;
         let is_behind = queue.deferred.is_behind();
-        let defers = (is_full || is_behind) && queue.rights.may_read(&message.topic);
+        let defers = (is_full || is_behind) && queue.permissions.may_read(&message.topic);
         match source {
-            Source::Log { place, end } if defers => {
-                if !queue.deferred.add(place, end, terms.qos) {
+            Source::Log { position, end } if defers => {
+                if !queue.deferred.add(position, end, options.qos) {
                     queue.dropped += 1;
                 }
                 return true;
             }
-            Source::Client(place) if (defers || queue.deferred.awaits_own()) && !terms.has_no_local => {
-                queue.deferred.await_own(place);
+            Source::Client(position) if (defers || queue.deferred.awaits_own()) && !options.has_no_local => {
+                queue.deferred.await_own(position);
                 return true;
             }
             _ => {}
@@ -239,7 +245,7 @@ impl Session {
         if is_behind && message.is_retained && !message.topic.starts_with(SYSTEM) {
             queue.deferred.on_overtaken(message);
         }
-        queue.push(message, terms);
+        queue.push(message, options);
         false
     }
 
@@ -251,8 +257,8 @@ impl Session {
     }
 
     /// Whether the client is connected, and has subscribed to the broker's statistics.
-    pub(super) fn reads_figures(&self) -> bool {
-        self.offline.is_none() && self.subscriptions.of_figures > 0
+    pub(super) fn reads_statistics(&self) -> bool {
+        self.offline.is_none() && self.subscriptions.statistics_filters > 0
     }
 
     /// For an offline session, returns when its will is due, or when it expires if it has no will.
@@ -264,18 +270,18 @@ impl Session {
 
 impl Queue {
     /// Queues a message that was not deferred. It goes ahead of retained messages that wait for deferred ones.
-    pub(super) fn push(&mut self, message: &Arc<Publication>, mut terms: Terms) {
-        terms.is_ahead |= self.deferred.holds_replays();
-        self.append(message, terms);
+    pub(super) fn push(&mut self, message: &Arc<Publication>, mut options: DeliveryOptions) {
+        options.is_ahead |= self.deferred.holds_replays();
+        self.append(message, options);
     }
 
     /// Adds a message at the end, if the client may read it. Drops the message if the queue overflows.
-    fn append(&mut self, message: &Arc<Publication>, terms: Terms) {
-        if !self.rights.may_read(&message.topic) {
+    fn append(&mut self, message: &Arc<Publication>, options: DeliveryOptions) {
+        if !self.permissions.may_read(&message.topic) {
             return;
         }
-        self.is_changed |= terms.qos > 0;
-        let delivery = Delivery::new(message.clone(), terms);
+        self.is_changed |= options.qos > 0;
+        let delivery = Delivery::new(message.clone(), options);
         self.bytes += delivery.size();
         self.waiting.push_back(delivery);
         if self.bytes > limits::MQTT_QUEUE_BYTES {
@@ -299,16 +305,16 @@ impl Queue {
     /// with QoS 0 are dropped, since the client may be back much later.
     pub(super) fn rewind(&mut self) {
         for delivery in &mut self.waiting {
-            delivery.terms.body = None;
+            delivery.options.body = None;
         }
         while let Some(delivery) = self.in_flight.pop_back() {
             self.waiting.push_front(delivery);
         }
         self.waiting.retain(|delivery| {
-            if delivery.terms.qos == 0 {
+            if delivery.options.qos == 0 {
                 self.bytes -= delivery.size();
             }
-            delivery.terms.qos > 0
+            delivery.options.qos > 0
         });
     }
 
@@ -333,45 +339,45 @@ impl Queue {
         to: &mut Connection,
         now: Uptime,
         counts: &mut Counts,
-        mut sources: Sources<'_>,
+        mut context: SendContext<'_>,
         is_journaled: bool,
     ) -> bool {
         let mut is_held = false;
         while to.output.len() < if is_held { limits::MQTT_CONGESTED_BYTES } else { limits::MQTT_CHUNK_BYTES }
             && to.download.is_none()
-            && let Some((at, payload)) = self.choose(to, &mut sources)
+            && let Some((at, payload)) = self.choose(to, &mut context)
             && let Some(next) = self.waiting.get(at)
         {
             let id = self.latest_id.checked_add(1).unwrap_or(1);
             // Identifiers are assigned in order, so only the oldest message in flight can still have the next
             // one.
             let is_taken = next.id == 0 && self.in_flight.front().is_some_and(|oldest| oldest.id == id);
-            if next.terms.qos > 0 && is_taken {
+            if next.options.qos > 0 && is_taken {
                 break;
             }
             let Some(mut next) = self.waiting.remove(at) else { break };
             let is_repeated = next.id != 0;
-            if !is_repeated && next.terms.qos > 0 {
+            if !is_repeated && next.options.qos > 0 {
                 next.id = id;
                 self.latest_id = id;
                 next.is_saved = false;
                 self.is_changed = true;
             }
-            let is_allowed = next.is_released || self.rights.may_read(&next.message.topic);
+            let is_allowed = next.is_released || self.permissions.may_read(&next.message.topic);
             if !is_allowed || !is_repeated && next.message.is_expired(now) {
                 self.end(&next);
                 continue;
             }
             if let Err(loss) = payload.and_then(|body| next.write(is_repeated, body, to, now)) {
-                sources.losses.add(loss, 1, &next.message.topic);
+                context.losses.add(loss, 1, &next.message.topic);
                 self.end(&next);
                 continue;
             }
-            is_held |= is_journaled && next.terms.qos == 2;
+            is_held |= is_journaled && next.options.qos == 2;
             counts.add(Count::PacketsOut, 1);
             counts.add(Count::MessagesOut, 1);
             counts.add(Count::PayloadOut, next.message.payload_bytes());
-            if next.terms.qos > 0 {
+            if next.options.qos > 0 {
                 self.in_flight.push_back(next);
             } else {
                 self.end(&next);
@@ -401,12 +407,12 @@ impl Queue {
 }
 
 impl Delivery {
-    fn new(message: Arc<Publication>, terms: Terms) -> Self {
-        Delivery { message, terms, id: 0, is_released: false, serial: 0, is_saved: false }
+    fn new(message: Arc<Publication>, options: DeliveryOptions) -> Self {
+        Delivery { message, options, id: 0, is_released: false, serial: 0, is_saved: false }
     }
 
     fn size(&self) -> usize {
-        self.message.size() + self.terms.properties.len()
+        self.message.size() + self.options.properties.len()
     }
 
     /// Writes the PUBLISH, or the PUBREL if the message is released. Fails if the packet exceeds the client's
@@ -418,7 +424,7 @@ impl Delivery {
         to: &mut Connection,
         now: Uptime,
     ) -> Result<(), Loss> {
-        let Delivery { message, terms, .. } = self;
+        let Delivery { message, options, .. } = self;
         if self.is_released {
             to.reply(PUBREL, self.id);
             return Ok(());
@@ -426,18 +432,18 @@ impl Delivery {
         let mut properties = Vec::new();
         let mut length = Vec::new();
         if to.is_v5 {
-            properties.extend_from_slice(&terms.properties);
+            properties.extend_from_slice(&options.properties);
             message.write_properties(&mut properties, now);
             packet::write_variable(&mut length, properties.len());
         }
-        let first = PUBLISH | u8::from(is_repeated) << 3 | terms.qos << 1 | u8::from(terms.is_retained);
-        let id = &self.id.to_be_bytes()[..if terms.qos > 0 { 2 } else { 0 }];
+        let first = PUBLISH | u8::from(is_repeated) << 3 | options.qos << 1 | u8::from(options.is_retained);
+        let id = &self.id.to_be_bytes()[..if options.qos > 0 { 2 } else { 0 }];
         let topic = message.topic.as_bytes();
         let before = to.output.len();
         let (payload, missing) = body.as_ref().map_or((&message.payload[..], 0), |body| (&[], body.len()));
         let parts = [&(topic.len() as u16).to_be_bytes(), topic, id, &length, &properties, payload];
         packet::write_head(&mut to.output, first, &parts, missing);
-        if to.output.len() - before + missing > to.most_bytes {
+        if to.output.len() - before + missing > to.max_packet_bytes {
             to.output.truncate(before);
             return Err(Loss::TooLarge);
         }

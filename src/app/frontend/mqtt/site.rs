@@ -22,7 +22,8 @@ impl Site<'_> {
         format!("{}/{topic}", self.0)
     }
 
-    /// Returns the properties of a client's message for the room. Its response topic becomes a subject that leads back here.
+    /// Returns the properties of a client's message for the room. Its response topic becomes a subject that
+    /// leads back here.
     pub(super) fn properties_for_room(self, properties: &[u8]) -> Vec<u8> {
         let response = Properties(properties).response_topic();
         let response = response.map(|topic| format!("{}/{topic}", leaf::scope_to(self.0)));
@@ -41,7 +42,8 @@ impl Site<'_> {
     }
 }
 
-/// Returns the topic under which clients get a subject. That does not depend on the leaf's name, which may have changed.
+/// Returns the topic under which clients get a subject. That does not depend on the leaf's name, which may
+/// have changed.
 pub(super) fn topic(subject: &str) -> &str {
     let rest = subject[leaf::scope(subject).len()..].strip_prefix('/');
     rest.filter(|rest| !rest.is_empty()).unwrap_or(subject)

@@ -29,12 +29,12 @@ pub(super) struct Subscriptions {
     /// The memory that the subscriptions count for.
     pub(super) bytes: usize,
     /// Number of subscriptions that may match the broker's statistics.
-    pub(super) of_figures: usize,
+    pub(super) statistics_filters: usize,
 }
 
 impl Subscription {
     /// Whether the filter may match the broker's statistics under `$SYS`.
-    pub(super) fn is_of_figures(&self) -> bool {
+    pub(super) fn matches_statistics(&self) -> bool {
         self.filter.as_str().starts_with(SYSTEM) && !self.filter.as_str().starts_with(CONNECTIONS)
     }
 
@@ -58,11 +58,11 @@ impl Subscriptions {
         let (Ok(at) | Err(at)) = found;
         if found.is_ok() {
             let old = list.remove(at);
-            self.of_figures -= usize::from(old.is_of_figures());
+            self.statistics_filters -= usize::from(old.matches_statistics());
             self.bytes -= size;
         }
         if let Some(new) = new {
-            self.of_figures += usize::from(new.is_of_figures());
+            self.statistics_filters += usize::from(new.matches_statistics());
             list.insert(at, new);
             self.bytes += size;
         }

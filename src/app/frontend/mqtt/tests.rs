@@ -45,7 +45,7 @@ fn broker(series: u32) -> Broker {
 
 /// One turn: what the client gets after these bytes.
 fn talk(broker: &mut Broker, client: &mut Connection, bytes: &[u8]) -> Result<Vec<u8>, Reason> {
-    broker.begin(broker.now, 0);
+    broker.begin_turn(broker.now, 0);
     client.input.extend(bytes);
     broker.receive(client).inspect_err(|reason| broker.close(client, *reason))?;
     broker.send(client);
@@ -114,8 +114,8 @@ fn a_stream_shares_envelopes_although_it_waits_for_each_receipt() {
         assert_eq!(talk(broker, client, &publish(QOS_1, "t", b"x")), receipt);
         assert!(broker.outbox.next(0).is_none() && !broker.is_drained());
     }
-    assert!(broker.rest() == Some(Uptime(1)));
-    broker.begin(Uptime(1), 0);
+    assert!(broker.prepare_sleep() == Some(Uptime(1)));
+    broker.begin_turn(Uptime(1), 0);
     assert_eq!(store(broker, 1).content.lines(), 3);
 }
 
@@ -163,10 +163,10 @@ fn a_silent_client_leaves_its_will_after_the_delay() {
     broker.now = Uptime(15_000);
     assert_eq!(talk(broker, client, &[]), Err(Reason::Silent));
     for (due, got) in [(20_000, publish(0, "t", b"gone")), (75_000, vec![])] {
-        broker.now = broker.rest().expect("a timeout");
+        broker.now = broker.prepare_sleep().expect("a timeout");
         assert_eq!((broker.now.0, talk(broker, heir, &[])), (due, Ok(got)));
     }
-    assert!(broker.rest().is_none());
+    assert!(broker.prepare_sleep().is_none());
 }
 
 #[test]
@@ -247,13 +247,13 @@ fn a_subscriber_cannot_hold_publishers_longer_by_reconnecting() {
         talk(broker, first, &publish(QOS_1, "t", &[0; 15_000])).expect("a connection");
         store(broker, 0);
     }
-    broker.congested = first.congested;
+    broker.congested_until = first.congested_until;
     let second = connect(broker, &[hello("a")]);
-    assert!(first.congested.is_some() && second.congested == first.congested);
+    assert!(first.congested_until.is_some() && second.congested_until == first.congested_until);
     assert_eq!(talk(broker, first, &[]), Err(Reason::TakenOver));
-    broker.congested = None;
+    broker.congested_until = None;
     let third = &mut connect(broker, &[hello("a")]);
-    assert!(third.congested.is_none() && third.is_slow);
+    assert!(third.congested_until.is_none() && third.is_slow);
     broker.now = broker.now.after(limits::MQTT_IMPATIENT);
     for id in 1..=20 {
         talk(broker, third, &[0x40, 2, 0, id]).expect("a connection");
@@ -265,9 +265,9 @@ fn a_subscriber_cannot_hold_publishers_longer_by_reconnecting() {
 fn a_takeover_waits_for_held_packets() {
     let broker = &mut broker(1);
     let subscriber = &mut connect(broker, &[hello("a"), subscribe("t")]);
-    broker.congested = Some(Uptime(500));
+    broker.congested_until = Some(Uptime(500));
     let [first, second] = &mut [0, 1].map(|n| connect(broker, &[hello("p"), publish(0, "t", &[n])]));
-    broker.congested = None;
+    broker.congested_until = None;
     assert_eq!((talk(broker, first, &[]), talk(broker, second, &[])), (Ok(vec![]), Ok(vec![])));
     assert_eq!(talk(broker, first, &[0xe0, 0]), Err(Reason::Closed));
     assert_eq!(talk(broker, second, &[]), Ok(vec![0x20, 2, 1, 0]));

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use ring::{digest, pbkdf2};
 
-use super::{Uptime, rights::Rights};
+use super::{Uptime, rights::Permissions};
 use crate::{
     app::frontend::limits,
     engine::settings::{AclLine, MqttUser},
@@ -17,12 +17,12 @@ pub(super) struct Users {
     pub(super) known: Vec<MqttUser>,
     /// The lines of `--mqtt-acl`. With `None`, clients may use all topics.
     pub(super) acl: Option<Vec<AclLine>>,
-    /// Addresses that gave a wrong password, and may not try again before `pardon`.
-    suspects: Vec<Option<IpAddr>>,
+    /// Addresses that gave a wrong password, and may not try again before `blocked_until`.
+    blocked: Vec<Option<IpAddr>>,
     /// Addresses that gave a right password, the latest last. They are not blocked for the guesses of others.
-    proven: Vec<Option<IpAddr>>,
+    authenticated: Vec<Option<IpAddr>>,
     /// When the blocked addresses may try again.
-    pub(super) pardon: Option<Uptime>,
+    pub(super) blocked_until: Option<Uptime>,
 }
 
 impl Users {
@@ -32,20 +32,20 @@ impl Users {
 
     /// Unblocks the addresses when their time is up.
     pub(super) fn poll(&mut self, now: Uptime) {
-        if self.pardon.take_if(|pardon| *pardon <= now).is_some() {
-            self.suspects.clear();
+        if self.blocked_until.take_if(|blocked_until| *blocked_until <= now).is_some() {
+            self.blocked.clear();
         }
     }
 
     /// Whether a password from an address may be checked now. While too many addresses are blocked, only
     /// those that have given a right password may try.
     pub(super) fn may_try(&self, from: Option<IpAddr>) -> bool {
-        (self.suspects.len() < limits::MQTT_SUSPECTS || self.proven.contains(&from))
-            && !self.suspects.contains(&from)
+        (self.blocked.len() < limits::MQTT_SUSPECTS || self.authenticated.contains(&from))
+            && !self.blocked.contains(&from)
     }
 
-    pub(super) fn rights(&self, user: &str, client: &str) -> Rights {
-        Rights::new(self.acl.as_deref(), user, client)
+    pub(super) fn permissions(&self, user: &str, client: &str) -> Permissions {
+        Permissions::new(self.acl.as_deref(), user, client)
     }
 
     /// Whether a password that was right for the users `before` a reload is still right.
@@ -70,13 +70,13 @@ impl Users {
         // Verify against some user in any case, so that an unknown name takes as long as a known one.
         let user = (verify(known.unwrap_or(first), password) && known.is_some()).then_some(name);
         if user.is_none() {
-            self.suspects.push(from);
-            self.pardon.get_or_insert(now.after(limits::MQTT_RETRY));
-        } else if !self.proven.contains(&from) {
-            if self.proven.len() >= limits::MQTT_CONNECTIONS {
-                self.proven.remove(0);
+            self.blocked.push(from);
+            self.blocked_until.get_or_insert(now.after(limits::MQTT_RETRY));
+        } else if !self.authenticated.contains(&from) {
+            if self.authenticated.len() >= limits::MQTT_CONNECTIONS {
+                self.authenticated.remove(0);
             }
-            self.proven.push(from);
+            self.authenticated.push(from);
         }
         user
     }

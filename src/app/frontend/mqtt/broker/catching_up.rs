@@ -11,7 +11,7 @@ use crate::{
     app::frontend::{
         limits,
         mqtt::{
-            session::{LogPlace, SeriesPlace, Session, Source},
+            session::{LogPosition, SeriesPosition, Session, Source},
             subscriptions::SYSTEM,
         },
     },
@@ -68,7 +68,7 @@ impl LogReading {
         if self.current.is_empty() {
             return Source::Unlogged;
         }
-        Source::Log { place: LogPlace { offset: self.current.start, index }, end: self.current.end }
+        Source::Log { position: LogPosition { offset: self.current.start, index }, end: self.current.end }
     }
 }
 
@@ -131,7 +131,8 @@ impl Broker {
         let own = if self.is_of_own_client(message) { data.position() } else { None };
         for (index, value) in data.values().enumerate() {
             let deferred = &self.sessions[slot].queue.deferred;
-            let is_awaited = own.is_some_and(|envelope| deferred.lacks_own(SeriesPlace { envelope, index }));
+            let is_awaited =
+                own.is_some_and(|envelope| deferred.lacks_own(SeriesPosition { envelope, index }));
             self.work += 1 + self.sessions[slot].subscriptions.wildcards();
             if !is_awaited || *is_outdated {
                 if deferred.is_open() && self.sessions[slot].matches(self.topic_of(value.subject)) {
@@ -142,7 +143,7 @@ impl Broker {
                 self.sessions[slot].offer_returned(&publication, self.log.source(index), limit);
             }
         }
-        if own == Some(self.outbox.latest_place().envelope) {
+        if own == Some(self.outbox.latest_position().envelope) {
             self.sessions[slot].queue.deferred.on_own_returned();
         }
     }
@@ -212,7 +213,7 @@ impl Broker {
 
     /// Queues the messages of a page from `start` up to the offset `end`. Returns the position at which to
     /// continue.
-    fn refill(&mut self, slot: usize, start: LogPlace, end: u64, page: &LogPage) -> LogPlace {
+    fn refill(&mut self, slot: usize, start: LogPosition, end: u64, page: &LogPage) -> LogPosition {
         let limit = self.refill_limit();
         for envelope in page.envelopes.iter().filter(|envelope| envelope.offsets.start < end) {
             let WholeEnvelope { message, offsets, age, is_outdated, .. } = envelope;
@@ -223,12 +224,12 @@ impl Broker {
             self.work += data.bytes.len();
             let is_of_own_client = self.is_of_own_client(message);
             for (index, value) in data.values().enumerate() {
-                let place = LogPlace { offset: offsets.start.max(start.offset), index };
-                if place < start {
+                let position = LogPosition { offset: offsets.start.max(start.offset), index };
+                if position < start {
                     continue;
                 }
                 if self.sessions[slot].queue.bytes >= limit {
-                    return place;
+                    return position;
                 }
                 let Some(publication) = self.publication_of(message, index, &value, *age) else { continue };
                 if publication.topic.starts_with(SYSTEM) {
@@ -237,9 +238,9 @@ impl Broker {
                 let is_reading = message.taken_ms.is_some() && !leaf::is_downward(value.subject);
                 let is_stale =
                     value.qos == 0 && !data.is_retained && !is_reading && *age >= limits::MQTT_STALE;
-                self.sessions[slot].offer_deferred(&publication, place.offset, is_of_own_client, is_stale);
+                self.sessions[slot].offer_deferred(&publication, position.offset, is_of_own_client, is_stale);
             }
         }
-        LogPlace { offset: page.offsets.end, index: 0 }
+        LogPosition { offset: page.offsets.end, index: 0 }
     }
 }

@@ -24,7 +24,7 @@ use crate::{
             boot::BootTime,
             connection::Connection,
             packet::{Reader, Reason},
-            session::{Session, Written, put, put_value},
+            session::{MessageIndices, Session, put, put_value},
         },
     },
     base::model::{Room, cursor::Cursor},
@@ -97,7 +97,7 @@ impl Broker {
     /// Whether the session in `slot` is in the journal, or belongs there.
     pub(super) fn is_journaled(&self, slot: usize) -> bool {
         self.commits.is_on
-            && (self.sessions[slot].is_lasting() || self.commits.slots.get(slot) == Some(&true))
+            && (self.sessions[slot].is_persistent() || self.commits.slots.get(slot) == Some(&true))
     }
 
     /// Holds back a connection's output until the journal has the current state of its session.
@@ -116,7 +116,7 @@ impl Broker {
     /// Whether the next commit would have more than a cursor.
     pub(in crate::app::frontend::mqtt) fn has_changes(&self) -> bool {
         let is_changed = |(slot, session): (usize, &Session)| {
-            if session.is_lasting() { session.has_changes() } else { self.is_journaled(slot) }
+            if session.is_persistent() { session.has_changes() } else { self.is_journaled(slot) }
         };
         !self.outbox.settled.is_empty() || self.sessions.iter().enumerate().any(is_changed)
     }
@@ -137,7 +137,7 @@ impl Broker {
         commits.made += 1;
         commits.slots.resize(self.sessions.len(), false);
         let mut out = Vec::new();
-        let mut written = Written::new();
+        let mut written = MessageIndices::new();
         let time = self.began.at(self.now);
         let before = std::mem::replace(&mut commits.cursor, cursor.to_string());
         let cursor =
@@ -145,12 +145,12 @@ impl Broker {
         put(&mut out, &[], &[time.boot, time.seconds]);
         put(&mut out, &[room.as_str().as_bytes(), cursor.as_bytes()], &[]);
         for (slot, session) in self.sessions.iter_mut().enumerate() {
-            let was_there = std::mem::replace(&mut commits.slots[slot], session.is_lasting());
-            session.saved.is_known &= was_there && session.is_lasting();
+            let was_there = std::mem::replace(&mut commits.slots[slot], session.is_persistent());
+            session.saved.is_known &= was_there && session.is_persistent();
             if was_there && !session.saved.is_known {
                 put(&mut out, &[], &[END, slot as u32]);
             }
-            if session.is_lasting() && session.has_changes() {
+            if session.is_persistent() && session.has_changes() {
                 let published = session.unreleased.iter().filter(|id| !self.uploads.has(slot, **id));
                 let unreleased: Vec<u32> = published.map(|id| (*id).into()).collect();
                 put(&mut out, &[], &[SESSION, slot as u32]);
@@ -177,7 +177,8 @@ impl Broker {
         room: &Room,
         commits: &[Vec<u8>],
     ) -> Result<Option<Cursor>, Reason> {
-        let time = |from: &mut Reader<'_>| Ok(BootTime { boot: from.word()?, seconds: from.word()? });
+        let time =
+            |from: &mut Reader<'_>| Ok(BootTime { boot: from.number_u32()?, seconds: from.number_u32()? });
         let Some(last) = commits.last() else { return Ok(None) };
         let last = time(&mut Reader(last))?;
         let mut cursor = String::new();
@@ -185,7 +186,7 @@ impl Broker {
         for commit in commits {
             let from = &mut Reader(commit);
             let before_last = Duration::from_secs(last.seconds.saturating_sub(time(from)?.seconds).into());
-            if !self.is_for(room, from.string()?) {
+            if !self.is_same_room(room, from.string()?) {
                 return Ok(None);
             }
             cursor =
@@ -212,7 +213,7 @@ impl Broker {
     ) -> Result<(), Reason> {
         let mut messages = Vec::new();
         while !from.0.is_empty() {
-            match (from.word()?, from.word()?) {
+            match (from.number_u32()?, from.number_u32()?) {
                 (kind @ (END | SESSION), slot) if (slot as usize) < limits::MQTT_SESSIONS => {
                     let slot = slot as usize;
                     sessions.resize_with(sessions.len().max(slot + 1), Session::default);
@@ -222,12 +223,12 @@ impl Broker {
                     }
                 }
                 (ENVELOPE, series) => {
-                    let position = Position { series, number: from.word()? };
+                    let position = Position { series, number: from.number_u32()? };
                     let values: Result<Vec<_>, _> =
-                        (0..from.word()?).map(|_| from.message(age, self.now)).collect();
+                        (0..from.number_u32()?).map(|_| from.message(age, self.now)).collect();
                     self.outbox.restore(position, &values?);
                 }
-                (SETTLED, series) => self.outbox.on_found(Position { series, number: from.word()? }),
+                (SETTLED, series) => self.outbox.on_found(Position { series, number: from.number_u32()? }),
                 _ => return Err(Reason::Malformed),
             }
         }

@@ -85,7 +85,7 @@ impl Broker {
     ) -> Vec<MqttUser> {
         self.users.acl = acl;
         for session in &mut self.sessions {
-            session.queue.rights = self.users.rights(&session.user, &session.name);
+            session.queue.permissions = self.users.permissions(&session.user, &session.name);
         }
         std::mem::replace(&mut self.users.known, users)
     }
@@ -125,8 +125,8 @@ impl Broker {
         }
         self.work += 1;
         self.uploads.abandon(connection);
-        if connection.congested.is_some() {
-            self.impatient = self.now.after(limits::MQTT_IMPATIENT);
+        if connection.congested_until.is_some() {
+            self.no_waiting_until = self.now.after(limits::MQTT_IMPATIENT);
         }
         let Some(slot) = self.slot(connection) else { return };
         self.detach(slot);
@@ -161,7 +161,11 @@ impl Broker {
         }
         let user = self.users.check(user, password, from.from, self.now).ok_or(Reason::Password)?;
         let will_delay = Properties(will.properties).number(packet::WILL_DELAY).unwrap_or(0);
-        let will = if flags & WILL != 0 { Some(self.check(&will, flags & WILL_RETAIN != 0)?) } else { None };
+        let will = if flags & WILL != 0 {
+            Some(self.validate_message(&will, flags & WILL_RETAIN != 0)?)
+        } else {
+            None
+        };
         self.connections = self.connections.wrapping_add(1).max(1);
         let device = Device::new(name, will.as_deref(), self.now);
         let assigned =
@@ -180,7 +184,7 @@ impl Broker {
         );
         session.name = name.into();
         session.user = user.into();
-        session.queue.rights = self.users.rights(user, name);
+        session.queue.permissions = self.users.permissions(user, name);
         session.queue.deferred.on_connect(self.log.end());
         session.connection = self.connections;
         session.offline = None;
@@ -190,17 +194,17 @@ impl Broker {
         session.saved.is_head_changed = true;
         session.expiry = expiry.min(limits::MQTT_SESSION_SECONDS);
 
-        let most = |id| properties.number(id).unwrap_or(u32::MAX) as usize;
+        let max = |id| properties.number(id).unwrap_or(u32::MAX) as usize;
         from.session = Some(slot);
         from.number = self.connections;
         if self.has_passwords() {
             from.password = password.into();
         }
-        from.most_in_flight = most(packet::RECEIVE_MAXIMUM).min(limits::MQTT_IN_FLIGHT);
-        from.most_bytes = most(packet::MAXIMUM_PACKET);
-        from.is_slow = self.now < self.impatient;
+        from.max_in_flight = max(packet::RECEIVE_MAXIMUM).min(limits::MQTT_IN_FLIGHT);
+        from.max_packet_bytes = max(packet::MAXIMUM_PACKET);
+        from.is_slow = self.now < self.no_waiting_until;
         // One and a half times the keep alive (3.1.2.10).
-        from.patience_ms = 1500 * u32::from(keep_alive);
+        from.max_silence_ms = 1500 * u32::from(keep_alive);
         self.hold_output(slot, from);
         // Resend unacknowledged messages now, because the client's acknowledgements for them may follow at
         // once.

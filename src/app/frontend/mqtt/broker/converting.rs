@@ -23,7 +23,8 @@ use crate::{
     engine::rooms::series::Value,
 };
 
-/// The user property with the time of a leaf's reading, in milliseconds since 1970. JSON has the same name for it.
+/// The user property with the time of a leaf's reading, in milliseconds since 1970. JSON has the same name
+/// for it.
 const TAKEN: &str = "takenMs";
 
 impl Broker {
@@ -39,7 +40,7 @@ impl Broker {
     }
 
     /// Returns the reason if this node is a leaf that may not publish to `topic`.
-    pub(super) fn leaf_obstacle(&self, topic: &str) -> Option<String> {
+    pub(super) fn leaf_refusal(&self, topic: &str) -> Option<String> {
         let leaf = self.leaf.as_ref()?;
         if topic.starts_with(SYSTEM) {
             return None;

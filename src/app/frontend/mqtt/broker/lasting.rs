@@ -28,16 +28,16 @@ use crate::{
 };
 
 impl Broker {
-    /// Encodes all sessions, after trimming their queues to `most` bytes in all. No client may be connected.
+    /// Encodes all sessions, after trimming their queues to `max` bytes in all. No client may be connected.
     /// `cursor` is how far the sessions have got the room's messages. Returns `None` if there are no
     /// sessions.
     pub(in crate::app::frontend::mqtt) fn sessions_record(
         &mut self,
         room: &Room,
         cursor: &Cursor,
-        most: usize,
+        max: usize,
     ) -> Option<Vec<u8>> {
-        self.trim_to(most);
+        self.trim_to(max);
         let mut out = Vec::new();
         put(&mut out, &[room.as_str().as_bytes(), cursor.to_string().as_bytes()], &[self.wall_seconds()]);
         let BootTime { boot, seconds } = self.began.at(self.now);
@@ -76,9 +76,9 @@ impl Broker {
         let from = &mut Reader(record);
         let former = from.string()?;
         let cursor = from.string()?;
-        let _wall_seconds = from.word()?;
+        let _wall_seconds = from.number_u32()?;
         let cursor = cursor.parse().map_err(|_| Reason::Malformed)?;
-        if !self.is_for(room, former) {
+        if !self.is_same_room(room, former) {
             return Ok(None);
         }
         let mut age = Duration::ZERO;
@@ -101,7 +101,7 @@ impl Broker {
 
     /// Whether sessions that were stored for the room `former` belong to `room`. Logs that they are dropped
     /// otherwise.
-    pub(super) fn is_for(&mut self, room: &Room, former: &str) -> bool {
+    pub(super) fn is_same_room(&mut self, room: &Room, former: &str) -> bool {
         if former != room.as_str() {
             self.report(format_args!("the stored sessions are dropped: they belong to the room '{former}'"));
         }
@@ -110,7 +110,7 @@ impl Broker {
 
     /// Adds a session that was read from disk.
     pub(super) fn adopt(&mut self, mut session: Session) {
-        session.queue.rights = self.users.rights(&session.user, &session.name);
+        session.queue.permissions = self.users.permissions(&session.user, &session.name);
         session.device = Device::new(&session.name, session.will.as_deref(), self.now);
         self.sessions.push(session);
         self.work += 1;

@@ -97,18 +97,18 @@ impl Broker {
         self.work += data.bytes.len();
         if let Some(own) = data.position().filter(|position| position.series == self.outbox.position.series) {
             self.on_own_stored(data, own.number, version(message, rank));
-        } else if self.is_news(message, rank) {
+        } else if self.changes_retained(message, rank) {
             // Subscribers get a deletion only if they may have got a message that it deletes.
-            let is_told = !data.bytes.is_empty()
+            let is_delivered = !data.bytes.is_empty()
                 || self.retained.has_lost
                 || self.retained.may_have(self.topic_of(data.subject.as_str()));
-            let arrival = if is_told && !is_loaded { Provenance::Mirrored } else { Provenance::Loaded };
+            let arrival = if is_delivered && !is_loaded { Provenance::Mirrored } else { Provenance::Loaded };
             self.accept(message, rank, arrival, age);
         }
     }
 
     /// Whether a message changes the retained message of its topic.
-    pub(super) fn is_news(&self, message: &Message, rank: u64) -> bool {
+    pub(super) fn changes_retained(&self, message: &Message, rank: u64) -> bool {
         let Some(data) = message.content.data().filter(|data| data.is_retained) else { return false };
         self.retained.get(self.topic_of(data.subject.as_str())).is_none_or(|known| {
             known.version.rank() < rank || known.version.rank() == rank && !known.has_payload(&data.bytes)

@@ -87,7 +87,7 @@ impl Broker {
             return Ok(());
         }
         let bytes = if missing > 0 { &[] } else { body.0 };
-        let message = self.check(&Value { subject, qos, properties, bytes }, first & 1 != 0)?;
+        let message = self.validate_message(&Value { subject, qos, properties, bytes }, first & 1 != 0)?;
         let mut incoming = Incoming { message, id, missing, payload: None, reserved: 0 };
         if missing == 0 {
             return self.on_complete(incoming, false, slot, from);
@@ -98,11 +98,11 @@ impl Broker {
         if size <= largest
             && self.leaf.is_none()
             && body.0.len() >= limits::MQTT_REFERENCE_BYTES
-            && self.sessions[slot].queue.rights.may_write(subject)
+            && self.sessions[slot].queue.permissions.may_write(subject)
         {
             let mut payload = Vec::new();
-            let most = if self.allowance.is_tight { size } else { largest + limits::MQTT_INPUT_BYTES };
-            if self.uploads.bytes + size > most {
+            let max = if self.allowance.is_tight { size } else { largest + limits::MQTT_INPUT_BYTES };
+            if self.uploads.bytes + size > max {
                 let deadline = *from.waits_until.get_or_insert(self.now.after(limits::MQTT_UPLOAD_WAIT));
                 from.is_paused = self.now < deadline;
             } else if payload.try_reserve_exact(size).is_ok() {
@@ -150,13 +150,13 @@ impl Broker {
                 Ok((body, bytes)) => {
                     let value = Value { bytes: &bytes, ..message.value() };
                     let message = Publication::new(&value, message.is_retained, Duration::ZERO, self.now);
-                    let is_kept = self.take(&message, id, slot, &mut 0);
+                    let is_kept = self.publish_packet(&message, id, slot, &mut 0);
                     self.outbox.hold(body);
                     if is_kept { SUCCESS } else { QUOTA_EXCEEDED }
                 }
                 Err(_) => self.refuse(&message),
             };
-            let code = self.conclude(code, id, slot, upload.is_v5);
+            let code = self.receipt_code(code, id, slot, upload.is_v5);
             self.uploads.ended.push((upload.connection, self.outbox.latest(), code));
             self.uploads.bytes -= reserved;
             self.work += 1;
@@ -208,7 +208,13 @@ impl Broker {
 
     /// Publishes the message of a PUBLISH with the packet identifier `id`. For `added` and the result, see
     /// [`Self::publish`].
-    fn take(&mut self, message: &Arc<Publication>, id: u16, slot: usize, added: &mut usize) -> bool {
+    fn publish_packet(
+        &mut self,
+        message: &Arc<Publication>,
+        id: u16,
+        slot: usize,
+        added: &mut usize,
+    ) -> bool {
         let announced = self.announce(message, slot);
         let is_kept = self.publish(announced, slot, added);
         if message.qos == 2 && !message.topic.starts_with(SYSTEM) {
@@ -251,7 +257,7 @@ impl Broker {
             }
             _ if is_large => Some(self.refuse(&message)),
             _ => {
-                let is_kept = self.take(&message, id, slot, &mut from.retained_bytes);
+                let is_kept = self.publish_packet(&message, id, slot, &mut from.retained_bytes);
                 Some(if is_kept { SUCCESS } else { QUOTA_EXCEEDED })
             }
         };
@@ -260,7 +266,7 @@ impl Broker {
             let envelope = code.map(|_| self.outbox.latest());
             let code = code.unwrap_or(SUCCESS);
             let commit = self.commits.wanted;
-            let code = self.conclude(code, id, slot, is_v5);
+            let code = self.receipt_code(code, id, slot, is_v5);
             from.receipts.push(Receipt { envelope, commit, kind, id, code });
         }
         Ok(())
@@ -278,7 +284,7 @@ impl Broker {
 
     /// Returns the reason code to put into a receipt. Before MQTT 5, a receipt cannot report a failure. A
     /// PUBREC that reports one ends the QoS 2 exchange (4.3.3), so its packet identifier is released.
-    fn conclude(&mut self, code: u8, id: u16, slot: usize, is_v5: bool) -> u8 {
+    fn receipt_code(&mut self, code: u8, id: u16, slot: usize, is_v5: bool) -> u8 {
         if is_v5 && code != SUCCESS {
             self.sessions[slot].unreleased.retain(|other| *other != id);
         }

@@ -68,7 +68,11 @@ impl Broker {
     }
 
     /// Validates a client's message or will, and converts it to a [`Publication`].
-    pub(super) fn check(&self, value: &Value<'_>, is_retained: bool) -> Result<Arc<Publication>, Reason> {
+    pub(super) fn validate_message(
+        &self,
+        value: &Value<'_>,
+        is_retained: bool,
+    ) -> Result<Arc<Publication>, Reason> {
         // As in mosquitto, an expiry of 0 means that the message does not expire.
         let mut properties = Vec::new();
         let has_no_expiry = Properties(value.properties).number(packet::MESSAGE_EXPIRY) == Some(0);
@@ -87,12 +91,12 @@ impl Broker {
 
     /// Whether a client may publish to a topic. A refusal is logged.
     pub(super) fn may_publish(&mut self, slot: usize, topic: &str) -> bool {
-        if let Some(why) = self.leaf_obstacle(topic) {
+        if let Some(why) = self.leaf_refusal(topic) {
             self.report(format_args!("no client may publish to '{topic}': {why}"));
             return false;
         }
         let session = &self.sessions[slot];
-        let is_allowed = session.queue.rights.may_write(topic) && self.system.admits(topic);
+        let is_allowed = session.queue.permissions.may_write(topic) && self.system.admits(topic);
         if !is_allowed {
             let name = session.name.clone();
             self.report(format_args!(
@@ -123,7 +127,8 @@ impl Broker {
             let filter = body.text()?;
             if subscribes {
                 let mut options = body.byte()?;
-                // Higher values have reserved bits, or a Retain Handling of 3. Before MQTT 5, QoS is the only option.
+                // Higher values have reserved bits, or a Retain Handling of 3. Before MQTT 5, QoS is the only
+                // option.
                 let first_invalid = if from.is_v5 { 0x30 } else { 3 };
                 if options & QOS == 3 || options >= first_invalid {
                     return Err(Reason::Malformed);
@@ -135,7 +140,7 @@ impl Broker {
                 let code = match filter.parse() {
                     _ if wildcards > limits::MQTT_WILDCARDS => return Err(Reason::Quota),
                     _ if filter.starts_with("$share/") => NOT_SHARED,
-                    _ if !self.sessions[slot].queue.rights.may_subscribe(filter) => FAILURE,
+                    _ if !self.sessions[slot].queue.permissions.may_subscribe(filter) => FAILURE,
                     Ok(filter) => self.subscribe(Subscription { filter, options, id }, slot)?,
                     Err(_) => INVALID_FILTER,
                 };
@@ -163,13 +168,13 @@ impl Broker {
     fn subscribe(&mut self, mut new: Subscription, slot: usize) -> Result<u8, Reason> {
         let all: usize = self.sessions.iter().map(|session| session.subscriptions.bytes).sum();
         let share = self.retained.budget / limits::MQTT_SUBSCRIPTION_SHARE;
-        let most = if all < limits::MQTT_SUBSCRIPTION_BYTES_ALL.max(2 * share) {
+        let max = if all < limits::MQTT_SUBSCRIPTION_BYTES_ALL.max(2 * share) {
             limits::MQTT_SUBSCRIPTION_BYTES.max(share)
         } else {
             limits::MQTT_SUBSCRIPTION_BYTES_ALL / limits::MQTT_SESSIONS
         };
-        if new.is_of_figures() {
-            self.update_figures();
+        if new.matches_statistics() {
+            self.update_statistics();
         }
         let elapsed = self.elapsed();
         let session = &mut self.sessions[slot];
@@ -177,7 +182,7 @@ impl Broker {
         session.saved.on_filter(new.filter.as_str());
         let is_new = !session.subscriptions.set(new.filter.as_str(), Some(new.clone()));
         if is_new
-            && (session.subscriptions.bytes > most
+            && (session.subscriptions.bytes > max
                 || session.subscriptions.wildcards() > limits::MQTT_WILDCARDS)
         {
             return Err(Reason::Quota);
@@ -187,7 +192,7 @@ impl Broker {
         let retain_handling = new.options >> 4;
         if retain_handling == 0 || retain_handling == 1 && is_new {
             new.options |= RETAIN_AS_PUBLISHED;
-            self.system.offer(&new, &mut |value, terms| session.queue.push(value, terms));
+            self.system.offer(&new, &mut |value, options| session.queue.push(value, options));
             if !is_new {
                 session.queue.replays.cancel(new.filter.as_str());
             }

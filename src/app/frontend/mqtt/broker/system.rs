@@ -14,7 +14,7 @@ use crate::{
         mqtt::{
             Uptime, packet,
             publication::Publication,
-            session::{Source, Terms},
+            session::{DeliveryOptions, Source},
             subscriptions::{CONNECTIONS, SYSTEM, Subscription},
         },
     },
@@ -23,29 +23,30 @@ use crate::{
 };
 
 /// The names of the statistics under `$SYS/broker/`: first those of `Counts` in their order, and then those
-/// that [`Broker::update_figures`] computes.
-const FIGURES: &str = "messages/received,messages/sent,bytes/received,bytes/sent,publish/messages/received,\
+/// that [`Broker::update_statistics`] computes.
+const STATISTICS: &str = "messages/received,messages/sent,bytes/received,bytes/sent,publish/messages/received,\
     publish/messages/sent,publish/messages/dropped,publish/bytes/received,publish/bytes/sent,clients/connected,clients/active,\
     clients/disconnected,clients/inactive,clients/total,subscriptions/count,retained messages/count";
 
 /// The state behind the topics under `$SYS`.
 #[derive(Default)]
-pub(super) struct System {
+pub(super) struct SystemTopics {
     /// The retained messages under `$SYS`, except those of `links`.
     values: Vec<Arc<Publication>>,
     /// The other brokers of the room, each with the topic of its state.
-    homes: Vec<(PeerId, String)>,
-    /// The links to this node's leaves or to its hub, sorted by name. A hub can have thousands, so they are not among `values`.
+    brokers: Vec<(PeerId, String)>,
+    /// The links to this node's leaves or to its hub, sorted by name. A hub can have thousands, so they are
+    /// not among `values`.
     links: Vec<LinkState>,
     /// When the statistics are next computed, if a connected client has subscribed to them.
     pub(super) due: Uptime,
 }
 
-impl System {
+impl SystemTopics {
     /// Returns the state for a broker that replaces this one. It keeps the links, since the node reports them
     /// only when they change.
     pub(super) fn successor(&self) -> Self {
-        System { links: self.links.clone(), ..System::default() }
+        SystemTopics { links: self.links.clone(), ..SystemTopics::default() }
     }
 
     /// Whether a client may publish to a topic. The only topics allowed under `$SYS` are those on which a
@@ -54,13 +55,13 @@ impl System {
         let name = topic.strip_prefix(CONNECTIONS).and_then(|rest| rest.strip_suffix("/state"));
         !topic.starts_with(SYSTEM)
             || name.is_some_and(|name| !name.contains('/') && find_link(&self.links, name).is_none())
-                && !self.is_of_home(topic)
+                && !self.is_broker_topic(topic)
                 && (self.values.len() < limits::MQTT_SYSTEM_VALUES
                     || self.values.iter().any(|value| value.topic == topic))
     }
 
     /// Calls `each` for every retained message under `$SYS` that matches a new subscription.
-    pub(super) fn offer(&self, new: &Subscription, each: &mut dyn FnMut(&Arc<Publication>, Terms)) {
+    pub(super) fn offer(&self, new: &Subscription, each: &mut dyn FnMut(&Arc<Publication>, DeliveryOptions)) {
         if !new.filter.as_str().starts_with(SYSTEM) {
             return;
         }
@@ -69,51 +70,57 @@ impl System {
             Some(retained_message(&topic, state_payload(link.is_up), 1, Uptime(0)))
         });
         for value in self.values.iter().filter(|value| new.matches(&value.topic)).cloned().chain(links) {
-            let mut terms = Terms::default();
-            terms.add(new, &value);
-            each(&value, terms);
+            let mut options = DeliveryOptions::default();
+            options.add(new, &value);
+            each(&value, options);
         }
     }
 
-    fn is_of_home(&self, topic: &str) -> bool {
-        self.homes.iter().any(|home| home.1 == topic)
+    fn is_broker_topic(&self, topic: &str) -> bool {
+        self.brokers.iter().any(|other| other.1 == topic)
     }
 
     /// Returns the topic of a link's state, or `None` if it is invalid or belongs to another broker. A leaf
     /// chooses its own name, so a member with that name keeps the topic.
     fn link_topic(&self, name: &Nick) -> Option<String> {
-        Some(state_topic(name)).filter(|topic| packet::is_topic(topic) && !self.is_of_home(topic))
+        Some(state_topic(name)).filter(|topic| packet::is_topic(topic) && !self.is_broker_topic(topic))
     }
 }
 
 impl Broker {
-    /// Notes that a member of the room is a broker, and publishes its state. If `is_there` is false, this
+    /// Notes that a member of the room is a broker, and publishes its state. If `is_online` is false, this
     /// only adds a broker that is not known yet.
-    pub(in crate::app::frontend::mqtt) fn on_home(&mut self, peer: PeerId, nick: &Nick, is_there: bool) {
-        if self.local == Some(peer) || !is_there && self.system.homes.iter().any(|home| home.0 == peer) {
+    pub(in crate::app::frontend::mqtt) fn on_other_broker(
+        &mut self,
+        peer: PeerId,
+        nick: &Nick,
+        is_online: bool,
+    ) {
+        if self.local == Some(peer) || !is_online && self.system.brokers.iter().any(|other| other.0 == peer) {
             return;
         }
         let topic = state_topic(nick);
         // The broker was renamed, or it was set up anew and has another peer ID.
-        while let Some(at) = self.system.homes.iter().position(|home| home.0 == peer || home.1 == topic) {
-            if !is_there {
+        while let Some(at) = self.system.brokers.iter().position(|other| other.0 == peer || other.1 == topic)
+        {
+            if !is_online {
                 return;
             }
-            let (_, former) = self.system.homes.remove(at);
+            let (_, former) = self.system.brokers.remove(at);
             if former != topic {
                 self.set_system(&former, b"", 1);
             }
         }
-        if self.system.homes.len() < limits::MQTT_HOMES && packet::is_topic(&topic) {
-            self.system.homes.push((peer, topic));
-            self.on_presence(&peer, is_there);
+        if self.system.brokers.len() < limits::MQTT_HOMES && packet::is_topic(&topic) {
+            self.system.brokers.push((peer, topic));
+            self.on_presence(&peer, is_online);
         }
     }
 
     /// Publishes the state of a peer that has come or gone, if the peer is a known broker.
-    pub(in crate::app::frontend::mqtt) fn on_presence(&mut self, peer: &PeerId, is_there: bool) {
-        if let Some((_, topic)) = self.system.homes.iter().find(|home| home.0 == *peer) {
-            self.set_system(&topic.clone(), state_payload(is_there), 1);
+    pub(in crate::app::frontend::mqtt) fn on_presence(&mut self, peer: &PeerId, is_online: bool) {
+        if let Some((_, topic)) = self.system.brokers.iter().find(|other| other.0 == *peer) {
+            self.set_system(&topic.clone(), state_payload(is_online), 1);
         }
     }
 
@@ -145,7 +152,7 @@ impl Broker {
     }
 
     /// Publishes the statistics that have changed.
-    pub(super) fn update_figures(&mut self) {
+    pub(super) fn update_statistics(&mut self) {
         self.system.due = self.now.after(limits::MQTT_FIGURES);
         let mut connected = 0;
         let mut away = 0;
@@ -166,7 +173,7 @@ impl Broker {
             |name: &str, text: &str| self.set_system(&[SYSTEM, "broker/", name].concat(), text.as_bytes(), 0);
         set("version", concat!("warren version ", env!("CARGO_PKG_VERSION")));
         set("uptime", &format!("{} seconds", now.0 / 1000));
-        for (at, name) in FIGURES.split(',').enumerate() {
+        for (at, name) in STATISTICS.split(',').enumerate() {
             let value = match counts.get(at) {
                 Some(count) => *count,
                 None => present[at - counts.len()] as u64,

@@ -9,7 +9,7 @@ use crate::{
 
 /// The broker's part of the node's memory budget.
 #[derive(Default)]
-pub(super) struct Allowance {
+pub(super) struct MemoryAllowance {
     share: Share,
     /// Limit on the sum of all [`backlog`]s. `None` if the queues' fixed limit is lower.
     backlog_bytes: Option<usize>,
@@ -19,7 +19,7 @@ pub(super) struct Allowance {
     pub(super) is_tight: bool,
 }
 
-impl Allowance {
+impl MemoryAllowance {
     /// Returns the total size of all queues up to which none is shortened.
     pub(super) fn assured_bytes(&self) -> usize {
         self.floor_bytes.unwrap_or(usize::MAX).min(limits::MQTT_QUEUE_BYTES_ALL)
@@ -45,20 +45,20 @@ impl Broker {
     /// Drops messages until the queues are within their fixed limit and the memory budget.
     pub(super) fn trim(&mut self) {
         self.trim_to(limits::MQTT_QUEUE_BYTES_ALL);
-        if let Some(most) = self.allowance.backlog_bytes {
-            self.trim_by(backlog, most);
+        if let Some(max) = self.allowance.backlog_bytes {
+            self.trim_by(backlog, max);
         }
     }
 
-    pub(super) fn trim_to(&mut self, most: usize) {
-        self.trim_by(|session| session.queue.bytes, most);
+    pub(super) fn trim_to(&mut self, max: usize) {
+        self.trim_by(|session| session.queue.bytes, max);
     }
 
     /// Drops the latest messages of the session that is largest by `measure`, until the sum of all is at most
-    /// `most`.
-    fn trim_by(&mut self, measure: fn(&Session) -> usize, most: usize) {
+    /// `max`.
+    fn trim_by(&mut self, measure: fn(&Session) -> usize, max: usize) {
         let mut bytes: usize = self.sessions.iter().map(measure).sum();
-        while bytes > most
+        while bytes > max
             && let Some(longest) = self.sessions.iter_mut().max_by_key(|session| measure(session))
         {
             let measured = measure(longest);

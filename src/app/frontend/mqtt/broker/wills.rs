@@ -15,7 +15,7 @@ use crate::{
         mqtt::{
             Uptime,
             device::Device,
-            mark::{self, DeviceId, Sign},
+            mark::{self, DeviceId, MarkKind},
             publication::Publication,
         },
     },
@@ -37,7 +37,7 @@ impl Broker {
             let id = if is_id_shared { None } else { id };
             // The will's expiry counts from now on.
             let plain = || Publication::new(&will.value(), will.is_retained, Duration::ZERO, self.now);
-            let will = id.and_then(|id| self.marked(&will, Sign::Gone, &id)).unwrap_or_else(plain);
+            let will = id.and_then(|id| self.marked(&will, MarkKind::Gone, &id)).unwrap_or_else(plain);
             self.publish(will, slot, &mut 0);
         }
         true
@@ -54,7 +54,7 @@ impl Broker {
     /// Notes that a packet of a session's client has arrived.
     pub(super) fn on_heard(&mut self, slot: usize) {
         self.sessions[slot].device.heard = self.now;
-        self.restate(slot);
+        self.republish_state(slot);
     }
 
     /// Returns a client's message as the room is to get it. If the client has a will, its first message gets
@@ -65,12 +65,12 @@ impl Broker {
         let Some(id) = &session.device.id else { return message.clone() };
         let is_state = will.topic == message.topic;
         if !is_state && session.device.is_announced
-            || self.leaf_obstacle(&will.topic).is_some()
-            || !session.queue.rights.may_write(&will.topic)
+            || self.leaf_refusal(&will.topic).is_some()
+            || !session.queue.permissions.may_write(&will.topic)
         {
             return message.clone();
         }
-        let marked = self.marked(message, Sign::Alive, id);
+        let marked = self.marked(message, MarkKind::Alive, id);
         let device = &mut self.sessions[slot].device;
         device.is_announced |= marked.is_some();
         let message = marked.unwrap_or_else(|| message.clone());
@@ -80,19 +80,19 @@ impl Broker {
         message
     }
 
-    /// Handles the mark on another broker's message. `is_beaten` is true if a later message is retained on
+    /// Handles the mark on another broker's message. `is_superseded` is true if a later message is retained on
     /// the topic.
     ///
     /// Returns whether the message is the will of a device that is connected here. Subscribers do not get
     /// such a will.
-    pub(super) fn on_mark(&mut self, message: &Publication, age: Duration, is_beaten: bool) -> bool {
-        let Some((sign, id, _)) = mark::split(&message.properties) else { return false };
+    pub(super) fn on_mark(&mut self, message: &Publication, age: Duration, is_superseded: bool) -> bool {
+        let Some((kind, id, _)) = mark::split(&message.properties) else { return false };
         let Some(slot) = self.sessions.iter().position(|session| session.device.id == Some(*id)) else {
             return false;
         };
         let session = &mut self.sessions[slot];
         let device = &mut session.device;
-        if sign == Sign::Alive {
+        if kind == MarkKind::Alive {
             let said = self.now.0.checked_sub(age.as_millis() as u64).map(Uptime);
             device.elsewhere = device.elsewhere.max(said.filter(|said| *said >= device.connected));
             self.review_will(slot);
@@ -101,12 +101,12 @@ impl Broker {
         if session.offline.is_some() || device.state.as_ref().is_none_or(|state| state.is_expired(self.now)) {
             return false;
         }
-        device.is_overwritten |= !is_beaten;
+        device.is_overwritten |= !is_superseded;
         // If the device has also published elsewhere, the will may be right, and only the device's next
         // packet shows that it is still here.
         let is_late = device.elsewhere.is_none() && !self.outbox.is_full();
         if is_late {
-            self.restate(slot);
+            self.republish_state(slot);
         }
         is_late
     }
@@ -124,7 +124,7 @@ impl Broker {
     }
 
     /// Publishes a device's state again, if a will has overwritten it.
-    fn restate(&mut self, slot: usize) {
+    fn republish_state(&mut self, slot: usize) {
         let device = &mut self.sessions[slot].device;
         if std::mem::take(&mut device.is_overwritten)
             && let Some(state) = device.state.clone().filter(|state| !state.is_expired(self.now))
@@ -135,8 +135,8 @@ impl Broker {
     }
 
     /// Returns a copy of a message with a mark, or `None` if the copy would not fit into an envelope.
-    fn marked(&self, message: &Publication, sign: Sign, id: &DeviceId) -> Option<Arc<Publication>> {
-        let value = Value { properties: &mark::add(sign, id, &message.properties), ..message.value() };
+    fn marked(&self, message: &Publication, kind: MarkKind, id: &DeviceId) -> Option<Arc<Publication>> {
+        let value = Value { properties: &mark::add(kind, id, &message.properties), ..message.value() };
         (value.size() <= limits::MQTT_PACKET_BYTES && self.fits_room(&value))
             .then(|| Publication::new(&value, message.is_retained, Duration::ZERO, self.now))
     }

@@ -17,23 +17,23 @@ struct Tls {
     io: Unsecured,
     session: ServerConnection,
     /// Bytes that have arrived since the latest plaintext. rustls may be buffering all of them.
-    unopened: usize,
+    pending_bytes: usize,
 }
 
 /// Adapts the stream to the `Read` and `Write` that rustls uses. A call that has to wait fails with
 /// `WouldBlock`, and the task is woken later.
-struct Unblocked<'a, 'b>(&'a mut Unsecured, &'a mut Context<'b>);
+struct SyncAdapter<'a, 'b>(&'a mut Unsecured, &'a mut Context<'b>);
 
 pub(super) fn accept(io: Unsecured, config: &Arc<ServerConfig>) -> io::Result<Unsecured> {
     let session = ServerConnection::new(config.clone()).map_err(|_| ErrorKind::InvalidInput)?;
-    Ok(Unsecured::new(Tls { io, session, unopened: 0 }))
+    Ok(Unsecured::new(Tls { io, session, pending_bytes: 0 }))
 }
 
 impl Tls {
     /// Writes the TLS records that rustls has ready.
     fn poll_send(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while self.session.wants_write() {
-            ready!(polled(self.session.write_tls(&mut Unblocked(&mut self.io, cx))))?;
+            ready!(to_poll(self.session.write_tls(&mut SyncAdapter(&mut self.io, cx))))?;
         }
         Poll::Ready(Ok(()))
     }
@@ -43,18 +43,18 @@ impl AsyncRead for Tls {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut [u8]) -> Poll<io::Result<usize>> {
         let this = &mut *self;
         loop {
-            if let Poll::Ready(read) = polled(this.session.reader().read(buf)) {
-                this.unopened = 0;
+            if let Poll::Ready(read) = to_poll(this.session.reader().read(buf)) {
+                this.pending_bytes = 0;
                 return Poll::Ready(read);
             }
-            this.unopened += ready!(polled(this.session.read_tls(&mut Unblocked(&mut this.io, cx))))?;
+            this.pending_bytes += ready!(to_poll(this.session.read_tls(&mut SyncAdapter(&mut this.io, cx))))?;
             let opened = this.session.process_new_packets();
             // Reading need not wait until handshake messages or an alert are sent. If sending fails, the next
             // write gets the same error.
             let _ = this.poll_send(cx);
             let why = match opened {
                 Err(e) => format!("TLS 1.3 is required here, and fails: {e}"),
-                Ok(_) if this.unopened > limits::MQTT_TLS_BYTES => {
+                Ok(_) if this.pending_bytes > limits::MQTT_TLS_BYTES => {
                     "it sends too much TLS without data".into()
                 }
                 Ok(_) => continue,
@@ -85,15 +85,15 @@ impl AsyncWrite for Tls {
     }
 }
 
-impl Read for Unblocked<'_, '_> {
+impl Read for SyncAdapter<'_, '_> {
     fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
-        unblocked(Pin::new(&mut *self.0).poll_read(self.1, buf))
+        to_would_block(Pin::new(&mut *self.0).poll_read(self.1, buf))
     }
 }
 
-impl Write for Unblocked<'_, '_> {
+impl Write for SyncAdapter<'_, '_> {
     fn write(&mut self, buf: &[u8]) -> io::Result<usize> {
-        unblocked(Pin::new(&mut *self.0).poll_write(self.1, buf))
+        to_would_block(Pin::new(&mut *self.0).poll_write(self.1, buf))
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -101,11 +101,11 @@ impl Write for Unblocked<'_, '_> {
     }
 }
 
-fn unblocked(poll: Poll<io::Result<usize>>) -> io::Result<usize> {
+fn to_would_block(poll: Poll<io::Result<usize>>) -> io::Result<usize> {
     if let Poll::Ready(result) = poll { result } else { Err(ErrorKind::WouldBlock.into()) }
 }
 
-fn polled(result: io::Result<usize>) -> Poll<io::Result<usize>> {
+fn to_poll(result: io::Result<usize>) -> Poll<io::Result<usize>> {
     match result {
         Err(e) if e.kind() == ErrorKind::WouldBlock => Poll::Pending,
         result => Poll::Ready(result),

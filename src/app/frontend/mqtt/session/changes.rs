@@ -14,7 +14,7 @@
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use super::{
-    Deferred, Delivery, Queue, Session, Terms, put,
+    Deferred, Delivery, DeliveryOptions, Queue, Session, put,
     record::{put_queued, put_value},
 };
 use crate::app::frontend::{
@@ -29,7 +29,7 @@ use crate::app::frontend::{
 
 /// How a session differs from what the journal has.
 #[derive(Default)]
-pub(in crate::app::frontend::mqtt) struct Saved {
+pub(in crate::app::frontend::mqtt) struct JournalState {
     /// Whether the journal has the session. If not, the next commit has the whole session.
     pub(in crate::app::frontend::mqtt) is_known: bool,
     /// Whether a field of the head (see the format above) has changed.
@@ -40,9 +40,9 @@ pub(in crate::app::frontend::mqtt) struct Saved {
 
 /// The index of each message that the current commit has already, so that a message in several queues is
 /// written once.
-pub(in crate::app::frontend::mqtt) type Written = HashMap<*const Publication, u32>;
+pub(in crate::app::frontend::mqtt) type MessageIndices = HashMap<*const Publication, u32>;
 
-impl Saved {
+impl JournalState {
     /// Notes that the subscription for a filter has changed. After too many changes, the whole session is
     /// written instead.
     pub(in crate::app::frontend::mqtt) fn on_filter(&mut self, filter: &str) {
@@ -55,12 +55,12 @@ impl Saved {
 
 impl Session {
     /// Whether the session is persistent, that is, outlives its connection.
-    pub(in crate::app::frontend::mqtt) fn is_lasting(&self) -> bool {
+    pub(in crate::app::frontend::mqtt) fn is_persistent(&self) -> bool {
         self.expiry > 0
     }
 
     pub(in crate::app::frontend::mqtt) fn has_changes(&self) -> bool {
-        let Saved { is_known, is_head_changed, filters } = &self.saved;
+        let JournalState { is_known, is_head_changed, filters } = &self.saved;
         !is_known
             || *is_head_changed
             || !filters.is_empty()
@@ -74,10 +74,10 @@ impl Session {
         &mut self,
         out: &mut Vec<u8>,
         unreleased: &[u32],
-        written: &mut Written,
+        written: &mut MessageIndices,
         now: Uptime,
     ) {
-        let Saved { is_known, is_head_changed, mut filters } = std::mem::take(&mut self.saved);
+        let JournalState { is_known, is_head_changed, mut filters } = std::mem::take(&mut self.saved);
         self.saved.is_known = true;
         let has_head = is_head_changed || !is_known || self.queue.deferred.is_changed();
         let deferred = if has_head { self.queue.deferred.to_string() } else { String::new() };
@@ -123,27 +123,29 @@ impl Session {
     ) -> Result<(), Reason> {
         self.offline = Some(now);
         self.is_restored = true;
-        for head in 0..from.word()? {
+        for head in 0..from.number_u32()? {
             self.name = from.string()?.into();
             self.user = from.string()?.into();
             if head == 0 {
                 let record = if self.name.is_empty() { self.user.as_str() } else { "" };
                 self.queue.deferred = Deferred::from_record(record).ok_or(Reason::Malformed)?;
             }
-            let left = [from.word()?, from.word()?];
+            let left = [from.number_u32()?, from.number_u32()?];
             // A client that was connected may have stayed connected until a moment ago.
-            let away = if from.word()? != 0 { age.as_secs() as u32 } else { 0 };
+            let away = if from.number_u32()? != 0 { age.as_secs() as u32 } else { 0 };
             [self.expiry, self.will_delay] = left.map(|seconds| seconds.saturating_sub(away));
-            self.will = if from.word()? != 0 { Some(from.message(age, now)?) } else { None };
+            self.will = if from.number_u32()? != 0 { Some(from.message(age, now)?) } else { None };
         }
-        self.queue.latest_id = from.word()? as u16;
-        self.unreleased = (0..from.word()?).map(|_| Ok(from.word()? as u16)).collect::<Result<_, _>>()?;
-        for _ in 0..from.word()? {
+        self.queue.latest_id = from.number_u32()? as u16;
+        self.unreleased =
+            (0..from.number_u32()?).map(|_| Ok(from.number_u32()? as u16)).collect::<Result<_, _>>()?;
+        for _ in 0..from.number_u32()? {
             let text = from.string()?;
             self.subscriptions.set(text, None);
-            for _ in 0..from.word()? {
+            for _ in 0..from.number_u32()? {
                 let filter = text.parse().map_err(|_| Reason::Malformed)?;
-                let subscription = Subscription { filter, options: from.word()? as u8, id: from.word()? };
+                let subscription =
+                    Subscription { filter, options: from.number_u32()? as u8, id: from.number_u32()? };
                 self.subscriptions.set(text, Some(subscription));
             }
         }
@@ -156,14 +158,20 @@ impl Queue {
     /// same order (4.6 of MQTT 5).
     pub(in crate::app::frontend::mqtt) fn put_in_order(&mut self) {
         let oldest = self.latest_id.wrapping_add(1);
-        let place = |each: &Delivery| (each.id == 0, each.id.wrapping_sub(oldest), each.serial);
-        self.waiting.make_contiguous().sort_unstable_by_key(place);
+        let order = |each: &Delivery| (each.id == 0, each.id.wrapping_sub(oldest), each.serial);
+        self.waiting.make_contiguous().sort_unstable_by_key(order);
         for delivery in &mut self.waiting {
             delivery.serial = 0;
         }
     }
 
-    fn write_changes(&mut self, out: &mut Vec<u8>, is_known: bool, written: &mut Written, now: Uptime) {
+    fn write_changes(
+        &mut self,
+        out: &mut Vec<u8>,
+        is_known: bool,
+        written: &mut MessageIndices,
+        now: Uptime,
+    ) {
         if !is_known {
             self.ended = Vec::new();
             self.latest_serial = 0;
@@ -171,9 +179,10 @@ impl Queue {
         put(out, &[], &[self.ended.len() as u32]);
         put(out, &[], &std::mem::take(&mut self.ended));
         let all = self.in_flight.iter_mut().chain(&mut self.waiting);
-        let changed: Vec<_> = all.filter(|each| each.terms.qos > 0 && !(is_known && each.is_saved)).collect();
+        let changed: Vec<_> =
+            all.filter(|each| each.options.qos > 0 && !(is_known && each.is_saved)).collect();
         put(out, &[], &[changed.len() as u32]);
-        for Delivery { message, terms, id, is_released, serial, is_saved } in changed {
+        for Delivery { message, options, id, is_released, serial, is_saved } in changed {
             let is_new = !is_known || *serial == 0;
             if is_new {
                 self.latest_serial += 1;
@@ -184,7 +193,7 @@ impl Queue {
             if is_new {
                 let next = written.len() as u32;
                 let index = *written.entry(Arc::as_ptr(message)).or_insert(next);
-                put(out, &[&terms.properties], &[terms.qos.into(), terms.is_retained.into(), index]);
+                put(out, &[&options.properties], &[options.qos.into(), options.is_retained.into(), index]);
                 if index == next {
                     put_queued(out, message, now);
                 }
@@ -202,21 +211,21 @@ impl Queue {
         age: Duration,
         now: Uptime,
     ) -> Result<(), Reason> {
-        for _ in 0..from.word()? {
-            let at = self.find(from.word()?)?;
+        for _ in 0..from.number_u32()? {
+            let at = self.find(from.number_u32()?)?;
             self.bytes -= self.waiting.remove(at).map_or(0, |ended| ended.size());
         }
-        for _ in 0..from.word()? {
-            let serial = from.word()?;
-            let id = from.word()? as u16;
-            let is_released = from.word()? != 0;
+        for _ in 0..from.number_u32()? {
+            let serial = from.number_u32()?;
+            let id = from.number_u32()? as u16;
+            let is_released = from.number_u32()? != 0;
             if serial > self.latest_serial {
-                let terms = from.terms()?;
-                let index = from.word()? as usize;
+                let options = from.delivery_options()?;
+                let index = from.number_u32()? as usize;
                 if index == messages.len() {
                     messages.push(from.message(age, now)?);
                 }
-                self.restore(messages.get(index).ok_or(Reason::Malformed)?, terms, serial);
+                self.restore(messages.get(index).ok_or(Reason::Malformed)?, options, serial);
             }
             let at = self.find(serial)?;
             let delivery = &mut self.waiting[at];
@@ -226,8 +235,8 @@ impl Queue {
         Ok(())
     }
 
-    fn restore(&mut self, message: &Arc<Publication>, terms: Terms, serial: u32) {
-        let delivery = Delivery { serial, ..Delivery::new(message.clone(), terms) };
+    fn restore(&mut self, message: &Arc<Publication>, options: DeliveryOptions, serial: u32) {
+        let delivery = Delivery { serial, ..Delivery::new(message.clone(), options) };
         self.bytes = self.bytes + delivery.size();
         self.latest_serial = serial;
         self.waiting.push_back(delivery);

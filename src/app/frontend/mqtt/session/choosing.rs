@@ -5,13 +5,13 @@
 
 use std::{sync::Arc, task::Poll, time::Duration};
 
-use super::{Delivery, Queue, Terms};
+use super::{Delivery, DeliveryOptions, Queue};
 use crate::{
     app::frontend::{
         limits,
         mqtt::{
             connection::Connection,
-            large::Blobs,
+            large::Bodies,
             losses::{Loss, Losses},
             publication::Publication,
             retained::Retained,
@@ -23,9 +23,9 @@ use crate::{
 };
 
 /// The parts of the broker that a queue needs for sending.
-pub(in crate::app::frontend::mqtt) struct Sources<'a> {
+pub(in crate::app::frontend::mqtt) struct SendContext<'a> {
     pub(in crate::app::frontend::mqtt) retained: &'a Retained,
-    pub(in crate::app::frontend::mqtt) bodies: &'a Blobs,
+    pub(in crate::app::frontend::mqtt) bodies: &'a Bodies,
     pub(in crate::app::frontend::mqtt) losses: &'a mut Losses,
     pub(in crate::app::frontend::mqtt) work: &'a mut usize,
 }
@@ -38,32 +38,36 @@ impl Queue {
     /// Schedules the retained messages for a subscription, behind the messages that are already waiting.
     pub(in crate::app::frontend::mqtt) fn replay(&mut self, subscription: Subscription, retained: &Retained) {
         if self.replays.is_empty() {
-            for delivery in self.waiting.iter_mut().rev().take_while(|delivery| !delivery.terms.is_ahead) {
-                delivery.terms.is_ahead = true;
+            for delivery in self.waiting.iter_mut().rev().take_while(|delivery| !delivery.options.is_ahead) {
+                delivery.options.is_ahead = true;
             }
         }
         self.replays.push(subscription, retained);
     }
 
     /// Returns the index in `waiting` of the first message that can be written, and its payload.
-    pub(super) fn choose(&mut self, to: &Connection, sources: &mut Sources<'_>) -> Option<(usize, Payload)> {
-        let is_full = self.in_flight.len() >= to.most_in_flight;
+    pub(super) fn choose(
+        &mut self,
+        to: &Connection,
+        context: &mut SendContext<'_>,
+    ) -> Option<(usize, Payload)> {
+        let is_full = self.in_flight.len() >= to.max_in_flight;
         let mut blocked: Vec<Arc<Publication>> = Vec::new();
         for at in 0..limits::MQTT_OVERTAKEN {
             if !self.replays.is_empty()
                 && !self.deferred.holds_replays()
-                && self.waiting.get(at).is_none_or(|next| next.id == 0 && !next.terms.is_ahead)
+                && self.waiting.get(at).is_none_or(|next| next.id == 0 && !next.options.is_ahead)
             {
                 if is_full
                     || self.in_flight.iter().map(Delivery::size).sum::<usize>() > limits::MQTT_REPLAY_BYTES
                 {
                     return None;
                 }
-                match self.replays.next(sources.retained, &self.rights, sources.work) {
+                match self.replays.next(context.retained, &self.permissions, context.work) {
                     Some(message) => {
-                        let mut terms = Terms { is_ahead: true, ..Terms::default() };
-                        terms.add(self.replays.subscription()?, &message);
-                        let delivery = Delivery::new(message, terms);
+                        let mut options = DeliveryOptions { is_ahead: true, ..DeliveryOptions::default() };
+                        options.add(self.replays.subscription()?, &message);
+                        let delivery = Delivery::new(message, options);
                         self.bytes += delivery.size();
                         self.waiting.insert(at, delivery);
                     }
@@ -75,14 +79,14 @@ impl Queue {
             if blocked.iter().any(|other| other.topic == next.message.topic) {
                 continue;
             }
-            if is_full && next.terms.qos > 0 {
+            if is_full && next.options.qos > 0 {
                 // The node cannot drop a body while it is held here, and the client may never accept it.
                 for delivery in self.waiting.iter_mut().take(limits::MQTT_OVERTAKEN) {
-                    delivery.let_go(sources.bodies);
+                    delivery.release_body(context.bodies);
                 }
                 return None;
             }
-            match next.poll_payload(to, sources, blocked.len() < limits::MQTT_FETCHES / 2) {
+            match next.poll_payload(to, context, blocked.len() < limits::MQTT_FETCHES / 2) {
                 Poll::Ready(payload) => return Some((at, payload)),
                 Poll::Pending if blocked.len() < limits::MQTT_FETCHES => blocked.push(next.message.clone()),
                 Poll::Pending => return None,
@@ -95,34 +99,34 @@ impl Queue {
 impl Delivery {
     /// Fetches the message's large payload, if it has one. If `may_stay`, a message that is still the
     /// retained one of its topic keeps retrying for as long as no member provides the payload.
-    fn poll_payload(&mut self, to: &Connection, sources: &Sources<'_>, may_stay: bool) -> Poll<Payload> {
+    fn poll_payload(&mut self, to: &Connection, context: &SendContext<'_>, may_stay: bool) -> Poll<Payload> {
         if self.is_released {
             return Poll::Ready(Ok(None));
         }
         let Some(large) = Large::of(&self.message.payload) else {
             return Poll::Ready(Ok(None));
         };
-        if large.size > to.most_bytes {
+        if large.size > to.max_packet_bytes {
             return Poll::Ready(Err(Loss::TooLarge));
         }
-        let Sources { retained, bodies, .. } = sources;
-        let terms = &mut self.terms;
+        let SendContext { retained, bodies, .. } = context;
+        let options = &mut self.options;
         let is_current = retained
             .get(&self.message.topic)
             .is_some_and(|last| last.message.payload == self.message.payload);
         let mut pause = Duration::ZERO;
-        while !terms.is_overdue || is_current && may_stay {
-            let request = terms.body.get_or_insert_with(|| bodies.fetch(&large, pause));
+        while !options.is_overdue || is_current && may_stay {
+            let request = options.body.get_or_insert_with(|| bodies.fetch(&large, pause));
             let result = std::task::ready!(bodies.poll(request));
-            terms.body = None;
+            options.body = None;
             match result {
                 Ok((body, _)) => {
-                    terms.is_overdue = false;
+                    options.is_overdue = false;
                     return Poll::Ready(Ok(Some(body)));
                 }
                 Err(Refusal::TooLarge { .. }) => return Poll::Ready(Err(Loss::TooLarge)),
                 Err(Refusal::NoBody(_)) => {
-                    terms.is_overdue = true;
+                    options.is_overdue = true;
                     pause = limits::MQTT_REFETCH;
                 }
                 Err(_) => break,
@@ -132,11 +136,11 @@ impl Delivery {
     }
 
     /// Drops a body that has arrived. It is requested again when it is needed.
-    fn let_go(&mut self, bodies: &Blobs) {
-        if let Some(request) = &mut self.terms.body
+    fn release_body(&mut self, bodies: &Bodies) {
+        if let Some(request) = &mut self.options.body
             && bodies.poll(request).is_ready()
         {
-            self.terms.body = None;
+            self.options.body = None;
         }
     }
 }

@@ -27,22 +27,22 @@ use crate::{app::frontend::mqtt::publication::Publication, engine::rooms::series
 /// Maximum number of spans of one session. A span ends at a restart, and at a message that the session must
 /// not get. Beyond this number, the last span grows over such messages, since that is better than losing all
 /// that follow.
-const SPANS: usize = 128;
+const MAX_SPANS: usize = 128;
 
 /// Maximum number of retained messages that a session gets again after its backlog. They share their memory
 /// with the broker's retained messages.
-const OVERTAKING: usize = 1024;
+const MAX_OVERTAKING: usize = 1024;
 
 /// The position of a message in the room's log: the offset of its envelope, and its index in the envelope.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::app::frontend::mqtt) struct LogPlace {
+pub(in crate::app::frontend::mqtt) struct LogPosition {
     pub(in crate::app::frontend::mqtt) offset: u64,
     pub(in crate::app::frontend::mqtt) index: usize,
 }
 
 /// The position of a client's message among the envelopes that this broker sends to the room.
 #[derive(Clone, Copy)]
-pub(in crate::app::frontend::mqtt) struct SeriesPlace {
+pub(in crate::app::frontend::mqtt) struct SeriesPosition {
     pub(in crate::app::frontend::mqtt) envelope: Position,
     pub(in crate::app::frontend::mqtt) index: usize,
 }
@@ -53,9 +53,9 @@ pub(in crate::app::frontend::mqtt) enum Source {
     /// Nowhere: the message is under `$SYS`, or comes from the room's retained messages.
     Unlogged,
     /// In the log, in an envelope whose offsets end at `end`.
-    Log { place: LogPlace, end: u64 },
+    Log { position: LogPosition, end: u64 },
     /// In an envelope that is on its way to the room.
-    Client(SeriesPlace),
+    Client(SeriesPosition),
 }
 
 /// The deferred messages of one session.
@@ -68,7 +68,7 @@ pub(in crate::app::frontend::mqtt) struct Deferred {
     /// The offset of the latest envelope that was offered to the session.
     offered: Option<u64>,
     /// The first message of this node's clients that the session gets by way of the room.
-    first_own: Option<SeriesPlace>,
+    first_own: Option<SeriesPosition>,
     /// The filters that were added while there were spans, each with the first offset that it applies to.
     new_filters: HashMap<String, u64>,
     /// The end of the log at the latest SUBSCRIBE. The retained messages for that subscription wait for the
@@ -84,7 +84,7 @@ pub(in crate::app::frontend::mqtt) struct Deferred {
 
 /// A part of the log in which the session gets every message that it has subscribed to.
 struct Span {
-    start: LogPlace,
+    start: LogPosition,
     end: u64,
     /// The number of deferred messages with QoS 1 or 2 that are not queued yet.
     count: usize,
@@ -99,11 +99,12 @@ impl Deferred {
     }
 
     /// Returns the position at which to continue reading, and the end of its span.
-    pub(in crate::app::frontend::mqtt) fn next(&self) -> Option<(LogPlace, u64)> {
+    pub(in crate::app::frontend::mqtt) fn next(&self) -> Option<(LogPosition, u64)> {
         self.spans.front().map(|span| (span.start, span.end))
     }
 
-    /// Returns the offsets to read next. Their span stops growing, so that its losses are reported when it is read.
+    /// Returns the offsets to read next. Their span stops growing, so that its losses are reported when it is
+    /// read.
     pub(in crate::app::frontend::mqtt) fn begin_reading(&mut self) -> Option<Range<u64>> {
         self.is_open &= self.spans.len() > 1;
         self.next().map(|(start, end)| start.offset..end)
@@ -111,12 +112,12 @@ impl Deferred {
 
     /// Advances the first span to a position, after all before it was read. Returns the number of messages
     /// that have turned out to be lost.
-    pub(in crate::app::frontend::mqtt) fn advance(&mut self, place: LogPlace, has_hole: bool) -> usize {
+    pub(in crate::app::frontend::mqtt) fn advance(&mut self, position: LogPosition, has_hole: bool) -> usize {
         let Some(span) = self.spans.front_mut() else { return 0 };
         self.is_changed = true;
-        span.start = place;
+        span.start = position;
         span.has_hole |= has_hole;
-        if place.offset < span.end {
+        if position.offset < span.end {
             return 0;
         }
         let lost = if span.has_hole { span.count } else { 0 };
@@ -138,7 +139,7 @@ impl Deferred {
             *since = offset.min(*since);
         }
         let Some(first_cut) = self.spans.iter().position(|span| span.end > offset) else { return 0 };
-        let start = LogPlace { offset, index: 0 };
+        let start = LogPosition { offset, index: 0 };
         let mut merged = Span { start, end: offset, count: 0, has_hole: true };
         for span in self.spans.drain(first_cut..) {
             merged.start = merged.start.min(span.start);
@@ -173,16 +174,16 @@ impl Deferred {
     }
 
     /// Defers a message of the log. Returns `false` if no span can hold it, so that the message is lost.
-    pub(super) fn add(&mut self, place: LogPlace, end: u64, qos: u8) -> bool {
+    pub(super) fn add(&mut self, position: LogPosition, end: u64, qos: u8) -> bool {
         let count = usize::from(qos > 0);
-        let is_full = self.spans.len() >= SPANS;
+        let is_full = self.spans.len() >= MAX_SPANS;
         match self.spans.back_mut() {
-            Some(last) if (self.is_open || is_full) && last.start <= place => {
+            Some(last) if (self.is_open || is_full) && last.start <= position => {
                 last.end = last.end.max(end);
                 last.count = last.count.saturating_add(count);
             }
             _ if is_full => return false,
-            _ => self.spans.push_back(Span { start: place, end, count, has_hole: false }),
+            _ => self.spans.push_back(Span { start: position, end, count, has_hole: false }),
         }
         self.is_open = true;
         self.is_changed = true;
@@ -202,20 +203,20 @@ impl Deferred {
     }
 
     /// Defers a message of this node's clients, and all later ones, until they come back from the room.
-    pub(super) fn await_own(&mut self, place: SeriesPlace) {
+    pub(super) fn await_own(&mut self, position: SeriesPosition) {
         if self.first_own.is_none() {
-            self.first_own = Some(place);
+            self.first_own = Some(position);
             self.is_changed = true;
         }
     }
 
     /// Whether the session has yet to get a message of this node's clients. A different series belongs to a
     /// later start of the broker.
-    pub(in crate::app::frontend::mqtt) fn lacks_own(&self, place: SeriesPlace) -> bool {
+    pub(in crate::app::frontend::mqtt) fn lacks_own(&self, position: SeriesPosition) -> bool {
         self.first_own.is_some_and(|first| {
-            let envelopes_later = place.envelope.number.wrapping_sub(first.envelope.number).cast_signed();
-            place.envelope.series != first.envelope.series
-                || (envelopes_later, place.index) >= (0, first.index)
+            let envelopes_later = position.envelope.number.wrapping_sub(first.envelope.number).cast_signed();
+            position.envelope.series != first.envelope.series
+                || (envelopes_later, position.index) >= (0, first.index)
         })
     }
 
@@ -269,7 +270,7 @@ impl Deferred {
     /// Notes a retained message that is queued ahead of the spans.
     pub(super) fn on_overtaken(&mut self, message: &Arc<Publication>) {
         self.overtaking.retain(|other| other.topic != message.topic);
-        if self.overtaking.len() < OVERTAKING {
+        if self.overtaking.len() < MAX_OVERTAKING {
             self.overtaking.push(message.clone());
         }
     }
@@ -301,14 +302,14 @@ impl Deferred {
                 fields.split(' ').map(|field| field.parse().ok()).collect::<Option<_>>()?;
             match (kind, &numbers[..]) {
                 ("span", &[offset, index, end, count, has_hole]) => deferred.spans.push_back(Span {
-                    start: LogPlace { offset, index: index as usize },
+                    start: LogPosition { offset, index: index as usize },
                     end,
                     count: count.min(u32::MAX.into()) as usize,
                     has_hole: has_hole != 0,
                 }),
                 ("own", &[series, number, index]) => {
                     let envelope = Position { series: series as u32, number: number as u32 };
-                    deferred.first_own = Some(SeriesPlace { envelope, index: index as usize });
+                    deferred.first_own = Some(SeriesPosition { envelope, index: index as usize });
                 }
                 _ => return None,
             }
@@ -323,7 +324,7 @@ impl fmt::Display for Deferred {
         for Span { start, end, count, has_hole } in &self.spans {
             write!(f, "span {} {} {end} {count} {}\0", start.offset, start.index, u8::from(*has_hole))?;
         }
-        if let Some(SeriesPlace { envelope, index }) = self.first_own {
+        if let Some(SeriesPosition { envelope, index }) = self.first_own {
             write!(f, "own {} {} {index}\0", envelope.series, envelope.number)?;
         }
         for (filter, offset) in &self.new_filters {

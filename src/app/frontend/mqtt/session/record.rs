@@ -12,7 +12,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use super::{Delivery, Session, Terms};
+use super::{Delivery, DeliveryOptions, Session};
 use crate::{
     app::frontend::mqtt::{
         Uptime,
@@ -37,12 +37,12 @@ pub(in crate::app::frontend::mqtt) fn put(out: &mut Vec<u8>, fields: &[&[u8]], n
 
 impl<'a> Reader<'a> {
     /// Reads a number of four bytes.
-    pub(in crate::app::frontend::mqtt) fn word(&mut self) -> Result<u32, Reason> {
+    pub(in crate::app::frontend::mqtt) fn number_u32(&mut self) -> Result<u32, Reason> {
         self.number(4)
     }
 
     fn field(&mut self) -> Result<&'a [u8], Reason> {
-        let length = self.word()?;
+        let length = self.number_u32()?;
         self.take(length as usize)
     }
 
@@ -50,10 +50,15 @@ impl<'a> Reader<'a> {
         str::from_utf8(self.field()?).map_err(|_| Reason::Malformed)
     }
 
-    pub(super) fn terms(&mut self) -> Result<Terms, Reason> {
+    pub(super) fn delivery_options(&mut self) -> Result<DeliveryOptions, Reason> {
         let properties = self.field()?.to_vec();
-        let qos = self.word()?.min(2) as u8;
-        Ok(Terms { properties, qos, is_retained: self.word()? != 0, ..Terms::default() })
+        let qos = self.number_u32()?.min(2) as u8;
+        Ok(DeliveryOptions {
+            properties,
+            qos,
+            is_retained: self.number_u32()? != 0,
+            ..DeliveryOptions::default()
+        })
     }
 
     /// Reads and validates a message that was stored `age` ago.
@@ -65,8 +70,8 @@ impl<'a> Reader<'a> {
         let subject = self.string()?;
         let properties = self.field()?;
         let bytes = self.field()?;
-        let qos = self.word()?.min(2) as u8;
-        let flags = self.word()?;
+        let qos = self.number_u32()?.min(2) as u8;
+        let flags = self.number_u32()?;
         let large = if flags & 2 != 0 { Large::decode(bytes).map(|large| large.to_bytes()) } else { None };
         let value = Value { subject, properties, bytes: large.as_deref().unwrap_or(bytes), qos };
         Properties::new(properties, packet::OF_PUBLISH)?;
@@ -108,10 +113,11 @@ impl Session {
             put(out, &[filter.as_str().as_bytes()], &[(*options).into(), *id]);
         }
         put(out, &[], &[queue.waiting.len() as u32]);
-        for Delivery { message, terms, id, is_released, .. } in &queue.waiting {
+        for Delivery { message, options, id, is_released, .. } in &queue.waiting {
             put_queued(out, message, now);
-            let numbers = [terms.qos.into(), terms.is_retained.into(), (*id).into(), (*is_released).into()];
-            put(out, &[&terms.properties], &numbers);
+            let numbers =
+                [options.qos.into(), options.is_retained.into(), (*id).into(), (*is_released).into()];
+            put(out, &[&options.properties], &numbers);
         }
     }
 
@@ -125,25 +131,26 @@ impl Session {
         session.name = from.string()?.into();
         session.user = from.string()?.into();
         let seconds = age.as_secs().min(u32::MAX.into()) as u32;
-        session.expiry = from.word()?.saturating_sub(seconds);
-        session.will_delay = from.word()?.saturating_sub(seconds);
-        session.queue.latest_id = from.word()? as u16;
-        for _ in 0..from.word()? {
-            session.unreleased.push(from.word()? as u16);
+        session.expiry = from.number_u32()?.saturating_sub(seconds);
+        session.will_delay = from.number_u32()?.saturating_sub(seconds);
+        session.queue.latest_id = from.number_u32()? as u16;
+        for _ in 0..from.number_u32()? {
+            session.unreleased.push(from.number_u32()? as u16);
         }
-        for _ in 0..from.word()? {
+        for _ in 0..from.number_u32()? {
             session.will = Some(from.message(age, now)?);
         }
-        for _ in 0..from.word()? {
+        for _ in 0..from.number_u32()? {
             let text = from.string()?;
             let filter = text.parse().map_err(|_| Reason::Malformed)?;
-            let subscription = Subscription { filter, options: from.word()? as u8, id: from.word()? };
+            let subscription =
+                Subscription { filter, options: from.number_u32()? as u8, id: from.number_u32()? };
             session.subscriptions.set(text, Some(subscription));
         }
-        for _ in 0..from.word()? {
-            let mut delivery = Delivery::new(from.message(age, now)?, from.terms()?);
-            delivery.id = from.word()? as u16;
-            delivery.is_released = from.word()? != 0;
+        for _ in 0..from.number_u32()? {
+            let mut delivery = Delivery::new(from.message(age, now)?, from.delivery_options()?);
+            delivery.id = from.number_u32()? as u16;
+            delivery.is_released = from.number_u32()? != 0;
             session.queue.bytes += delivery.size();
             session.queue.waiting.push_back(delivery);
         }

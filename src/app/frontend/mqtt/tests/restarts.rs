@@ -17,12 +17,12 @@ use crate::{
 const WALL_MS: u64 = CLOCK_FLOOR * 1000;
 pub(super) const PRESENT: [u8; 4] = [0x20, 2, 1, 0];
 
-fn record(broker: &mut Broker, clients: &mut [&mut Connection], most: usize) -> Vec<u8> {
-    broker.begin(broker.now, WALL_MS);
+fn record(broker: &mut Broker, clients: &mut [&mut Connection], max: usize) -> Vec<u8> {
+    broker.begin_turn(broker.now, WALL_MS);
     broker.began = BootTime { boot: 1, seconds: 100 - (broker.now.0 / 1000) as u32 };
     broker.begin_stop((broker.now, 0), true);
     clients.iter_mut().for_each(|client| broker.close(client, Reason::Stopping));
-    broker.sessions_record(&"den".parse().expect("a room"), &Cursor::default(), most).expect("sessions")
+    broker.sessions_record(&"den".parse().expect("a room"), &Cursor::default(), max).expect("sessions")
 }
 
 /// A broker that starts so many seconds after the stop.
@@ -33,7 +33,7 @@ fn restored(record: &[u8], seconds: u32) -> Broker {
 fn restored_at(record: &[u8], began: BootTime, wall_ms: u64) -> Broker {
     let mut broker = broker(3);
     broker.began = began;
-    broker.begin(broker.now, wall_ms);
+    broker.begin_turn(broker.now, wall_ms);
     assert!(matches!(broker.restore(&"den".parse().expect("a room"), record), Ok(Some(_))));
     broker
 }
@@ -124,7 +124,7 @@ fn a_delayed_will_waits_over_a_restart_and_without_a_disk_is_sent_at_the_stop() 
     let after = &mut restored(&record(before, &mut [heir, client], usize::MAX), 2);
     let heir = &mut Connection::default();
     assert_eq!(talk(after, heir, &hello("a")), Ok(PRESENT.to_vec()));
-    after.now = after.rest().expect("a timeout");
+    after.now = after.prepare_sleep().expect("a timeout");
     assert_eq!((after.now.0, talk(after, heir, &[])), (3000, Ok(publish(0, "t", b"gone"))));
 
     connect(after, &[hello_with_will()]);
@@ -297,7 +297,7 @@ fn a_retained_value_expires_by_its_age_whatever_the_clocks_show() {
     let value = store(far, WALL_MS);
     for wall_ms in [0, 2 * WALL_MS] {
         let broker = &mut broker(1);
-        broker.begin(broker.now, wall_ms);
+        broker.begin_turn(broker.now, wall_ms);
         broker.on_retained(&value, 1, Duration::from_secs(4), true);
         let packets = [hello_5(), packet(0x82, &[&[0, 1, 0], &text("t"), &[0]])].concat();
         assert!(
@@ -321,7 +321,7 @@ fn figures_are_computed_only_while_a_client_reads_them() {
     let all = &mut connect(broker, &[hello("all"), subscribe("#"), subscribe("+/broker/#")]);
     let first = [hello("p"), publish(RETAIN, "t", b"21")];
     connect(broker, &first);
-    assert!(broker.rest().is_none());
+    assert!(broker.prepare_sleep().is_none());
     let reader = &mut connect(broker, &[hello("a")]);
     let got = talk(broker, reader, &subscribe("$SYS/#")).expect("the figures");
     let figure =
@@ -338,19 +338,19 @@ fn figures_are_computed_only_while_a_client_reads_them() {
     ] {
         assert!(has(&got, &figure(RETAIN, name, value)), "{name}: {}", got.escape_ascii());
     }
-    broker.now = broker.rest().expect("a timeout");
+    broker.now = broker.prepare_sleep().expect("a timeout");
     let got = talk(broker, reader, &[]).expect("what has changed");
     assert!(has(&got, &figure(0, "uptime", "10 seconds")) && !has(&got, b"version"));
     assert_eq!(talk(broker, all, &[]), Ok(publish(0, "t", b"21")));
     broker.close(reader, Reason::Closed);
-    assert!(broker.rest().is_some_and(|due| due.0 > 3_600_000), "only its session ends");
+    assert!(broker.prepare_sleep().is_some_and(|due| due.0 > 3_600_000), "only its session ends");
 }
 
 #[test]
 fn under_sys_a_client_publishes_nothing_but_the_state_of_a_bridge() {
     let (broker, peer) = (&mut broker(1), PeerId::random());
     let [own, home] = ["pi.bridge", "a_b"].map(|name| format!("$SYS/broker/connection/{name}/state"));
-    broker.on_home(peer, &"a/b".parse().expect("a nickname"), true);
+    broker.on_other_broker(peer, &"a/b".parse().expect("a nickname"), true);
     let will = packet(0x10, &[&text("MQTT"), &[4, 0x2e, 0, 0], &text("pi.bridge"), &text(&own), &text("0")]);
     let bridge = &mut connect(broker, &[will]);
     for (topic, payload) in [("$SYS/broker/uptime", b"9"), (&home, b"0"), (&own, b"1")] {
@@ -365,5 +365,5 @@ fn under_sys_a_client_publishes_nothing_but_the_state_of_a_bridge() {
     broker.close(bridge, Reason::Closed);
     broker.on_presence(&peer, false);
     assert_eq!(talk(broker, reader, &[]), Ok([publish(0, &own, b"0"), publish(0, &home, b"0")].concat()));
-    assert!(broker.outbox.is_empty() && broker.rest().is_none());
+    assert!(broker.outbox.is_empty() && broker.prepare_sleep().is_none());
 }

@@ -4,7 +4,7 @@ use super::{
     restarts::{arrive, hello_5},
     *,
 };
-use crate::app::frontend::mqtt::mark::{self, Sign};
+use crate::app::frontend::mqtt::mark::{self, MarkKind};
 
 const TOWN: usize = 0;
 const CABIN: usize = 1;
@@ -39,7 +39,7 @@ impl Homes {
                 arrive(broker, &own, Duration::ZERO, false);
                 self.underway.push((1 - home, own));
             }
-            broker.begin(now, 0);
+            broker.begin_turn(now, 0);
         }
         for (home, message) in self.underway.extract_if(.., |_| !self.is_apart) {
             arrive(&mut self.brokers[home], &message, Duration::from_millis(now.0 - message.time_ms), false);
@@ -136,7 +136,7 @@ fn another_device_takes_no_will_away() {
 fn a_client_neither_gets_a_mark_nor_gives_one() {
     let broker = &mut broker(1);
     let client = &mut connect(broker, &[hello_5(), packet(0x82, &[&[0, 1, 0], &text("t"), &[0]])]);
-    let (plain, forged) = (publish(0, "t", &[0]), mark::add(Sign::Alive, &[b'0'; 16], &[]).repeat(2));
+    let (plain, forged) = (publish(0, "t", &[0]), mark::add(MarkKind::Alive, &[b'0'; 16], &[]).repeat(2));
     connect(broker, &[hello_with_will(), plain.clone()]);
     let got = talk(broker, client, &packet(0x30, &[&text("t"), &[forged.len() as u8], &forged]));
     assert_eq!(got, Ok(plain.repeat(2)));
