@@ -80,14 +80,14 @@ impl HttpServer {
             match accepted.and_then(|(socket, from)| Ok((tcp::Stream::new(socket)?, from))) {
                 Ok((stream, from)) => {
                     let handler = handler.clone();
-                    let is_answered = Arc::new(AtomicBool::new(false));
-                    let flag = is_answered.clone();
+                    let is_responding = Arc::new(AtomicBool::new(false));
+                    let flag = is_responding.clone();
                     let task = task::spawn(&executor, async move {
                         if let Err(e) = serve(stream, handler, &flag).await {
                             logs::debug!("HTTP with {from}: {e}");
                         }
                     });
-                    connections.add(Connection { task, from: from.ip(), is_answered });
+                    connections.add(Connection { task, from: from.ip(), is_responding });
                     // Accepting is always ready while clients connect, and must not starve other tasks.
                     future::yield_now().await;
                 }
@@ -109,7 +109,7 @@ struct Connection {
     task: Task<()>,
     from: IpAddr,
     /// Whether a request has arrived, and its response is under way.
-    is_answered: Arc<AtomicBool>,
+    is_responding: Arc<AtomicBool>,
 }
 
 impl Connections {
@@ -120,12 +120,12 @@ impl Connections {
     fn add(&mut self, new: Connection) {
         self.0.retain(|connection| !connection.task.is_finished());
         if self.0.len() >= limits::HTTP_CONNECTIONS {
-            let place = |(at, connection): (usize, &Connection)| {
+            let eviction_order = |(at, connection): (usize, &Connection)| {
                 // Count by address, not by network: neighbouring addresses are different machines here.
                 let of_address = self.0.iter().filter(|other| other.from == connection.from).count();
-                (connection.is_answered.load(Ordering::Relaxed), Reverse(of_address), at)
+                (connection.is_responding.load(Ordering::Relaxed), Reverse(of_address), at)
             };
-            if let Some((.., at)) = self.0.iter().enumerate().map(place).min() {
+            if let Some((.., at)) = self.0.iter().enumerate().map(eviction_order).min() {
                 self.0.remove(at);
             }
         }
@@ -133,8 +133,8 @@ impl Connections {
     }
 }
 
-/// Serves one connection until it is closed or upgraded. `is_answered` is true while a response is under way.
-async fn serve(mut stream: tcp::Stream, handler: Handler, is_answered: &AtomicBool) -> io::Result<()> {
+/// Serves one connection until it is closed or upgraded. `is_responding` is true while a response is under way.
+async fn serve(mut stream: tcp::Stream, handler: Handler, is_responding: &AtomicBool) -> io::Result<()> {
     let mut buffer = Vec::new();
     loop {
         let request = match next_request(&mut stream, &mut buffer).await? {
@@ -147,15 +147,15 @@ async fn serve(mut stream: tcp::Stream, handler: Handler, is_answered: &AtomicBo
             }
             None => return Ok(()),
         };
-        is_answered.store(true, Ordering::Relaxed);
+        is_responding.store(true, Ordering::Relaxed);
         let is_head = request.is_head();
-        let keeps = request.keeps_alive();
+        let keeps_alive = request.keeps_alive();
         let answer = async {
             let (response, upgrade) = match handler(request).await {
                 Outcome::Response(response) => (response, None),
                 Outcome::Upgrade(response, upgrade) => (response, Some(upgrade)),
             };
-            write(&mut stream, response.bytes(is_head, keeps || upgrade.is_some())).await?;
+            write(&mut stream, response.bytes(is_head, keeps_alive || upgrade.is_some())).await?;
             Ok(upgrade)
         };
         match with_timeout(limits::HTTP_ANSWER_TIME, answer, "the client does not read the response").await? {
@@ -163,9 +163,9 @@ async fn serve(mut stream: tcp::Stream, handler: Handler, is_answered: &AtomicBo
                 upgrade(Async::new(stream.get_ref().try_clone()?)?, buffer);
                 return Ok(());
             }
-            None if keeps => is_answered.store(false, Ordering::Relaxed),
+            None if keeps_alive => is_responding.store(false, Ordering::Relaxed),
             None => {
-                is_answered.store(false, Ordering::Relaxed);
+                is_responding.store(false, Ordering::Relaxed);
                 return shut_down(stream).await;
             }
         }
@@ -237,11 +237,11 @@ async fn shut_down(mut stream: tcp::Stream) -> io::Result<()> {
     with_timeout(limits::HTTP_HEAD_TIME, rest, "the client does not close the connection").await
 }
 
-/// Returns the result of `operation`, or a `TimedOut` error with the text `late` once `time` has passed.
+/// Returns the result of `operation`, or a `TimedOut` error with the text `message` once `time` has passed.
 fn with_timeout<T>(
     time: Duration,
     operation: impl Future<Output = io::Result<T>>,
-    late: &'static str,
+    message: &'static str,
 ) -> impl Future<Output = io::Result<T>> {
-    timeout_or(time, operation, move || Err(io::Error::new(io::ErrorKind::TimedOut, late)))
+    timeout_or(time, operation, move || Err(io::Error::new(io::ErrorKind::TimedOut, message)))
 }

@@ -11,7 +11,7 @@ pub struct Request {
     method: String,
     target: String,
     /// Whether the version is HTTP/1.1, rather than 1.0.
-    is_11: bool,
+    is_http_1_1: bool,
     headers: Vec<(String, Vec<u8>)>,
 }
 
@@ -49,7 +49,7 @@ impl Request {
         let connection = self.header("connection").unwrap_or_default();
         let has_option =
             |word: &str| connection.split(',').any(|part| part.trim().eq_ignore_ascii_case(word));
-        if self.is_11 { !has_option("close") } else { has_option("keep-alive") }
+        if self.is_http_1_1 { !has_option("close") } else { has_option("keep-alive") }
     }
 
     /// Whether the `Host` is an IP address or `localhost`, as it is for programs on this machine. A foreign
@@ -81,9 +81,9 @@ impl Response {
         self
     }
 
-    /// Encodes the response. If `is_head`, the body is left out, but its length is still given. `keeps`
+    /// Encodes the response. If `is_head`, the body is left out, but its length is still given. `keeps_alive`
     /// announces that the connection stays open.
-    pub fn bytes(&self, is_head: bool, keeps: bool) -> Vec<u8> {
+    pub fn bytes(&self, is_head: bool, keeps_alive: bool) -> Vec<u8> {
         let mut head = format!("HTTP/1.1 {} {}\r\n", self.status, reason(self.status));
         for (name, value) in &self.headers {
             // Writing to a string does not fail.
@@ -91,7 +91,7 @@ impl Response {
         }
         // After 101 another protocol follows, and no body (RFC 9110, section 8.6).
         if self.status != 101 {
-            let connection = if keeps { "keep-alive" } else { "close" };
+            let connection = if keeps_alive { "keep-alive" } else { "close" };
             let _ = write!(head, "content-length: {}\r\nconnection: {connection}\r\n", self.body.len());
         }
         head += "\r\n";
@@ -123,7 +123,7 @@ pub fn take_request(buffer: &mut Vec<u8>) -> Result<Option<Request>, Response> {
     let request = Request {
         method: method.into(),
         target: target.into(),
-        is_11: version == 1,
+        is_http_1_1: version == 1,
         headers: headers.collect(),
     };
     // Refuse a body, which would otherwise be read as the next request.
