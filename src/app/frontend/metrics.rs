@@ -1,4 +1,5 @@
-//! Serves metrics for Prometheus at `/metrics`, a health check at `/healthz`, and a check of readiness at `/readyz`.
+//! Serves metrics for Prometheus at `/metrics`, a health check at `/healthz`, and a check of readiness at
+//! `/readyz`.
 //!
 //! The numbers are the node's counters ([`Snapshot`]), which are collected and encoded only on request.
 //! `/fleet` serves the metrics of the nodes that this node operates.
@@ -31,10 +32,10 @@ pub struct MetricsServer {
 }
 
 /// The media type of the OpenMetrics text format.
-const OPEN: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+const OPENMETRICS_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
 /// The media type of the text format that Prometheus used before OpenMetrics.
-const CLASSIC: &str = "text/plain; version=0.0.4; charset=utf-8";
+const CLASSIC_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 impl MetricsServer {
     /// Listens at this address.
@@ -115,12 +116,12 @@ async fn own_metrics(handle: &Handle) -> Option<String> {
 /// Without a text, responds that the node does not answer.
 fn in_format(request: &Request, text: Option<String>) -> Response {
     let Some(text) = text else { return Response::text(503, "the node does not answer\n") };
-    let is_open =
+    let accepts_openmetrics =
         request.header("accept").is_some_and(|types| types.contains("application/openmetrics-text"));
-    let response = if is_open {
-        Response::new(200, OPEN, text)
+    let response = if accepts_openmetrics {
+        Response::new(200, OPENMETRICS_TYPE, text)
     } else {
-        Response::new(200, CLASSIC, classic::of(&text))
+        Response::new(200, CLASSIC_TYPE, classic::from_openmetrics(&text))
     };
     response.with("vary", "accept")
 }

@@ -1,9 +1,9 @@
 //! Converts metrics to the text format that Prometheus used before OpenMetrics, which most other programs
 //! read.
 
-/// Converts OpenMetrics to the older format. There the name of a counter in `# HELP` and `# TYPE` ends with `_total`,
-/// like its samples, and there are no units and no `# EOF`.
-pub(super) fn of(open: &str) -> String {
+/// Converts OpenMetrics to the older format. There the name of a counter in `# HELP` and `# TYPE` ends with
+/// `_total`, like its samples, and there are no units and no `# EOF`.
+pub(super) fn from_openmetrics(open: &str) -> String {
     let mut text = String::with_capacity(open.len() + open.len() / 16);
     let mut help = None;
     for line in open.lines() {
@@ -34,6 +34,6 @@ mod tests {
                     # HELP b More.\n# TYPE b gauge\nb 2\n# EOF\n";
         let classic = "# HELP a_bytes_total Some words.\n# TYPE a_bytes_total counter\na_bytes_total{x=\"# y\"} 1\n\
                        # HELP b More.\n# TYPE b gauge\nb 2\n";
-        assert_eq!(of(open), classic);
+        assert_eq!(from_openmetrics(open), classic);
     }
 }

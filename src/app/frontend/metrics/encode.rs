@@ -81,7 +81,7 @@ impl Encoder<'_> {
     }
 
     fn counter(&mut self, name: &str, help: &str, value: impl Into<u64>) -> Result {
-        count(&mut self.0.encode_descriptor(name, help, None, MetricType::Counter)?, value.into())
+        write_counter(&mut self.0.encode_descriptor(name, help, None, MetricType::Counter)?, value.into())
     }
 
     fn gauges<'s, const N: usize>(
@@ -93,7 +93,7 @@ impl Encoder<'_> {
     ) -> Result {
         let mut family = self.0.encode_descriptor(name, help, None, MetricType::Gauge)?;
         for (values, value) in samples {
-            sample(&mut family, &labels, &values, value, level)?;
+            sample(&mut family, &labels, &values, value, write_gauge)?;
         }
         Ok(())
     }
@@ -118,7 +118,7 @@ impl Encoder<'_> {
     ) -> Result {
         let mut family = self.0.encode_descriptor(name, help, unit, MetricType::Counter)?;
         for (values, value) in samples {
-            sample(&mut family, &labels, &values, value, count)?;
+            sample(&mut family, &labels, &values, value, write_counter)?;
         }
         Ok(())
     }
@@ -136,11 +136,11 @@ fn sample(
     write(&mut family.encode_family(&labels)?, value)
 }
 
-fn level(metric: &mut MetricEncoder<'_>, value: u64) -> Result {
+fn write_gauge(metric: &mut MetricEncoder<'_>, value: u64) -> Result {
     metric.encode_gauge(&value)
 }
 
-fn count(metric: &mut MetricEncoder<'_>, value: u64) -> Result {
+fn write_counter(metric: &mut MetricEncoder<'_>, value: u64) -> Result {
     metric.encode_counter::<NoLabelSet, u64, u64>(&value, None)
 }
 
@@ -153,42 +153,49 @@ impl Collector for MetricSource<Vec<(Room, Reach)>> {
 
 impl Collector for MetricSource<Arc<Monitoring>> {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> Result {
-        let mut to = Encoder(encoder);
+        let mut encoder = Encoder(encoder);
         let Monitoring { devices, waiting, registrations, refusals } = &*self.0;
-        to.gauge("relay_registrations", "Registrations at this rendezvous point", *registrations as u64)?;
+        encoder.gauge(
+            "relay_registrations",
+            "Registrations at this rendezvous point",
+            *registrations as u64,
+        )?;
         let refusals = relay_services::REQUESTS
             .iter()
             .zip(refusals)
             .map(|(request, count)| ([*request], (*count).into()));
-        to.counters(
+        encoder.counters(
             "relay_refusals",
             "Requests that were past a limit of this relay",
             ["request"],
             refusals,
         )?;
-        let versions = devices
-            .iter()
-            .filter_map(|one| Some(([one.room.as_str(), &one.name, &one.peer, one.version.as_ref()?], 1)));
-        to.gauges(
+        let versions = devices.iter().filter_map(|device| {
+            Some(([device.room.as_str(), &device.name, &device.peer, device.version.as_ref()?], 1))
+        });
+        encoder.gauges(
             "device_version",
             "The warren of each device",
             ["room", "device", "peer", "version"],
             versions,
         )?;
         let mut each = |name, help, value: fn(&MonitoredDevice) -> Option<u64>| {
-            let samples = devices.iter().filter_map(|one| {
-                Some(([one.room.as_str(), &one.name, &one.peer], value(one)?.min(u32::MAX.into())))
+            let samples = devices.iter().filter_map(|device| {
+                Some((
+                    [device.room.as_str(), &device.name, &device.peer],
+                    value(device)?.min(u32::MAX.into()),
+                ))
             });
-            to.gauges(name, help, ["room", "device", "peer"], samples)
+            encoder.gauges(name, help, ["room", "device", "peer"], samples)
         };
-        each("device_last_contact_seconds", "When a device was last online", |one| {
-            Some(one.last_seen.into())
+        each("device_last_contact_seconds", "When a device was last online", |device| {
+            Some(device.last_seen.into())
         })?;
-        each("device_backlog_messages", "Messages that waited at a device then", |one| one.backlog)?;
-        each("device_awaits_commands", "Whether messages wait for a leaf", |one| {
-            one.awaits_commands.map(u64::from)
+        each("device_backlog_messages", "Messages that waited at a device then", |device| device.backlog)?;
+        each("device_awaits_commands", "Whether messages wait for a leaf", |device| {
+            device.awaits_commands.map(u64::from)
         })?;
-        to.gauge("leaves_waiting", "Boards that wait for approval", *waiting as u64)
+        encoder.gauge("leaves_waiting", "Boards that wait for approval", *waiting as u64)
     }
 }
 
@@ -451,7 +458,10 @@ fn mainline(encoder: &mut Encoder<'_>, status: Option<&MainlineStatus>) -> Resul
     encoder.counter("mainline_answers", "Valid answers from it", status.answers)?;
     let help = "Size of those queries and answers";
     let unit = Some(&Unit::Bytes);
-    count(&mut encoder.0.encode_descriptor("mainline", help, unit, MetricType::Counter)?, status.bytes)
+    write_counter(
+        &mut encoder.0.encode_descriptor("mainline", help, unit, MetricType::Counter)?,
+        status.bytes,
+    )
 }
 
 fn discovery(encoder: &mut Encoder<'_>, snapshot: &Snapshot) -> Result {
