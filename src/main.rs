@@ -17,7 +17,7 @@ fn main() -> ExitCode {
     }
     crash::install_handler();
     if EDITOR.is_built {
-        time_zone::adopt_that_of_openwrt();
+        time_zone::load_from_openwrt();
         entry::set_offset(time_zone::offset);
     }
     entry::set_socket_meter(sockets::bytes);

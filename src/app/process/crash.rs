@@ -1,6 +1,6 @@
-//! Reports the address of a crash. `cross/build` compiles every panic into one illegal instruction, because panic
-//! messages and their formatting would be a tenth of the binary. The signal handler prints the address of the
-//! instruction, and `cross/elf.py where` finds its function.
+//! Reports the address of a crash. `cross/build` compiles every panic into one illegal instruction, because
+//! panic messages and their formatting would be a tenth of the binary. The signal handler prints the address
+//! of the instruction, and `cross/elf.py where` finds its function.
 
 use std::{mem, ptr};
 
@@ -13,7 +13,8 @@ const SIGNALS: [c_int; 2] = [SIGILL, SIGTRAP];
 const PAST_2038: &[u8] =
     b"warren: the date is after 2038-01-19, which this 32-bit build cannot read; set the clock\n";
 
-/// Installs a handler that prints the address of an illegal instruction. The signal then ends the process as usual.
+/// Installs a handler that prints the address of an illegal instruction. The signal then ends the process as
+/// usual.
 pub(crate) fn install_handler() {
     for signal in SIGNALS {
         // SAFETY: a zeroed sigaction is valid, and `report` has the signature that SA_SIGINFO requires.
@@ -26,7 +27,8 @@ pub(crate) fn install_handler() {
     }
 }
 
-/// Writes a line to standard error with system calls only, since the interrupted code may have left anything half done.
+/// Writes a line to standard error with system calls only, since the interrupted code may have left anything
+/// half done.
 extern "C" fn report(signal: c_int, info: *mut siginfo_t, _: *mut c_void) {
     // SAFETY: the kernel passes a valid siginfo_t, which has an address unless a process sent the signal.
     let address = unsafe {

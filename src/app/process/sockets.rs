@@ -4,7 +4,7 @@
 use std::{fs, os::fd::RawFd};
 
 /// The values that `SO_MEMINFO` returns, up to the last one that is needed.
-type Figures = [u32; libc::SK_MEMINFO_WMEM_QUEUED as usize + 1];
+type MemInfo = [u32; libc::SK_MEMINFO_WMEM_QUEUED as usize + 1];
 
 /// Returns the bytes of all queued packets, with their overhead. The result is 0 without `/proc`, or before
 /// Linux 4.12.
@@ -14,15 +14,15 @@ pub(crate) fn bytes() -> usize {
 }
 
 fn bytes_of(file: RawFd) -> usize {
-    let mut figures = Figures::default();
-    let mut length = size_of::<Figures>() as libc::socklen_t;
+    let mut info = MemInfo::default();
+    let mut length = size_of::<MemInfo>() as libc::socklen_t;
     // SAFETY: the call writes at most `length` bytes. For a descriptor that is not a socket, or is closed by
     // now, it fails and writes nothing.
     unsafe {
-        libc::getsockopt(file, libc::SOL_SOCKET, libc::SO_MEMINFO, figures.as_mut_ptr().cast(), &mut length)
+        libc::getsockopt(file, libc::SOL_SOCKET, libc::SO_MEMINFO, info.as_mut_ptr().cast(), &mut length)
     };
-    let figure = |at: libc::c_int| figures[at as usize] as usize;
+    let value = |at: libc::c_int| info[at as usize] as usize;
     // TCP counts a packet that is being sent in both of the values for writing.
-    figure(libc::SK_MEMINFO_RMEM_ALLOC)
-        + figure(libc::SK_MEMINFO_WMEM_ALLOC).max(figure(libc::SK_MEMINFO_WMEM_QUEUED))
+    value(libc::SK_MEMINFO_RMEM_ALLOC)
+        + value(libc::SK_MEMINFO_WMEM_ALLOC).max(value(libc::SK_MEMINFO_WMEM_QUEUED))
 }

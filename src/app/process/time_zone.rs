@@ -13,7 +13,7 @@ pub(crate) fn offset(seconds: i64) -> i64 {
 
 /// Sets `TZ` from `/etc/TZ`, unless a time zone is configured otherwise. OpenWrt writes its time zone into
 /// that file, which only its own C library reads.
-pub(crate) fn adopt_that_of_openwrt() {
+pub(crate) fn load_from_openwrt() {
     if env::var_os("TZ").is_none()
         && !Path::new("/etc/localtime").exists()
         && let Ok(zone) = fs::read_to_string("/etc/TZ")

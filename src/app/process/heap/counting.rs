@@ -20,7 +20,7 @@ struct Counting;
 static COUNTING: Counting = Counting;
 
 /// Returns the layout for `size` bytes and the account's number, or `None` if no block can be that large.
-fn with_number(size: usize, layout: Layout) -> Option<Layout> {
+fn with_account_byte(size: usize, layout: Layout) -> Option<Layout> {
     Layout::from_size_align(size + 1, layout.align()).ok()
 }
 
@@ -29,7 +29,7 @@ fn with_number(size: usize, layout: Layout) -> Option<Layout> {
 ///
 /// # Safety
 /// The block must be null, or have `size + 1` bytes.
-unsafe fn noted(block: *mut u8, size: usize, account: Option<u8>, bytes: usize) -> *mut u8 {
+unsafe fn charge_block(block: *mut u8, size: usize, account: Option<u8>, bytes: usize) -> *mut u8 {
     if !block.is_null() {
         // SAFETY: the offset `size` is the block's last byte.
         unsafe { block.add(size).write(charge(account, bytes)) };
@@ -37,20 +37,20 @@ unsafe fn noted(block: *mut u8, size: usize, account: Option<u8>, bytes: usize) 
     block
 }
 
-// SAFETY: each block comes from `HEAP`, with the layout of `with_number`. Callers do not know of its last
+// SAFETY: each block comes from `HEAP`, with the layout of `with_account_byte`. Callers do not know of its last
 // byte.
 unsafe impl GlobalAlloc for Counting {
     #[inline(never)]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        let Some(whole) = with_number(layout.size(), layout) else { return ptr::null_mut() };
-        unsafe { noted(HEAP.alloc(whole), layout.size(), None, layout.size()) }
+        let Some(whole) = with_account_byte(layout.size(), layout) else { return ptr::null_mut() };
+        unsafe { charge_block(HEAP.alloc(whole), layout.size(), None, layout.size()) }
     }
 
     /// Forwarded to `HEAP`, because fresh pages are zero already, and take no memory until they are written.
     #[inline(never)]
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
-        let Some(whole) = with_number(layout.size(), layout) else { return ptr::null_mut() };
-        unsafe { noted(HEAP.alloc_zeroed(whole), layout.size(), None, layout.size()) }
+        let Some(whole) = with_account_byte(layout.size(), layout) else { return ptr::null_mut() };
+        unsafe { charge_block(HEAP.alloc_zeroed(whole), layout.size(), None, layout.size()) }
     }
 
     #[inline(never)]
@@ -63,12 +63,12 @@ unsafe impl GlobalAlloc for Counting {
 
     #[inline(never)]
     unsafe fn realloc(&self, block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
-        let Some(whole) = with_number(size, layout) else { return ptr::null_mut() };
+        let Some(whole) = with_account_byte(size, layout) else { return ptr::null_mut() };
         unsafe {
             let account = block.add(layout.size()).read();
             let before = Layout::from_size_align_unchecked(layout.size() + 1, layout.align());
             let block = HEAP.realloc(block, before, whole.size());
-            noted(block, size, Some(account), size.wrapping_sub(layout.size()))
+            charge_block(block, size, Some(account), size.wrapping_sub(layout.size()))
         }
     }
 }

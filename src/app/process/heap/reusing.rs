@@ -11,53 +11,53 @@ use std::{
 };
 
 /// The sizes in bytes of the blocks that are cached: from a packet up to a Noise buffer that has doubled.
-const SIZES: RangeInclusive<usize> = 1024..=KEPT_BYTES / 2;
+const SIZES: RangeInclusive<usize> = 1024..=CACHED_BYTES / 2;
 
-/// Maximum number of cached blocks. Together with [`KEPT_BYTES`], it covers the packets of two turns of a
+/// Maximum number of cached blocks. Together with [`CACHED_BYTES`], it covers the packets of two turns of a
 /// socket, and what a stream frees at once.
-const KEPT_BLOCKS: usize = 96;
+const CACHED_BLOCKS: usize = 96;
 /// Maximum total size of the cached blocks.
-const KEPT_BYTES: usize = 256 * 1024;
+const CACHED_BYTES: usize = 256 * 1024;
 
 /// An allocator that delays returning freed blocks to the allocator `A`. Unless `IS_ON`, it only forwards the
 /// calls.
 pub(super) struct Reusing<A, const IS_ON: bool> {
     heap: A,
-    kept: Mutex<Kept>,
+    cache: Mutex<Cache>,
 }
 
 /// The cache of freed blocks.
-struct Kept {
+struct Cache {
     /// The oldest first.
-    blocks: heapless::Vec<(*mut u8, Layout), KEPT_BLOCKS>,
+    blocks: heapless::Vec<(*mut u8, Layout), CACHED_BLOCKS>,
     bytes: usize,
 }
 
 // SAFETY: nothing else points to the blocks.
-unsafe impl Send for Kept {}
+unsafe impl Send for Cache {}
 
 impl<A: GlobalAlloc, const IS_ON: bool> Reusing<A, IS_ON> {
     pub(super) const fn new(heap: A) -> Self {
-        Reusing { heap, kept: Mutex::new(Kept { blocks: heapless::Vec::new(), bytes: 0 }) }
+        Reusing { heap, cache: Mutex::new(Cache { blocks: heapless::Vec::new(), bytes: 0 }) }
     }
 
     /// Frees all cached blocks.
     pub(super) fn release(&self) {
-        if IS_ON && let Ok(mut kept) = self.kept.try_lock() {
-            self.shrink(&mut kept, 0);
+        if IS_ON && let Ok(mut cache) = self.cache.try_lock() {
+            self.shrink(&mut cache, 0);
         }
     }
 
     /// Locks the cache, if blocks of this layout are cached. It never waits, because after a fork the thread
     /// that holds the lock does not exist in the child.
-    fn kept_for(&self, layout: Layout) -> Option<MutexGuard<'_, Kept>> {
-        if IS_ON && SIZES.contains(&layout.size()) { self.kept.try_lock().ok() } else { None }
+    fn cache_for(&self, layout: Layout) -> Option<MutexGuard<'_, Cache>> {
+        if IS_ON && SIZES.contains(&layout.size()) { self.cache.try_lock().ok() } else { None }
     }
 
     /// Frees the oldest blocks, until the cache has space for another block and holds at most `bytes`.
-    fn shrink(&self, kept: &mut Kept, bytes: usize) {
-        while kept.bytes > bytes || kept.blocks.is_full() {
-            let (block, layout) = kept.remove(0);
+    fn shrink(&self, cache: &mut Cache, bytes: usize) {
+        while cache.bytes > bytes || cache.blocks.is_full() {
+            let (block, layout) = cache.remove(0);
             // SAFETY: the block comes from `heap`, with that layout.
             unsafe { self.heap.dealloc(block, layout) };
         }
@@ -66,12 +66,12 @@ impl<A: GlobalAlloc, const IS_ON: bool> Reusing<A, IS_ON> {
     /// Takes the newest cached block whose size is within an eighth of the wanted size, and resizes it. musl
     /// mostly does that in place.
     fn reuse(&self, wanted: Layout) -> Option<*mut u8> {
-        let mut kept = self.kept_for(wanted)?;
+        let mut cache = self.cache_for(wanted)?;
         let size = wanted.size();
         let fits =
             |layout: &Layout| layout.size().abs_diff(size) <= size / 8 && layout.align() == wanted.align();
-        let at = kept.blocks.iter().rposition(|(_, layout)| fits(layout))?;
-        let (mut block, layout) = kept.blocks[at];
+        let at = cache.blocks.iter().rposition(|(_, layout)| fits(layout))?;
+        let (mut block, layout) = cache.blocks[at];
         if layout != wanted {
             // SAFETY: the block comes from `heap`, with that layout, and stays valid if this fails.
             block = unsafe { self.heap.realloc(block, layout, size) };
@@ -79,12 +79,12 @@ impl<A: GlobalAlloc, const IS_ON: bool> Reusing<A, IS_ON> {
         if block.is_null() {
             return None;
         }
-        kept.remove(at);
+        cache.remove(at);
         Some(block)
     }
 }
 
-impl Kept {
+impl Cache {
     fn remove(&mut self, at: usize) -> (*mut u8, Layout) {
         let (block, layout) = self.blocks.remove(at);
         self.bytes -= layout.size();
@@ -92,7 +92,7 @@ impl Kept {
     }
 }
 
-// SAFETY: each block comes from `A` with the same layout, and belongs either to one caller or to `kept`.
+// SAFETY: each block comes from `A` with the same layout, and belongs either to one caller or to `cache`.
 unsafe impl<A: GlobalAlloc, const IS_ON: bool> GlobalAlloc for Reusing<A, IS_ON> {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         self.reuse(layout).unwrap_or_else(|| unsafe { self.heap.alloc(layout) })
@@ -107,13 +107,13 @@ unsafe impl<A: GlobalAlloc, const IS_ON: bool> GlobalAlloc for Reusing<A, IS_ON>
     }
 
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
-        let Some(mut kept) = self.kept_for(layout) else {
+        let Some(mut cache) = self.cache_for(layout) else {
             return unsafe { self.heap.dealloc(block, layout) };
         };
-        self.shrink(&mut kept, KEPT_BYTES - layout.size());
-        kept.bytes += layout.size();
+        self.shrink(&mut cache, CACHED_BYTES - layout.size());
+        cache.bytes += layout.size();
         // This cannot fail, since `shrink` has made space.
-        let _ = kept.blocks.push((block, layout));
+        let _ = cache.blocks.push((block, layout));
     }
 
     unsafe fn realloc(&self, block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
@@ -167,9 +167,9 @@ mod tests {
     fn blocks_are_as_asked_for_and_few_are_kept_until_the_release() {
         let (reusing, mut random) =
             (Reusing::<_, true>::new(Checking::default()), fastrand::Rng::with_seed(1));
-        for largest in [2000, 2000, 20_000, KEPT_BYTES + 1000, 2000] {
+        for largest in [2000, 2000, 20_000, CACHED_BYTES + 1000, 2000] {
             let mut held = Vec::new();
-            for _ in 0..2 * KEPT_BLOCKS {
+            for _ in 0..2 * CACHED_BLOCKS {
                 let size = random.usize(900..largest);
                 let layout = Layout::from_size_align(size, 1 << random.u8(..7)).expect("a layout");
                 // SAFETY: the block is initialised, and has that size.
@@ -183,7 +183,7 @@ mod tests {
                 // SAFETY: each block is freed once, with its layout.
                 unsafe { reusing.dealloc(block, layout) };
             }
-            assert!((1..=KEPT_BYTES).contains(&reusing.heap.0.borrow().values().map(Layout::size).sum()));
+            assert!((1..=CACHED_BYTES).contains(&reusing.heap.0.borrow().values().map(Layout::size).sum()));
         }
         reusing.release();
         assert!(reusing.heap.0.borrow().is_empty());
