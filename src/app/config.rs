@@ -100,20 +100,23 @@ impl Config {
         warn_of_thousands(&all);
         let has_no_room = all.room_file.is_some() && options.room.is_empty();
         let options = if features::PAIRING.is_built {
-            names::with_stored(options).map_err(|e| file.blame(e, &given))?
+            names::resolve_with_stored_contacts(options).map_err(|e| file.locate_error(e, &given))?
         } else {
             options
         };
-        let mut config = check(options).map_err(|e| file.blame(e, &given))?;
+        let mut config = check(options).map_err(|e| file.locate_error(e, &given))?;
         if let Some(why) = config.mqtt_files.obstacle()
             && given.check
         {
-            return Err(file.blame(ConfigError::Mqtt(why), &given));
+            return Err(file.locate_error(ConfigError::Mqtt(why), &given));
         }
-        let is_in_default =
+        let is_in_default_room =
             !config.rooms.is_empty() && (has_no_room || all.room.is_empty() && all.room_file.is_none());
-        let blank_config = if file.is_blank() { given.config.clone() } else { None };
-        let empty_file = if is_in_default { all.room_file.clone().or(blank_config) } else { None };
+        let blank_config = match &given.config {
+            Some(path) if file.is_blank() => Some(path.clone()),
+            _ => None,
+        };
+        let empty_file = if is_in_default_room { all.room_file.clone().or(blank_config) } else { None };
         if has_no_room {
             config.rooms.clear();
         }

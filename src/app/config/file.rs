@@ -43,7 +43,7 @@ impl ConfigFile {
             let added = match line.name.as_str() {
                 "config" => Err("'config' cannot be in a file; put all options into one file".into()),
                 "check" => Err("'check' cannot be in a file; use it on the command line".into()),
-                _ => line.add(given.mode, &mut values, &check_alone),
+                _ => line.add(given.mode, &mut values, &check_single_line),
             };
             if let Some(value) = added.map_err(|why| file.at(number, why))? {
                 let why = format!(
@@ -59,7 +59,7 @@ impl ConfigFile {
 
     /// Adds a line number to an error from validating all options together. It picks the last line with an
     /// option that the message names, unless the command line has that option too.
-    pub(super) fn blame(&self, error: ConfigError, given: &NodeOptions) -> ConfigError {
+    pub(super) fn locate_error(&self, error: ConfigError, given: &NodeOptions) -> ConfigError {
         let why = error.to_string();
         let is_named = |name: &str| {
             let mut words = why.split([' ', ',', ';', ':']);
@@ -119,7 +119,7 @@ pub(crate) fn room_file(path: &str) -> Result<Vec<String>, ConfigError> {
             if number < next {
                 continue;
             }
-            if let Some((whole, count)) = unwrapped(&room[0], text.split('\n').skip(number)) {
+            if let Some((whole, count)) = join_wrapped_invitation(&room[0], text.split('\n').skip(number)) {
                 room[0] = whole;
                 next = number + count + 1;
             }
@@ -137,13 +137,16 @@ pub(crate) fn room_file(path: &str) -> Result<Vec<String>, ConfigError> {
 }
 
 /// Joins an invitation to a private room that was wrapped over several lines. It begins in `first`, and
-/// continues in the lines `behind`. Returns the whole invitation, and how many further lines it spans.
-fn unwrapped<'a>(first: &str, behind: impl Iterator<Item = &'a str>) -> Option<(String, usize)> {
+/// continues in the lines `following`. Returns the whole invitation, and how many further lines it spans.
+fn join_wrapped_invitation<'a>(
+    first: &str,
+    following: impl Iterator<Item = &'a str>,
+) -> Option<(String, usize)> {
     if !first.contains("?p") || Invitation::has_secret(first) {
         return None;
     }
     let mut whole = first.to_owned();
-    for (count, line) in (1..).zip(behind) {
+    for (count, line) in (1..).zip(following) {
         if whole.len() > 2 * INVITATION_BYTES || line.contains("warren:") {
             break;
         }
@@ -165,13 +168,13 @@ fn option_lines(text: &str) -> impl Iterator<Item = (usize, Line<'_>)> {
 }
 
 /// Validates the options of a single line, and ignores the errors that other lines may resolve.
-fn check_alone(mut options: NodeOptions) -> Result<(), String> {
+fn check_single_line(mut options: NodeOptions) -> Result<(), String> {
     if features::WEB.is_built {
         // `web-host` needs `web`, which is in another line or on the command line. The check of all options
         // reports if it is missing.
         super::web_hosts(&std::mem::take(&mut options.web_host), true).map_err(|e| e.to_string())?;
     }
-    let options = if features::PAIRING.is_built { super::names::without(options) } else { options };
+    let options = if features::PAIRING.is_built { super::names::remove_names(options) } else { options };
     match check(options) {
         // The MQTT options depend on each other, so they are checked with all lines together.
         Ok(_) | Err(ConfigError::Mqtt(_)) => Ok(()),

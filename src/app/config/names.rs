@@ -27,7 +27,7 @@ use crate::{
 
 /// Resolves the names with the stored contacts of the identity that the options select. A name that no
 /// contact ever had is an error.
-pub(super) fn with_stored(mut options: NodeOptions) -> Result<NodeOptions, ConfigError> {
+pub(super) fn resolve_with_stored_contacts(mut options: NodeOptions) -> Result<NodeOptions, ConfigError> {
     if replace(&mut options.clone(), &ContactList::default()).is_some() {
         let dir = options.state_dir.clone().map(crate::base::files::os_text::decode);
         let identity =
@@ -50,7 +50,7 @@ pub(super) fn with_stored(mut options: NodeOptions) -> Result<NodeOptions, Confi
 
 /// Removes the values with names, to validate a single line of a file. Another line may determine where the
 /// contacts are stored.
-pub(super) fn without(mut options: NodeOptions) -> NodeOptions {
+pub(super) fn remove_names(mut options: NodeOptions) -> NodeOptions {
     replace(&mut options, &ContactList::default());
     options
 }
