@@ -39,7 +39,7 @@ pub struct NatReport {
 
 impl NatReport {
     /// Returns a sentence on what the uplinks mean for the user, unless they are ordinary.
-    fn outlook(&self) -> Option<&'static str> {
+    fn uplink_summary(&self) -> Option<&'static str> {
         // 464XLAT and DS-Lite use 192.0.0.0/29 (RFC 7335).
         let is_clat =
             |(ip, _): &(IpAddr, u8)| matches!(ip, IpAddr::V4(ip) if matches!(ip.octets(), [192, 0, 0, 0..8]));
@@ -75,12 +75,13 @@ impl NatReport {
             None => "IPv6: the router opens no pinholes; if it has a firewall, peers punch holes",
         };
         let mut seen = self.nats.iter().flat_map(|nat| &nat.external).map(|addr| addr.ip());
-        let mapped = router.external.filter(|_| !router.is_ipv6 && !router.double_nat);
-        let has_two = mapped.is_some_and(|mapped| seen.any(|ip| ip.is_ipv4() && ip != mapped));
+        let mapped = if router.is_ipv6 || router.double_nat { None } else { router.external };
+        let has_two_addresses = mapped.is_some_and(|mapped| seen.any(|ip| ip.is_ipv4() && ip != mapped));
         [
             (router.is_ipv6 && router.pcp != Support::Untried).then_some(pinholes),
             router.ends_early.then_some("the router ends mappings early, so a node renews them more often"),
-            has_two.then_some("the router maps ports at one address and sends from another; peers test both"),
+            has_two_addresses
+                .then_some("the router maps ports at one address and sends from another; peers test both"),
         ]
     }
 }
@@ -124,8 +125,8 @@ impl fmt::Display for NatReport {
                 }
             }
         }
-        if let Some(outlook) = self.outlook() {
-            writeln!(f, "so         {outlook}")?;
+        if let Some(uplink_summary) = self.uplink_summary() {
+            writeln!(f, "so         {uplink_summary}")?;
         }
         if self.has_no_servers {
             writeln!(f, "so         no server was asked: name one with --stun-server or --relay")?;

@@ -40,7 +40,8 @@ use crate::{
 /// The verdict on the NAT of each IP family.
 type Verdicts = LinearMap<Family, Verdict, { FAMILIES }>;
 
-/// Examines the network for at most [`limits::NAT_REPORT`], after the search for a NAT64 on a machine without IPv4.
+/// Examines the network for at most [`limits::NAT_REPORT`], after the search for a NAT64 on a machine without
+/// IPv4.
 ///
 /// # Errors
 /// Fails if no socket can be opened, or the system provides no random numbers. The error is a message for
