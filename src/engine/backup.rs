@@ -1,5 +1,8 @@
-//! Backups: a node's key, state files and history as one stream of bytes. All functions block, and run in a process of their
-//! own, so the node may be running or stopped.
+//! Writes a node's key, state files and history as one stream of bytes, and restores them from such a stream.
+//!
+//! The commands `warren backup` and `warren restore` call this module in a process of their own, so the node
+//! may be running during a backup. All functions block. `taking` and `restoring` do the work, and `format`
+//! defines the stream.
 
 mod contents;
 mod format;
@@ -22,15 +25,16 @@ pub(crate) use self::{
 };
 use crate::base::files::exceptions::printable;
 
-/// A failure is a sentence for the user.
+/// The error is a message that is shown to the user as it is.
 type Result<T> = std::result::Result<T, String>;
 
-/// Describes a failure of the file system.
+/// Formats the message for a failed file system operation.
 pub(crate) fn cannot(verb: &str, path: &Path, why: io::Error) -> String {
     format!("cannot {verb} '{}': {why}", shown(path))
 }
 
-/// Peers choose the names of received files.
+/// Returns a printable form of a path. The path cannot be trusted, because peers choose the names of received
+/// files.
 fn shown(path: &Path) -> String {
     printable(path.as_os_str().as_encoded_bytes())
 }

@@ -1,4 +1,7 @@
-//! What a backup holds, as found in the files that pass by. Pure.
+//! The summary of a backup that is shown to the user.
+//!
+//! The reader and the writer in `format` pass every file through [`Contents`], which picks out the peer ID,
+//! the rooms and the contacts, and notes damaged files. It does no I/O.
 
 use std::path::Path;
 
@@ -17,7 +20,7 @@ use crate::{
     engine::{direct, rooms::private, settings::contacts::ContactList},
 };
 
-/// Files with the user's data that a node never removes.
+/// Files with the user's data that a node never deletes.
 const LASTING: [&str; 9] = [
     "contacts",
     "hub",
@@ -30,43 +33,46 @@ const LASTING: [&str; 9] = [
     names::DATABASE,
 ];
 
+/// A summary of what a backup contains.
 #[derive(Default)]
 pub(crate) struct Contents {
     /// When the backup was made, in milliseconds since 1970.
     pub(crate) time_ms: u64,
-    /// Every complete backup has one.
+    /// The peer ID of the node's key. Every complete backup has one.
     pub(crate) peer: Option<PeerId>,
     pub(crate) private_rooms: Vec<Room>,
-    /// The other rooms to which the node returns at its start.
+    /// The rooms that the node rejoins at its start, other than the private ones.
     pub(crate) public_rooms: Vec<Room>,
     /// The private rooms that were left, and whose keys the node still has. They are not among `private_rooms`.
     pub(crate) left_rooms: Vec<Room>,
     pub(crate) contacts: Vec<Nick>,
     pub(crate) has_history: bool,
+    /// Whether the backup includes files that were received from peers.
     pub(crate) has_received: bool,
-    /// Which of the [`LASTING`] files it has.
+    /// The [`LASTING`] files that the backup includes.
     pub(crate) lasting: Vec<&'static str>,
-    /// The names of damaged files, and of the copies that a node has kept of such files.
+    /// The names of damaged files, including the copies that the node has set aside.
     pub(crate) damaged: Vec<String>,
-    /// Of the whole backup.
+    /// The size of the whole backup.
     pub(crate) bytes: u64,
-    /// The beginning of the current file.
+    /// The first bytes of the current file.
     start: Zeroizing<Vec<u8>>,
 }
 
 impl Contents {
+    /// Handles the next piece of the current file.
     pub(super) fn on_piece(&mut self, piece: &[u8]) {
         let left = limits::SUMMARIZED_BYTES - self.start.len();
         self.start.extend_from_slice(&piece[..piece.len().min(left)]);
     }
 
-    /// All pieces of a file have passed.
+    /// Adds the current file to the summary, after all of its pieces have been passed to [`Self::on_piece`].
     pub(super) fn on_file(&mut self, path: &[u8]) {
         let bytes = std::mem::take(&mut self.start);
         let text = printable(path);
         let name = text.rsplit('/').next().unwrap_or_default();
         let is_received = text.starts_with("state/files/");
-        // Of a longer file only the beginning is here.
+        // A file cannot be checked for damage if only its beginning is buffered, or if its format is newer.
         let is_judged = bytes.len() < limits::SUMMARIZED_BYTES && !store::is_later(&bytes);
         if !is_received && (names::tells_of_loss(name) || is_judged && is_damaged(path, &bytes)) {
             self.on_damage(name);
@@ -93,17 +99,20 @@ impl Contents {
         }
     }
 
+    /// Records the name of a damaged file.
     pub(super) fn on_damage(&mut self, name: &str) {
         if self.damaged.len() < limits::NAMED_DAMAGE && !self.damaged.iter().any(|other| other == name) {
             self.damaged.push(name.into());
         }
     }
 
+    /// Adds the rooms from a state file whose lines have the form `KIND NAME`.
     fn add_rooms(&mut self, text: &str) {
         for (kind, name) in text.lines().filter_map(|line| line.split_once(' ')) {
             let rooms = match kind {
                 "private" => &mut self.private_rooms,
-                // A line `public` only says that a name is not private. It stays when the room is left.
+                // A `public` line only records that a name is not private, and remains after the room is
+                // left.
                 "room" => &mut self.public_rooms,
                 _ => continue,
             };
@@ -125,7 +134,7 @@ impl Contents {
     }
 }
 
-/// Whether a node would find damage in one of the state files that a user cannot type again.
+/// Whether a node would find damage in this file. Only state files that a user cannot recreate are checked.
 fn is_damaged(path: &[u8], bytes: &[u8]) -> bool {
     match path {
         b"state/contacts" => bytes.is_empty() || ContactList::parse(bytes).1,

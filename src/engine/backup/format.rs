@@ -1,11 +1,12 @@
-//! The bytes of a backup. Neither side seeks, so both work on a pipe.
+//! The format of a backup, with its [`Writer`] and [`Reader`]. Neither seeks, so both work on a pipe.
 //!
 //! ```text
 //! backup = "warren backup 1\n", time, entry*, end, the SHA-256 of all before it
 //! time   = milliseconds since 1970, in 8 bytes, big-endian
 //! ```
-//! An entry is a file or a folder as in an [archive](crate::base::files::archive), and the end is one with an empty path. Paths
-//! begin with `state/` or `history/`. Only a write-ahead log may occur twice, and then the later one counts.
+//! An entry is a file or a folder, encoded as in an [archive](crate::base::files::archive). `end` is an entry
+//! with an empty path. Paths begin with `state/` or `history/`. Only SQLite's write-ahead log may occur
+//! twice, and then the later copy replaces the earlier one.
 
 use std::{
     fs::File,
@@ -32,29 +33,32 @@ fn is_backup(start: &[u8]) -> bool {
     start.starts_with(b"warren backup ")
 }
 
-/// The same for an open file. A script may begin with the same words, but has no version behind them.
+/// Whether an open file is a backup of any version. The version number is checked too, because a script may
+/// begin with the words "warren backup".
 pub(crate) fn is_backup_file(file: &File) -> bool {
     let mut line = [0; FIRST_LINE.len()];
     file.read_exact_at(&mut line, 0).is_ok() && is_backup(&line) && matches!(line, [.., b'1'..=b'9', b'\n'])
 }
 
+/// Writes a backup, and builds its summary on the way.
 pub(super) struct Writer<'a> {
     output: &'a mut dyn Write,
     sum: Sum,
 }
 
+/// Reads and verifies a backup, and builds its summary on the way.
 pub(super) struct Reader<'a> {
     input: &'a mut dyn BufRead,
     sum: Sum,
 }
 
-/// An entry with a valid path.
+/// The header of an entry whose path has been validated.
 pub(super) struct Item {
     pub(super) traits: Traits,
     head: Head,
 }
 
-/// What is known of the bytes so far.
+/// The hash and the summary of the bytes that have been read or written so far.
 #[derive(Default)]
 struct Sum {
     hash: Sha256,
@@ -70,7 +74,7 @@ impl<'a> Writer<'a> {
         Ok(writer)
     }
 
-    /// Adds an entry with `size` bytes of `source`.
+    /// Adds an entry whose contents are the next `size` bytes of `source`.
     pub(super) fn add(
         &mut self,
         path: &[u8],
@@ -103,6 +107,7 @@ impl<'a> Writer<'a> {
         &mut self.sum.contents
     }
 
+    /// Writes the end marker and the hash, and returns the summary.
     pub(super) fn finish(mut self) -> Result<Contents> {
         self.write(&Head { entry: Entry::Present(Traits::default()), size: 0, path: Vec::new() }.encode())?;
         self.write(&self.sum.hash.clone().finalize())?;
@@ -135,7 +140,8 @@ impl<'a> Reader<'a> {
         Ok(reader)
     }
 
-    /// Returns `None` at the end. [`Self::copy`] has to follow each item.
+    /// Reads the header of the next entry, or returns `None` at the end. [`Self::copy`] must be called for
+    /// each item.
     pub(super) fn next_item(&mut self) -> Result<Option<Item>> {
         let head = Head::read(self.input)
             .and_then(|head| head.ok_or(io::ErrorKind::UnexpectedEof.into()))
@@ -153,7 +159,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Passes on the bytes of the latest item.
+    /// Reads the contents of the latest item, and passes them to `take` piece by piece.
     pub(super) fn copy(&mut self, item: &Item, take: &mut dyn FnMut(&[u8]) -> Result<()>) -> Result<()> {
         in_pieces(item.head.size, &mut |piece| {
             self.read(piece)?;
@@ -164,7 +170,8 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// Nothing that was read can be trusted until this has succeeded.
+    /// Verifies the hash, and returns the summary. Nothing that was read can be trusted until this has
+    /// succeeded.
     pub(super) fn finish(mut self) -> Result<Contents> {
         let (expected, mut hash): ([u8; 32], _) = (self.sum.hash.clone().finalize().into(), [0; 32]);
         self.read(&mut hash)?;
@@ -183,12 +190,12 @@ impl<'a> Reader<'a> {
 }
 
 impl Item {
-    /// Whether it belongs to a history that was outside the state directory.
+    /// Whether the entry belongs to a history that was outside the state directory.
     pub(super) fn is_outside(&self) -> bool {
         self.head.path.starts_with(names::HISTORY.as_bytes())
     }
 
-    /// Its path within its directory.
+    /// Returns the entry's path without the leading `state/` or `history/`.
     pub(super) fn path(&self) -> &[u8] {
         self.head.path.splitn(2, |byte| *byte == b'/').last().unwrap_or_default()
     }
@@ -201,6 +208,7 @@ impl Sum {
     }
 }
 
+/// Whether a backup may contain an entry with this path.
 fn is_valid(path: &[u8]) -> bool {
     let text = String::from_utf8_lossy(path);
     let mut parts = text.split('/');
@@ -209,14 +217,14 @@ fn is_valid(path: &[u8]) -> bool {
         (Some(names::HISTORY), Some(name)) => names::is_of_history(name),
         _ => false,
     };
-    // The deepest folder that a node receives has a name of its own, too.
+    // One more level is allowed for the name of a received folder, whose contents may have the full depth.
     is_known
         && parts.count() <= FOLDER_DEPTH + 1
         && path.len() <= FILE_PATH_BYTES
         && names::is_contained(path)
 }
 
-/// Calls `step` with buffers of `size` bytes in all.
+/// Calls `step` repeatedly with a buffer, such that the lengths of the buffers add up to `size`.
 fn in_pieces(mut size: u64, step: &mut dyn FnMut(&mut [u8]) -> Result<()>) -> Result<()> {
     let mut piece = Vec::new();
     while size > 0 {
@@ -227,6 +235,7 @@ fn in_pieces(mut size: u64, step: &mut dyn FnMut(&mut [u8]) -> Result<()>) -> Re
     Ok(())
 }
 
+/// Formats the message for a failure to read a backup.
 fn unreadable(error: io::Error) -> String {
     match error.kind() {
         io::ErrorKind::UnexpectedEof => "the backup is empty or cut short; use another copy".into(),

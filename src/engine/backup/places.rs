@@ -1,4 +1,7 @@
-//! A node whose key or history is outside its state directory notes where, so that a backup needs none of the node's options.
+//! Records where a node's key and history are if they are outside its state directory.
+//!
+//! The node writes this file at its start, so that `warren backup` works without the node's options. A
+//! [`Kept`] holds the paths of the node's state files.
 //!
 //! ```text
 //! the file `places` = "warren places 1\n", the key's path, NUL, the history's path     either may be empty
@@ -24,14 +27,17 @@ use crate::{
 
 const FIRST_LINE: &[u8] = b"warren places 1\n";
 
+/// The contents of the file `places`. A path is `None` if it is with the node's other files.
 #[derive(Default, PartialEq)]
 pub(super) struct Places {
     pub(super) key: Option<PathBuf>,
     pub(super) history: Option<PathBuf>,
 }
 
-/// Writes the file if it has to change. A start without a history, as that of a single command, keeps the noted one.
-/// A failed write is tried again until the result is dropped.
+/// Updates the file `places`, and returns it if it had to change. A failed write is retried until the result
+/// is dropped.
+///
+/// A start without a history, such as that of a single command, keeps the recorded path of the history.
 pub(crate) fn note(
     kept: &Kept,
     identity: &IdentitySource,
@@ -55,7 +61,7 @@ pub(crate) fn note(
     })
 }
 
-/// Like [`is_among`], but goes by the absolute path alone if the history's disk does not answer.
+/// Like [`is_among`], but compares only the absolute paths if the history's disk does not respond.
 fn is_history_among(kept: &Kept, history: &Path) -> bool {
     let owned = (kept.clone(), history.to_owned());
     errands::within(DISK_PATIENCE, move || is_among(&owned.0, &owned.1)).unwrap_or_else(|| {
@@ -66,6 +72,7 @@ fn is_history_among(kept: &Kept, history: &Path) -> bool {
 }
 
 impl Places {
+    /// Reads the file `places`. A missing or invalid file counts as empty.
     pub(super) fn read(kept: &Kept) -> Self {
         let bytes = store::read(&kept.named(names::PLACES), limits::PLACES_FILE_BYTES).unwrap_or_default();
         let mut paths = bytes.strip_prefix(FIRST_LINE).unwrap_or_default().split(|byte| *byte == 0);
@@ -75,19 +82,22 @@ impl Places {
     }
 }
 
-/// The directory of a node's files, and how their names begin: with `KEY.` beside a key file, and otherwise with nothing.
+/// Returns the directory of a node's files, and the prefix of their names. The prefix is `KEY.` for files
+/// beside a key file named `KEY`, and otherwise empty.
 pub(super) fn directory(kept: &Kept) -> (&Path, &[u8]) {
     let name = kept.peers.file_name().unwrap_or_default().as_bytes();
     (durable::dir_of(&kept.peers), name.strip_suffix(b"peers").unwrap_or_default())
 }
 
-/// Whether a listing of the node's files leads to a path, which need not exist yet.
+/// Whether a path is one of the node's files or below one, so that a backup of those includes it. The path
+/// need not exist yet.
 pub(super) fn is_among(kept: &Kept, path: &Path) -> bool {
     let (dir, prefix) = directory(kept);
     below(dir, path).is_some_and(|rest| rest.starts_with(prefix))
 }
 
-/// The part of a path that follows an existing directory, by whatever links either names that directory.
+/// Returns `path` relative to the existing directory `dir`, or `None` if it is outside. Either may reach the
+/// directory through symbolic links.
 pub(super) fn below(dir: &Path, path: &Path) -> Option<Vec<u8>> {
     let dir = dir.canonicalize().ok()?;
     let path = path::absolute(path).ok()?;

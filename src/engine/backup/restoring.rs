@@ -1,7 +1,9 @@
-//! Turns a backup into a node's files. Nothing is replaced until all of it is verified and on the disk.
+//! Restores a node's files from a backup.
 //!
-//! The old key leaves first, and the new one arrives last. In between, the stage keeps a node from making a key of its own. So
-//! after a power cut a node starts with all of the old state, with all of the new one, or not at all.
+//! The files are first written to a staging folder ([`Stage`]), and nothing is replaced until the whole
+//! backup is verified and on the disk. The old key is moved away first, and the new key is installed last. In
+//! between, the staging folder keeps a node from generating a key of its own. So after a power cut, a node
+//! starts with all of the old state, with all of the new state, or not at all.
 
 use std::{
     fs::File,
@@ -25,16 +27,19 @@ use crate::{
     engine::{rooms::endings, settings::Kept},
 };
 
+/// Where and how to restore a backup.
 pub(crate) struct Destination {
+    /// The state directory.
     pub(crate) dir: PathBuf,
-    /// For a history that was outside the state directory.
+    /// The directory for a history that was outside the state directory.
     pub(crate) history: Option<PathBuf>,
-    /// Otherwise such a history is left out.
+    /// Whether to restore a history that was outside the state directory.
     pub(crate) with_history: bool,
+    /// Whether existing files may be moved aside.
     pub(crate) may_replace: bool,
 }
 
-/// Verifies a backup.
+/// Verifies a backup without restoring it, and returns its summary.
 pub(crate) fn examine(input: &mut dyn BufRead) -> Result<Contents> {
     let mut reader = Reader::new(input)?;
     while let Some(item) = reader.next_item()? {
@@ -43,10 +48,11 @@ pub(crate) fn examine(input: &mut dyn BufRead) -> Result<Contents> {
     reader.finish()
 }
 
-/// Also returns the folders that have what was replaced.
+/// Restores a backup. Returns its summary, and the folders to which the replaced files were moved.
 pub(crate) fn restore(input: &mut dyn BufRead, to: &Destination) -> Result<(Contents, Vec<PathBuf>)> {
     let mut reader = Reader::new(input)?;
-    // A file that the backup lacks would not fit to the others. Received files and a history can stay.
+    // An old state file that the backup lacks would not match the restored ones, so it is moved aside too.
+    // Received files and a history can stay.
     let mut state = Stage::new(&to.dir, |name, path| path.is_file() || names::is_transient(name))?;
     let mut locks = Vec::new();
     for key in [Some(to.dir.join(names::KEY)), Places::read(&Kept::in_dir(&to.dir)).key].iter().flatten() {
@@ -90,7 +96,8 @@ pub(crate) fn restore(input: &mut dyn BufRead, to: &Destination) -> Result<(Cont
     Ok((contents, replaced))
 }
 
-/// Takes the kind of lock that SQLite does.
+/// Locks the history's database in `dir`, if there is one, with the kind of lock that SQLite uses. Fails if a
+/// running node has the database open.
 fn lock_database(dir: &Path) -> Result<Option<File>> {
     let Ok(file) = files::open(&dir.join(names::DATABASE)) else { return Ok(None) };
     match rustix::fs::fcntl_lock(&file, FlockOperation::NonBlockingLockShared) {

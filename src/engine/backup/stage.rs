@@ -1,5 +1,8 @@
-//! The folder in which restored files wait, inside the directory that they are for. Root may restore into the directory of a
-//! service, so files are made and moved by descriptors, without following links, and get the directory's owner.
+//! The staging folder, in which restored files wait until the whole backup is verified. It is inside the
+//! directory that the files are for.
+//!
+//! Root may restore into the directory of a service. So files are created and moved relative to file
+//! descriptors, without following links, and get the directory's owner.
 
 use std::{
     ffi::OsStr,
@@ -30,22 +33,28 @@ use crate::base::{
     store,
 };
 
-/// Whether an entry with this name and path has to go even if the backup has none of its name.
+/// Whether the entry with this name and path must be moved aside even if the backup has no entry of that
+/// name.
 type IsObsolete = fn(&str, &Path) -> bool;
 
+/// A staging folder. Dropping it deletes the files that have not been installed.
 pub(super) struct Stage {
+    /// The path of the destination directory.
     path: PathBuf,
+    /// The destination directory.
     dir: File,
-    /// It is locked.
+    /// The staging folder, locked against other restores.
     folder: File,
     is_obsolete: IsObsolete,
-    /// The directory was made for this restore.
+    /// Whether the destination directory was created for this restore.
     is_new: bool,
-    /// This restore or an interrupted one may have moved files, so the folder has to stay as a sign.
+    /// Whether this restore or an interrupted one may have moved files. The staging folder must then remain
+    /// as a marker.
     is_unfinished: bool,
 }
 
 impl Stage {
+    /// Creates and locks an empty staging folder in the directory `path`, which is created if it is missing.
     pub(super) fn new(path: &Path, is_obsolete: IsObsolete) -> Result<Self> {
         let is_new = !store::exists(path);
         let is_unfinished = store::exists(&path.join(RESTORE_STAGE));
@@ -63,26 +72,28 @@ impl Stage {
         open().map_err(|e| cannot("restore into", path, e))
     }
 
-    /// Writes the reader's latest item below a folder of the stage, whose path may be empty.
+    /// Writes the reader's latest item below `folder`, which is relative to the staging folder and may be
+    /// empty.
     pub(super) fn add(&self, folder: &[u8], item: &Item, reader: &mut Reader<'_>) -> Result<()> {
         let path = Path::new(OsStr::from_bytes(folder)).join(OsStr::from_bytes(item.path()));
         let failed = |e| cannot("write", &self.path.join(&path), e);
         let mut file = self.create(&path, item.traits.kind).map_err(failed)?;
         reader.copy(item, &mut |piece| file.write_all(piece).map_err(failed))?;
         if let Some(Ok(nanoseconds)) = item.traits.modified.map(u64::try_from) {
-            // Some file systems keep no times.
+            // Some file systems do not store times.
             let _ = file.set_modified(UNIX_EPOCH + Duration::from_nanos(nanoseconds));
         }
         Ok(())
     }
 
-    /// Writes a file that is not from the backup.
+    /// Writes a file that does not come from the backup.
     pub(super) fn write(&self, name: &str, bytes: &[u8]) -> Result<()> {
         let written = self.create(Path::new(name), Kind::File).and_then(|mut file| file.write_all(bytes));
         written.map_err(|e| cannot("write", &self.path.join(name), e))
     }
 
-    /// Fails if something is in the way that the user has not given up, or if the stage has too many entries.
+    /// Fails if existing files conflict with the restore and may not be replaced, or if the staging folder
+    /// has too many entries.
     pub(super) fn check(&self, may_replace: bool) -> Result<()> {
         match self.in_the_way()?.first() {
             Some(name) if !may_replace => Err(format!(
@@ -98,7 +109,8 @@ impl Stage {
         synced.map_err(|e| cannot("write", &self.path, e))
     }
 
-    /// Moves what is in the way into a new folder, and returns that. It goes on with the folder of an interrupted restore.
+    /// Moves the conflicting entries into a new folder, and returns its path. If an interrupted restore has
+    /// left such a folder unfinished, that folder is used.
     pub(super) fn make_way(&mut self) -> Result<Option<PathBuf>> {
         let old = self.in_the_way()?;
         let part = format!("{}.part", names::REPLACED);
@@ -118,6 +130,7 @@ impl Stage {
         Ok(Some(aside))
     }
 
+    /// Moves the staged entries into the destination directory, the key last.
     pub(super) fn install(mut self) -> Result<()> {
         for name in list(&self.path.join(RESTORE_STAGE), &|_, _| true)?.iter().rev() {
             transfer(name, &self.folder, &self.dir).map_err(|e| cannot("move files to", &self.path, e))?;
@@ -127,6 +140,7 @@ impl Stage {
         Ok(())
     }
 
+    /// Creates a file or folder in the staging folder, with any missing parents.
     fn create(&self, path: &Path, kind: Kind) -> io::Result<File> {
         let mut parents = path.iter().map(OsStr::as_bytes);
         let mut folder = self.folder.try_clone()?;
@@ -138,17 +152,20 @@ impl Stage {
             return enter(&folder, name);
         }
         if name == names::WAL.as_bytes() {
-            // As a rule this is its first copy.
+            // A backup may contain the log twice. Usually this is the first copy, and there is nothing to
+            // remove.
             let _ = rustix::fs::unlinkat(&folder, name, AtFlags::empty());
         }
         let file = open_in(&folder, name, OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL)?;
         if kind == Kind::Executable {
-            // Some file systems keep no modes.
+            // Some file systems do not store modes.
             let _ = rustix::fs::fchmod(&file, Mode::RWXU);
         }
         adopt(&folder, file)
     }
 
+    /// Returns the names of the entries in the destination directory that the restore replaces or makes
+    /// obsolete.
     fn in_the_way(&self) -> Result<Vec<Vec<u8>>> {
         let stage = self.path.join(RESTORE_STAGE);
         list(&self.path, &|name, path| {
@@ -160,7 +177,7 @@ impl Stage {
 
 impl Drop for Stage {
     fn drop(&mut self) {
-        // The next restore removes what stays.
+        // The next restore removes whatever cannot be removed here.
         if clear(&self.folder).is_ok() && !self.is_unfinished {
             let _ = fs::remove_dir(self.path.join(RESTORE_STAGE));
             if self.is_new {
@@ -170,7 +187,7 @@ impl Drop for Stage {
     }
 }
 
-/// Some names of a directory, with that of the key first.
+/// Returns the names of the wanted entries of a directory, with the key first.
 fn list(dir: &Path, is_wanted: &dyn Fn(&str, &Path) -> bool) -> Result<Vec<Vec<u8>>> {
     let mut all = Vec::new();
     each_entry(dir, &mut |path, name| {
@@ -185,7 +202,7 @@ fn list(dir: &Path, is_wanted: &dyn Fn(&str, &Path) -> bool) -> Result<Vec<Vec<u
     Ok(all)
 }
 
-/// Removes all that is in a folder.
+/// Removes the contents of a folder recursively.
 fn clear(folder: &File) -> io::Result<()> {
     for entry in Dir::read_from(folder)? {
         let entry = entry?;
@@ -198,7 +215,7 @@ fn clear(folder: &File) -> io::Result<()> {
     Ok(())
 }
 
-/// Opens a folder, which is made if it is missing.
+/// Opens a folder, and creates it first if it is missing.
 fn enter(parent: &File, name: &[u8]) -> io::Result<File> {
     match rustix::fs::mkdirat(parent, name, Mode::RWXU) {
         Ok(()) => adopt(parent, open_in(parent, name, OFlags::DIRECTORY)?),
@@ -210,14 +227,14 @@ fn enter(parent: &File, name: &[u8]) -> io::Result<File> {
 /// Gives a new file the owner of its folder.
 fn adopt(folder: &File, file: File) -> io::Result<File> {
     let owner = folder.metadata()?;
-    // Only root may, and not on every file system.
+    // Only root may change the owner, and not on every file system.
     let _ = fchown(&file, Some(owner.uid()), Some(owner.gid()));
     Ok(file)
 }
 
-/// Moves an entry, with the syncs that [`durable`] explains.
+/// Moves an entry to another directory, and syncs the entry and both directories. [`durable`] explains why.
 fn transfer(name: &[u8], from: &File, to: &File) -> io::Result<()> {
     rustix::fs::renameat(from, name, to, name)?;
-    // A link cannot be opened.
+    // A symbolic link cannot be opened, so only the directories are synced then.
     open_in(to, name, OFlags::RDONLY).iter().chain([to, from]).try_for_each(durable::sync)
 }

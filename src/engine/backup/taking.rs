@@ -1,7 +1,8 @@
-//! Reads the files of a node that may be writing them.
+//! Makes a backup from the files of a node, which may be running and writing them.
 //!
-//! What refers to something is taken before it: MQTT's sessions, the messages, their large values, and last the state files with
-//! the keys. A state file is only ever replaced or appended to, so an open one with its length is a snapshot.
+//! Data is copied before the data that it refers to: first the MQTT sessions, then the messages, then their
+//! large values, and last the state files with the keys. A state file is only ever replaced or appended to,
+//! so an open descriptor together with the file's length is a snapshot.
 
 use std::{
     fs::{self, File, Metadata},
@@ -40,24 +41,28 @@ use crate::{
     },
 };
 
-/// Bytes of the header of SQLite's write-ahead log. It changes before the log is overwritten from its start.
+/// Size of the header of SQLite's write-ahead log. The header changes before the log is overwritten from its
+/// start.
 const WAL_HEADER_BYTES: usize = 32;
 
-/// Whether a node with a key can read all of a file.
+/// Checks whether a node with the given key can read the whole contents of a state file.
 pub(crate) type IsWhole = fn(&Keypair, &[u8]) -> bool;
 
-/// Where a node's files are. What is `None` is where the node had it last.
+/// Where a node's files are, and which of them to back up. A path that is `None` defaults to the one that the
+/// node used last.
 pub(crate) struct Source {
+    /// The paths of the state files.
     pub(crate) kept: Kept,
     pub(crate) key: Option<PathBuf>,
     pub(crate) history: Option<PathBuf>,
     pub(crate) with_history: bool,
+    /// Whether to include the files that were received from peers.
     pub(crate) with_received: bool,
-    /// Checks for the state files whose formats other layers own, each with the file's name.
+    /// The name and the check for each state file whose format belongs to another layer.
     pub(crate) checks: &'static [(&'static str, IsWhole)],
 }
 
-/// Writes a backup. After a failure the output has no valid end.
+/// Writes a backup, and returns its summary. After a failure, the output lacks a valid end.
 pub(crate) fn take(source: &Source, output: &mut dyn Write) -> Result<Contents> {
     let noted = Places::read(&source.kept);
     let key = source.key.clone().or(noted.key).unwrap_or_else(|| source.kept.named(names::KEY));
@@ -90,6 +95,7 @@ pub(crate) fn take(source: &Source, output: &mut dyn Write) -> Result<Contents> 
     taking.writer.finish()
 }
 
+/// A backup in progress. In its methods, `to` is the path that an entry gets in the backup.
 struct Taking<'a> {
     source: &'a Source,
     key: PathBuf,
@@ -97,14 +103,16 @@ struct Taking<'a> {
     writer: Writer<'a>,
 }
 
-/// A file or a folder at one moment. A folder is not open.
+/// A file or a folder as it was at one moment.
 struct Snapshot {
     path: PathBuf,
+    /// `None` for a folder.
     file: Option<File>,
     about: Metadata,
 }
 
 impl Taking<'_> {
+    /// Adds the state directory, except for the key.
     fn state(&mut self) -> Result<()> {
         let (dir, prefix) = places::directory(&self.source.kept);
         if prefix.is_empty() {
@@ -118,7 +126,8 @@ impl Taking<'_> {
         Ok(())
     }
 
-    /// Opens the folders or the files of the state directory as they all were at one moment.
+    /// Opens either the folders or the files of the state directory, as they all were at one moment. Returns
+    /// each with its path in the backup.
     fn open_state(&self, is_folder: bool) -> Result<Vec<(Vec<u8>, Snapshot)>> {
         let (dir, prefix) = places::directory(&self.source.kept);
         let list = |visit: &mut dyn FnMut(&Path, &[u8]) -> Result<()>| {
@@ -148,6 +157,7 @@ impl Taking<'_> {
                     false => Ok(()),
                 }
             })?;
+            // List the directory again. Each file must have been opened exactly once, and not replaced since.
             list(&mut |path, _| {
                 if let Ok(now) = path.symlink_metadata()
                     && now.is_file()
@@ -165,6 +175,7 @@ impl Taking<'_> {
         Err(too_busy(dir))
     }
 
+    /// Whether the entry with this name is backed up as state. The key and the history are added separately.
     fn is_state(&self, name: &str) -> bool {
         match name {
             "" | names::KEY => false,
@@ -173,10 +184,10 @@ impl Taking<'_> {
         }
     }
 
-    /// Adds a file, or a folder with all that is in it. The writer bounds the depth.
+    /// Adds a file, or a folder with its contents. The writer limits the depth of the recursion.
     fn add(&mut self, Snapshot { path, file, about }: &Snapshot, to: &[u8]) -> Result<()> {
         if let Some(mut file) = file.as_ref() {
-            // The file that is being written has its first line by now.
+            // This also skips the backup that is being written, which has its first line by now.
             if is_backup_file(file) {
                 if files::target_of(&shown(path)).is_none() {
                     logs::warn!("'{}' is a backup itself, and is left out", shown(path));
@@ -199,13 +210,13 @@ impl Taking<'_> {
         if is_history {
             self.history(path, to)?;
         }
-        // Unfinished transfers have such names.
+        // The files of unfinished transfers begin with `.warren-`.
         self.add_entries(path, to, &|name| {
             !(name.starts_with(".warren-") || is_history && names::is_of_history(name))
         })
     }
 
-    /// The name under which to report a file, if it is damaged.
+    /// Checks a file, and returns the name under which to report it if it is damaged.
     fn damage(&self, file: &File, about: &Metadata, to: &[u8]) -> Option<&'static str> {
         if features::HAS_LARGE && to.ends_with(b".body") {
             return (!blobs::is_sound(file)).then_some("bodies");
@@ -228,7 +239,7 @@ impl Taking<'_> {
         })
     }
 
-    /// Adds those entries of a directory that belong to a history.
+    /// Adds the entries of a directory that belong to a history.
     fn history(&mut self, dir: &Path, to: &[u8]) -> Result<()> {
         if !self.source.with_history {
             return Ok(());
@@ -248,24 +259,29 @@ impl Taking<'_> {
         self.add_entries(dir, to, &|name| names::is_of_history(name) && !taken.contains(&name))
     }
 
-    /// A node keeps other processes out of SQLite, so its two files are copied. While the log is locked, the node writes only to
-    /// the log, of which each beginning is a state of the database. It ignores the lock when the log gets too large.
+    /// Adds the history's database and its write-ahead log.
+    ///
+    /// A node locks other processes out of SQLite, so the two files are copied directly. While the log is
+    /// locked, the node writes only to the log, and every prefix of the log is a valid state of the database.
+    /// The node ignores the lock when the log gets too large, and then the backup fails.
     fn database(&mut self, path: &Path, to: &[u8]) -> Result<()> {
-        // SQLite keeps the log beside the target of a link.
+        // If the database is a symbolic link, SQLite keeps the log beside the link's target.
         let wal_path = store::with_suffix(&path.canonicalize().unwrap_or_else(|_| path.into()), "-wal");
         let wal = Snapshot::of(&wal_path, false)?.and_then(|wal| wal.file);
         wal.iter().for_each(|wal| store::wait_for_lock(wal, FlockOperation::LockShared));
         let Some(main) = Snapshot::of(path, true)? else { return Ok(()) };
+        // Wait until any further write would change the modification time, which is compared below.
         thread::sleep(if main.about.mtime_nsec() == 0 { limits::COARSE_TICK } else { limits::FINE_TICK });
         self.add(&main, &join(to, names::DATABASE.as_bytes()))?;
         let to = join(to, names::WAL.as_bytes());
-        // A log that is wholly in the main file begins anew with the next write. That happens at most once under the lock.
+        // Once the whole log is in the main file, the next write restarts the log. That happens at most once
+        // under the lock, so one retry is enough.
         let has_wal = match &wal {
             Some(wal) => self.wal(wal, &wal_path, &to)? || self.wal(wal, &wal_path, &to)?,
             None => true,
         };
         let is_sound = || database::is_sound(path);
-        // A log that begins anew spoils one reading.
+        // A restart of the log can make one check fail, so the check is repeated.
         if main.about.len() == 0 || !(is_sound() || is_sound()) {
             self.writer.contents().on_damage(names::DATABASE);
         }
@@ -276,7 +292,7 @@ impl Taking<'_> {
         }
     }
 
-    /// Returns `false` if the log has begun anew meanwhile.
+    /// Adds the write-ahead log. Returns `false` if the log was restarted during the copy.
     fn wal(&mut self, mut wal: &File, path: &Path, to: &[u8]) -> Result<bool> {
         let header = |wal: &File| {
             let mut header = [0; WAL_HEADER_BYTES];
@@ -284,15 +300,18 @@ impl Taking<'_> {
         };
         let before = header(wal)?;
         let about = wal.rewind().and_then(|()| wal.metadata()).map_err(|e| cannot("read", path, e))?;
-        // The node may cut off the log's unused end.
+        // The node may truncate the log's unused end, so the copy is padded with zeros.
         self.writer.add(to, Traits::of(&about), about.len(), &mut wal.chain(io::repeat(0)))?;
         Ok(header(wal)? == before)
     }
 }
 
 impl Snapshot {
-    /// `None`: it has vanished, or is neither a file nor a folder. `is_state`: the node may append to it, and it may be a link to
-    /// another disk. A link that a service has made does not lead root to the files of others.
+    /// Takes a snapshot of `path`. Returns `None` if it has vanished, or is neither a file nor a folder.
+    ///
+    /// If `is_state` is set, the node may be appending to the file, and the path may be a symbolic link to
+    /// another disk. A link is followed only if root or the target's owner owns it, so that a service cannot
+    /// lead root to the files of other users.
     fn of(path: &Path, is_state: bool) -> Result<Option<Self>> {
         let open = || {
             let mut about = path.symlink_metadata()?;
@@ -317,7 +336,7 @@ impl Snapshot {
     }
 }
 
-/// Calls `visit` with the path and the name of each entry.
+/// Calls `visit` with the path and the name of each entry of a directory.
 pub(super) fn each_entry(dir: &Path, visit: &mut dyn FnMut(&Path, &[u8]) -> Result<()>) -> Result<()> {
     for entry in fs::read_dir(dir).map_err(|e| cannot("read", dir, e))? {
         let entry = entry.map_err(|e| cannot("read", dir, e))?;
