@@ -1,7 +1,12 @@
-//! Blobs, which are the bodies of large values: what this node holds of them, and how they travel.
+//! Stores the bodies of large values (blobs), and transfers them between peers.
 //!
-//! An envelope has only a [reference](crate::base::model::large). Each member and keeper pulls the body from one peer at a time, within
-//! its budget ([`cache`]), so a body enters each node once and outlasts its author.
+//! The message of a large value carries only a [reference](crate::base::model::large) to its body. Each
+//! member pulls the body from one peer at a time, within its budget ([`cache`]), and so does each keeper: a
+//! node that stores a private room's history but cannot read it. So a body enters each node once, and stays
+//! available when its author has left.
+//!
+//! `node/bodies.rs` drives [`Blobs`], whose methods are spread over the submodules. In those methods, `at` is
+//! an index into the entries of the cache.
 
 mod budget;
 mod cache;
@@ -55,76 +60,89 @@ use crate::{
     },
 };
 
+/// The channel on which a client receives the answer to its command.
 type Reply = Sender<Result<Answer, Refusal>>;
 
+/// The bodies that a node stores, and their transfers.
 pub(crate) struct Blobs {
     cache: Cache,
-    /// Bytes of the bodies in memory, also of those that only clients still have.
+    /// Maximum total size of the bodies in memory, including those that only clients still hold.
     memory_budget: usize,
-    /// How many of them the memory of the process has room for now.
+    /// The part of `memory_budget` that the process can currently afford.
     memory_allowed: usize,
+    /// Tracks how much of the process's memory the bodies may use.
     share: Share,
-    /// `None`: bodies are in memory only.
+    /// The folder on disk, or `None` if bodies are kept in memory only.
     folder: Option<Folder>,
-    /// No write has failed, or it is time to try again.
+    /// Whether there is a folder, and either no write has failed or it is time to retry.
     may_write: bool,
-    /// A write has failed, and not all bodies have been written since.
+    /// Set from a failed write until all bodies have been written.
     retry: Option<Retry>,
-    /// Why the latest write has failed.
+    /// The error message of the latest failed write.
     failure: String,
-    /// Bodies are acknowledged before they are written.
+    /// Whether bodies are acknowledged to clients before they are written to disk.
     is_lazy: bool,
     surveys: Surveys,
-    /// When the bodies of earlier starts were found.
+    /// The time from which the age of bodies from earlier starts is counted.
     opened: Option<Steady>,
+    /// Answers to publishing clients that have not been passed on yet.
     receipts: Vec<Receipt>,
+    /// Whether a task is writing a body from memory to disk. Only one does so at a time.
     is_writing: bool,
     protocol: Protocol<Outcome>,
     streams: Streams,
     /// The peer of each stream that this node has opened.
     called: Vec<PeerId>,
-    /// Peers that are not asked until a time.
+    /// Peers that have failed to answer properly, each with the time until which it is not asked again.
     shunned: Vec<(PeerId, Instant)>,
-    /// Bodies of clients that wait for room.
+    /// Bodies that clients want to publish, and that wait for space in the budget.
     held: Vec<Held>,
     confirmations: Vec<Confirmation>,
+    /// What has been offered to each keeper in each room.
     told: Vec<Told>,
-    /// Counts the changes that keepers hear of.
+    /// Counts the changes of entries, so that keepers are offered only what is new to them.
     serial: u32,
     losses: Losses,
+    /// When [`Self::poll`] next has work to do.
     due: Option<Instant>,
     faults: FaultList,
 }
 
-/// What bodies see of the rest of the node.
+/// The parts of the node that [`Blobs`] reads, and the current time.
 pub(crate) struct View<'a> {
     pub(crate) rooms: &'a Rooms,
     pub(crate) mesh: &'a Router,
     pub(crate) now: Instant,
 }
 
+/// An event from [`Blobs::next`], to be passed to [`Blobs::on_event`].
 pub(crate) struct Event(Box<StreamEvent<Outcome>>);
 
-/// The result of a task.
+/// The result of a background task.
 enum Outcome {
-    /// A peer has sent its first message, or, once its room is known, its question.
+    /// A peer has sent its hello (the room is `None`), or its question about the room that its hello named.
     Heard(Caller, Stream, Option<Room>, Vec<u8>),
-    /// Whether the peer has all of a body.
+    /// This node has served a body. The result is whether the peer has all of it.
     Served(Room, BodyId, io::Result<bool>),
     /// A peer has answered a question of this node.
     Answered(Call, io::Result<(Stream, Vec<u8>)>),
+    /// This node has stopped pulling pieces from a peer. The draft may still be incomplete.
     Pulled(Call, Box<Draft>, io::Result<()>),
-    /// The file of a body was opened for a client. With `true`, peers may be asked instead.
+    /// The file of a body was opened for a client. The flag is whether the body may be fetched from peers if
+    /// the file is unreadable.
     Opened(Room, BodyId, bool, Reply, io::Result<Body>),
+    /// A scan of the folder has finished.
     Surveyed(io::Result<Survey>),
+    /// A body was written from memory to disk.
     Written(Room, BodyId, io::Result<()>),
-    /// The rooms have answered for a [`Receipt`].
+    /// The result of sending has arrived for a [`Receipt`].
     Sent,
     Nothing,
 }
 
 impl Blobs {
-    /// `budget`: bytes of memory. `history`: the directory of the history, if that is on disk.
+    /// Creates an empty store. `budget` is the memory budget in bytes, and `history` is the directory of the
+    /// history, if that is on disk.
     pub(crate) fn new(
         budget: usize,
         history: Option<&Path>,
@@ -163,7 +181,7 @@ impl Blobs {
         }
     }
 
-    /// Finds the bodies of earlier starts, and blocks until that has ended or the disk counts as silent.
+    /// Finds the bodies of earlier starts. Blocks until the scan has finished or the disk has timed out.
     pub(crate) fn survey_at_start(&mut self, now: Instant) {
         if let Some(folder) = &self.folder {
             let survey = smol::block_on(folder.survey(true));
@@ -171,11 +189,12 @@ impl Blobs {
         }
     }
 
-    /// Bytes of the largest body that a client may publish. It is in memory then.
+    /// Returns the size of the largest body that a client may publish. Such a body has to fit in memory.
     pub(crate) fn largest(&self) -> usize {
         (self.memory_budget / limits::BODY_SHARE).min(LARGE_BYTES)
     }
 
+    /// Whether this node has the complete body.
     pub(crate) fn has(&self, room: &Room, id: BodyId) -> bool {
         self.cache.find(room, id).is_some_and(|at| self.cache.entries[at].is_whole())
     }
@@ -184,6 +203,7 @@ impl Blobs {
         self.folder.is_some()
     }
 
+    /// Returns how durably a body is stored when it is acknowledged.
     pub(crate) fn storage(&self) -> Storage {
         match self.folder {
             None => Storage::Memory,
@@ -196,7 +216,7 @@ impl Blobs {
         self.due
     }
 
-    /// Waits for the next event, which is for [`Self::on_event`].
+    /// Waits for the next event, which must be passed to [`Self::on_event`].
     pub(crate) async fn next(&mut self) -> Event {
         let sent = future::poll_fn(|cx| {
             receipts::poll_sent(&mut self.receipts, cx).map(|()| StreamEvent::Done(Outcome::Sent))
@@ -237,13 +257,14 @@ impl Blobs {
         self.due = Some(view.now);
     }
 
-    /// A large value was said in a room.
+    /// Handles a message in a room that refers to a body.
     pub(crate) fn on_reference(&mut self, reference: Reference, view: &View<'_>) {
         let Reference { room, body, author, claim, own, is_young } = reference;
         let at = self.cache.enter(&room, body, author_of(&author), view.now);
         let entry = &mut self.cache.entries[at];
         if entry.source.is_none() {
-            // Attachments are a share of their own, so that their author's camera does not push them out.
+            // An author's attachments count as a separate share, so that a stream of other values from that
+            // author, such as a camera's snapshots, does not evict them.
             entry.author = author_of(&author) | u64::from(claim.is_attachment);
         }
         entry.source = Some(author);
@@ -263,7 +284,7 @@ impl Blobs {
             entry.claims.push(claim);
         }
         if own.is_some() {
-            // A value that only clients of this node read needs no neighbour.
+            // Without neighbours, only this node's clients read the value, so there is no fetch to wait for.
             entry.unshared = own.filter(|_| !view.neighbours(&room).is_empty());
             entry.since = view.now;
         }
@@ -275,7 +296,7 @@ impl Blobs {
         self.due = Some(view.now);
     }
 
-    /// A line was replaced. Its body goes, unless another line has the same one.
+    /// Handles a message that was edited or deleted. Its body expires unless another message refers to it.
     pub(crate) fn on_replaced(&mut self, room: &Room, line: Referrer, now: Instant) {
         for entry in self.cache.entries.iter_mut().filter(|entry| entry.room == *room) {
             if entry.remove_referrer(line) {
@@ -288,7 +309,8 @@ impl Blobs {
         }
     }
 
-    /// A peer is a new neighbour in a room: it may have what was not found, or be a keeper that has started again.
+    /// Handles a new neighbour in a room. The peer may have a body that was not found so far, or be a keeper
+    /// that has restarted and needs its offers again.
     pub(crate) fn on_subscribed(&mut self, peer: &PeerId, topic: TopicId, view: &View<'_>) {
         self.told.retain(|told| told.keeper != *peer);
         self.shunned.retain(|(other, _)| other != peer);
@@ -303,7 +325,7 @@ impl Blobs {
         }
     }
 
-    /// The bodies of a room go with its history.
+    /// Expires the bodies of a room that the node has left.
     pub(crate) fn on_left(&mut self, room: &Room, now: Instant) {
         for entry in self.cache.entries.iter_mut().filter(|entry| entry.room == *room) {
             entry.life = Life::Over;
@@ -314,13 +336,13 @@ impl Blobs {
         }
     }
 
-    /// A client has a value that is larger than [`Self::largest`].
+    /// Counts a client's value that was refused for being larger than [`Self::largest`].
     pub(crate) fn on_refused(&mut self, now: Instant) {
         self.losses.add(crate::base::metrics::BodyLoss::Refused);
         self.due = Some(now);
     }
 
-    /// Does what is due.
+    /// Runs the searches, offers, writes and clean-up that are due.
     pub(crate) fn poll(&mut self, view: &View<'_>) {
         let now = view.now;
         let is_back = self.surveys.follow_history(view.rooms.log().has_failed(), now);
@@ -349,7 +371,7 @@ impl Blobs {
 }
 
 impl cache::Entry {
-    /// Begins the search for a holder, unless it has no use.
+    /// Starts searching for a peer that has the body, unless the body is complete or a peer is being asked.
     fn look_for(&mut self, now: Instant) {
         if !self.is_whole() && !self.search.is_asking {
             self.search =
@@ -358,14 +380,15 @@ impl cache::Entry {
         }
     }
 
-    /// Answers all clients that wait for it.
+    /// Answers all clients that wait for the body.
     fn answer(&mut self, result: &Result<Body, Refusal>) {
         self.waiters.drain(..).for_each(|(answer, _)| reply(&answer, result.clone().map(Answer::Body)));
     }
 }
 
 impl View<'_> {
-    /// The connected peers that have subscribed to a room: members, keepers, and strangers who fail at the proof.
+    /// Returns the connected peers that have subscribed to a room: members, keepers, and strangers whose
+    /// proof of access will fail.
     fn neighbours(&self, room: &Room) -> Vec<PeerId> {
         let topic = self.rooms.membership().subscription(room);
         topic.into_iter().flat_map(|topic| self.mesh.subscribers(topic).copied()).collect()

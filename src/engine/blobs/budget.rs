@@ -1,7 +1,8 @@
-//! The budgets of bodies. That in memory follows the memory of the process.
+//! Adjusts the budgets for bodies to the memory and the disk space that are available.
 //!
-//! That of a node with a disk follows `--keep-disk` and the free space, and a disk that fills up or fails takes
-//! nothing away that is stored.
+//! The memory budget follows the memory usage of the process. The disk budget follows `--keep-disk` and the
+//! free space, which a periodic scan of the folder (a survey) measures. A disk that fills up or fails never
+//! causes stored bodies to be evicted.
 
 use std::{io, time::Instant};
 
@@ -17,6 +18,7 @@ use crate::base::{
 };
 
 impl Blobs {
+    /// Adjusts the memory budget to a new measurement of the process's memory usage.
     pub(crate) fn on_memory(&mut self, usage: &Usage, now: Instant) {
         let held = || if self.folder.is_some() { self.cache.memory() } else { self.cache.used() as usize };
         let Some(allowed) = self.share.follow(usage, LARGE_VALUES, &held) else { return };
@@ -34,6 +36,8 @@ impl Blobs {
         }
     }
 
+    /// Handles the result of a survey: adds the files found to the cache, and answers the clients that wait
+    /// for them.
     pub(super) fn on_surveyed(&mut self, survey: io::Result<Survey>, now: Instant) {
         let Some(folder) = &self.folder else { return };
         let dir = folder.path.display();
@@ -52,9 +56,11 @@ impl Blobs {
         }
     }
 
+    /// Starts a survey if one is due, and recomputes the disk budget.
     pub(super) fn poll_budget(&mut self, view: &View<'_>) {
         let Some(folder) = &self.folder else { return };
-        // A survey that hangs would delay the end of the node. The history notices when its disk has come.
+        // A survey that hangs would delay the node's shutdown, so none starts while the disk is missing. The
+        // history notices when the disk appears.
         if view.rooms.log().missing_disk().is_none()
             && let Some(survey) = self.surveys.begin(view.now).map(|lists| folder.survey(lists))
         {
@@ -66,7 +72,7 @@ impl Blobs {
             Some(_) => stored + self.memory_allowed as u64,
             None => self.surveys.room().max(stored),
         };
-        // Without any space, the largest value still passes through memory.
+        // Even without disk space, the largest value must be able to pass through memory.
         let largest = self.largest() as u64;
         let room = room.max(largest);
         let wanted = view.rooms.log().disk_bytes().unwrap_or(limits::BODY_DISK_BYTES as u64);
@@ -75,8 +81,8 @@ impl Blobs {
         self.cache.withheld = (self.cache.budget as u64).saturating_sub(room) as usize;
     }
 
-    /// While the disk fails, the budget does not bound the memory. Returns the places of the bodies that have to go for
-    /// the one at `new` then.
+    /// Returns the indices of the bodies to evict so that the one at `new` fits in memory. This is needed
+    /// only while the disk fails, because the disk budget then does not limit the memory.
     pub(super) fn victims_in_memory(&self, new: usize, need: Need) -> Result<Vec<usize>, Full> {
         if self.may_write || self.folder.is_none() {
             return Ok(Vec::new());

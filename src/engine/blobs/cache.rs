@@ -1,7 +1,9 @@
-//! The bodies of which a node knows, and which of them make way when the budget is used up. Pure.
+//! The table of the bodies that a node knows of, and the policy for evicting them when the budget is used up.
+//! It does no I/O and takes the time as an argument.
 //!
-//! Those of replaced values go first, and those of current retained values last. Among equals the largest room gives way, in it
-//! the author with the most, and of that author's bodies the oldest.
+//! Bodies of replaced values are evicted first, and those of current retained values last. Among bodies of
+//! equal [`Rank`], the room that uses the most bytes loses one; within that room, the author who uses the
+//! most; and of that author's bodies, the oldest.
 
 use std::{io, path::PathBuf, sync::Arc, time::Instant};
 
@@ -23,140 +25,148 @@ use crate::{
 
 pub(super) struct Cache {
     pub(super) entries: Vec<Entry>,
-    /// Bytes of all bodies, in memory or on disk.
+    /// Maximum total size of all bodies, in memory or on disk.
     pub(super) budget: usize,
-    /// Bytes of the budget for which the memory or the disk has no room.
+    /// The part of the budget that is unusable because memory or disk space is short.
     pub(super) withheld: usize,
 }
 
-/// What a body is worth.
+/// The priority of a body. Lower ranks are evicted first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Rank {
-    /// Its value was replaced, or is not published yet.
+    /// The value was replaced, or is not published yet.
     Spare,
-    /// Its value is not retained.
+    /// The value is not retained.
     Passing,
-    /// Its value is the last one of its subject.
+    /// The value is the current retained value of its subject.
     Current,
 }
 
-/// A body, whether the node holds it or not.
+/// A body that the node knows of, whether it has the bytes or not.
 pub(super) struct Entry {
     pub(super) room: Room,
     pub(super) id: BodyId,
-    /// In whose share it counts. The lowest bit is set for an attachment.
+    /// The author against whose share the body counts. The lowest bit is set for an attachment.
     pub(super) author: Author,
-    /// The peer that had it first.
+    /// The peer to ask first: the author of the latest reference, or the member that offered the body.
     pub(super) source: Option<PeerId>,
-    /// Of its latest reference.
+    /// The timestamp of the latest message that refers to the body.
     pub(super) time: Timestamp,
     pub(super) life: Life,
-    /// When a reference to it came that was said a moment before.
+    /// When a freshly sent reference last arrived, as opposed to one from the history.
     pub(super) said: Option<Instant>,
-    /// An answer waits until it is on the disk.
+    /// Whether the answer to a client waits until the body is on disk.
     pub(super) is_owed: bool,
-    /// This node has queued it, and no member has fetched that queue.
+    /// Whether this node has queued the value for absent members, none of which has fetched that queue yet.
     pub(super) is_queued: bool,
-    /// The retained values that have it, while they are the last ones of their subjects.
+    /// The retained values that have this body, for as long as they are current.
     pub(super) claims: Vec<Claim>,
-    /// Its rank without those. At a keeper, what members say.
+    /// The rank that applies while `claims` is empty. A keeper takes it from the members' offers.
     pub(super) floor: Rank,
-    /// The lines that refer to it. A full list may lack some, and so stays full.
+    /// The messages that refer to the body. A full list may be incomplete, so nothing is ever removed from
+    /// it.
     referrers: Vec<Referrer>,
     pub(super) state: State,
-    /// All of it.
+    /// The complete body, if it is in memory.
     pub(super) memory: Option<Arc<Pieces>>,
-    /// All that the node has of it is in its file.
+    /// Whether everything that the node has of the body is in its file.
     pub(super) has_file: bool,
-    /// When it became whole, or last made progress, or was asked for.
+    /// When the body became complete, or its search last started or made progress.
     pub(super) since: Instant,
-    /// When a client last asked for it.
+    /// When a client last asked for the body.
     pub(super) read: Option<Instant>,
-    /// When all of its file was last known to be sound.
+    /// When the whole file was last known to be intact.
     pub(super) verified: Option<Instant>,
-    /// Each stream that serves it has a clone.
+    /// Counts the streams that serve the body: each holds a clone.
     pub(super) readers: Arc<()>,
-    /// The number of the line in which this node has published it, until a neighbour is known to have it.
+    /// The number of the message in which this node published the body, until a neighbour is known to have
+    /// the body.
     pub(super) unshared: Option<u32>,
-    /// Keepers have yet to hear of it if this is greater than what they were told.
+    /// The number of the entry's latest change. A keeper is offered the entries whose number is greater than
+    /// the last one offered to it.
     pub(super) serial: u32,
     pub(super) search: Search,
-    /// Clients that wait for it, each with the time at which it gives up.
+    /// Clients that wait for the body, each with its deadline.
     pub(super) waiters: Vec<(Reply, Instant)>,
 }
 
-/// What a body expires with, unless a retained value has it.
+/// Determines when a body expires, unless a current retained value has it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Life {
-    /// Nothing: it was never published, or its room is left.
+    /// The body can go at once: it was never published, its messages were replaced, or the node has left its
+    /// room.
     Over,
-    /// A client has published or read it then, and its reference may still wait for its turn.
+    /// A client published or read the body at this time, and the message that refers to it may still be on
+    /// its way.
     Awaited(Instant),
-    /// It is from an earlier start, and no reference is known. Its age counts from this start.
+    /// The body is from an earlier start, and no reference is known. Its age counts from this start.
     Stored,
-    /// Its latest reference.
+    /// The body expires with this message, its latest reference.
     Claimed(Claim),
 }
 
+/// How much of a body the node has.
 pub(super) enum State {
     Absent,
-    /// Between two holders.
+    /// Some pieces have arrived, and the node is looking for a peer that has the rest.
     Partial(Box<Draft>),
-    /// A task has the draft.
+    /// A task is pulling pieces, and owns the draft meanwhile.
     Pulled,
     Whole,
 }
 
-/// The first pieces of a body.
+/// A body that is being assembled from its pieces, in order.
 pub(super) struct Draft {
     pub(super) pieces: Pieces,
-    /// Where the file of the pieces is, if they have one.
+    /// The path of the body's file, or `None` if the pieces stay in memory.
     pub(super) path: Option<PathBuf>,
-    /// Creates that file for the first piece.
+    /// Creates that file when the first piece is added.
     pub(super) creation: Option<BoxFuture<'static, io::Result<DriveFile>>>,
+    /// The number of pieces so far.
     pub(super) count: usize,
-    /// The latest holder has added some.
+    /// Whether the latest peer has supplied any pieces.
     pub(super) has_grown: bool,
 }
 
-/// How far the search for a holder has come.
+/// The state of the search for a peer that has a body.
 #[derive(Default)]
 pub(super) struct Search {
-    /// `None`: the body is not looked for.
+    /// When to ask the next peer, or `None` if there is no search.
     pub(super) due: Option<Instant>,
-    /// A task asks a peer for it.
+    /// Whether a task is asking a peer for the body, or pulling it.
     pub(super) is_asking: bool,
     pub(super) round: u32,
-    /// Peers that were asked in this round.
+    /// The number of peers that have been tried in this round.
     pub(super) asked: usize,
-    /// One of them is fetching it.
+    /// Whether one of those peers is fetching the body itself.
     pub(super) is_near: bool,
-    /// Its loss was counted.
+    /// Whether the failure to get the body has been counted as a loss.
     pub(super) is_reported: bool,
 }
 
-/// Why room is needed.
+/// Why a body needs space in the budget.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Need {
-    /// So that the body outlasts its author.
+    /// The node stores the body so that it stays available without its author.
     Keeping,
-    /// A client waits for it.
+    /// A client waits for the body.
     Reading,
-    /// A client publishes it. With the hash of its subject if it is retained, or else 0.
+    /// A client publishes the body. The number is the hash of the subject if the value is retained, or else
+    /// 0.
     Publishing(u64),
 }
 
-/// Why there is no room.
+/// The error for a body that does not fit in the budget.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Full {
-    /// Bytes that are free, or can be freed now.
+    /// The number of bytes that are free, or can be freed now.
     pub(super) most: usize,
-    /// What is in the way is in use for the moment.
+    /// Whether the body will fit once some bodies that are in use can be evicted.
     pub(super) will_pass: bool,
 }
 
 impl Draft {
-    /// One in memory.
+    /// Creates a draft that stays in memory.
     pub(super) fn new(pieces: Pieces) -> Self {
         Draft { pieces, path: None, creation: None, count: 0, has_grown: false }
     }
@@ -173,12 +183,13 @@ impl Entry {
         if self.claims.is_empty() { self.floor } else { Rank::Current }
     }
 
-    /// Sorts older bodies first. Authors' stamps only break ties.
+    /// Returns a key that sorts older bodies first. Arrival decides, and the authors' timestamps only break
+    /// ties.
     pub(super) fn recency(&self) -> (Steady, Timestamp) {
         (if let Life::Claimed(claim) = self.life { claim.arrived } else { Steady::MIN }, self.time)
     }
 
-    /// Stands for a reference that this node cannot read, or no longer has at hand.
+    /// Returns a substitute for a reference that this node cannot read or no longer has.
     pub(super) fn assumed_claim(&self, arrived: Steady) -> Claim {
         Claim {
             subject: 0,
@@ -196,14 +207,14 @@ impl Entry {
         }
     }
 
-    /// Returns whether that line was the last one to refer to the body.
+    /// Removes a referring message, and returns whether it was the last one.
     pub(super) fn remove_referrer(&mut self, line: Referrer) -> bool {
         let count = self.referrers.len();
         self.referrers.retain(|other| *other != line || count == limits::BODY_REFERRERS);
         count > 0 && self.referrers.is_empty()
     }
 
-    /// A client knows of a reference to it.
+    /// Keeps the body from expiring for a while, because a client knows of a reference to it.
     pub(super) fn await_reference(&mut self, now: Instant) {
         if matches!(self.life, Life::Over | Life::Awaited(_)) {
             self.life = Life::Awaited(now);
@@ -214,7 +225,8 @@ impl Entry {
         self.rank() > Rank::Spare || self.is_owed || matches!(self.life, Life::Awaited(_))
     }
 
-    /// Whether it is worth more than a snapshot of a camera.
+    /// Whether the body is retained, an attachment or large, and so matters more than, say, one of a camera's
+    /// snapshots.
     pub(super) fn is_precious(&self) -> bool {
         self.rank() == Rank::Current || self.author & 1 == 1 || self.id.size >= limits::BODY_PRECIOUS_BYTES
     }
@@ -223,26 +235,30 @@ impl Entry {
         matches!(self.state, State::Whole)
     }
 
+    /// Whether the file was verified recently enough to skip another check.
     pub(super) fn is_verified(&self, now: Instant) -> bool {
         self.verified.is_some_and(|time| now < time + limits::BODY_VERIFIED)
     }
 
+    /// Whether the node has any of the body, which then counts against the budget in full.
     pub(super) fn takes_room(&self) -> bool {
         !matches!(self.state, State::Absent)
     }
 
-    /// A task or a client has it, or waits for it, so its entry and its memory stay.
+    /// Whether a task or a client holds the body or waits for it. The entry and its memory must then stay.
     pub(super) fn is_pinned(&self) -> bool {
         self.search.is_asking
             || !self.waiters.is_empty()
             || self.memory.as_ref().is_some_and(|pieces| Arc::strong_count(pieces) > 1)
     }
 
+    /// Whether a peer is pulling the body from this node.
     pub(super) fn is_served(&self) -> bool {
         Arc::strong_count(&self.readers) > 1
     }
 
-    /// `is_serving`: neighbours are fetching some body, and may come to this one next.
+    /// Whether the body must not be evicted at the moment. `is_serving` is whether neighbours are fetching
+    /// any body, and so may want this one next.
     fn is_spared(&self, is_serving: bool, now: Instant) -> bool {
         let is_wanted = self.is_served() || is_serving && self.unshared.is_some();
         let time = if is_wanted { limits::BODY_SPARED } else { limits::BODY_FRESH };
@@ -252,12 +268,12 @@ impl Entry {
 }
 
 impl Cache {
-    /// Bytes of the largest body.
+    /// Returns the size of the largest body that the budget admits.
     pub(super) fn largest(&self) -> usize {
         (self.budget / limits::BODY_SHARE).min(LARGE_BYTES)
     }
 
-    /// Bytes of the bodies that are in memory.
+    /// Returns the total size of the bodies in memory.
     pub(super) fn memory(&self) -> usize {
         let is_in_memory = |entry: &&Entry| entry.memory.is_some() || entry.takes_room() && !entry.has_file;
         self.entries.iter().filter(is_in_memory).map(|entry| entry.id.size).sum()
@@ -267,7 +283,8 @@ impl Cache {
         self.entries.iter().position(|entry| entry.id == id && entry.room == *room)
     }
 
-    /// The place of a body's entry, which is made if there is none. That may move the others.
+    /// Returns the index of a body's entry, which is created if it is missing. That may change the indices of
+    /// other entries.
     pub(super) fn enter(&mut self, room: &Room, id: BodyId, author: Author, now: Instant) -> usize {
         if let Some(at) = self.find(room, id) {
             return at;
@@ -309,7 +326,7 @@ impl Cache {
         self.entries.len() - 1
     }
 
-    /// The places of the bodies that have to go so that the one at `new` fits.
+    /// Returns the indices of the bodies to evict so that the one at `new` fits.
     pub(super) fn victims(&self, new: usize, need: Need, now: Instant) -> Result<Vec<usize>, Full> {
         let newcomer = &self.entries[new];
         if newcomer.id.size > self.largest() {
@@ -336,11 +353,12 @@ impl Cache {
             _ => newcomer.rank().max(Rank::Passing),
         };
         let mut victims = Vec::new();
+        // Set to the bytes that can be freed at once, as soon as a victim turns out to be protected.
         let mut in_use = None;
         while used + self.cost(newcomer) > self.room() {
             let may_go = |other: &Holder<'_>| match other.rank.cmp(&rank) {
                 std::cmp::Ordering::Less => true,
-                // Retained values of one room do not keep the clients of all others out.
+                // One room's retained values must not lock out the clients of all other rooms.
                 std::cmp::Ordering::Greater => {
                     let (room, _) = shares.of(other.share);
                     need != Need::Keeping && other.share[0] != own[0] && room > self.room() / 2
@@ -367,12 +385,12 @@ impl Cache {
         in_use.map_or(Ok(victims), |most| Err(Full { most, will_pass: true }))
     }
 
-    /// Whether the bodies take more than the budget, which was greater when they came.
+    /// Whether the bodies exceed the budget, which can happen when it shrinks.
     pub(super) fn is_overfull(&self) -> bool {
         self.used() > self.room() as u64
     }
 
-    /// What all bodies take of the budget.
+    /// Returns how much of the budget all bodies use.
     pub(super) fn used(&self) -> u64 {
         self.entries.iter().filter(|entry| entry.takes_room()).map(|entry| self.cost(entry) as u64).sum()
     }
@@ -381,7 +399,7 @@ impl Cache {
         self.budget - self.withheld
     }
 
-    /// What the bodies with a file take of the budget.
+    /// Returns how much of the budget the bodies on disk use.
     pub(super) fn stored(&self) -> u64 {
         self.entries.iter().filter(|entry| entry.has_file).map(|entry| self.cost(entry) as u64).sum()
     }
@@ -390,27 +408,29 @@ impl Cache {
         (self.budget / limits::BODY_ENTRY_BYTES).clamp(limits::BODIES.0, limits::BODIES.1)
     }
 
-    /// So that the budget also shares the entries, a small body counts as a larger one.
+    /// Returns how much of the budget a body uses. Small bodies are rounded up, so that the budget also
+    /// shares out the limited number of entries.
     fn cost(&self, entry: &Entry) -> usize {
         entry.id.size.max(2 * self.budget / self.places())
     }
 }
 
-/// A body that takes room.
+/// A stored body that is considered for eviction.
 struct Holder<'a> {
     at: usize,
     entry: &'a Entry,
     rank: Rank,
-    /// The places of its room and its author in [`Shares`].
+    /// The indices of the body's room and of its author in [`Shares`].
     share: [usize; 2],
     is_spared: bool,
 }
 
-/// Bytes of each room, and of each author in a room.
+/// The bytes that each room uses, and that each author uses in a room.
 #[derive(Default)]
 struct Shares<'a>(Vec<(&'a Room, Option<Author>, usize)>);
 
 impl<'a> Shares<'a> {
+    /// Counts a body, and returns the indices of its room's share and its author's share.
     fn add(&mut self, entry: &'a Entry, bytes: usize) -> [usize; 2] {
         [None, Some(entry.author)].map(|author| {
             let found = self.0.iter().position(|share| share.1 == author && *share.0 == entry.room);
@@ -423,6 +443,7 @@ impl<'a> Shares<'a> {
         })
     }
 
+    /// Returns the bytes of the room's share and of the author's share.
     fn of(&self, [room, author]: [usize; 2]) -> (usize, usize) {
         (self.0[room].2, self.0[author].2)
     }

@@ -1,11 +1,12 @@
-//! Bodies in the folder `bodies` of the history's directory, one in each file.
+//! Stores bodies in the folder `bodies` of the history's directory, one per file.
 //!
 //! ```text
 //!   NAME.body     "warren body 1\n", size u32, hash, time u64, rank u8, the end of the author's peer ID u64,
 //!                 length of the room's name u8, the name, the hash of each piece, the pieces as peers exchange them
 //! ```
-//! NAME is the SHA-256 of the body's hash and the room's name, in URL-safe Base64. Only a file with both that name and that first
-//! line is warren's, and no other is removed. A file is synced with its last piece, and each piece is verified whenever it is read.
+//! NAME is the SHA-256 of the body's hash and the room's name, in URL-safe Base64. A file counts as warren's
+//! only if it has both that name and that first line, and no other file is removed. A file is synced when its
+//! last piece is written, and each piece is verified whenever it is read.
 
 use std::{
     fs, io,
@@ -45,10 +46,11 @@ use crate::{
 
 const MAGIC: &[u8] = b"warren body 1\n";
 
-/// More than a header has.
+/// An upper bound on the size of a header.
 const HEADER_BYTES: u64 = 256;
 
-/// A clone is the same folder. After the start, only the drive's thread touches the disk.
+/// A handle to the folder of bodies. Clones share their state. After the start, only the thread of the
+/// [`Drive`] touches the disk.
 #[derive(Clone)]
 pub(super) struct Folder {
     pub(super) path: Arc<Path>,
@@ -66,11 +68,11 @@ pub(super) struct BodyFile {
     id: BodyId,
 }
 
-/// What a look at the folder has found.
+/// The result of a scan of the folder.
 pub(super) struct Survey {
-    /// Bytes that may still be written.
+    /// The number of bytes that may still be written.
     pub(super) space: u64,
-    /// The header and the length of each file, if they were asked for.
+    /// The header and the length of each file, if a listing was requested.
     pub(super) files: Option<Vec<(Header, u64)>>,
 }
 
@@ -87,6 +89,7 @@ impl Folder {
         }
     }
 
+    /// Measures the free space, and lists the files if `lists` is set.
     pub(super) fn survey(&self, lists: bool) -> BoxFuture<'static, io::Result<Survey>> {
         let folder = self.clone();
         Box::pin(async move {
@@ -95,7 +98,7 @@ impl Folder {
         })
     }
 
-    /// Enters the stored bodies that the cache lacks.
+    /// Adds the stored bodies that the cache lacks to it, and removes incomplete files.
     pub(super) fn enter(&self, files: Vec<(Header, u64)>, cache: &mut Cache, now: Instant) {
         for ((Offered { id, time, rank }, author, room), length) in files {
             let at = cache.enter(&room, id, author, now);
@@ -104,7 +107,7 @@ impl Folder {
                 continue;
             }
             if id.size > LARGE_BYTES || length != self.file(entry).length() {
-                // The node has ended while it wrote that.
+                // The node stopped while it was writing this file.
                 self.remove(entry);
                 continue;
             }
@@ -117,7 +120,8 @@ impl Folder {
             entry.state = State::Whole;
             entry.has_file = true;
             entry.search.due = None;
-            // A start reads only the latest references.
+            // At its start the node reads only the latest references, so an attachment's referrer is restored
+            // from the header.
             if author & 1 == 1 {
                 entry.add_referrer((author & !1, time));
             }
@@ -137,11 +141,12 @@ impl Folder {
         }
     }
 
-    /// Removes a file before any later call. While the disk is missing, that waits for its return.
+    /// Removes a body's file before any later operation on the folder. If the disk is missing, the removal
+    /// waits for its return.
     pub(super) fn remove(&self, entry: &Entry) {
         let mut unwanted = self.unwanted.lock();
         let is_first = unwanted.is_empty();
-        // A file that stays only takes space, until it expires.
+        // If the list is full, the file stays. It only takes space, until it expires.
         if unwanted.len() < limits::BODIES.1 {
             unwanted.push(self.path_of(entry.id, &entry.room));
         }
@@ -157,21 +162,23 @@ impl Folder {
         let folder = self.clone();
         let path = self.path_of(entry.id, &entry.room);
         self.drive.detach(move || {
-            // If this fails, the file stays until a sound copy overwrites it.
+            // If this fails, the file stays until an intact copy overwrites it.
             let _ = store::set_aside_as(&path, &folder.path);
             store::report_damaged_copy(&folder.path, &folder.faults);
         });
     }
 
-    /// Waits until the files are removed, or the disk has failed.
+    /// Waits until the unwanted files are removed, or the disk has failed.
     pub(super) async fn flush(&self) {
-        // A removal that is under way has a clone. Without one, a disk that hangs need not delay the end.
+        // A removal in progress holds a clone. If there is nothing to remove, the disk is left alone, so that
+        // a hanging disk does not delay the shutdown.
         if Arc::strong_count(&self.unwanted) > 1 || !self.unwanted.lock().is_empty() {
-            // The next start finds what is left.
+            // The next start finds the files that remain.
             let _ = self.call(|_| Ok(())).await;
         }
     }
 
+    /// Runs `work` on the drive's thread, after [`Self::prepare`].
     fn call<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Folder) -> io::Result<T> + Send + 'static,
@@ -180,7 +187,8 @@ impl Folder {
         self.drive.call(move || folder.prepare().and_then(|()| work(&folder)))
     }
 
-    /// Removes the unwanted files. Fails if the disk is missing, which the database shows: only a present disk gets one.
+    /// Removes the unwanted files. Fails if the history's database is not there, which means that the disk is
+    /// missing.
     fn prepare(&self) -> io::Result<()> {
         if !store::exists(&self.path.with_file_name("history.db")) {
             return Err(io::Error::new(
@@ -194,11 +202,12 @@ impl Folder {
         Ok(())
     }
 
-    /// Each file is a call of its own, so that a slow disk with many files does not count as silent.
+    /// Returns the header and the length of each file. Each file is examined in a separate call, so that a
+    /// slow disk with many files does not time out.
     async fn list(&self) -> io::Result<Vec<(Header, u64)>> {
         let paths = self.call(|folder| {
             store::report_damaged_copy(&folder.path, &folder.faults);
-            // The folder is made for the first body.
+            // The folder does not exist until the first body is written.
             let entries = unless_away(fs::read_dir(&folder.path))?.into_iter().flatten().flatten();
             Ok(entries.map(|entry| entry.path()).collect::<Vec<_>>())
         });
@@ -209,7 +218,7 @@ impl Folder {
         Ok(files)
     }
 
-    /// The header and the length of a file, if it is a body.
+    /// Returns the header and the length of a file, or `None` if it is not a body.
     fn examine(&self, path: &Path) -> io::Result<Option<(Header, u64)>> {
         let header = unless_away(store::read(path, HEADER_BYTES))?.and_then(|bytes| read_header(&bytes));
         let header = header.filter(|header| path == self.path_of(header.0.id, &header.2));
@@ -227,7 +236,7 @@ impl Folder {
 }
 
 impl BodyFile {
-    /// Opens the file of a whole body. Its pieces are verified when they are read.
+    /// Opens the file of a complete body. Its pieces are verified when they are read.
     pub(super) fn open(self) -> BoxFuture<'static, io::Result<Arc<Pieces>>> {
         let BodyFile { folder, path, header, id } = self;
         folder.call(move |folder| {
@@ -239,7 +248,7 @@ impl BodyFile {
         })
     }
 
-    /// A draft whose pieces go into this file.
+    /// Returns a draft whose pieces are written to this file.
     pub(super) fn draft(self, pieces: Pieces) -> Draft {
         let path = Some(self.path.clone());
         let hashes = pieces.hashes.clone();
@@ -250,18 +259,19 @@ impl BodyFile {
         }
     }
 
-    /// Begins the file with all that comes before the pieces.
+    /// Creates the file, and writes everything that precedes the pieces.
     fn create(&self, hashes: &[u8]) -> BoxFuture<'static, io::Result<DriveFile>> {
         let path = self.path.clone();
         let length = self.length();
         let head = [&self.header, hashes].concat();
         self.folder.call(move |folder| {
             files::make_private_dir(&folder.path)?;
-            // A value that is published again gets the same bytes in place, so that a power cut cannot take the earlier one.
+            // If a value is published again, its file is overwritten in place with the same bytes, so that a
+            // power cut cannot lose the earlier copy.
             let is_there =
                 fs::symlink_metadata(&path).is_ok_and(|file| file.is_file() && file.len() == length);
             if !is_there {
-                // Most often there is none, and otherwise the next call fails.
+                // Usually there is no such file. If one cannot be removed, creating the new one fails below.
                 let _ = fs::remove_file(&path);
                 if folder.space() < length {
                     return Err(io::Error::new(
@@ -282,14 +292,15 @@ impl BodyFile {
         })
     }
 
-    /// Bytes of the whole file.
+    /// Returns the length of the complete file.
     fn length(&self) -> u64 {
         self.header.len() as u64 + Pieces::hash_bytes(self.id) as u64 + self.id.size as u64
     }
 }
 
 impl Draft {
-    /// Adds the next piece, which is verified. The last one counts only when the file is on the disk.
+    /// Appends the next piece, which the caller has verified. The last piece counts only when the file has
+    /// been synced.
     pub(super) async fn add(&mut self, piece: &[u8]) -> io::Result<()> {
         if let Some(creation) = self.creation.take() {
             self.pieces.file = Some(creation.await?);
@@ -307,7 +318,8 @@ impl Draft {
     }
 }
 
-/// Whether a file has a header, and each piece matches its hash. A file that is still being written counts as sound. Blocks.
+/// Whether a file has a valid header, and each piece matches its hash. A file that is still being written
+/// counts as intact. This function blocks.
 pub(crate) fn is_sound(file: &fs::File) -> bool {
     let read = |offset: usize, length| {
         let mut bytes = vec![0; length];
@@ -330,13 +342,15 @@ pub(crate) fn is_sound(file: &fs::File) -> bool {
     verify().unwrap_or_else(|e| e.kind() == io::ErrorKind::UnexpectedEof)
 }
 
-/// Whether an error says nothing about a file: the disk is silent or missing, or the process lacks descriptors or memory.
+/// Whether an error is unrelated to the file: the disk is unresponsive or missing, or the process lacks
+/// descriptors or memory.
 pub(super) fn is_away(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::TimedOut | io::ErrorKind::NotConnected)
         || matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE | Errno::NOMEM))
 }
 
-/// Keeps only the errors after which the node has to look again.
+/// Turns an error about the file itself into `None`, and passes on the errors after which the node has to try
+/// again.
 fn unless_away<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     match result {
         Err(e) if is_away(&e) => Err(e),
@@ -352,7 +366,7 @@ fn write_header((body, author, room): &Header) -> Vec<u8> {
     bytes
 }
 
-/// Any input gives a header or `None`.
+/// Parses a header, or returns `None` if it is malformed.
 pub(super) fn read_header(bytes: &[u8]) -> Option<Header> {
     let mut bytes = bytes.strip_prefix(MAGIC)?;
     let body = Offered::read(&mut bytes)?;

@@ -1,7 +1,8 @@
-//! Fetching: which peer is asked for which body, and when.
+//! Fetches missing bodies: decides which peer is asked for which body, and when.
 //!
-//! A search goes in rounds. Each asks the author if that is a neighbour, and the other neighbours. From the second one on it also
-//! dials the author and one more member, since the neighbours may be too old or too small for the body.
+//! A search proceeds in rounds. Each round asks the author if it is a neighbour (a connected peer in the
+//! room), and then the other neighbours. From the second round on, it also dials the author and one more
+//! member, because the neighbours may run an old version or lack the space for the body.
 
 use std::{cmp::Reverse, io, sync::Arc};
 
@@ -28,18 +29,21 @@ use crate::{
     net::{limits::STREAMS_PER_PEER, protocols::Lease, unread::bulk::mark_bulk},
 };
 
+/// The pauses between the rounds of a search.
 const RETRY: Backoff = Backoff::with_doublings(limits::BODY_RETRY, limits::BODY_ROUNDS);
 
-/// A question of this node.
+/// A question that this node has sent to a peer.
 pub(super) struct Call {
     pub(super) peer: PeerId,
     pub(super) room: Room,
     pub(super) question: Question,
+    /// Has the peer dialled, and keeps its connection open.
     lease: Lease,
 }
 
 impl Blobs {
-    /// Asks for the bodies whose time has come: first those for which clients wait, then retained ones, and the latest first.
+    /// Continues the searches that are due: first those for which clients wait, then those for retained
+    /// values, and among equals the newest.
     pub(super) fn poll_searches(&mut self, view: &View<'_>) {
         let now = view.now;
         let mut due = Vec::new();
@@ -64,7 +68,7 @@ impl Blobs {
             let entry = &self.cache.entries[*at];
             (entry.waiters.first().map(|(_, give_up)| Reverse(*give_up)), entry.rank(), entry.recency())
         });
-        // The end of any task brings the node back here.
+        // Searches beyond the limit need no timer, because this runs again whenever a task finishes.
         for at in due.into_iter().rev() {
             let is_read = self.cache.entries[at].need() == Need::Reading;
             if running < limits::BODY_FETCHES << usize::from(is_read) {
@@ -73,7 +77,7 @@ impl Blobs {
         }
     }
 
-    /// Returns whether a peer is asked.
+    /// Asks the next peer for a body, or finishes the round. Returns whether a peer is being asked.
     fn search(&mut self, at: usize, view: &View<'_>) -> bool {
         let entry = &self.cache.entries[at];
         let mut holders = (1..).zip(Self::holders(entry, view)).skip(entry.search.asked);
@@ -84,7 +88,7 @@ impl Blobs {
         if self.is_busy(&peer) {
             return false;
         }
-        // Nothing is evicted before a holder is found.
+        // This only checks that the body would fit. Nothing is evicted until a peer is found that has it.
         if !entry.takes_room()
             && let Err(full) = self.cache.victims(at, entry.need(), view.now)
         {
@@ -100,7 +104,7 @@ impl Blobs {
         true
     }
 
-    /// The peers of the present round.
+    /// Returns the peers to ask in the current round, in order.
     fn holders(entry: &Entry, view: &View<'_>) -> Vec<PeerId> {
         let mut peers = view.neighbours(&entry.room);
         let round = entry.search.round as usize;
@@ -110,7 +114,7 @@ impl Blobs {
                 view.rooms.membership().members(&entry.room).into_iter().flat_map(|members| members.iter());
             far.extend(members.map(|(peer, _)| *peer).filter(|peer| !peers.contains(peer)));
         }
-        // Each node begins elsewhere.
+        // Each node starts with a different peer.
         let start = author_of(&view.rooms.membership().local()) as usize >> 2;
         for (peers, most) in [(&mut peers, usize::MAX), (&mut far, 2)] {
             let turn = (start + round) % peers.len().max(1);
@@ -123,13 +127,15 @@ impl Blobs {
         in_turn(peers, &far, entry.is_young(view))
     }
 
-    /// No peer of a round has sent the rest of a body.
+    /// Finishes a round in which no peer has sent the rest of a body, and schedules the next round or gives
+    /// up.
     fn end_round(&mut self, at: usize, view: &View<'_>) {
         let now = view.now;
         let entry = &mut self.cache.entries[at];
         let is_young = entry.is_young(view);
         let is_current = entry.rank() == Rank::Current;
-        // An old body is where it is, but a young one may be on its way, and so may the neighbours.
+        // Waiting does not help with an old body. But a recent one may still be on its way to a neighbour,
+        // and the neighbours may not have connected yet.
         let is_near =
             std::mem::take(&mut entry.search.is_near) && entry.search.round < limits::BODY_ROUNDS_NEAR;
         let may_come = is_young || is_near || view.neighbours(&entry.room).is_empty();
@@ -163,6 +169,8 @@ impl Blobs {
         self.wake_at(due);
     }
 
+    /// Handles a body that does not fit in the budget: retries if the obstacle is temporary, or else gives
+    /// up.
     fn on_full(&mut self, at: usize, Full { most, will_pass }: Full, view: &View<'_>) {
         let now = view.now;
         let entry = &mut self.cache.entries[at];
@@ -171,7 +179,7 @@ impl Blobs {
             entry.search.asked = 0;
             return self.wake_at(now + limits::BODY_LOOK);
         }
-        // That older values do not fit is the meaning of a budget.
+        // It is normal that older values do not fit in a budget, so they do not count as losses.
         let is_loss = entry.is_young(view) || entry.rank() == Rank::Current || !entry.waiters.is_empty();
         entry.search.due = None;
         entry.answer(&Err(Refusal::TooLarge { size: entry.id.size, most }));
@@ -180,7 +188,7 @@ impl Blobs {
         }
     }
 
-    /// Asks a peer, which is dialled if need be. [`Self::on_answer`] follows.
+    /// Sends a question to a peer, which is dialled if necessary. The result goes to [`Self::on_answer`].
     pub(super) fn call(&mut self, peer: PeerId, room: Room, question: Question, view: &View<'_>) {
         let topic = view.rooms.membership().wire_name(&room);
         let pass = view.rooms.membership().pass(&room, &peer);
@@ -198,12 +206,13 @@ impl Blobs {
         });
     }
 
+    /// Handles a peer's answer, and starts pulling pieces if the peer has the requested body.
     pub(super) fn on_answer(&mut self, call: Call, answer: io::Result<(Stream, Vec<u8>)>, view: &View<'_>) {
         let Question::Get { id, .. } = call.question else {
             self.on_offer_answered(&call, answer.as_ref().ok().map(|(_, statuses)| &**statuses), view.now);
             return self.hang_up(&call, answer.err(), view);
         };
-        // An entry stays while a peer is asked for it.
+        // An entry is not removed while a peer is being asked for it.
         let Some(at) = self.cache.find(&call.room, id) else { return self.hang_up(&call, None, view) };
         let draft = answer.and_then(|(stream, answer)| Ok(self.draft(at, &answer, view)?.zip(Some(stream))));
         let Ok(Some((mut draft, mut stream))) = draft else {
@@ -220,7 +229,8 @@ impl Blobs {
         });
     }
 
-    /// What to add the pieces to. `None`: the peer has none, or there is no room for them.
+    /// Returns the draft to which the peer's pieces are to be added, or `None` if the peer lacks the body or
+    /// there is no space for it.
     fn draft(&mut self, at: usize, answer: &[u8], view: &View<'_>) -> io::Result<Option<Box<Draft>>> {
         let entry = &mut self.cache.entries[at];
         let Some((&wire::HOLDS, hashes)) = answer.split_first() else {
@@ -239,6 +249,7 @@ impl Blobs {
         Ok(self.begin_draft(at, pieces))
     }
 
+    /// Handles the end of a pull, which may have left the body incomplete.
     pub(super) fn on_pulled(
         &mut self,
         call: &Call,
@@ -267,6 +278,7 @@ impl Blobs {
         self.hang_up(call, result.err(), view);
     }
 
+    /// Finishes a call. After some kinds of error, the peer is not asked again for a while.
     fn hang_up(&mut self, call: &Call, error: Option<io::Error>, view: &View<'_>) {
         if let Some(at) = self.called.iter().position(|peer| *peer == call.peer) {
             self.called.swap_remove(at);
@@ -288,13 +300,17 @@ impl Blobs {
         self.shunned.iter().any(|(other, _)| other == peer)
     }
 
-    /// Whether a peer would end one of this node's streams for another one.
+    /// Whether this node has so many streams to a peer that the peer would close one of them to accept
+    /// another.
     pub(super) fn is_busy(&self, peer: &PeerId) -> bool {
         self.called.iter().filter(|other| *other == peer).count() >= STREAMS_PER_PEER
     }
 }
 
-/// A dial in vain takes [`limits::BODY_SILENCE`]. Meanwhile a young body may reach a neighbour, so they are asked again after each.
+/// Returns the neighbours, followed by the `far` members, which have to be dialled.
+///
+/// A failed dial takes [`limits::BODY_SILENCE`]. A recent body may reach a neighbour in that time, so the
+/// neighbours are then asked again after each dial.
 pub(super) fn in_turn(mut neighbours: Vec<PeerId>, far: &[PeerId], is_young: bool) -> Vec<PeerId> {
     let again = if is_young { neighbours.len() } else { 0 };
     for peer in far {
@@ -305,8 +321,10 @@ pub(super) fn in_turn(mut neighbours: Vec<PeerId>, far: &[PeerId], is_young: boo
 }
 
 impl Entry {
-    /// Whether a peer that asks for the body had better wait for this node than dial others. The first round counts, in which
-    /// the node asks the author. Later ones do not, or two nodes would wait for each other.
+    /// Whether a peer that asks for the body should wait for this node rather than dial others.
+    ///
+    /// That is so while this node pulls the body, and in the first round of its search, when it asks the
+    /// author. Later rounds do not count, or two nodes would wait for each other.
     pub(super) fn is_coming(&self) -> bool {
         matches!(self.state, State::Pulled) || self.search.is_asking && self.search.round == 0
     }
@@ -315,7 +333,7 @@ impl Entry {
         if self.waiters.is_empty() { Need::Keeping } else { Need::Reading }
     }
 
-    /// Whether it was said a moment ago.
+    /// Whether the value was published a moment ago.
     pub(super) fn is_young(&self, view: &View<'_>) -> bool {
         self.said.is_some_and(|said| view.now < said + HISTORY_YOUNG)
     }

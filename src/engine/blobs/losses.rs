@@ -1,4 +1,5 @@
-//! Bodies that a node loses or does without. Each kind has a warning and a pause of its own.
+//! Counts the bodies that a node loses or cannot get, and warns of them. Each kind of loss has its own
+//! warning and rate limit.
 
 use std::time::Instant;
 
@@ -10,7 +11,7 @@ use crate::base::{
     rate_limit::Tally,
 };
 
-/// What the warning of each [`BodyLoss`] says.
+/// The text of the warning for each [`BodyLoss`], in the order of its variants.
 const WARNINGS: [&str; BodyLoss::WORDS.len()] = [
     "not published, for want of room; raise --keep-bytes or --keep-disk",
     "not fetched, for want of room; raise --keep-bytes or --keep-disk",
@@ -20,7 +21,7 @@ const WARNINGS: [&str; BodyLoss::WORDS.len()] = [
     "not written to disk, so bodies are in memory only until it works again",
 ];
 
-/// For each kind, how many no warning has named yet, and when the next one may be logged.
+/// For each kind of loss, the number that has not been reported yet, and when the next warning may be logged.
 #[derive(Default)]
 pub(super) struct Losses([Tally; WARNINGS.len()]);
 
@@ -30,7 +31,7 @@ impl Losses {
         self.0[kind as usize].add(1);
     }
 
-    /// Logs the warnings that are due. `None`: all are.
+    /// Logs the warnings that are due at `now`, or all pending warnings if `now` is `None`.
     pub(super) fn report(&mut self, now: Option<Instant>, faults: &FaultList) {
         for (kind, (tally, text)) in self.0.iter_mut().zip(WARNINGS).enumerate() {
             let due = match now {
@@ -47,6 +48,7 @@ impl Losses {
         }
     }
 
+    /// Whether any loss has not been reported yet.
     pub(super) fn is_pending(&self) -> bool {
         self.0.iter().any(|tally| tally.count() > 0)
     }

@@ -1,4 +1,8 @@
-//! Offers: they tell keepers which bodies to fetch, and tell a publisher whether a neighbour has its body.
+//! Sends offers: lists of bodies, which a peer answers with its status for each.
+//!
+//! Offers have two uses. A keeper stores a private room's history but cannot read it, so it learns from
+//! offers which bodies to fetch. And a publisher learns from the answers when a neighbour has its body, so
+//! that it may exit.
 
 use std::time::{Duration, Instant};
 
@@ -19,35 +23,37 @@ use crate::{
     },
 };
 
-/// A client that waits until a neighbour has each of its bodies.
+/// A request to wait until each of the bodies that this node has published is at some neighbour.
 pub(super) struct Confirmation {
     room: Room,
-    /// The number of its first line.
+    /// The sequence number of the first message that the request covers.
     first: u32,
+    /// The number of messages that the request covers.
     lines: u32,
-    /// `None`: the node waits before it ends.
+    /// The client's channel, or `None` if the node itself waits before it shuts down.
     answer: Option<Reply>,
-    /// How long it waits while no neighbour is fetching one, and when the latest said that it was.
+    /// How long to wait while no neighbour is fetching a body.
     patience: Duration,
+    /// When a neighbour last reported that it has or is fetching a body.
     active: Instant,
     give_up: Instant,
-    /// When neighbours are asked next.
+    /// When the neighbours are asked next.
     due: Instant,
 }
 
-/// What a keeper was offered.
+/// What has been offered to one keeper in one room.
 pub(super) struct Told {
     room: Room,
     pub(super) keeper: PeerId,
-    /// All bodies up to this serial.
+    /// All entries up to this serial have been offered.
     serial: u32,
-    /// No offer is made before.
+    /// The earliest time for the next offer.
     due: Instant,
 }
 
 impl Blobs {
-    /// Waits until a neighbour has each body among the latest `lines` of this node. Then [`Self::next_confirmed`] returns the
-    /// request, unless it is refused.
+    /// Starts waiting until each body among this node's latest `lines` messages is at some neighbour.
+    /// [`Self::next_confirmed`] then returns the request, unless it is refused.
     pub(crate) fn confirm(&mut self, room: Room, lines: u32, answer: Option<Reply>, view: &View<'_>) {
         let now = view.now;
         let first = view.rooms.lines_sent(&room).saturating_sub(lines);
@@ -67,11 +73,13 @@ impl Blobs {
         self.due = Some(now);
     }
 
+    /// Whether the node's shutdown still waits for a neighbour to fetch a body.
     pub(crate) fn is_confirming(&self) -> bool {
         self.confirmations.iter().any(|confirmation| confirmation.answer.is_none())
     }
 
-    /// The next request of [`Self::confirm`] that waits for no body any more.
+    /// Returns the next request of [`Self::confirm`] that no longer waits for a body. Requests that have
+    /// timed out are refused here.
     pub(crate) fn next_confirmed(&mut self, view: &View<'_>) -> Option<(Room, u32, Reply)> {
         loop {
             let is_open = |confirmation: &Confirmation| {
@@ -97,7 +105,7 @@ impl Blobs {
             let why =
                 "no neighbour has taken a large value: each is too old for that, or needs more --keep-bytes";
             match answer {
-                // A node that stays holds the body for those that come later.
+                // A node that stays in the room keeps the body for members that come later.
                 Some(answer) if !is_open || stays => {
                     return Some((room, lines, answer));
                 }
@@ -108,13 +116,15 @@ impl Blobs {
         }
     }
 
+    /// Sends the offers that are due, for pending confirmations and to keepers.
     pub(super) fn poll_offers(&mut self, view: &View<'_>) {
         let now = view.now;
         for at in 0..self.confirmations.len() {
             let confirmation = &mut self.confirmations[at];
             if confirmation.due <= now {
                 confirmation.due = now + limits::BODY_LOOK;
-                // Another publisher may hold the same body, and leaves with it.
+                // Only peers that stay or read are asked. Another publisher may have the same body, but will
+                // leave with it.
                 let topic = view.rooms.membership().subscription(&confirmation.room);
                 let mut peers: Vec<PeerId> =
                     topic.into_iter().flat_map(|topic| view.mesh.receivers(topic).copied()).collect();
@@ -143,7 +153,7 @@ impl Blobs {
         }
     }
 
-    /// Offers a keeper the bodies that are new or replaced.
+    /// Offers a keeper the bodies that are new or replaced since the last offer.
     fn tell(&mut self, mut told: Told, view: &View<'_>) {
         let is_news = |entry: &Entry| {
             entry.room == told.room
@@ -161,7 +171,8 @@ impl Blobs {
         self.told.push(told);
     }
 
-    /// Some of the selected bodies, in the order of their serials, and the serial of the last one.
+    /// Returns as many of the selected bodies as fit in an offer, in the order of their serials, and the
+    /// serial of the last one.
     fn offer(&self, selects: &dyn Fn(&Entry) -> bool) -> (Vec<Offered>, u32) {
         let mut entries: Vec<&Entry> = self.cache.entries.iter().filter(|entry| selects(entry)).collect();
         entries.sort_by_key(|entry| entry.serial);
@@ -170,7 +181,7 @@ impl Blobs {
         (entries.iter().map(offered).collect(), entries.last().map_or(0, |entry| entry.serial))
     }
 
-    /// Returns whether the offer is made.
+    /// Sends an offer, unless it is empty or the peer cannot be asked now. Returns whether it was sent.
     fn call_with(&mut self, peer: PeerId, room: Room, bodies: Vec<Offered>, view: &View<'_>) -> bool {
         let is_free = !self.is_shunned(&peer) && !self.is_busy(&peer) && self.protocol.has_room();
         let is_made = is_free && !bodies.is_empty();
@@ -180,11 +191,11 @@ impl Blobs {
         is_made
     }
 
-    /// `statuses`: `None` if the peer has not answered.
+    /// Handles the answer to an offer. `statuses` is `None` if the peer has not answered.
     pub(super) fn on_offer_answered(&mut self, call: &Call, statuses: Option<&[u8]>, now: Instant) {
         let (Question::Offer(bodies), Some(statuses)) = (&call.question, statuses) else {
             for told in self.told.iter_mut().filter(|told| told.keeper == call.peer) {
-                // It may be a stranger, or a keeper that has yet to get the room's new key.
+                // The peer may be a stranger, or a keeper that has yet to get the room's new key.
                 let pause = if told.due + limits::BODY_SILENCE < now {
                     limits::BODY_FRESH
                 } else {
@@ -208,8 +219,10 @@ impl Blobs {
 }
 
 impl Confirmation {
+    /// Whether this request still waits for a neighbour to have the body.
     fn awaits(&self, entry: &Entry, view: &View<'_>) -> bool {
-        // Nobody fetches a replaced value. Before the end of the node, only the latest ones are worth waiting for.
+        // Nobody fetches a replaced value. At shutdown, only bodies that are recent or being served are worth
+        // waiting for.
         entry.unshared >= Some(self.first)
             && entry.room == self.room
             && entry.rank() > Rank::Spare

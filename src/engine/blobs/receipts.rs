@@ -1,4 +1,7 @@
-//! The answers to clients that publish a body. At a node that syncs, they wait until the body is on the disk.
+//! Delays the answer to a client that publishes a body.
+//!
+//! The result of sending the message is intercepted here. If the node acknowledges only what is on disk
+//! ([`Storage::Disk`]), the result is passed on once the body has been written.
 
 use std::{
     pin::Pin,
@@ -15,25 +18,27 @@ use crate::{
     engine::api::{Answer, Body, Refusal, Storage, reply},
 };
 
+/// An answer that has not been passed on to its client yet.
 pub(super) struct Receipt {
     room: Room,
-    /// It is not evicted meanwhile.
+    /// Pins the body, so that it is not evicted meanwhile.
     body: Body,
-    /// Brings `result`.
+    /// Receives the result of sending, which is then stored in `result`.
     sent: Pin<Box<Receiver<Result<Answer, Refusal>>>>,
     result: Option<Result<Answer, Refusal>>,
     answer: Reply,
 }
 
 impl Blobs {
-    /// Returns a channel to use in place of `answer`. A refusal passes at once, so a body that nobody takes is not written.
+    /// Returns a channel to use in place of `answer`. A refusal is passed on at once, so a body that was not
+    /// sent is not written.
     pub(crate) fn when_stored(&mut self, room: Room, body: Body, answer: Reply) -> Reply {
         let (sender, sent) = async_channel::bounded(1);
         self.receipts.push(Receipt { room, body, sent: Box::pin(sent), result: None, answer });
         sender
     }
 
-    /// Passes on the answers that wait for nothing more, and marks the bodies of the others for writing.
+    /// Passes on the answers that are ready, and marks the bodies of the others for writing.
     pub(super) fn poll_receipts(&mut self, now: Instant) {
         let syncs = matches!(self.storage(), Storage::Disk);
         self.receipts.retain_mut(|receipt| {
@@ -50,7 +55,8 @@ impl Blobs {
                     receipt.result = Some(result);
                     return true;
                 }
-                // A body that has yet to be published still goes out.
+                // The write has failed. The client is told so, unless the body has yet to be published, which
+                // still happens.
                 if entry.is_owed && !matches!(result, Ok(Answer::Body(_))) {
                     result = Err(Refusal::NotStored(self.failure.clone()));
                 }
@@ -61,7 +67,7 @@ impl Blobs {
     }
 }
 
-/// Is ready when a receipt has got its result.
+/// Polls until the result of sending has arrived for any receipt.
 pub(super) fn poll_sent(receipts: &mut [Receipt], cx: &mut Context<'_>) -> Poll<()> {
     for receipt in receipts.iter_mut().filter(|receipt| receipt.result.is_none()) {
         if let Poll::Ready(result) = receipt.sent.poll_next_unpin(cx) {

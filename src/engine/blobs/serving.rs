@@ -1,4 +1,7 @@
-//! Answering the questions of peers.
+//! Answers the streams on which peers request or offer bodies. [`wire`] describes the protocol.
+//!
+//! A stream passes through `on_hello`, which checks the peer's proof of access to the room, and then
+//! `on_question`.
 
 use std::{io, sync::Arc};
 
@@ -17,7 +20,8 @@ use crate::{
 };
 
 impl Blobs {
-    /// Reads the first message of a peer, or else sends this node's proof for a room and reads the question.
+    /// Starts a task that reads a peer's next message. Without `known`, that is the hello. Otherwise `known`
+    /// has the room and this node's proof for it, which is sent before the question is read.
     pub(super) fn listen(&mut self, caller: Caller, mut stream: Stream, known: Option<(Room, Vec<u8>)>) {
         let listen = async move {
             let (room, proof) = known.unzip();
@@ -32,6 +36,8 @@ impl Blobs {
         self.protocol.serve(caller, listen, Outcome::Nothing);
     }
 
+    /// Checks a peer's hello, and waits for its question if its proof is valid. Otherwise the stream is
+    /// dropped.
     pub(super) fn on_hello(&mut self, caller: Caller, stream: Stream, hello: &[u8], view: &View<'_>) {
         let Some((topic, proof)) = wire::read_hello(hello) else { return };
         for room in view.rooms.membership().order() {
@@ -45,6 +51,7 @@ impl Blobs {
         }
     }
 
+    /// Answers a peer's request for a body, or its offer.
     pub(super) fn on_question(
         &mut self,
         caller: Caller,
@@ -73,7 +80,7 @@ impl Blobs {
         self.protocol.serve_for(limits::BODY_TURN, caller, send, Outcome::Nothing);
     }
 
-    /// Sends a peer the pieces of a whole body.
+    /// Starts a task that sends a peer the pieces of a complete body.
     fn serve(&mut self, caller: Caller, mut stream: Stream, at: usize, has_hashes: bool) {
         let entry = &self.cache.entries[at];
         let room = entry.room.clone();
@@ -87,7 +94,7 @@ impl Blobs {
             }
             let body = body.map_err(|e| if is_away(&e) { e } else { io::ErrorKind::InvalidData.into() })?;
             let answer = [&[wire::HOLDS][..], if has_hashes { &[] } else { &body.hashes }].concat();
-            // A peer must not pin memory. An open file takes none.
+            // A peer must not be able to pin a body in memory, so only a body in a file is held strongly.
             let weak = Arc::downgrade(&body);
             let _alive = (reader, body.file.is_some().then_some(body));
             wire::send(&mut stream, &answer).await?;
@@ -98,13 +105,15 @@ impl Blobs {
         self.protocol.serve_for(limits::BODY_TURN, caller, served, Outcome::Nothing);
     }
 
-    /// Returns the status of a body. A keeper fetches it from now on.
+    /// Returns this node's status for an offered body. If this node is a keeper of the room, it starts
+    /// fetching the body.
     fn on_offered(&mut self, room: &Room, body: &Offered, peer: PeerId, view: &View<'_>) -> u8 {
         if view.rooms.membership().is_kept(room) {
             let at = self.cache.enter(room, body.id, author_of(&peer), view.now);
             let entry = &mut self.cache.entries[at];
             let is_new = entry.life == Life::Over;
-            // A replaced value does not come back, whatever a member says that has yet to hear of it.
+            // The rank can only fall, so that a member that has not heard of a replacement cannot revive the
+            // replaced value.
             entry.floor = if is_new { body.rank } else { entry.floor.min(body.rank) };
             entry.source = Some(peer);
             if is_new || body.time > entry.time {
@@ -124,7 +133,8 @@ impl Blobs {
     }
 }
 
-/// Waits for the peer's end afterwards, since a stream that is dropped may take its last bytes along.
+/// Sends the last message of a stream, and waits for the peer to close it. Dropping a stream may discard its
+/// last bytes.
 async fn send_last(stream: &mut Stream, answer: &[u8]) {
     // The peer may be gone.
     let _ = (wire::send(stream, answer).await, wire::receive(stream).await);

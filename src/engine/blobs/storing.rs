@@ -1,4 +1,7 @@
-//! Holding bodies: for the clients of this node, within the budget, and on disk.
+//! Stores bodies and hands them to this node's clients.
+//!
+//! This module accepts the bodies that clients publish, evicts and expires bodies to stay within the budget,
+//! and writes them from memory to disk. The eviction policy is in `cache`, and the files are in `disk`.
 
 use std::{io, sync::Arc, time::Instant};
 
@@ -25,31 +28,33 @@ use crate::{
     net::gossip::limits::PUBLISH_PATIENCE,
 };
 
-/// The body of a client that waits for room.
+/// A body that a client wants to publish, and that waits for space in the budget.
 pub(super) struct Held {
     room: Room,
     body: Body,
-    /// The hash of its subject if it is retained, or else 0.
+    /// The hash of the subject if the value is retained, or else 0.
     subject: u64,
     answer: Reply,
     give_up: Instant,
 }
 
 impl Blobs {
-    /// Holds the body that a client is about to publish. The answer pins it.
+    /// Stores the body that a client is about to publish. The [`Body`] in the answer keeps it from being
+    /// evicted.
     pub(crate) fn hold(&mut self, room: Room, body: Body, subject: u64, answer: Reply, now: Instant) {
         self.held.push(Held { room, body, subject, answer, give_up: now + PUBLISH_PATIENCE });
         self.due = Some(now);
     }
 
-    /// Answers when the node has a body.
+    /// Answers a client with a body. If the node lacks it and `may_fetch` is set, the answer waits until it
+    /// has been fetched.
     pub(crate) fn get(&mut self, room: Room, id: BodyId, may_fetch: bool, answer: Reply, view: &View<'_>) {
         if view.rooms.membership().members(&room).is_none() {
             return reply(&answer, Err(Refusal::NotInRoom(room)));
         }
         let at = self.cache.enter(&room, id, 0, view.now);
         self.due = Some(view.now);
-        // A client may ask again for each part, also for a body whose reference this node has forgotten.
+        // A client may ask again for each part, even for a body whose reference this node has forgotten.
         let entry = &mut self.cache.entries[at];
         entry.await_reference(view.now);
         entry.read = Some(view.now);
@@ -65,7 +70,7 @@ impl Blobs {
         entry.waiters.push((answer, view.now + limits::BODY_PATIENCE_MOST));
     }
 
-    /// Answers with a whole body. Its file is verified first, unless that was done a moment ago.
+    /// Answers a client with a complete body. Its file is verified first, unless that was done a moment ago.
     pub(super) fn hand_out(&mut self, at: usize, may_fetch: bool, answer: Reply, now: Instant) {
         let entry = &self.cache.entries[at];
         if let Some(pieces) = &entry.memory {
@@ -85,7 +90,7 @@ impl Blobs {
         self.protocol.spawn(async move { Outcome::Opened(room, id, may_fetch, answer, verify.await) });
     }
 
-    /// Writes what is not written yet.
+    /// Writes all unwritten bodies and reports all losses, before the node shuts down.
     pub(crate) async fn end(&mut self) {
         self.may_write = self.folder.is_some();
         self.poll_receipts(Instant::now());
@@ -108,7 +113,7 @@ impl Blobs {
         self.losses.report(None, &self.faults);
     }
 
-    /// The pieces of a whole body.
+    /// Returns the pieces of a complete body, from memory or from its file.
     pub(super) fn open(&self, at: usize) -> BoxFuture<'static, io::Result<Arc<Pieces>>> {
         let entry = &self.cache.entries[at];
         match (entry.memory.clone(), &self.folder) {
@@ -117,7 +122,8 @@ impl Blobs {
         }
     }
 
-    /// The node looks for a body elsewhere. If only the disk is away, the file stays, and a survey finds it again.
+    /// Handles a file that could not be read, by searching for the body at peers. A damaged file is set
+    /// aside. If only the disk is unavailable, the file stays, and a later survey finds it again.
     pub(super) fn on_unreadable(&mut self, room: &Room, id: BodyId, error: &io::Error, now: Instant) {
         let Some(at) = self.cache.find(room, id) else { return };
         let entry = &mut self.cache.entries[at];
@@ -135,7 +141,7 @@ impl Blobs {
         entry.look_for(now);
     }
 
-    /// Evicts what is in the way of a body.
+    /// Evicts other bodies until the one at `at` fits.
     pub(super) fn make_room(&mut self, at: usize, need: Need, now: Instant) -> Result<(), Full> {
         for victim in [self.cache.victims(at, need, now)?, self.victims_in_memory(at, need)?].concat() {
             let entry = &mut self.cache.entries[victim];
@@ -149,7 +155,9 @@ impl Blobs {
         Ok(())
     }
 
-    /// Where the pieces of a body go, for which there is room: in a file, or at a lazy node in memory while enough is left.
+    /// Creates the draft for a body for which space has been made. Its pieces go to a file if possible, but a
+    /// node with lazy storage keeps them in memory while it has enough. Returns `None` if the memory cannot
+    /// be allocated.
     pub(super) fn begin_draft(&mut self, at: usize, mut pieces: Pieces) -> Option<Box<Draft>> {
         let is_tight = self.cache.memory() + pieces.id.size > self.memory_allowed / limits::BODY_SHARE;
         let entry = &mut self.cache.entries[at];
@@ -162,7 +170,7 @@ impl Blobs {
         Some(Box::new(Draft::new(pieces)))
     }
 
-    /// The node has all of a body now.
+    /// Marks a body as complete, and answers the clients that wait for it.
     pub(super) fn complete(&mut self, at: usize, pieces: Arc<Pieces>, now: Instant) {
         let entry = &mut self.cache.entries[at];
         self.serial += 1;
@@ -177,7 +185,7 @@ impl Blobs {
         entry.answer(&Ok(Body::new(pieces)));
     }
 
-    /// Drops what the node has of a body.
+    /// Drops the bytes of a body from memory and disk, but keeps its entry.
     pub(super) fn release(&mut self, at: usize) {
         let entry = &mut self.cache.entries[at];
         if let Some(folder) = self.folder.as_ref().filter(|_| entry.takes_room() || entry.has_file) {
@@ -189,7 +197,8 @@ impl Blobs {
         entry.is_owed = false;
     }
 
-    /// Notes which values were replaced, and drops the bodies that no remembered message has.
+    /// Notes which retained values were replaced, removes expired bodies, and evicts those that exceed the
+    /// budget.
     pub(super) fn tidy(&mut self, view: &View<'_>) {
         let opened = *self.opened.get_or_insert(view.rooms.clocks().steady());
         let queues = Vec::from_iter(view.rooms.log().queues());
@@ -210,7 +219,8 @@ impl Blobs {
                 Life::Over => true,
                 _ if is_read => false,
                 Life::Awaited(since) => view.now >= since + limits::BODY_AWAITED,
-                // The values of a room that a client joins after the start are not known to be retained until then.
+                // If a client joins a room after the start, the node learns only then which of its values are
+                // retained.
                 Life::Stored if view.now < entry.since + limits::BODY_TIDY => false,
                 Life::Stored => view.rooms.has_expired(&entry.room, &entry.assumed_claim(opened)),
                 Life::Claimed(claim) => view.rooms.has_expired(&entry.room, &claim),
@@ -233,7 +243,7 @@ impl Blobs {
         }
     }
 
-    /// Drops a body for want of room.
+    /// Drops a body for lack of space, and raises a fault if it was queued for members that never got it.
     fn evict(&mut self, at: usize) {
         let Entry { room, is_queued, floor, .. } = &self.cache.entries[at];
         if *is_queued && *floor == Rank::Passing {
@@ -246,7 +256,7 @@ impl Blobs {
         self.release(at);
     }
 
-    /// Answers the clients whose bodies have found room, or will not.
+    /// Answers the publishing clients whose bodies fit now, or never will.
     pub(super) fn poll_held(&mut self, view: &View<'_>) {
         let now = view.now;
         for held in std::mem::take(&mut self.held) {
@@ -270,18 +280,19 @@ impl Blobs {
         }
     }
 
+    /// Stores a client's body in the entry at `at`, and returns the stored pieces.
     fn place(&mut self, at: usize, held: &Held, now: Instant) -> Result<Arc<Pieces>, Full> {
         let entry = &self.cache.entries[at];
         if let Some(same) = &entry.memory {
             return Ok(same.clone());
         }
-        // Other bodies are on their way to the disk, or this very one is on its way here.
+        // Wait if other bodies must first move from memory to disk, or if this body is being fetched.
         let most = self.memory_budget.saturating_sub(self.cache.memory());
         if self.may_write && held.body.len() > most || entry.search.is_asking {
             return Err(Full { most, will_pass: true });
         }
         self.make_room(at, Need::Publishing(held.subject), now)?;
-        // Its file may be damaged, so it is written again, but stays until then.
+        // An existing file may be damaged, so it is written again. It stays until then.
         match self.cache.entries[at].is_whole() {
             true => self.cache.entries[at].has_file = false,
             false => self.release(at),
@@ -290,7 +301,7 @@ impl Blobs {
         Ok(held.body.pieces.clone())
     }
 
-    /// Begins to write a body whose time has come, and frees the memory of those that are written.
+    /// Starts writing a body that is due, and frees the memory of the bodies that have been written.
     pub(super) fn poll_disk(&mut self, now: Instant) {
         let is_tight =
             !self.held.is_empty() || self.cache.memory() > self.memory_allowed / limits::BODY_SHARE;
@@ -322,7 +333,8 @@ impl Blobs {
         }
     }
 
-    /// Writes the file of a body that is in memory only and worth keeping.
+    /// Returns a future that writes a body's file, or `None` if the body needs no writing or writes are
+    /// suspended.
     fn begin_write(&self, at: usize) -> Option<impl Future<Output = io::Result<()>> + use<>> {
         let entry = Some(&self.cache.entries[at]).filter(|entry| is_unwritten(entry))?;
         let body = entry.memory.clone().filter(|_| self.may_write)?;
@@ -335,13 +347,15 @@ impl Blobs {
         })
     }
 
+    /// Handles the end of a write from memory to disk.
     pub(super) fn on_written(&mut self, room: &Room, id: BodyId, result: io::Result<()>, now: Instant) {
         let is_written = result.is_ok();
         self.is_writing = false;
         if let Some(at) = self.cache.find(room, id) {
             let entry = &mut self.cache.entries[at];
             entry.has_file = is_written;
-            // On a disk that is away, the file may be that of an earlier value with the same bytes.
+            // If the disk is unavailable, the file may be the intact one of an earlier value with the same
+            // bytes.
             let is_spoiled = result.as_ref().is_err_and(|e| !is_away(e));
             self.folder.iter().filter(|_| is_spoiled).for_each(|folder| folder.remove(entry));
         }
@@ -350,6 +364,7 @@ impl Blobs {
         }
     }
 
+    /// Suspends writing until the next retry, and raises a fault.
     pub(super) fn on_write_failure(&mut self, error: &io::Error, now: Instant) {
         if self.retry.is_none() {
             self.losses.add(BodyLoss::Unwritten);
@@ -362,10 +377,11 @@ impl Blobs {
         }
     }
 
-    /// After a failure, lets the bodies be written again when it is time.
+    /// Resumes writing when the pause after a failure is over, and clears the fault once all bodies are
+    /// written.
     pub(super) fn poll_retry(&mut self, now: Instant) {
         let Some(retry) = &self.retry else { return };
-        // An attempt writes nothing while the disk lacks room.
+        // A retry writes nothing while the disk lacks space.
         self.may_write |= now >= retry.next;
         if !self.may_write {
             let next = retry.next;
@@ -381,7 +397,7 @@ impl Blobs {
         }
     }
 
-    /// The file of a body was opened for a client, and is sound.
+    /// Answers a client whose body has been opened and verified.
     pub(super) fn on_opened(&mut self, room: &Room, body: Body, answer: &Reply, now: Instant) {
         if let Some(at) = self.cache.find(room, body.pieces.id)
             && !self.cache.entries[at].is_verified(now)
@@ -391,7 +407,7 @@ impl Blobs {
         reply(answer, Ok(Answer::Body(body)));
     }
 
-    /// A stream has served a body. `result`: whether the peer has all of it.
+    /// Handles the end of a stream that served a body. `result` is whether the peer has all of it.
     pub(super) fn on_served(&mut self, room: &Room, id: BodyId, result: io::Result<bool>, now: Instant) {
         match (self.cache.find(room, id), result) {
             (Some(at), Ok(true)) => self.cache.entries[at].unshared = None,
@@ -401,11 +417,12 @@ impl Blobs {
     }
 }
 
-/// Whether a body is in memory only, and worth keeping.
+/// Whether a body is in memory only, and worth writing to disk.
 fn is_unwritten(entry: &Entry) -> bool {
     entry.memory.is_some() && !entry.has_file && entry.is_worth_writing()
 }
 
+/// Returns when a node with lazy storage writes a body to disk.
 fn write_time(entry: &Entry) -> Instant {
     entry.since + if entry.is_precious() { limits::BODY_SAVE } else { HISTORY_SAVE }
 }

@@ -1,17 +1,21 @@
-//! When to look at the folder of bodies, and what the latest look has found. Pure.
+//! Schedules the surveys of the folder of bodies, and keeps the latest result.
+//!
+//! A survey measures the free space, and lists the files if the cache may lack some. `budget` runs the
+//! surveys. This module does no I/O and takes the time as an argument.
 
 use std::time::Instant;
 
 use super::limits;
 
 pub(super) struct Surveys {
-    /// The earliest time for the next one. `None`: one is under way.
+    /// The earliest time for the next survey, or `None` while one is running.
     next: Option<Instant>,
-    /// The folder may have bodies that the cache lacks, since its disk has been away.
+    /// Whether the folder may have bodies that the cache lacks, as at the start or after the disk was
+    /// unavailable.
     is_stale: bool,
-    /// The history cannot use its disk, which is also that of the bodies.
+    /// Whether the history cannot use its disk, which also holds the bodies.
     is_failing: bool,
-    /// Bytes that could be written, and bytes of the bodies that were stored then.
+    /// The free bytes, and the bytes of the stored bodies, at the latest survey.
     found: (u64, u64),
 }
 
@@ -20,30 +24,33 @@ impl Surveys {
         Surveys { next: Some(now), is_stale: true, is_failing: false, found: (u64::MAX, 0) }
     }
 
-    /// Bytes that all bodies may take. Half of what they could take is left for the messages.
+    /// Returns how many bytes all bodies may use. Half of the space that they could use is left for the
+    /// messages.
     pub(super) fn room(&self) -> u64 {
         let (space, stored) = self.found;
         stored + space.saturating_sub(stored) / 2
     }
 
-    /// If one is to begin now, returns whether it should list the files.
+    /// Starts a survey if one is due, and returns whether it should list the files.
     pub(super) fn begin(&mut self, now: Instant) -> Option<bool> {
         self.next.take_if(|next| *next <= now).map(|_| self.is_stale)
     }
 
-    /// `found` is `None` if it has failed.
+    /// Records the end of a survey. `found` has the free and the stored bytes, or is `None` if the survey
+    /// failed.
     pub(super) fn on_ended(&mut self, found: Option<(u64, u64)>, has_listed: bool, now: Instant) {
         self.next = Some(now + limits::BODY_FRESH);
         self.is_stale = found.is_none() || self.is_stale && !has_listed;
         self.found = found.unwrap_or(self.found);
     }
 
-    /// A stored body was out of reach.
+    /// Makes the next survey list the files, after a stored body could not be reached.
     pub(super) fn set_stale(&mut self) {
         self.is_stale = true;
     }
 
-    /// Returns whether the history's disk has just come back.
+    /// Records whether the history's disk is failing. Returns whether it has just recovered, which makes a
+    /// survey due.
     pub(super) fn follow_history(&mut self, is_failing: bool, now: Instant) -> bool {
         let is_back = std::mem::replace(&mut self.is_failing, is_failing) && !is_failing;
         if is_back {
@@ -53,7 +60,8 @@ impl Surveys {
         is_back
     }
 
-    /// When the node has to wake for the next one. A history that fails looks at the disk itself.
+    /// Returns when the node must wake for the next survey. No timer is needed while the history fails,
+    /// because the history watches the disk itself.
     pub(super) fn due(&self) -> Option<Instant> {
         self.next.filter(|_| self.is_stale && !self.is_failing)
     }

@@ -1,4 +1,4 @@
-//! The protocol by which peers ask each other for bodies: one question on each stream.
+//! The protocol by which peers ask each other for bodies. Each stream carries one question.
 //!
 //! ```text
 //! asker    topic, proof                  each behind a length u8; the proof is that of a comparison of histories
@@ -8,12 +8,13 @@
 //! asker    a piece's number u16          as often as it likes, and without waiting; 65535: it has all
 //! holder   the piece
 //! ```
-//! Each of these stands behind its length, a u16. Numbers are big-endian, and `body` is a size u32 and a hash. No body is named
-//! before both proofs are right.
+//! Each of these messages is prefixed with its length, a u16. Numbers are big-endian, and `body` is a size
+//! u32 and a hash. No body is named until both sides have proved their access to the room.
 //!
-//! The second kind of question is an offer. A keeper cannot read references, so it learns from offers what to fetch: the size, the
-//! hash of the encrypted pieces, the time that the frame shows anyway, and whether the value is retained or replaced. Any other peer
-//! only answers, which tells a publisher when it may leave.
+//! The second kind of question is an offer. A keeper, which stores a private room's history without its key,
+//! cannot read references. It learns from offers what to fetch: the size, the hash of the encrypted pieces,
+//! the time that the frame shows anyway, and whether the value is retained or replaced. Any other peer only
+//! answers, which tells a publisher when it may leave.
 
 use std::{
     collections::VecDeque,
@@ -43,23 +44,31 @@ use crate::{
 
 pub(super) const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/body/1.0.0");
 
-/// The statuses of a body at a peer.
+/// The status of a peer that neither has a body nor is fetching it.
 pub(super) const LACKS: u8 = 0;
+/// The status of a peer that is fetching a body.
 pub(super) const FETCHES: u8 = 1;
+/// The status of a peer that has the complete body.
 pub(super) const HOLDS: u8 = 2;
 
+/// The piece number by which the asker reports that it has the complete body.
 const HAS_ALL: [u8; 2] = [u8::MAX; 2];
 
-/// Both directions of a stream.
+/// A stream that can be both read and written.
 pub(super) trait Duplex: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> Duplex for T {}
 
 pub(super) enum Question {
-    Get { id: BodyId, has_hashes: bool },
+    /// Requests a body. With `has_hashes`, the asker has the hashes of the pieces already.
+    Get {
+        id: BodyId,
+        has_hashes: bool,
+    },
     Offer(Vec<Offered>),
 }
 
+/// The description of a body in an offer, and in the header of its file.
 pub(super) struct Offered {
     pub(super) id: BodyId,
     pub(super) time: Timestamp,
@@ -79,7 +88,7 @@ impl Question {
         bytes
     }
 
-    /// Any input gives a question or `None`.
+    /// Parses a question, or returns `None` if it is malformed.
     pub(super) fn decode(mut bytes: &[u8]) -> Option<Self> {
         match bytes.split_off_first()? {
             0 => Some(Question::Get { id: BodyId::read(&mut bytes)?, has_hashes: *bytes.first()? != 0 }),
@@ -109,7 +118,7 @@ impl Offered {
     }
 }
 
-/// The topic and the proof in an asker's first message.
+/// Parses an asker's first message into the topic and the proof.
 pub(super) fn read_hello(mut bytes: &[u8]) -> Option<(Room, &[u8])> {
     Some((str::from_utf8(read_short(&mut bytes)?).ok()?.parse().ok()?, read_short(&mut bytes)?))
 }
@@ -132,10 +141,11 @@ pub(super) async fn ask(
     receive(stream).await
 }
 
-/// Adds pieces to a draft until it is whole, or the holder's turn is over.
+/// Adds pieces to a draft until it is complete, or [`limits::BODY_TURN`] has passed.
 ///
 /// # Errors
-/// [`io::ErrorKind::InvalidData`]: the holder has lied. [`io::ErrorKind::StorageFull`]: the draft's file cannot be written.
+/// [`io::ErrorKind::InvalidData`] if a piece does not match its hash, and [`io::ErrorKind::StorageFull`] if
+/// the draft's file cannot be written.
 pub(super) async fn pull(stream: &mut dyn Duplex, draft: &mut Draft) -> io::Result<()> {
     let mut window = Window::default();
     let end = Instant::now() + limits::BODY_TURN;
@@ -157,14 +167,16 @@ pub(super) async fn pull(stream: &mut dyn Duplex, draft: &mut Draft) -> io::Resu
         future::yield_now().await;
     }
     send(stream, if draft.count == draft.pieces.count() { &HAS_ALL } else { &[] }).await?;
-    // The holder has freed its slot when the stream ends, so the next question displaces no other one of this node.
+    // Wait for the end of the stream. The holder has then freed its slot, so this node's next question does
+    // not displace another of its streams.
     receive(stream).await.map(drop).or(Ok(()))
 }
 
-/// Sends the pieces that are asked for, unless the body is evicted meanwhile. Returns whether the asker has all.
+/// Sends the requested pieces, unless the body is evicted meanwhile. Returns whether the asker has the
+/// complete body.
 ///
 /// # Errors
-/// [`io::ErrorKind::InvalidData`]: the body's file is damaged.
+/// [`io::ErrorKind::InvalidData`] if the body's file is damaged.
 pub(super) async fn serve(stream: &mut dyn Duplex, body: &Weak<Pieces>) -> io::Result<bool> {
     loop {
         let asked = receive(stream).await?;
@@ -197,17 +209,19 @@ pub(super) async fn receive(stream: &mut dyn Duplex) -> io::Result<Vec<u8>> {
     io_timeout(limits::BODY_SILENCE, read).await.map_err(of_stream)
 }
 
-/// No error of a transport may pass for one about a body.
+/// Maps a transport's `InvalidData` to another kind, so that it is not mistaken for a damaged body.
 fn of_stream(error: io::Error) -> io::Error {
     if error.kind() == io::ErrorKind::InvalidData { io::ErrorKind::ConnectionAborted.into() } else { error }
 }
 
-/// How many pieces are asked for at once: what the path carries in a round trip and [`limits::BODY_QUEUE`]. Pure.
+/// Limits the number of outstanding requests for pieces to what the path carries in one round trip plus
+/// [`limits::BODY_QUEUE`].
 pub(super) struct Window {
-    /// When each piece that is under way was asked for, and how many were under way with it.
+    /// For each outstanding piece, when it was requested, and how many were then outstanding including it.
     asked: VecDeque<(Instant, usize)>,
+    /// The current limit on outstanding pieces.
     size: usize,
-    /// The least time that a piece has taken.
+    /// The shortest time that a piece has taken.
     fastest: Duration,
 }
 
