@@ -1,12 +1,15 @@
-//! Direct messages, which go to one peer. The code calls them letters, to tell them from the messages of rooms.
+//! Direct messages, which go to one peer. The code calls them *letters*, to distinguish them from the
+//! messages of rooms.
 //!
-//! A letter is a signed envelope that names its recipient ([`wire`]). The sender keeps it and offers it until the recipient
-//! acknowledges it. The recipient acknowledges what it has stored, and remembers the ID: so a letter is shown once, however
-//! often and by whichever way it arrives. While the recipient is away, the sender also deposits a sealed copy in the recipient's
-//! mailbox, which offers it in the same way.
+//! A letter is a signed envelope that names its recipient ([`wire`]). The sender keeps the letter and offers
+//! it until the recipient acknowledges it. The recipient acknowledges a letter once it is stored, and
+//! remembers its ID, so that it is shown only once, however often and by whichever route it arrives. While
+//! the recipient is offline, the sender also deposits an encrypted copy in the recipient's mailbox: another
+//! node, which offers the letter in the same way.
 //!
-//! `store` has the letters within their bounds, and `route` decides when to try again; both are pure. `journal` is the file,
-//! which also keeps the peers that the directory has seen, and `Mail` acts for a node.
+//! `store` holds the letters within their limits, and `route` decides when to retry; neither does I/O.
+//! `journal` is the state file, which also stores the peers that the directory has seen. [`Mail`] connects
+//! these to the node.
 
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;

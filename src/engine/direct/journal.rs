@@ -1,5 +1,7 @@
-//! The file of letters and seen peers. A change appends a record, which replaces earlier ones of the same letter or peer: so a
-//! letter costs flash its own size, and not that of all others. The file is written anew when enough of it may be obsolete.
+//! The state file that stores direct messages (letters) and the peers that the directory has seen.
+//!
+//! Each change appends a record, which supersedes earlier records of the same letter or peer. So a letter
+//! wears the flash only by its own size. The file is rewritten when enough of it may be obsolete.
 //!
 //! A *field* is its length in two bytes, big-endian, and its bytes. A record is a field, followed by the first four bytes of its
 //! SHA-256. It contains five fields:
@@ -9,7 +11,7 @@
 //! | a [`MailState`] | sender | recipient | ID | envelope |
 //! | 0, for a seen peer | peer ID | nickname | 1 if it is addressed | card |
 //!
-//! A file without anything else has a record that names the node itself, so an empty file is a damaged one.
+//! A file that would be empty gets a record that names the node itself, so an empty file counts as damaged.
 
 use std::{io, path::Path};
 
@@ -29,20 +31,22 @@ use crate::{
     engine::{api::MailState, directory::Seen},
 };
 
+/// Length of the checksum after each record.
 const CHECK_BYTES: usize = 4;
 
 pub(super) struct Journal {
     pub(super) file: StateFile,
-    /// Bytes that may still be appended. 0 also if the file is missing or its end is in doubt.
+    /// The number of bytes that may still be appended before the file is rewritten. It is 0 if the file is
+    /// missing or its end is in doubt.
     slack: usize,
-    /// The write under way.
+    /// The write in progress.
     writing: Option<Written>,
-    /// The last write failed, or the file cannot be read.
+    /// Whether the last write failed, or the file cannot be read.
     has_failed: bool,
 }
 
 impl Journal {
-    /// Reads what earlier runs have left.
+    /// Opens the file, and loads its letters into `store` and its peers into `seen`.
     pub(super) fn open(path: Option<&Path>, store: &mut Store, seen: &mut Seen, faults: &FaultList) -> Self {
         let (file, bytes) = StateFile::open(path, limits::MAIL_JOURNAL_BYTES, faults);
         let mut slack = 0;
@@ -60,7 +64,8 @@ impl Journal {
         Journal { has_failed: file.obstacle().is_some(), file, slack, writing: None }
     }
 
-    /// Returns whether the file has just become readable. The next write then has all letters.
+    /// Loads the file if it was unreadable at the start and has just become readable, and returns whether it
+    /// has. The changes since the start are kept, and the next write includes all letters.
     pub(super) fn take_returned(&self, store: &mut Store, seen: &mut Seen) -> bool {
         let Some(bytes) = self.file.take_returned() else { return false };
         let recent = encode(store, seen, true);
@@ -80,12 +85,13 @@ impl Journal {
         self.has_failed
     }
 
-    /// Whether letters outlast this run.
+    /// Whether letters survive a restart.
     pub(super) fn is_lasting(&self) -> bool {
         self.file.is_on_disk() && !self.has_failed
     }
 
-    /// Trims the store, and begins to write what has changed, or all after a failure. Not to be called during a write.
+    /// Trims the store, and starts writing the changes, or everything after a failure. Must not be called
+    /// during a write.
     pub(super) fn write(&mut self, store: &mut Store, seen: &mut Seen) {
         let bytes = encode(store, seen, false);
         store.trim();
@@ -101,23 +107,24 @@ impl Journal {
         self.writing = Some(self.file.written());
     }
 
-    /// Waits for the end of a write.
+    /// Waits until the write in progress has finished. Never completes if there is none.
     pub(super) async fn written(&mut self) -> io::Result<()> {
         match &mut self.writing {
-            // Without a result the thread has panicked.
+            // The result is missing only if the writing thread has panicked.
             Some(writing) => writing.await.unwrap_or_else(|_| Err(io::ErrorKind::BrokenPipe.into())),
             None => std::future::pending().await,
         }
     }
 
-    /// Returns whether the disk has just begun to fail.
+    /// Records the result of a write. Returns whether it is the first failure after a success.
     pub(super) fn on_written(&mut self, is_written: bool) -> bool {
         self.writing = None;
         !std::mem::replace(&mut self.has_failed, !is_written) && !is_written
     }
 }
 
-/// The records of all, or of what has changed. Afterwards nothing counts as changed.
+/// Encodes the changed peers and letters, or all of them if `is_whole` is set, and clears their `is_changed`
+/// flags.
 pub(super) fn encode(store: &mut Store, seen: &mut Seen, is_whole: bool) -> Vec<u8> {
     let mut bytes = Vec::new();
     for known in &mut seen.all {
@@ -153,8 +160,10 @@ fn put_field(bytes: &mut Vec<u8>, field: &[u8]) {
     bytes.extend_from_slice(field);
 }
 
-/// Returns the number of damaged bytes. A damaged record is skipped by its length: a search for the next one would find records
-/// that a peer has forged inside a letter.
+/// Applies all records to `store` and `seen`, and returns the number of damaged bytes.
+///
+/// A damaged record is skipped by its length, because a search for the next record could find one that a peer
+/// has forged inside a letter.
 pub(super) fn decode(mut bytes: &[u8], store: &mut Store, seen: &mut Seen) -> usize {
     let mut damaged = 0;
     while !bytes.is_empty() {
@@ -169,17 +178,17 @@ pub(super) fn decode(mut bytes: &[u8], store: &mut Store, seen: &mut Seen) -> us
     damaged
 }
 
-/// Whether a node could not read all of a file.
+/// Whether a node would be unable to read part of this file.
 pub(crate) fn is_damaged(bytes: &[u8]) -> bool {
     !load(bytes, &mut Store { local: PeerId::random(), letters: Vec::new() }, &mut Seen::default())
 }
 
-/// Reads a file. Returns whether it is whole.
+/// Loads the contents of a file, and returns whether they are intact.
 fn load(bytes: &[u8], store: &mut Store, seen: &mut Seen) -> bool {
     decode(bytes, store, seen) == 0 && !bytes.is_empty()
 }
 
-/// Applies the first record, and returns what follows it.
+/// Applies the first record, and returns the bytes after it, or `None` if the record is damaged.
 fn take_record<'a>(mut bytes: &'a [u8], store: &mut Store, seen: &mut Seen) -> Option<&'a [u8]> {
     let mut record = take_field(&mut bytes)?;
     let rest = bytes.strip_prefix(&sha256(record)[..CHECK_BYTES])?;

@@ -1,7 +1,8 @@
-//! The way of the letters from one peer to another over one next hop, and when to try it again. Pure.
+//! The route of the direct messages (letters) from one peer to another over one next hop, with its retry
+//! timers. It does no I/O and takes the time as an argument.
 //!
-//! A route carries one letter at a time, so letters arrive in order. A mailbox has a route for each sender, so one that has
-//! used up its share does not hold up the others.
+//! A route carries one letter at a time, so letters arrive in order. A mailbox has a separate route for each
+//! sender, so a sender that has used up its share does not hold up the others.
 
 use std::time::Instant;
 
@@ -10,21 +11,21 @@ use libp2p::PeerId;
 use super::{limits, store::Letter};
 use crate::{base::backoff::Backoff, engine::api::MailState};
 
-/// Between offers that fail.
+/// The pauses between failed offers.
 const RETRY: Backoff = Backoff::with_doublings(limits::MAIL_RETRY, limits::MAIL_RETRY_DOUBLINGS);
 
 pub(super) struct MailRoute {
     pub(super) from: PeerId,
     pub(super) to: PeerId,
-    /// The recipient, or its mailbox.
+    /// The peer to which the letters are offered: the recipient, or its mailbox.
     pub(super) hop: PeerId,
-    /// The end of the pause after a failure.
+    /// When the pause after a failure ends.
     pub(super) retry: Option<Instant>,
     /// Until when the hop is dialled.
     pub(super) search: Option<Instant>,
-    /// Attempts since the last success.
+    /// The number of failed attempts since the last success.
     pub(super) failures: u32,
-    /// Failures since the last success, or the last reason to try at once.
+    /// How often the pause has doubled since the last success or [`Self::wake`].
     doublings: u32,
 }
 
@@ -34,13 +35,13 @@ impl MailRoute {
         MailRoute { from: letter.from, to: letter.to, hop, retry: None, search, failures: 0, doublings: 0 }
     }
 
-    /// Whether a letter has yet to go this way.
+    /// Whether a letter still has to be sent over this route.
     pub(super) fn carries(&self, letter: &Letter) -> bool {
         let is_due = if self.hop == self.to { letter.is_pending() } else { letter.state == MailState::Sent };
         is_due && letter.from == self.from && letter.to == self.to
     }
 
-    /// There is a reason to try at once: the hop was seen, or the user wrote again.
+    /// Resets the back-off and resumes dialling, because the hop was seen or the user wrote again.
     pub(super) fn wake(&mut self, now: Instant) {
         self.retry = None;
         self.search = Some(now + limits::MAIL_SEARCH);
@@ -52,7 +53,8 @@ impl MailRoute {
         self.doublings = 0;
     }
 
-    /// Returns whether to inform the user, which happens once until the next success.
+    /// Records a failed attempt. Returns whether to notify the user, which happens once until the next
+    /// success.
     pub(super) fn on_failure(&mut self, now: Instant) -> bool {
         self.retry = Some(now + RETRY.nth(self.doublings));
         self.doublings = self.doublings.saturating_add(1);
@@ -60,7 +62,7 @@ impl MailRoute {
         self.failures == limits::MAIL_QUIET_FAILURES
     }
 
-    /// Ends the pause and the search if their time is over, and returns when to call this again.
+    /// Clears the timers that have expired, and returns when to call this again.
     pub(super) fn poll(&mut self, now: Instant) -> Option<Instant> {
         self.retry.take_if(|end| *end <= now);
         self.search.take_if(|end| *end <= now);

@@ -1,4 +1,8 @@
-//! The letters of a node: the commands of frontends, and the rule that nothing is confirmed or shown before it is on the disk.
+//! The subsystem for direct messages, which the code calls letters.
+//!
+//! [`Mail`] handles the commands of frontends, and ensures that nothing is confirmed or shown before it is on
+//! disk: such actions wait as an [`Effect`] until the journal is written. `sending` offers letters to peers,
+//! and `receiving` answers the requests of peers.
 
 mod receiving;
 mod sending;
@@ -42,23 +46,26 @@ use crate::{
     },
 };
 
+/// A node's direct messages, and the streams that carry them.
 pub(crate) struct Mail {
     key: Keypair,
     config: MailConfig,
-    /// A user or a program is at standard input and output, so a letter is read when it is shown.
+    /// Whether a user or a program is at standard input and output, so that a letter counts as read when it
+    /// is shown.
     is_attended: bool,
     store: Store,
     journal: Journal,
-    /// In order. The first `covered` ones wait for the write under way, the others for the next one.
+    /// The actions that wait for the journal, in order.
     effects: Vec<Effect>,
+    /// How many of the first `effects` wait for the write in progress. The others wait for the next write.
     covered: usize,
-    /// A write is wanted.
+    /// Whether the journal needs a write.
     is_unsaved: bool,
     couriers: Vec<Courier>,
     /// The number of the latest request. Wraps.
     attempt: u32,
     paces: MailRates,
-    /// When [`Self::poll`] has something to do.
+    /// When [`Self::poll`] next has work to do.
     due: Option<Instant>,
     protocol: Protocol<Outcome>,
     streams: Streams,
@@ -66,40 +73,47 @@ pub(crate) struct Mail {
     faults: FaultList,
 }
 
-/// Token buckets.
+/// The token buckets of the rate limits.
 #[derive(Default)]
 struct MailRates {
+    /// For the letters from each peer.
     letters: FlatMap<PeerId, Bucket>,
+    /// For the typing notifications from each peer.
     marks_in: FlatMap<PeerId, Bucket>,
+    /// For the typing notifications to each peer.
     marks_out: FlatMap<PeerId, Bucket>,
+    /// For the writes that changed mailbox cards cause.
     card_writes: Option<Bucket>,
 }
 
-/// What happens when the journal has all changes so far.
+/// An action that is deferred until the journal has all changes so far.
 enum Effect {
+    /// Shows a letter to the frontends.
     Show(Direct),
-    /// The last field: the recipients are there, so the letters do not depend on the disk.
+    /// Answers the client that sent these letters. The flag is whether all recipients are online, in which
+    /// case a failed write is no reason to refuse.
     Answer(Sender<Result<Answer, Refusal>>, Vec<Direct>, bool),
+    /// Acknowledges a letter to the peer that delivered it.
     Acknowledge(Caller, Box<Stream>),
 }
 
 /// The result of a task on a stream.
 pub(crate) enum Outcome {
-    /// A peer waits for a verdict.
+    /// A peer has sent a request, and waits for the verdict.
     Asked(Caller, Box<Stream>, Request),
-    /// The attempt with this number has offered a letter.
+    /// The attempt with this number to offer a letter has finished.
     Offered(u32, io::Result<Verdict>),
-    /// The mailbox of this node says that it is none.
+    /// The node that is configured as this node's mailbox refuses that role.
     Disowned,
-    /// It says that it holds mail for this node.
+    /// That node confirms that it is this node's mailbox.
     Owned,
     Nothing,
 }
 
-/// All tasks have one type, which saves code.
+/// A task on an inbound stream. Boxing gives all of them one type, which keeps the binary small.
 type Exchange = Pin<Box<dyn Future<Output = Outcome> + Send>>;
 
-/// For [`Mail::on_input`].
+/// An event from [`Mail::next`], to be passed to [`Mail::on_input`].
 pub(crate) enum Input {
     Stream(Box<StreamEvent<Outcome>>),
     Written(io::Result<()>),
@@ -114,7 +128,7 @@ pub(crate) struct MailSettings<'a> {
 }
 
 impl Mail {
-    /// Reads the letters and the seen peers of earlier runs from `file`.
+    /// Creates the subsystem, and loads the saved letters and seen peers from `file`.
     pub(crate) fn new(
         MailSettings { config, file, is_attended, faults }: MailSettings<'_>,
         seen: &mut Seen,
@@ -144,8 +158,8 @@ impl Mail {
         }
     }
 
-    /// A dial by name has connected. If it was that of the mailbox, the card gets the IP address: senders look up no name that a
-    /// peer reports.
+    /// Handles a successful dial of a host name. If it was the mailbox's, this node's [`Card`] is announced
+    /// with the IP address, because senders do not look up names that a peer reports.
     pub(crate) fn on_resolved(&self, resolution: &Resolution, rooms: &mut Rooms, now: Instant) {
         if self.config.mailbox.as_ref() == Some(&resolution.named)
             && let Some(card) = Card::new(&self.key, &resolution.answered)
@@ -155,7 +169,8 @@ impl Mail {
         }
     }
 
-    /// To be called once, when frontends have subscribed, and before the first announcement.
+    /// Sets this node's mailbox card, and reports the number of unread letters. Must be called once, after
+    /// the frontends have subscribed and before the first announcement.
     pub(crate) fn begin(&self, rooms: &mut Rooms) {
         if let Some(card) = self.card() {
             rooms.set_card(card.encode_to_vec());
@@ -168,7 +183,7 @@ impl Mail {
         }
     }
 
-    /// Takes the letters of a file that could not be read at the start.
+    /// Loads the journal if it could not be read at the start, and has become readable.
     pub(crate) fn take_returned(&mut self, seen: &mut Seen, now: Instant) {
         if self.journal.take_returned(&mut self.store, seen) {
             self.is_unsaved = true;
@@ -210,13 +225,13 @@ impl Mail {
         reply(&answer, result);
     }
 
-    /// A member has announced itself, with the card of its mailbox.
+    /// Handles a member's announcement, which has the [`Card`] of its mailbox.
     pub(crate) fn on_card(&mut self, known: &mut SeenPeer, card: &[u8], now: Instant) {
         const WRITES: Rate = Rate { burst: MAILBOX_OWNERS as u32, interval: limits::MAIL_CARD_WRITE };
         if known.card != card && card.len() <= limits::MAIL_CARD_BYTES {
             known.card = card.to_vec();
             known.is_changed = true;
-            // Otherwise it is written with the next letter, or at the end.
+            // If the rate limit is reached, the card is written with the next letter, or at shutdown.
             if WRITES.admit(&mut self.paces.card_writes, now) {
                 self.is_unsaved = true;
                 self.due = Some(now);
@@ -279,7 +294,7 @@ impl Mail {
         }
     }
 
-    /// Waits until all is written.
+    /// Writes all changes before the node shuts down, and warns of letters that will be lost.
     pub(crate) async fn end(&mut self, seen: &mut Seen) {
         self.is_unsaved = true;
         self.save(seen);
@@ -297,7 +312,7 @@ impl Mail {
         }
     }
 
-    /// Lets the letters expire that wait for such peers.
+    /// Expires this node's undelivered letters to the peers that `is_meant` selects.
     pub(crate) fn give_up(&mut self, is_meant: &dyn Fn(&PeerId) -> bool, directory: &Directory<'_>) {
         for at in 0..self.store.letters.len() {
             let letter = &mut self.store.letters[at];
@@ -309,7 +324,8 @@ impl Mail {
         }
     }
 
-    /// Sends a text to a peer, or to each device of a person that is not muted. A failure for one stops no other.
+    /// Sends a text to a peer, or to each of a person's devices that is not muted, and adds the letters to
+    /// `sent`. A failure for one device does not stop the others.
     fn send_to_all(
         &mut self,
         name: &PeerName,
@@ -340,7 +356,7 @@ impl Mail {
         })
     }
 
-    /// Puts a text into the outbox.
+    /// Signs a text as a letter, and puts it into the outbox.
     fn send(
         &mut self,
         to: PeerId,
@@ -381,6 +397,8 @@ impl Mail {
         Ok(direct)
     }
 
+    /// Lists the letters exchanged with `name`, or with all peers. Unless `peek` is set, they are marked as
+    /// read.
     fn list(
         &mut self,
         name: Option<&PeerName>,
@@ -405,7 +423,7 @@ impl Mail {
         Ok(Answer::Inbox(listed))
     }
 
-    /// The oldest unread letter, which is read from now on.
+    /// Returns the oldest unread letter, and marks it as read.
     pub(crate) fn take_unread(&mut self, directory: &Directory<'_>) -> Option<Direct> {
         let letters = self.store.letters.iter().enumerate();
         let mut unread = letters.filter(|(_, letter)| letter.state == MailState::Unread);
@@ -416,7 +434,8 @@ impl Mail {
         Some(direct)
     }
 
-    /// A letter for frontends. `None`: it is another peer's, its peer is muted, or only its ID is left.
+    /// Converts a letter for the frontends. Returns `None` if it is between two other peers, its peer is
+    /// muted, or only its ID is left.
     fn direct(&self, letter: &Letter, directory: &Directory<'_>) -> Option<Direct> {
         let peer = *letter.peer();
         let state = letter.state;
@@ -447,7 +466,7 @@ impl Mail {
         Card::new(&self.key, self.config.mailbox.as_ref()?)
     }
 
-    /// Saves a letter that is new or has changed, and then shows it.
+    /// Saves the new or changed letter at index `at`, and then shows it.
     fn show(&mut self, at: usize, directory: &Directory<'_>) {
         self.is_unsaved = true;
         if let Some(direct) = self.direct(&self.store.letters[at], directory) {
@@ -460,6 +479,8 @@ impl Mail {
         self.is_unsaved = true;
     }
 
+    /// Starts a write if one is needed and none is in progress. If there is nothing to write, the effects run
+    /// at once.
     fn save(&mut self, seen: &mut Seen) {
         if self.journal.is_writing() || !std::mem::take(&mut self.is_unsaved) {
             return;
@@ -471,20 +492,21 @@ impl Mail {
         }
     }
 
-    /// A node whose disk fails goes on, but see [`Self::receipt`].
+    /// Handles the end of a write. The node keeps working if the disk fails, but see [`Self::receipt`].
     fn on_written(&mut self, result: io::Result<()>) {
         let failure = result.err().map(|e| e.to_string());
         if self.journal.on_written(failure.is_none())
             && let Some(why) = &failure
         {
             self.event_bus.emit(Event::Problem(format!("{why}; direct messages end with this run")));
-            // The store repeats only a write of the whole file.
+            // The state file retries only a write of the whole file, so request one.
             self.is_unsaved = true;
         }
         self.take_effect(failure);
     }
 
-    /// `failure`: why the journal lacks the changes.
+    /// Runs the effects that waited for the latest write. `failure` is the error message if that write
+    /// failed.
     fn take_effect(&mut self, failure: Option<String>) {
         for _ in 0..std::mem::take(&mut self.covered) {
             match self.effects.remove(0) {
@@ -502,8 +524,8 @@ impl Mail {
         }
     }
 
-    /// The verdict on a letter that was taken from `hop`. While the disk fails, the hop must keep its copy until the letter is read
-    /// or handed over.
+    /// Returns the verdict for a letter that was accepted from `hop`. While the disk fails, the hop must keep
+    /// its copy until the letter is read or handed over.
     fn receipt(&self, hop: &PeerId) -> Verdict {
         let is_at_risk = |letter: &Letter| match letter.state {
             MailState::Unread => letter.from == *hop || self.config.is_mailbox(hop),
@@ -521,8 +543,9 @@ impl Mail {
         self.event_bus.emit(Event::Mail(Box::new(event)));
     }
 
+    /// Reports a problem to the user.
     fn report(&self, problem: String) {
-        // An attended node shows the event.
+        // An attended node shows the event, so it needs no log line.
         if !self.is_attended {
             logs::warn!("{problem}");
         }
@@ -530,7 +553,7 @@ impl Mail {
     }
 }
 
-/// Takes a token of a peer, if it has one.
+/// Takes a token from a peer's bucket, and returns whether there was one.
 fn take(buckets: &mut FlatMap<PeerId, Bucket>, rate: &Rate, peer: PeerId, now: Instant) -> bool {
     rate.admit_key(buckets, MAIL_CONTACTS, peer, now)
 }

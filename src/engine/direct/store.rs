@@ -1,7 +1,9 @@
-//! The letters of a node: inbox, outbox, those that it holds as a mailbox, and the archive. Pure.
+//! A node's direct messages (letters) in memory: the inbox, the outbox, the letters that it holds as a
+//! mailbox, and the archive of read and delivered ones. It does no I/O.
 //!
-//! A letter that waits for its reader or its next hop is never pushed out by a peer: a full box refuses the new one, and its
-//! sender tries again. In the archive, the peer with the most loses its oldest letter.
+//! A peer can never push out a letter that waits for its reader or its next hop: a full box refuses the new
+//! letter, and its sender retries. When the archive is full, the peer with the most bytes in it loses its
+//! oldest letter.
 
 use libp2p::PeerId;
 
@@ -22,11 +24,12 @@ pub(super) struct Letter {
     pub(super) from: PeerId,
     pub(super) to: PeerId,
     pub(super) state: MailState,
-    /// The envelope; sealed, if the letter is between two other peers. Empty: only the ID is remembered.
+    /// The envelope, which is encrypted if the letter is between two other peers. It is empty if only the ID
+    /// is remembered.
     pub(super) data: Vec<u8>,
-    /// Where its sender was. It is not stored.
+    /// The sender's IP address, for the limit on each network. It is not saved.
     pub(super) origin: Origin,
-    /// The journal lacks this state of it.
+    /// Whether the journal lacks the letter's current state.
     pub(super) is_changed: bool,
 }
 
@@ -40,20 +43,23 @@ impl Letter {
         self.is_changed = true;
     }
 
-    /// The other peer of the conversation.
+    /// Returns the other peer of the conversation.
     pub(super) fn peer(&self) -> &PeerId {
         if self.state.is_received() { &self.from } else { &self.to }
     }
 
-    /// Whether it is offered to its recipient. A held one is, too: a mailbox may lose it, and sends no receipt.
+    /// Whether the letter is still offered to its recipient. That includes a letter that a mailbox holds,
+    /// because the mailbox may lose it and sends no receipt.
     pub(super) fn is_pending(&self) -> bool {
         matches!(self.state, MailState::Sent | MailState::Held)
     }
 
+    /// Returns the size that the letter counts as in the limits.
     fn bytes(&self) -> usize {
         self.data.len().max(limits::MAIL_LEAST_BYTES)
     }
 
+    /// Returns the size that the letter counts as in the archive, or 0 if it is not in the archive.
     fn archived_bytes(&self) -> usize {
         let is_waiting = self.state == MailState::Unread || self.is_pending();
         if is_waiting || self.data.is_empty() { 0 } else { self.bytes() }
@@ -62,7 +68,7 @@ impl Letter {
 
 pub(super) struct Store {
     pub(super) local: PeerId,
-    /// In the order of their arrival.
+    /// All letters, in the order of their arrival.
     pub(super) letters: Vec<Letter>,
 }
 
@@ -92,14 +98,15 @@ impl Store {
                 }
             }
         }
-        // Letters for the owners of earlier runs stay, too.
+        // The total is limited too, because letters stay for owners that were configured in earlier runs.
         in_all <= MAILBOX_OWNERS * limits::MAIL_BOX_BYTES
             && in_box <= limits::MAIL_BOX_BYTES
             && of_network <= limits::MAIL_NETWORK_BYTES
             && of_peer <= limits::MAIL_SHARE_BYTES
     }
 
-    /// Gives up an old or held letter of the outbox that is in the way of `new`, and returns its index.
+    /// Expires a letter in the outbox to make space for `new`, and returns its index. Only a letter that is
+    /// old, or that a mailbox holds, can expire.
     pub(super) fn expire_for(&mut self, new: &Letter, now: Timestamp) -> Option<usize> {
         let is_sent = |letter: &Letter| letter.is_pending() && letter.from == self.local;
         let to_peer = self.letters.iter().filter(|letter| is_sent(letter) && letter.to == new.to);
@@ -115,7 +122,8 @@ impl Store {
         Some(at)
     }
 
-    /// Brings the archive and the IDs within their bounds, and forgets what was handed over to its owner.
+    /// Shrinks the archive and the remembered IDs to their limits, and drops the letters that this node has
+    /// handed over as a mailbox.
     pub(super) fn trim(&mut self) {
         let local = self.local;
         self.letters.retain(|letter| letter.from == local || letter.state != MailState::Delivered);
@@ -130,7 +138,8 @@ impl Store {
         }
     }
 
-    /// If all letters weigh more than `most`: the oldest one of the peer whose letters weigh most.
+    /// If the total weight of the letters exceeds `most`, returns the index of the oldest letter of the peer
+    /// with the greatest weight.
     fn surplus(&self, weight: fn(&Letter) -> usize, most: usize) -> Option<usize> {
         if self.letters.iter().map(weight).sum::<usize>() <= most {
             return None;

@@ -1,5 +1,7 @@
-//! `/warren/mail/1.0.0`: a peer opens a stream and writes one length-delimited [`Request`]; the other peer answers with one
-//! byte, a [`Verdict`]. Pure.
+//! The protocol `/warren/mail/1.0.0`, which carries direct messages (letters).
+//!
+//! A peer opens a stream and writes one length-delimited [`Request`]. The other peer answers with one byte, a
+//! [`Verdict`]. This module only defines and checks the messages, and does no I/O.
 //!
 //! | `letter` | `owner` | the request |
 //! |---|---|---|
@@ -27,24 +29,24 @@ use crate::{
 
 pub const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/mail/1.0.0");
 
-/// See the table above.
+/// A request. Which of `letter` and `owner` are empty determines its kind, as the module's table shows.
 #[derive(prost::Message)]
 pub struct Request {
     #[prost(bytes = "vec", tag = "1")]
     pub letter: Vec<u8>,
     #[prost(bytes = "vec", tag = "2")]
     pub owner: Vec<u8>,
-    /// For a mailbox: that of the owner's [`Card`].
+    /// The token from the owner's [`Card`], in a request to a mailbox.
     #[prost(bytes = "vec", tag = "3")]
     pub token: Vec<u8>,
 }
 
-/// The answer to a request. An unknown one counts as a refusal.
+/// The answer to a request. An unknown byte counts as a refusal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// The letter is stored, now or from before.
+    /// The letter is stored, by this request or an earlier one.
     Taken = 0,
-    /// The sender has used up its share, of bytes or of time, or the disk fails.
+    /// The sender has exceeded its quota or its rate limit, or the disk is failing.
     Full = 1,
     /// The sender is a stranger or muted, or the request is invalid.
     Refused = 2,
@@ -60,7 +62,8 @@ impl From<u8> for Verdict {
     }
 }
 
-/// How to write to a peer that is away. The peer announces it in its rooms.
+/// What a sender needs to write to an offline peer through its mailbox. The peer announces its card in its
+/// rooms.
 #[derive(prost::Message)]
 pub struct Card {
     /// The X25519 key to which letters are sealed.
@@ -69,27 +72,29 @@ pub struct Card {
     /// A multiaddr that ends with the peer ID of the mailbox.
     #[prost(bytes = "vec", tag = "2")]
     pub mailbox: Vec<u8>,
-    /// The peer's signature over "warren-mailbox:" and that peer ID. So a mailbox needs no state to check it.
+    /// The peer's signature over "warren-mailbox:" and the mailbox's peer ID. A mailbox needs no state to
+    /// check it.
     #[prost(bytes = "vec", tag = "3")]
     pub token: Vec<u8>,
 }
 
 impl Card {
-    /// The card of the owner of `key`. `None`: the address has no peer ID, or the key cannot sign.
+    /// Creates the card for the owner of `key`. Returns `None` if the address has no peer ID, or the key
+    /// cannot sign.
     pub fn new(key: &Keypair, mailbox: &Multiaddr) -> Option<Self> {
         let token = key.sign(&permit(&peer_of(mailbox)?)).ok()?;
         Some(Card { seal_key: sealed::public_key(key)?.to_vec(), mailbox: mailbox.to_vec(), token })
     }
 
-    /// Decodes a card, with the peer ID and the address of its mailbox.
+    /// Decodes a card, and returns it with the peer ID and the address of its mailbox.
     pub(super) fn read(bytes: &[u8]) -> Option<(Self, PeerId, Multiaddr)> {
         let card = Card::decode(bytes).ok()?;
         let addr = Multiaddr::try_from(card.mailbox.clone()).ok()?;
         Some((card, peer_of(&addr)?, addr))
     }
 
-    /// The request that deposits a letter for the card's owner. It is the same each time, so a mailbox recognises a repeat.
-    /// `None`: nothing can be sealed to its key.
+    /// Returns the request that deposits a letter for the card's owner, or `None` if the card's key is
+    /// unusable. The request is the same each time, so a mailbox recognises a repeat.
     pub fn deposit(self, sender: &Keypair, owner: &PeerId, letter: &[u8]) -> Option<Request> {
         Some(Request {
             letter: sealed::seal(sender, &self.seal_key, letter)?,
@@ -99,22 +104,23 @@ impl Card {
     }
 }
 
-/// Whether `owner` made a token for this mailbox. The peer IDs of warren's keys contain the public key.
+/// Whether `owner` signed this token for this mailbox. The peer IDs of warren's keys contain the public key.
 pub(super) fn is_token(token: &[u8], owner: &PeerId, mailbox: &PeerId) -> bool {
     PublicKey::try_decode_protobuf(owner.as_ref().digest())
         .is_ok_and(|key| key.verify(&permit(mailbox), token))
 }
 
+/// Returns the bytes that a token signs.
 fn permit(mailbox: &PeerId) -> Vec<u8> {
     [b"warren-mailbox:", &mailbox.to_bytes()[..]].concat()
 }
 
-/// Signs a letter. `None`: the key cannot sign, or the peer ID is longer than that of any key.
+/// Signs a letter. Returns `None` if the key cannot sign, or the peer ID is longer than that of any key.
 pub fn sign(key: &Keypair, to: &PeerId, nick: &Nick, time: Timestamp, text: String) -> Option<Vec<u8>> {
     sign_at(key, to, nick, (time, &Header::default()), text)
 }
 
-/// The same with a header.
+/// Like [`sign`], with a given header for the envelope.
 pub(super) fn sign_at(
     key: &Keypair,
     to: &PeerId,
@@ -125,7 +131,7 @@ pub(super) fn sign_at(
     envelope::seal_at(key, &to.to_base58().parse().ok()?, nick, at, &Body::Letter(text)).ok()
 }
 
-/// The envelope of a letter, if its author signed it for this recipient.
+/// Returns the envelope of a letter, if its author signed it for this recipient.
 pub(super) fn verify(letter: &[u8], to: &PeerId) -> Option<Envelope> {
     let envelope = envelope::open(letter).ok()?;
     (matches!(envelope.body, Body::Letter(_)) && envelope.room.as_str() == to.to_base58()).then_some(envelope)

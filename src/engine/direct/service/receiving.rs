@@ -1,4 +1,8 @@
-//! Requests of peers: which letters this node takes, for itself or as a mailbox.
+//! Answers the requests of peers: decides which direct messages (letters) this node accepts, for itself or as
+//! the mailbox of another peer. [`wire`] lists the kinds of request.
+//!
+//! A peer is *addressed* if the user has chosen to deal with it. Such a peer may write without a common room,
+//! and its letters do not count against the share of its network.
 
 use std::{
     net::{IpAddr, Ipv4Addr},
@@ -27,26 +31,31 @@ use crate::{
     },
 };
 
+/// The rate limit for the letters of one peer.
 const LETTERS: Rate = Rate { burst: limits::MAIL_BURST, interval: limits::MAIL_INTERVAL };
 
-/// A mark may be late, and the next one in time.
+/// The rate limit for typing notifications. The burst allows for one that is late, followed by one that is on
+/// time.
 const MARKS: Rate = Rate { burst: 2, interval: limits::TYPING_INTERVAL };
 
-/// Stands for the networks of authors behind the mailbox, which this node does not see.
+/// The network that is assumed for authors who write through the mailbox, since this node does not see their
+/// addresses.
 const BEHIND_MAILBOX: Origin = Some(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
 
 impl Mail {
+    /// Starts a task that reads the request from an inbound stream.
     pub(super) fn accept(&mut self, caller: Caller, mut stream: Box<Stream>) {
         let read = async move {
             match frame::read(&mut *stream, limits::MAIL_REQUEST_BYTES).await {
                 Ok(request) => Outcome::Asked(caller, stream, request),
-                // The peer notices that the stream ends.
+                // The peer notices that the stream is closed.
                 Err(_) => Outcome::Nothing,
             }
         };
         self.serve(caller, Box::pin(read));
     }
 
+    /// Answers a request. An accepted letter is acknowledged only after the journal has been written.
     pub(super) fn on_request(
         &mut self,
         caller: Caller,
@@ -67,7 +76,7 @@ impl Mail {
 
     pub(super) fn reply(&mut self, caller: Caller, mut stream: Box<Stream>, verdict: Verdict) {
         let write = async move {
-            // A peer without a verdict asks again.
+            // A peer that gets no verdict asks again.
             let _ = stream.write_all(&[verdict as u8]).await;
             let _ = stream.close().await;
             Outcome::Nothing
@@ -80,6 +89,7 @@ impl Mail {
         self.protocol.serve(caller, task, Outcome::Nothing);
     }
 
+    /// Handles a request according to its kind, and returns the verdict.
     fn judge(
         &mut self,
         caller: Caller,
@@ -104,7 +114,7 @@ impl Mail {
         }
     }
 
-    /// A letter or a typing mark from its author.
+    /// Handles a letter or a typing notification that comes directly from its author.
     fn on_direct(
         &mut self,
         Caller { peer, origin }: Caller,
@@ -135,7 +145,8 @@ impl Mail {
         }
     }
 
-    /// A letter from the mailbox. Its sender showed the token there, and need not be a member at this moment.
+    /// Handles a letter that this node's mailbox hands over. Its sender showed the token to the mailbox, and
+    /// need not be a member at this moment.
     fn on_handed_over(
         &mut self,
         mailbox: &PeerId,
@@ -150,7 +161,8 @@ impl Mail {
             && let Some(envelope) = wire::verify(&data, &self.store.local)
             && !directory.rooms.membership().is_silenced(&envelope.author)
         {
-            // A holder of the token can make up authors, so all that are not addressed have one bucket and one share.
+            // Anyone with the token can make up authors, so all authors that are not addressed share one rate
+            // limit and one quota.
             let is_addressed = directory.is_addressed(&envelope.author);
             let (payer, origin) =
                 if is_addressed { (envelope.author, None) } else { (*mailbox, BEHIND_MAILBOX) };
@@ -159,11 +171,13 @@ impl Mail {
             }
             return self.receive(envelope, data, origin, directory);
         }
-        // A refusal would leave it in the mailbox for ever.
+        // A refusal would leave the letter in the mailbox for ever.
         logs::info!("dropped a message from the mailbox that is invalid, or of a muted peer");
         Verdict::Taken
     }
 
+    /// Handles a letter for `owner`, whose mailbox this node is. A request without a letter only checks the
+    /// token.
     fn on_deposit(
         &mut self,
         caller: Caller,
@@ -185,6 +199,7 @@ impl Mail {
         self.keep(Letter { origin: caller.origin, ..letter }, directory)
     }
 
+    /// Stores a verified letter to this node.
     fn receive(
         &mut self,
         envelope: Envelope,
@@ -197,11 +212,12 @@ impl Mail {
         self.keep(Letter { origin, ..letter }, directory)
     }
 
+    /// Stores a letter and shows it, unless it is a duplicate or its box is full.
     fn keep(&mut self, mut letter: Letter, directory: &Directory<'_>) -> Verdict {
         if self.store.find(&letter.id, &letter.to).is_some() {
             return Verdict::Taken;
         }
-        // Muting a peer frees its share.
+        // The unread letters of muted peers are marked as read, which frees their space.
         for other in &mut self.store.letters {
             if other.state == MailState::Unread && directory.rooms.membership().is_silenced(&other.from) {
                 other.set(MailState::Read);

@@ -1,4 +1,7 @@
-//! Offers waiting letters to their next hops.
+//! Offers waiting direct messages (letters) to their next hops: the recipient, or its mailbox.
+//!
+//! `plan` keeps a [`MailRoute`] for each hop that has letters waiting, `dispatch` dials the hops and sends
+//! the offers, and `on_offered` handles the verdicts. A recipient's [`Card`] names its mailbox.
 
 use std::{io, time::Instant};
 
@@ -25,28 +28,32 @@ use crate::{
     },
 };
 
+/// The rate limit for typing notifications to one peer.
 const MARKS: Rate = Rate { burst: 1, interval: limits::TYPING_INTERVAL };
 
-/// A route in use.
+/// A route that has letters to deliver, with the state of its I/O.
 pub(super) struct Courier {
     route: MailRoute,
-    /// Has the hop dialled.
+    /// Keeps the hop being dialled.
     lease: Option<Lease>,
-    /// The letter that is being offered, with the number of the attempt. A hop is offered one at a time.
+    /// The letter that is being offered, with the number of the attempt. A hop is offered one letter at a
+    /// time.
     offered: Option<(MessageId, u32)>,
 }
 
 impl Mail {
-    /// A peer has identified itself over a new connection, which carries new streams from now on.
+    /// Handles a peer that has identified itself over a new connection, which carries new streams from now
+    /// on.
     pub(crate) fn on_connected(&mut self, peer: PeerId, now: Instant) {
         self.wake(&peer, now);
         if !self.protocol.has_room() {
             return;
         }
-        // An attempt may wait on a connection that has died unnoticed.
+        // An attempt may be stuck on a connection that has died unnoticed, so allow a new one.
         for courier in self.couriers.iter_mut().filter(|courier| courier.route.hop == peer) {
             courier.offered = None;
         }
+        // Ask the mailbox whether it is configured to hold this node's mail.
         if self.config.is_mailbox(&peer)
             && let Some(Card { token, .. }) = self.card()
         {
@@ -59,24 +66,24 @@ impl Mail {
         }
     }
 
-    /// Tries the routes to a peer and over it at once.
+    /// Retries the routes to a peer, and those through it, at once.
     pub(super) fn wake(&mut self, peer: &PeerId, now: Instant) {
         for Courier { route, lease, .. } in &mut self.couriers {
             if route.hop == *peer || route.to == *peer {
                 route.wake(now);
-                // The next lease begins without back-off, and with the present address of the mailbox.
+                // The next lease starts without back-off, and with the current address of the mailbox.
                 *lease = None;
                 self.due = Some(now);
             }
         }
     }
 
-    /// Whether typing marks are exchanged with a peer: only in a conversation that has begun.
+    /// Whether typing notifications are exchanged with a peer. They are only within an existing conversation.
     pub(super) fn has_marks(&self, peer: &PeerId) -> bool {
         self.config.has_typing && self.store.letters.iter().any(|letter| letter.peer() == peer)
     }
 
-    /// A mark is not worth a dial, or a second attempt.
+    /// Sends a typing notification, without dialling or retrying.
     pub(super) fn send_mark(&mut self, peer: PeerId, now: Instant) {
         if self.has_marks(&peer)
             && self.protocol.has_room()
@@ -86,7 +93,8 @@ impl Mail {
         }
     }
 
-    /// Gives each waiting letter a route to its recipient, and one to the mailbox if the recipient is away or does not take it.
+    /// Drops obsolete routes, and gives each waiting letter a route to its recipient. A letter also gets a
+    /// route to the mailbox if the recipient is not connected or an offer to it has failed.
     pub(super) fn plan(&mut self, connections: &Connections, seen: &Seen, now: Instant) {
         let Self { store, couriers, .. } = self;
         couriers.retain(|Courier { route, offered, .. }| {
@@ -107,7 +115,7 @@ impl Mail {
         }
     }
 
-    /// Has hops dialled, and offers a letter to each one that is ready.
+    /// Dials the hops, and offers a letter to each hop that is ready.
     pub(super) fn dispatch(&mut self, connections: &mut Connections, seen: &Seen, now: Instant) {
         for at in 0..self.couriers.len() {
             let Courier { route, lease, .. } = &mut self.couriers[at];
@@ -115,12 +123,13 @@ impl Mail {
                 self.due = Some(self.due.map_or(due, |other| other.min(due)));
             }
             let hop = route.hop;
-            // The owner of a mailbox dials it.
+            // A mailbox does not dial its owners. They dial it.
             if route.search.is_none() || route.from != self.store.local {
                 *lease = None;
             } else if lease.is_none() {
                 if let Some((_, mailbox, addr)) = card_of(seen, &route.to) {
-                    // The recipient is a third party to that address.
+                    // The address comes from a third party, the recipient, so it is trusted like one from the
+                    // DHT.
                     connections.book.learn(mailbox, vec![addr], Source::Dht, now);
                 }
                 *lease = Some(self.streams.lease(hop));
@@ -131,12 +140,14 @@ impl Mail {
         }
     }
 
+    /// Whether another offer may start: the limit is not reached, and none to this hop is in progress.
     fn is_free(&self, hop: &PeerId) -> bool {
         let mut busy = self.couriers.iter().filter(|courier| courier.offered.is_some());
         busy.clone().count() < limits::MAIL_EXCHANGES && busy.all(|courier| courier.route.hop != *hop)
     }
 
-    /// Offers the oldest letter of a route. `None`: it waits for the journal, or the recipient's card is of no use.
+    /// Offers the oldest letter of the route at index `at`. Returns `None` if the letter has not been saved
+    /// yet, or the recipient's card is unusable.
     fn offer(&mut self, at: usize, seen: &Seen) -> Option<()> {
         let route = &self.couriers[at].route;
         let letter = self
@@ -156,6 +167,7 @@ impl Mail {
         Some(())
     }
 
+    /// Handles the result of an offer: updates the letter's state, or schedules a retry.
     pub(super) fn on_offered(
         &mut self,
         attempt: u32,
@@ -171,7 +183,7 @@ impl Mail {
         let why: &dyn std::fmt::Display = match &result {
             Ok(Verdict::Taken) => {
                 route.on_success();
-                // It may have arrived the other way in the meantime.
+                // The letter may have arrived by the other route in the meantime.
                 if let Some(at) = self
                     .store
                     .letters
@@ -200,7 +212,7 @@ impl Mail {
         }
     }
 
-    /// Returns the number of the attempt, which `outcome` receives, too.
+    /// Sends a request in a new task. Returns the number of the attempt, which is also passed to `outcome`.
     fn request(
         &mut self,
         peer: PeerId,
@@ -223,11 +235,12 @@ impl Mail {
     }
 }
 
+/// Returns a peer's card, with the peer ID and the address of its mailbox.
 fn card_of(seen: &Seen, peer: &PeerId) -> Option<(Card, PeerId, Multiaddr)> {
     Card::read(&seen.get(peer)?.card)
 }
 
-/// Finds or adds the route of a letter over a hop.
+/// Returns the route of a letter over a hop, and adds it if it is missing.
 fn route_for<'a>(
     couriers: &'a mut Vec<Courier>,
     letter: &Letter,
