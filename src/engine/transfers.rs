@@ -1,11 +1,18 @@
-//! Files and folders from one peer to another: offered, accepted, verified piece by piece, and resumed.
+//! Transfers files and folders from one peer to another. A transfer is offered, accepted, verified piece by
+//! piece, and resumed after an interruption.
 //!
-//! The sender drives a transfer. It opens a stream and offers the file, again after each cut or restart, until the receiver
-//! gives a final verdict. The receiver replies with the offset up to which it has the file.
+//! The sender drives a transfer. It opens a stream and offers the file, again after each interruption or
+//! restart, until the receiver gives a final verdict. The receiver replies with the offset up to which it has
+//! the file.
 //!
-//! `wire` has the protocol, `record` what outlasts a restart, and `listing` the entries of a folder to send. `part` is the
-//! incomplete file or folder; `unpacker` fills the latter, under the names that `placer` finds. `worker` does all disk I/O and
-//! hashing, on a thread that lasts for one job. `service` keeps the list, and decides which job is next.
+//! - `wire`: the protocol.
+//! - `service`: the list of transfers, and which job runs next.
+//! - `worker`: the jobs, which do all disk I/O and hashing, each on a thread of its own.
+//! - `record`: the state of a transfer that survives a restart.
+//! - `listing`: the entries of a folder to send.
+//! - `part`: an incompletely received file or folder.
+//! - `unpacker`: fills an incomplete folder, under the names that `placer` chooses.
+//! - `inboxes`: checks the directories for received files.
 
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;

@@ -1,4 +1,7 @@
-//! Whether the directories for received files can be used. All of this blocks, so it runs on threads.
+//! Checks whether the directories for received files (inboxes) can be used.
+//!
+//! An inbox may be on a disk that is not mounted. To recognise that, the node records where each inbox's disk
+//! was mounted. The checks block, so they run on threads.
 
 use std::{
     fs, io,
@@ -12,7 +15,7 @@ use crate::base::{
     store::{self, MountNote, Watch},
 };
 
-/// A clone has the same note.
+/// The checks for inboxes. Clones share the record of mount points.
 #[derive(Clone)]
 pub(super) struct Inboxes {
     note: Arc<Mutex<MountNote>>,
@@ -20,12 +23,13 @@ pub(super) struct Inboxes {
 }
 
 impl Inboxes {
-    /// `note`: the file that says where their disks are mounted.
+    /// `note` is the path of the file that records where the inboxes' disks are mounted.
     pub(super) fn new(note: Option<PathBuf>, faults: &FaultList) -> Self {
         Inboxes { note: Arc::new(Mutex::new(MountNote::read(note))), faults: faults.clone() }
     }
 
-    /// Fails if a directory is empty or missing because its disk is. That is a fault until the disk is back.
+    /// Fails if a directory is empty or missing because its disk is not mounted. That raises a fault until
+    /// the disk is back.
     pub(super) fn check_disk(&self, dir: &Path) -> io::Result<()> {
         self.find_disk(dir).inspect_err(|e| {
             let message = format!("no files can be received in '{}': {e}", dir.display());
@@ -40,11 +44,12 @@ impl Inboxes {
         })
     }
 
-    /// Ends the fault of a directory that no rule names any more. Does not block.
+    /// Clears the fault of a directory that no rule names any more. This does not block.
     pub(super) fn forget(&self, dir: &Path) {
         faults!(self.faults, Kind::Unavailable).end(&subject(dir));
     }
 
+    /// Fails if a directory's disk is missing, and otherwise records its mount point.
     fn find_disk(&self, dir: &Path) -> io::Result<()> {
         let has_files = fs::read_dir(dir).is_ok_and(|mut files| files.next().is_some());
         let mut note = self.note.lock();
@@ -58,7 +63,8 @@ impl Inboxes {
         Ok(())
     }
 
-    /// Fails unless files can be received in a directory. One that is missing is not made yet: its disk may be mounted later.
+    /// Fails unless files can be received in a directory. A missing directory is not created yet, because its
+    /// disk may be mounted later.
     pub(super) fn check(&self, dir: &Path) -> io::Result<()> {
         let _watch = Watch::new(dir, faults!(self.faults, Kind::Unavailable));
         self.check_disk(dir)?;
@@ -72,7 +78,8 @@ impl Inboxes {
     }
 }
 
-/// The subject of the fault for a missing disk. The directory alone is that of a disk that hangs.
+/// Returns the subject of the fault for a missing disk. The bare path is taken: it is the subject of the
+/// fault for a disk that hangs.
 fn subject(dir: &Path) -> String {
     format!("disk of {}", dir.display())
 }

@@ -1,59 +1,68 @@
-//! Limits of files between two peers.
+//! Limits of file transfers between two peers.
 
 use std::time::Duration;
 
 use crate::net::limits::YAMUX_STREAMS;
 
-/// Bytes of a piece, which has one SHA-256. Part of the protocol. A running transfer holds one in memory.
+/// Size of a piece, which has one SHA-256. It is part of the protocol. A running transfer holds one piece in
+/// memory.
 pub const PIECE_BYTES: usize = 256 * 1024;
 
-/// Pieces between two syncs of an incomplete file: 8 MiB. A power cut loses no more, and a resumption verifies no more again.
+/// Number of pieces between two syncs of an incomplete file: 8 MiB. No more than that is lost in a power cut,
+/// or verified again when a transfer resumes.
 pub const PIECES_PER_SYNC: u64 = 32;
 
-/// Bytes of the list of a folder's entries that are held in memory if the state directory cannot take it: a million files.
+/// Maximum size of the list of a folder's entries if it is held in memory because the state directory cannot
+/// store it. It is enough for a million files.
 pub(crate) const FOLDER_LIST_MEMORY_BYTES: u64 = 64 * 1024 * 1024;
 
-/// Inodes that a transfer leaves free, or a tenth of those of a smaller file system: more than one piece of a folder can take.
+/// Number of inodes that a transfer leaves free, or a tenth of all on a smaller file system. It is more than
+/// one piece of a folder can use.
 pub(crate) const FILE_SPARE_INODES: u64 = 20_000;
 
-/// Bytes that a transfer leaves free on a file system, or a tenth of a smaller one: a router with full flash cannot save settings.
+/// Number of bytes that a transfer leaves free, or a tenth of a smaller file system. A router with full flash
+/// cannot save its settings.
 pub const FILE_SPARE_BYTES: u64 = 256 * 1024 * 1024;
 
-/// Transfers that a node lists. Ended ones stay until their slot is needed, so that a repeated offer gets the same verdict.
+/// Maximum number of transfers in a node's list. Finished ones stay until their slot is needed, so that a
+/// repeated offer gets the same verdict.
 pub const TRANSFERS: usize = 64;
 
-/// Transfers of one direction that have not ended.
+/// Maximum number of unfinished transfers in each direction.
 pub const TRANSFERS_OPEN: usize = 24;
 
-/// The same with one peer. Each may hold a stream.
+/// Maximum number of unfinished transfers in each direction with one peer. Each may hold a stream.
 pub const TRANSFERS_PER_PEER: usize = 8;
 
-/// Listed transfers from one peer at which its new ones replace its own in a full list, so that it cannot erase those of others.
+/// Once a peer has this many inbound transfers in a full list, its new transfers replace its own, so that it
+/// cannot erase those of other peers.
 pub const TRANSFERS_LISTED_PER_PEER: usize = 2 * TRANSFERS_PER_PEER;
 
-/// New offers that a peer without automatic acceptance may make at once. Each costs two writes to flash, and the user's attention.
+/// Number of new offers that a peer without automatic acceptance may make in a burst. Each costs two writes
+/// to flash, and the user's attention.
 pub const FILE_OFFER_BURST: u32 = 32;
 
-/// After these, the time for each further one.
+/// Interval at which such offers are admitted once the burst is spent.
 pub const FILE_OFFER_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Threads that send, threads that receive, and threads for short jobs on the disk: at most so many of each. The units for
-/// systemd allow 32 in all.
+/// Maximum number of threads of each kind: for sending, for receiving, and for short jobs on the disk. The
+/// systemd units allow 32 threads in all.
 pub const TRANSFER_THREADS: usize = 4;
 
-/// How long a stream may carry no byte before it counts as cut, and how long a client may pause in an upload.
+/// How long a stream may carry no data before it counts as broken, and how long a client may pause in an
+/// upload.
 pub const TRANSFER_STALL: Duration = Duration::from_secs(60);
 
-/// How long a transfer waits for its peer, or for acceptance, before it fails. A restart begins this time anew.
+/// How long a transfer waits for its peer, or for acceptance, before it fails. A restart resets this time.
 pub const TRANSFER_PATIENCE: Duration = Duration::from_secs(7 * 24 * 3600);
 
-/// The pause before the offer after a cut. It doubles while no piece gets through.
+/// The pause before an interrupted transfer is offered again. It doubles while no piece gets through.
 pub const TRANSFER_RETRY_FIRST: Duration = Duration::from_millis(100);
 
-/// The longest such pause.
+/// The longest pause before an interrupted transfer is offered again.
 pub const TRANSFER_RETRY_MOST: Duration = Duration::from_secs(60);
 
-/// The least time between two reports of a transfer's progress: enough for a progress bar.
+/// Minimum interval between two reports of a transfer's progress. It is short enough for a progress bar.
 pub const TRANSFER_REPORT: Duration = Duration::from_millis(500);
 
 const _: () = assert!(2 * TRANSFERS_OPEN < TRANSFERS && 4 * TRANSFERS_PER_PEER <= YAMUX_STREAMS);

@@ -1,7 +1,8 @@
-//! The list of a folder's entries at the time of its offer. It keeps the offsets of the [archive](crate::base::files::archive) the same
-//! in each attempt, whatever happens to the folder. All functions block.
+//! The list of a folder's entries at the time when it is offered.
 //!
-//! The file is beside the record. It has [`MAGIC`], and then the archive without the contents of its files.
+//! A folder is sent as an [archive](crate::base::files::archive). The list keeps the archive's offsets the
+//! same in each attempt, whatever happens to the folder. Its file is beside the transfer's record, and has
+//! [`MAGIC`] followed by the archive without the contents of its files. All functions block.
 
 use std::{
     fs::{self, File},
@@ -24,17 +25,19 @@ use crate::base::files::{
 
 const MAGIC: &[u8] = b"warren folder list 1\n";
 
-/// What a list comes to.
+/// The totals of a list.
 #[derive(Default)]
 pub(super) struct Summary {
-    /// Bytes of the archive.
+    /// The size of the archive in bytes.
     pub(super) size: u64,
-    /// A hash of all heads. Records of 0.3 have it too, so it must stay the same in later builds.
+    /// A hash of the heads of all entries. Records of version 0.3 have it too, so its computation must not
+    /// change.
     pub(super) fingerprint: u64,
+    /// The entries that are left out of the archive.
     pub(super) exceptions: Exceptions,
 }
 
-/// Looks at each file of the folder, and stores the list: in the state directory if that has room, or else in memory.
+/// Walks the folder, and stores the list in the state directory, or in memory if that fails.
 pub(super) fn make(record: &mut Record) -> io::Result<Summary> {
     if let Some(path) = record.list_path() {
         let mut store = || {
@@ -46,7 +49,7 @@ pub(super) fn make(record: &mut Record) -> io::Result<Summary> {
         };
         match store() {
             Ok(summary) => return Ok(summary),
-            // It may not have been made. An error of the folder itself comes again below.
+            // The file may not have been created. An error in the folder itself occurs again below.
             Err(_) => drop(fs::remove_file(&path)),
         }
     }
@@ -61,17 +64,20 @@ pub(super) fn make(record: &mut Record) -> io::Result<Summary> {
     Ok(summary)
 }
 
-/// Returns what packs the folder as it was offered, and what was left out even then. A list that is damaged or missing, as
-/// after an upgrade from 0.3, is made anew, which works if the folder has not changed.
+/// Returns a packer for the folder as it was offered, and the entries that were left out at that time.
+///
+/// A list that is damaged or missing, as after an upgrade from 0.3, is rebuilt. That works if the folder has
+/// not changed.
 pub(super) fn open(record: &mut Record) -> io::Result<(Packer, Exceptions)> {
     match read(record) {
-        // The list may be sound, and is the only one that fits a folder that has changed.
+        // Out of file descriptors. The list may be intact, and could not be rebuilt if the folder has
+        // changed.
         Err(e) if matches!(Errno::from_io_error(&e), Some(Errno::MFILE | Errno::NFILE)) => Err(e),
         result => result.or_else(|_| make(record).and_then(|_| read(record))),
     }
 }
 
-/// `check_room` gets the bytes so far, before each write.
+/// Writes the list to `file`. Before each write to the disk, `check_room` is called with the size so far.
 fn write(
     record: &mut Record,
     file: &File,
@@ -94,6 +100,7 @@ fn write(
     output.flush().map(|()| summary)
 }
 
+/// Opens the stored list, and fails unless it matches the size and the fingerprint in the record.
 fn read(record: &Record) -> io::Result<(Packer, Exceptions)> {
     let mut input = BufReader::new(match &record.list {
         Some(file) => file.try_clone()?,
@@ -114,7 +121,7 @@ fn read(record: &Record) -> io::Result<(Packer, Exceptions)> {
 }
 
 impl Summary {
-    /// Returns the bytes of the head.
+    /// Adds an entry to the totals, and returns its encoded head.
     fn add(&mut self, head: &Head) -> Vec<u8> {
         let bytes = head.encode();
         let digest =

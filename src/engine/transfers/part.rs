@@ -1,10 +1,13 @@
-//! An incomplete file with the hashes of its pieces, or an incomplete folder with a checkpoint. Both are hidden, in the directory
-//! of the complete one. All functions block.
+//! A file or folder that is being received, with the data that is needed to resume it.
 //!
-//! A checkpoint is written when all before it is synced. It has [`CHECKPOINT`], and six numbers of 8 bytes, big-endian: the
-//! offset, and of the [`Unpacker`] the bytes written, the length of the head, the reason to drop the file or 0, the count of
-//! unnamed exceptions, and the length of the named ones. Then follow the head, the named exceptions, and what has arrived of
-//! the next piece. Version 1 has only the first three numbers.
+//! An incomplete file is accompanied by the hashes of its pieces, and an incomplete folder by a checkpoint.
+//! All of these are hidden files in the destination directory. All functions block.
+//!
+//! A checkpoint is written once everything before it is synced. It has [`CHECKPOINT`], and six big-endian
+//! numbers of 8 bytes. The first is the offset. The others are the state of the [`Unpacker`]: the bytes
+//! written, the length of the head, the reason to drop the file or 0, the count of unnamed exceptions, and
+//! the length of the named ones. Then follow the head, the named exceptions, and what has arrived of the next
+//! piece. Version 1 has only the first three numbers.
 
 use std::{
     fs::{self, File},
@@ -40,33 +43,38 @@ use crate::{
     engine::{api::TransferState, limits::FILE_NAME_TRIES},
 };
 
+/// Number of bytes between two syncs.
 const SYNC_BYTES: u64 = limits::PIECES_PER_SYNC * PIECE;
 
 const CHECKPOINT: &[u8] = b"warren folder 2\n";
 const CHECKPOINT_1: &[u8] = b"warren folder 1\n";
 
+/// An incompletely received file or folder.
 pub(super) struct PartialFile {
     /// The file or the folder.
     data: File,
     contents: Contents,
+    /// The size of the complete file or archive.
     size: u64,
-    /// The bits of a mode that the group gets: those that it has in a directory that hands its group down, or none.
+    /// The permission bits that the group gets: those that it has on the directory if that is setgid, and
+    /// otherwise none.
     group: u32,
-    /// Bytes that are verified and written: whole pieces.
+    /// The number of bytes that are verified and written. Only whole pieces count.
     pub(super) offset: u64,
-    /// Bytes of the next piece that are in the worker's buffer, and not verified yet.
+    /// The number of bytes of the next piece that are in the worker's buffer, and not verified yet.
     pub(super) begun: usize,
 }
 
 enum Contents {
-    /// With the file of hashes.
+    /// A single file, with the file that has the hashes of its pieces.
     File(File),
-    /// With the path of the checkpoint.
+    /// A folder or a bundle of files, with the path of its checkpoint.
     Archive(Box<Unpacker>, PathBuf),
 }
 
 impl PartialFile {
-    /// Opens or creates it, and puts what has arrived of the next piece into `buffer`.
+    /// Opens or creates the incomplete file or folder, and puts what has arrived of the next piece into
+    /// `buffer`.
     pub(super) fn open(record: &Record, buffer: &mut [u8]) -> io::Result<Self> {
         let dir = os_text::decode(record.dir());
         files::make_private_dir(&dir)?;
@@ -87,7 +95,8 @@ impl PartialFile {
             if let Some(found) = read_checkpoint(&checkpoint, size, buffer).filter(|_| store::exists(&path)) {
                 (*unpacker, offset, begun) = found;
             } else {
-                // Nothing is known about what is there. Usually that is nothing, and otherwise the next call fails.
+                // Without a checkpoint, leftovers are useless. Usually there are none, and if they cannot be
+                // removed, the next call fails.
                 let _ = (fs::remove_file(&beside), fs::remove_dir_all(&path));
                 rustix::fs::mkdirat(CWD, &path, Mode::RWXU)?;
                 files::owner::inherit(&path);
@@ -105,11 +114,13 @@ impl PartialFile {
         Ok(part)
     }
 
-    /// Finds out how far a file is. It ends before the first damaged one of the pieces that may not have been synced.
+    /// Finds the offset at which a single file resumes. It verifies the pieces that may not have been synced,
+    /// and truncates the file before the first damaged one.
     fn restore(&mut self, buffer: &mut [u8]) -> io::Result<()> {
         let Contents::File(hashes) = &self.contents else { return Ok(()) };
         let length = self.data.metadata()?.len().min(self.size);
-        // A byte behind a multiple of `SYNC_BYTES` is written only after all before it are synced.
+        // A byte after a multiple of `SYNC_BYTES` is written only when all bytes before that multiple are
+        // synced.
         self.offset = length.saturating_sub(1) / SYNC_BYTES * SYNC_BYTES;
         while self.offset < length {
             let (hash, data) = wire::piece(buffer, self.offset, self.size).split_at_mut(HASH_BYTES);
@@ -145,7 +156,7 @@ impl PartialFile {
             }
             Contents::Archive(unpacker, _) => {
                 unpacker.write_piece(&self.data, self.group, data, marks)?;
-                // An earlier run has written nothing behind the next checkpoint.
+                // An earlier run cannot have written anything beyond the next checkpoint.
                 unpacker.is_repeating &= !(self.offset + PIECE).is_multiple_of(SYNC_BYTES);
             }
         }
@@ -154,7 +165,7 @@ impl PartialFile {
         Ok(())
     }
 
-    /// Has all verified pieces outlast a power cut, and keeps the beginning of the next one.
+    /// Makes all verified pieces survive a power cut, and saves `begun`, the beginning of the next piece.
     pub(super) fn sync(&self, begun: &[u8]) -> io::Result<()> {
         match &self.contents {
             Contents::File(_) => {
@@ -178,7 +189,7 @@ impl PartialFile {
         }
     }
 
-    /// Gives the complete file or folder its name, or the files of a bundle theirs.
+    /// Moves the complete file or folder, or each file of a bundle, to its final name.
     pub(super) fn finish(&self, record: &mut Record) -> io::Result<()> {
         if matches!(&self.contents, Contents::Archive(unpacker, _) if !unpacker.head.is_empty()) {
             return Err(wire::malformed());
@@ -189,7 +200,8 @@ impl PartialFile {
         let dir = record.dir().to_owned();
         let kind = record.traits.kind;
         let name = record.transfer.name.clone();
-        // Before the renaming: in the other order, a crash between the two steps would have the file received twice.
+        // The record is saved before the rename. In the other order, a crash between the two would make the
+        // node receive the file twice.
         let mut save = |path: &str| {
             record.transfer.path = path.into();
             match &self.contents {
@@ -202,7 +214,7 @@ impl PartialFile {
         };
         if kind == Kind::Bundle {
             save(&format!("{dir}/"));
-            // A listing may miss entries while others leave.
+            // A listing may miss entries while others are moved away, so repeat until the folder is empty.
             while fs::remove_dir(&part).is_err_and(|e| e.kind() == io::ErrorKind::DirectoryNotEmpty) {
                 for entry in fs::read_dir(&part)? {
                     let (from, is_folder) =
@@ -212,7 +224,7 @@ impl PartialFile {
                     rename(&from, &dir, &name, is_folder, &mut |_| {})?;
                 }
             }
-            // The folder is gone, but its descriptor still names the file system.
+            // The folder is gone, but its descriptor still identifies the file system.
             durable::sync_file_system(&self.data)?;
             durable::sync_path(&os_text::decode(dir))
         } else {
@@ -222,7 +234,8 @@ impl PartialFile {
     }
 }
 
-/// Returns the state at a checkpoint, its offset, and how many bytes of the next piece are now in `buffer`. `None`: it is damaged.
+/// Parses a checkpoint. Returns the unpacker's state, the offset, and how many bytes of the next piece were
+/// copied to `buffer`, or `None` if the checkpoint is damaged.
 pub(super) fn read_checkpoint(bytes: &[u8], size: u64, buffer: &mut [u8]) -> Option<(Unpacker, u64, usize)> {
     let (mut rest, count) =
         bytes.strip_prefix(CHECKPOINT).zip(Some(6)).or(bytes.strip_prefix(CHECKPOINT_1).zip(Some(3)))?;
@@ -243,11 +256,12 @@ pub(super) fn read_checkpoint(bytes: &[u8], size: u64, buffer: &mut [u8]) -> Opt
     Some((unpacker, offset, rest.len()))
 }
 
+/// Returns the position in the file of hashes for the piece at `offset`.
 fn hash_offset(offset: u64) -> u64 {
     offset / PIECE * HASH_BYTES as u64
 }
 
-/// As [`rename_to`], and to a plainer name if the disk refuses this one.
+/// Like [`rename_to`], but falls back to a plainer name if the file system refuses `name`.
 fn rename(
     from: &Path,
     dir: &str,
@@ -263,7 +277,8 @@ fn rename(
     }
 }
 
-/// Moves something to `name` in `dir`, or to `name-2.ext` and so on. It replaces nothing. `before` gets the new path.
+/// Moves `from` to `name` in `dir`, or to `name-2.ext` and so on, so that nothing is replaced. `before` is
+/// called with the new path before each attempt.
 fn rename_to(
     from: &Path,
     dir: &str,
@@ -281,7 +296,7 @@ fn rename_to(
         before(&text);
         return match rustix::fs::renameat_with(CWD, from, CWD, &path, RenameFlags::NOREPLACE) {
             Err(Errno::EXIST) => continue,
-            // NFS and old kernels do not know the flag.
+            // NFS and old kernels do not support the flag, so the name is reserved first.
             Err(Errno::INVAL | Errno::NOSYS) => {
                 if is_folder { fs::create_dir(&path) } else { File::create_new(&path).map(drop) }?;
                 fs::rename(from, &path)
@@ -292,7 +307,7 @@ fn rename_to(
     Err(io::ErrorKind::AlreadyExists.into())
 }
 
-/// Opens or creates a file, but follows no link: other users may write to the directory.
+/// Opens or creates a file without following a symbolic link, because other users may write to the directory.
 pub(super) fn create(path: &Path) -> io::Result<File> {
     let flags = (OFlags::NOFOLLOW | OFlags::NONBLOCK).bits().cast_signed();
     File::options()
@@ -306,7 +321,7 @@ pub(super) fn create(path: &Path) -> io::Result<File> {
         .inspect(|_| files::owner::inherit(path))
 }
 
-/// Fails unless the file system of `file` has room for so many bytes more, and some to spare.
+/// Fails unless the file system of `file` has space for `bytes` more, and some space and inodes to spare.
 pub(super) fn check_space(file: &File, bytes: u64) -> io::Result<()> {
     let system = rustix::fs::fstatvfs(file)?;
     let [all, free] = [system.f_blocks, system.f_bavail].map(|blocks| blocks.saturating_mul(system.f_frsize));

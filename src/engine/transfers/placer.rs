@@ -1,9 +1,12 @@
-//! Gives each entry of an archive a place of its own on the receiver's disk. All functions block.
+//! Creates the file or folder for each entry of a received archive, under a name of its own. The unpacker
+//! then writes the contents. All functions block.
 //!
-//! A disk may refuse a name, as FAT does `12:00`, or take it for another one, as `Notes` for `NOTES`. Such an entry gets a
-//! *substitute*, as `12_00~5f3a9c1d`. That follows from the name and the transfer alone, so it is found again after a crash.
+//! A file system may refuse a name, as FAT refuses `12:00`, or treat two names as one, such as `Notes` and
+//! `NOTES`. Such an entry gets a *substitute* name, such as `12_00~5f3a9c1d`. The substitute depends only on
+//! the name and the transfer, so it is found again after a crash.
 //!
-//! Each name of a path is opened relative to the one before it, and none may be a link. So nothing is made outside the folder.
+//! Each component of a path is opened relative to the one before it, and none may be a symbolic link. So
+//! nothing is created outside the folder.
 
 use std::{
     fs::File,
@@ -23,19 +26,24 @@ use crate::base::{
     limits,
 };
 
+/// Maps the paths of one archive to files and folders on the disk.
 #[derive(Default)]
 pub(super) struct Placer {
-    /// The token of the transfer. It keeps substitutes apart from those of an earlier transfer that are in the folder.
+    /// The token of the transfer. It keeps substitutes distinct from those of an earlier transfer that are in
+    /// the folder.
     token: u64,
+    /// Whether the archive is a bundle: loose files, each named with a unique number, a space and its own
+    /// name.
     is_bundle: bool,
-    /// Some entry may have a substitute. Until then, none is looked for.
+    /// Whether any entry may have a substitute. Until then, none is looked for.
     pub(super) has_substitutes: bool,
-    /// For folders along the current path in which a name was taken: the path, and the sorted hashes of the names in it.
+    /// The path and the sorted hashes of the names in each folder along the current path in which a name
+    /// already existed.
     listings: Vec<(Vec<u8>, Vec<u64>)>,
     hasher: RandomState,
 }
 
-/// Whether an entry is on the disk already.
+/// Whether an entry has been created on the disk already.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Made {
     No,
@@ -43,12 +51,13 @@ pub(super) enum Made {
     Yes,
 }
 
-/// An open file or folder.
+/// The open file or folder for an entry of the archive.
 pub(super) struct Place {
     pub(super) file: File,
     parent: File,
+    /// The entry's name on the disk, which may be a substitute.
     pub(super) name: Vec<u8>,
-    /// The name is a substitute that the user has to be told of.
+    /// Whether the name is a substitute that must be reported to the user.
     pub(super) is_renamed: bool,
 }
 
@@ -57,7 +66,7 @@ impl Placer {
         Placer { token, is_bundle, ..Self::default() }
     }
 
-    /// Opens or makes the file or folder for a path of the archive.
+    /// Opens or creates the file or folder for a path of the archive.
     pub(super) fn open(
         &mut self,
         root: &File,
@@ -73,7 +82,7 @@ impl Placer {
         for (depth, name) in folders.iter().enumerate() {
             let substitute = self.find_substitute(&parent, name, depth);
             parent = match open_in(&parent, substitute.as_deref().unwrap_or(name), OFlags::DIRECTORY) {
-                // Unlike a missing disk, a folder that the archive lacks does not come back.
+                // The archive lacks this folder. Unlike a missing disk, that is not worth waiting for.
                 Err(Errno::NOENT) => return Err(malformed()),
                 result => result?,
             };
@@ -102,10 +111,11 @@ impl Placer {
         Ok(Place { file, parent, is_renamed: name != wanted && !self.is_bundled(depth), name })
     }
 
-    /// Whether a folder has a name in exactly this spelling. If a taken name is not listed, it belongs to another entry.
+    /// Whether a folder contains a name in exactly this spelling. A name that exists but is not listed
+    /// belongs to another entry.
     fn is_listed(&mut self, folder: &File, path: &[u8], name: &[u8]) -> io::Result<bool> {
         self.listings.retain(|(listed, _)| path.starts_with(listed));
-        // One listing is enough: the question is about what an earlier run has made.
+        // One listing of a folder is enough, because only the entries that an earlier run has created matter.
         if self.listings.last().is_none_or(|(listed, _)| listed != path) {
             let mut hashes = Vec::new();
             for entry in Dir::read_from(folder)? {
@@ -119,11 +129,13 @@ impl Placer {
         Ok(self.listings.last().is_some_and(|(_, hashes)| hashes.binary_search(&hash).is_ok()))
     }
 
-    /// The next [`Made::Perhaps`] is about a file that this run may have made.
+    /// Drops the cached listings, because the next [`Made::Perhaps`] concerns an entry that this run may have
+    /// created.
     pub(super) fn forget_listings(&mut self) {
         self.listings.clear();
     }
 
+    /// Returns the substitute for a name, if one exists in `parent`.
     fn find_substitute(&self, parent: &File, name: &[u8], depth: usize) -> Option<Vec<u8>> {
         let substitutes = self.has_substitutes.then(|| self.substitutes(name, depth))?;
         substitutes.into_iter().find(|name| type_of(parent, name).is_some())
@@ -146,7 +158,7 @@ impl Placer {
         }
     }
 
-    /// The one that is closer to the name comes first.
+    /// Returns the two possible substitutes for a name. The one that is closer to the name comes first.
     fn substitutes(&self, name: &[u8], depth: usize) -> [Vec<u8>; 2] {
         let text = os_text::with_mark(name, "%");
         if let Some((number, rest)) = text.split_once(' ').filter(|_| self.is_bundled(depth)) {
@@ -161,7 +173,8 @@ impl Placer {
         })
     }
 
-    /// A file of a bundle is unique by its number, and gets a safe name in the end on any disk, as a single file does.
+    /// Whether an entry at this depth is a file of a bundle. Its number makes it unique, and like a single
+    /// file it finally gets a safe name on any file system.
     fn is_bundled(&self, depth: usize) -> bool {
         self.is_bundle && depth == 0
     }
@@ -175,15 +188,16 @@ impl Place {
     }
 }
 
-/// Whether another name may work. File systems do not agree on the error for one that they refuse.
+/// Whether an error may be caused by the name, so that another name may work. File systems do not agree on
+/// the error for a name that they refuse.
 pub(super) fn is_about_name(error: Errno) -> bool {
     [Errno::EXIST, Errno::INVAL, Errno::ILSEQ, Errno::NAMETOOLONG, Errno::NOENT, Errno::PERM, Errno::ACCESS]
         .contains(&error)
 }
 
-/// Makes a new file or folder.
+/// Creates a new file or folder.
 fn create(parent: &File, name: &[u8], is_folder: bool) -> Result<File, Errno> {
-    // FAT drops the dots at the end of a name without an error, and the rest may be the name of a later entry.
+    // FAT silently drops the dots at the end of a name, and what remains may be the name of a later entry.
     let trimmed =
         &name[..name.iter().rposition(|byte| !b". ".contains(byte)).map_or(name.len(), |at| at + 1)];
     let may_be_trimmed = trimmed != name && type_of(parent, trimmed).is_none();

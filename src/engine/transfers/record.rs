@@ -1,5 +1,7 @@
-//! What a node remembers of a transfer. Each slot of the list has one small file, which is written when a transfer begins, is
-//! accepted, and ends. Progress is not in it: the incomplete file has that.
+//! The state of a transfer that survives a restart.
+//!
+//! Each slot in the list of transfers has one small file, which is written when a transfer begins, is
+//! accepted, and ends. The progress is not in it, but follows from the incomplete file.
 
 use std::{
     fs::{self, File},
@@ -23,40 +25,43 @@ use crate::{
     engine::api::{Transfer, TransferState as State, obstacle},
 };
 
-/// The cause to which frontends get the cure.
+/// The cause of a transfer that the receiver does not allow. The service appends the remedy when it shows the
+/// transfer.
 pub(super) const NOT_ALLOWED: &str = "the peer takes no files from this node, or has muted it";
 
+/// A transfer, with the details that frontends do not see.
 #[derive(Clone)]
 pub(crate) struct Record {
     pub(super) transfer: Transfer,
-    /// Names the transfer between the two peers.
+    /// Identifies the transfer between the two peers.
     pub(super) token: u64,
-    /// When the file to send was last modified, in nanoseconds. With another time it is another file. Of a folder, its
-    /// fingerprint.
+    /// The modification time of the file to send in nanoseconds, or the fingerprint of a folder. If it
+    /// changes, the source counts as a different file.
     pub(super) modified: u64,
     pub(super) traits: Traits,
-    /// What is left out of a folder to send, in words.
+    /// A description of what is skipped in a folder to send.
     pub(super) skipped: String,
     /// The [list](super::listing) of a folder to send, if it is only in memory.
     pub(super) list: Option<Arc<File>>,
-    /// The receiver has asked for pieces.
+    /// Whether the receiver has asked for pieces.
     pub(super) has_begun: bool,
-    /// Where this is saved, as [`os_text`] like the path of the transfer. Empty: the node has no state directory.
+    /// The path of the record's file, encoded with [`os_text`] like the path of the transfer. It is empty if
+    /// the node has no state directory.
     pub(super) file: String,
-    /// A record that cannot be saved is reported here.
+    /// Where a failure to save the record is reported.
     pub(super) faults: FaultList,
 }
 
 impl Record {
-    /// Reads a record as it is after a restart. If there is none that this node can read, returns the file. If that is still
-    /// there, it must be left alone.
+    /// Loads a record after a restart. If there is no readable record, the error has the state file, which
+    /// must not be overwritten if it still exists.
     pub(super) fn load(file: String, faults: &FaultList) -> Result<Self, StateFile> {
         let (stored, bytes) =
             StateFile::open(Some(&os_text::decode(&file)), 8 * limits::FILE_PATH_BYTES as u64, faults);
         bytes.and_then(|bytes| Self::restore(&bytes, &stored, file, faults)).ok_or(stored)
     }
 
-    /// The same with the bytes of the file.
+    /// Restores a record from the bytes of its file. A damaged file is set aside.
     pub(super) fn restore(
         bytes: &[u8],
         stored: &StateFile,
@@ -79,12 +84,14 @@ impl Record {
         Some(record)
     }
 
-    /// Whether a restored record needs [`Self::check_arrival`].
+    /// Whether a restored record says that a file was received, which [`Self::check_arrival`] must then
+    /// verify.
     pub(super) fn claims_arrival(&self) -> bool {
         self.transfer.is_inbound && self.has_arrived()
     }
 
-    /// Resumes the transfer of a received file that has not got its name before the node ended. Blocks on the inbox's disk.
+    /// Resumes the transfer if the node stopped before the received file got its final name. This blocks on
+    /// the disk of the destination directory.
     pub(super) fn check_arrival(&mut self) {
         let _watch =
             Watch::new(&os_text::decode(self.dir()), faults!(self.faults, faults::Kind::Unavailable));
@@ -95,7 +102,8 @@ impl Record {
         }
     }
 
-    /// Whether the node, which has saved the record of a complete file, also got as far as giving that its name on the disk.
+    /// Whether a complete file is on the disk under its final name. The record is saved before the rename, so
+    /// a crash may have come in between.
     fn is_in_place(&self) -> bool {
         let path = os_text::decode(&self.transfer.path);
         // On FAT, a power cut between the rename and the sync leaves an empty entry.
@@ -107,11 +115,11 @@ impl Record {
         };
         let settle =
             || File::open(&path).and_then(|file| durable::settle(&file, &path)).map(|()| self.clean());
-        // The hashes are removed after the sync.
+        // The file of hashes is removed after the sync, so its absence shows that the sync has happened.
         !self.beside("part").exists() && (!self.beside("hashes").exists() || is_whole() && settle().is_ok())
     }
 
-    /// Fields end with NUL, which no path has.
+    /// Parses a record. Each field ends with NUL, which no path contains.
     pub(super) fn decode(bytes: &[u8], file: &str, faults: &FaultList) -> Option<Self> {
         let mut fields = bytes.split(|byte| *byte == 0).map(|field| os_text::with_mark(field, os_text::MARK));
         let mut numbers = [0; 6];
@@ -125,7 +133,8 @@ impl Record {
         let name = fields.next()?;
         let path = fields.next()?;
         let cause = fields.next()?;
-        // A field is whole if something is behind it. The records of 0.2 end here.
+        // A field is complete only if another one, perhaps empty, follows it. The records of version 0.2 end
+        // here.
         let mut traits = Traits::default();
         let mut skipped = String::new();
         if let word @ [_, ..] = fields.next()?.as_bytes() {
@@ -149,8 +158,10 @@ impl Record {
         })
     }
 
-    /// Blocks, so it is for the transfer's own thread. After a failure the transfer goes on, but does not outlast a restart:
-    /// that is logged, and returned for whoever began it.
+    /// Saves the record. This blocks, so it must run on the transfer's thread.
+    ///
+    /// On failure, it reports a fault and returns the message for the client that began the transfer. The
+    /// transfer continues, but does not survive a restart.
     pub(super) fn save(&self) -> Option<String> {
         let Transfer { number, peer, is_inbound, name, size, state, path, cause, .. } = &self.transfer;
         let mut bytes = Vec::new();
@@ -185,9 +196,9 @@ impl Record {
         Some(why)
     }
 
-    /// Removes the files that the node made for a transfer that has ended. Blocks.
+    /// Removes the temporary files of a transfer that has ended. This blocks.
     pub(super) fn clean(&self) {
-        // They may never have been made.
+        // The files may never have been created.
         let remove = |path: PathBuf| drop(fs::remove_file(path));
         match (self.transfer.is_inbound, self.transfer.path.is_empty()) {
             (true, false) => {
@@ -196,7 +207,8 @@ impl Record {
                 }
                 remove(self.beside("part"));
                 if fs::remove_file(self.beside("hashes")).is_ok() {
-                    // If a power cut brings them back, the next start only looks at the received file once more.
+                    // If a power cut brings the hashes back, the next start only checks the received file
+                    // once more.
                     let _ = durable::sync_path(&os_text::decode(self.dir()));
                 }
             }
@@ -206,7 +218,8 @@ impl Record {
         }
     }
 
-    /// The path of the file to send.
+    /// Returns the path of the file to send. An empty `transfer.path` means that a client uploads the file,
+    /// which is then stored beside the record.
     pub(super) fn source(&self) -> PathBuf {
         match &*self.transfer.path {
             "" => os_text::decode(format!("{}.upload", self.file)),
@@ -214,17 +227,18 @@ impl Record {
         }
     }
 
-    /// Where the list of a folder to send is saved.
+    /// Returns the path of the list of a folder to send, or `None` without a state directory.
     pub(super) fn list_path(&self) -> Option<PathBuf> {
         (!self.file.is_empty()).then(|| os_text::decode(format!("{}.list", self.file)))
     }
 
-    /// The directory of the file to receive.
+    /// Returns the directory of the file to receive.
     pub(super) fn dir(&self) -> &str {
         self.transfer.path.rsplit_once('/').unwrap_or_default().0
     }
 
-    /// The path of a hidden file in it. No received file has such a name.
+    /// Returns the path of a hidden file with the extension `kind` in [`Self::dir`]. No received file has
+    /// such a name.
     pub(super) fn beside(&self, kind: &str) -> PathBuf {
         os_text::decode(format!("{}/.warren-{}-{}.{kind}", self.dir(), self.transfer.number, self.token))
     }
@@ -240,16 +254,17 @@ impl Record {
         }
     }
 
+    /// Marks a folder as transferred, except for the entries that `exceptions` describes.
     pub(super) fn set_partial(&mut self, exceptions: &str) {
         self.set(State::Failed, &[obstacle::PARTIAL, exceptions].concat());
     }
 
-    /// Whether it is on the receiver's disk, perhaps with exceptions.
+    /// Whether the file or folder is on the receiver's disk, perhaps without some entries.
     pub(super) fn has_arrived(&self) -> bool {
         self.transfer.state == State::Done || self.transfer.exceptions().is_some()
     }
 
-    /// The reply that tells the sender how the transfer has ended.
+    /// Returns the encoded reply that tells the sender how the transfer has ended.
     pub(super) fn verdict(&self) -> Vec<u8> {
         match (self.transfer.state, self.transfer.exceptions()) {
             (_, Some(exceptions)) => OfferStatus::Partial.with_text(exceptions),
@@ -259,13 +274,14 @@ impl Record {
         }
     }
 
-    /// The receiver has replied with something else than a valid request for pieces.
+    /// Handles any reply of the receiver other than a valid request for pieces.
     pub(super) fn on_verdict(&mut self, verdict: OfferStatus, exceptions: &str) {
         let (state, cause) = match verdict {
             OfferStatus::Done => (State::Done, ""),
             OfferStatus::Partial => return self.set_partial(exceptions),
             OfferStatus::Cancelled => (State::Cancelled, "by the peer"),
-            // What has arrived is not given up for a mistake in the receiver's configuration.
+            // A transfer that has begun keeps waiting, so that a mistake in the receiver's configuration does
+            // not discard what has arrived.
             OfferStatus::NotAllowed => {
                 (if self.has_begun { State::Waiting } else { State::Failed }, NOT_ALLOWED)
             }
@@ -278,7 +294,8 @@ impl Record {
     }
 }
 
-/// Fails if the state directory of a record is missing or empty, as below a mount point without its disk.
+/// Fails if the state directory of a record is missing or empty, as it is below a mount point without its
+/// disk.
 fn check_state(record: &Path) -> io::Result<()> {
     let mut files = fs::read_dir(durable::dir_of(durable::dir_of(record)))?;
     files.next().map(drop).ok_or_else(|| io::Error::other("the state directory is gone"))

@@ -1,4 +1,8 @@
-//! The transfers of a node: commands, offers of peers, and the threads that they share.
+//! The subsystem for file transfers.
+//!
+//! [`Transfers`] keeps the list of transfers, each in a [`Slot`]. It handles the commands of frontends and
+//! the offers of peers, and starts a [`Worker`] thread for each job that blocks. Rules from the configuration
+//! decide which peers may send files, and whether the user has to accept them.
 
 mod saved;
 mod slot;
@@ -51,46 +55,52 @@ use crate::{
 
 const NO_STATE: &str = "this node has no state directory for the file; start it with --state-dir";
 
+/// The rate limit for a peer's new offers that need acceptance.
 const OFFERS: Rate = Rate { burst: limits::FILE_OFFER_BURST, interval: limits::FILE_OFFER_INTERVAL };
 
+/// All file transfers of a node.
 pub(crate) struct Transfers {
     protocols: [(Protocol<()>, Version); 3],
     streams: Streams,
     event_bus: EventBus,
     rules: Vec<FileRule>,
-    /// The directories of the records and of received files. `None`: the node has no state directory.
+    /// The directories for the records and for received files, or `None` if the node has no state directory.
     dirs: Option<[String; 2]>,
-    /// At most [`limits::TRANSFERS`]. A slot keeps its index and its file.
+    /// At most [`limits::TRANSFERS`] transfers. A slot keeps its index and its file when it is reused.
     slots: Vec<Slot>,
     spared: Spared,
-    /// Streams of named peers whose offers are being read or refused.
+    /// Inbound streams of permitted peers whose offers are being read or refused.
     callers: Vec<(PeerId, Wait)>,
-    /// For new offers that need acceptance.
+    /// Each peer's bucket for [`OFFERS`].
     paces: FlatMap<PeerId, Bucket>,
+    /// Cloned for each worker, whose reports arrive in `reports`.
     reporter: Sender<Box<Report>>,
     reports: Receiver<Box<Report>>,
-    /// Changes that frontends were told of.
+    /// The number of changes that have been reported to frontends.
     changes: u64,
     faults: FaultList,
-    /// Tries the directories of the rules.
+    /// Runs the checks of the rules' directories off the node's thread.
     errands: Arc<Errands>,
     inboxes: Inboxes,
 }
 
-/// What [`Transfers::next`] has waited for.
+/// An event from [`Transfers::next`], to be passed to [`Transfers::on_event`].
 pub(crate) enum Event {
+    /// A peer has opened a stream.
     Inbound(PeerId, Box<Stream>, Version),
+    /// An offer has been read from such a stream.
     Offer(PeerId, Box<(Stream, Offer)>, Version),
     Report(Box<Report>),
-    /// A slot has changed by itself.
+    /// A slot has changed without needing further input.
     Changed,
 }
 
+/// The channel on which a client receives the answer to its command.
 type Asker = Sender<Result<Answer, Refusal>>;
 
 impl Transfers {
-    /// Reads the saved transfers. They go on after [`Self::configure`].
-    /// `dirs`: for the list of transfers, and for received files.
+    /// Loads the saved transfers, which resume after [`Self::configure`]. `dirs` has the directories for the
+    /// records and for received files.
     pub(crate) fn new(
         dirs: Option<[&Path; 2]>,
         streams: &Streams,
@@ -120,7 +130,8 @@ impl Transfers {
         }
     }
 
-    /// Applies the rules, also to running transfers, and reports their directories that cannot be written.
+    /// Applies new rules, also to running transfers, and reports any of their directories that cannot be
+    /// written.
     pub(crate) fn configure(&mut self, rules: &[FileRule], rooms: &Rooms) {
         for old in std::mem::replace(&mut self.rules, rules.to_vec()) {
             if let Some(dir) = &old.dir
@@ -145,7 +156,7 @@ impl Transfers {
         self.advance(rooms);
     }
 
-    /// Goes on with the transfers whose records could not be read at the start.
+    /// Resumes the transfers whose records could not be read at the start, and have become readable.
     pub(crate) fn take_returned(&mut self, rooms: &Rooms) {
         while let Some(slot) = self.spared.take_returned(&self.slots, &self.faults) {
             self.slots.push(slot);
@@ -153,15 +164,15 @@ impl Transfers {
         }
     }
 
-    /// Reports the offers of earlier runs that wait to be accepted.
+    /// Reports the offers from earlier runs that wait to be accepted.
     pub(crate) fn repeat_offers(&mut self, rooms: &Rooms) {
         let is_waiting = |slot: &&mut Slot| slot.record.transfer.is_inbound && slot.state() == State::Offered;
         self.slots.iter_mut().filter(is_waiting).for_each(|slot| slot.shown = None);
         self.advance(rooms);
     }
 
-    /// Ends the transfers from these peers that have begun without acceptance, and now would need it. `is_all`: also all
-    /// others from and to them.
+    /// Cancels the inbound transfers from `grantee` that are past acceptance, unless a rule still accepts
+    /// them automatically. With `is_all`, cancels all transfers from and to `grantee`.
     pub(crate) fn cancel(&mut self, grantee: &Grantee, is_all: bool, rooms: &Rooms) {
         for slot in &mut self.slots {
             let Transfer { peer, size, is_inbound, state, .. } = slot.record.transfer;
@@ -203,7 +214,8 @@ impl Transfers {
             }
             Poll::Pending
         });
-        // This struct holds a sender itself, and the protocol has no tasks.
+        // Neither fallback to `Changed` occurs: this struct holds a sender itself, and the protocols have no
+        // tasks.
         let report = async { reports.recv().await.map_or(Event::Changed, Event::Report) };
         let inbound = async |(protocol, version): &mut (Protocol<()>, Version)| match protocol.next().await {
             StreamEvent::Inbound(caller, stream) => Event::Inbound(caller.peer, stream, *version),
@@ -219,7 +231,8 @@ impl Transfers {
             Event::Inbound(peer, stream, version) => return self.on_inbound(peer, *stream, version, rooms),
             Event::Offer(peer, read, version) => match self.on_offer(peer, read.1, rooms) {
                 Ok(slot) => {
-                    // The sender has given up the earlier stream, whose end may not have shown here.
+                    // The sender has abandoned any earlier stream, although this node may not have noticed
+                    // its end.
                     slot.cut();
                     slot.job = Some(Job::Carry(read.0, version));
                 }
@@ -245,14 +258,15 @@ impl Transfers {
         self.advance(rooms);
     }
 
-    /// Notes the names of leaves in their transfers, since the rooms do not know those names.
+    /// Sets the nicknames of leaves in their transfers, because the rooms do not know those names.
     fn name_leaves(&mut self, directory: &Directory<'_>) {
         for slot in &mut self.slots {
             slot.record.transfer.nick = directory.leaf_name(&slot.record.transfer.peer);
         }
     }
 
-    /// Nothing is read from a peer that may not offer, and nothing is kept for it.
+    /// Handles a new inbound stream. Nothing is read from a peer that may not offer files, and no state is
+    /// kept for it.
     fn on_inbound(&mut self, peer: PeerId, mut stream: Stream, version: Version, rooms: &Rooms) {
         let own = self.callers.iter().filter(|(caller, _)| *caller == peer).count();
         if rule(&self.rules, &peer, 0, rooms).is_none() {
@@ -270,7 +284,8 @@ impl Transfers {
         }
     }
 
-    /// Finds the transfer of an offer, or adds it.
+    /// Returns the slot of an offered transfer, which is added if it is new, or else the verdict that refuses
+    /// the offer.
     fn on_offer(&mut self, peer: PeerId, offer: Offer, rooms: &Rooms) -> Result<&mut Slot, OfferStatus> {
         let is_meant = |Slot { record: Record { transfer, token, .. }, .. }: &Slot| {
             let is_same_file =
@@ -315,7 +330,8 @@ impl Transfers {
         Ok(slot)
     }
 
-    /// Returns the index of the slot. `None`: too many transfers are open.
+    /// Adds a transfer, and returns the index of its slot, or `None` if too many transfers are open. In a
+    /// full list, it replaces the finished transfer that has been unchanged longest.
     fn add(&mut self, peer: PeerId, is_inbound: bool, offer: Offer, path: String) -> Option<usize> {
         let is_of_peer = |slot: &&Slot| slot.record.transfer.is_inbound && slot.record.transfer.peer == peer;
         let has_many = self.slots.iter().filter(is_of_peer).count() >= limits::TRANSFERS_LISTED_PER_PEER;
@@ -367,7 +383,7 @@ impl Transfers {
         Some(index)
     }
 
-    /// The file for the record of a slot. A new slot gets the first one that no other has.
+    /// Returns the path of the record for a slot. A new slot gets the first file that is not in use.
     fn file_of(&self, index: usize) -> Option<String> {
         let [dir, _] = self.dirs.as_ref()?;
         let is_unused = |file: &String| self.slots.iter().all(|slot| slot.record.file != *file);
@@ -380,7 +396,7 @@ impl Transfers {
         }
     }
 
-    /// Answers at once, or when the file to send has been examined or written.
+    /// Handles a command. The answer is sent at once, or when the file to send has been examined or written.
     pub(crate) fn on_command(
         &mut self,
         command: FileCommand,
@@ -407,7 +423,7 @@ impl Transfers {
         self.advance(rooms);
     }
 
-    /// Returns the transfer that a command is about; `None` for all.
+    /// Runs a command, and returns the transfer that it concerns, or `None` if it lists all transfers.
     fn run(
         &mut self,
         command: FileCommand,
@@ -450,7 +466,7 @@ impl Transfers {
         Ok(Some(slot))
     }
 
-    /// Starts what each transfer needs next, and informs the frontends.
+    /// Starts the next step of each transfer, and reports changes to the frontends.
     fn advance(&mut self, rooms: &Rooms) {
         for index in 0..self.slots.len() {
             let slot = &mut self.slots[index];
@@ -470,7 +486,8 @@ impl Transfers {
         }
     }
 
-    /// Starts the next job of a slot, if its lane has room beside earlier transfers. Each running transfer holds a piece in memory.
+    /// Starts the next job of a slot, unless its lane is filled by running jobs and those of earlier
+    /// transfers. Each running transfer holds a piece in memory, so fewer run when memory is short.
     fn start(&mut self, index: usize, lane: Lane) -> io::Result<()> {
         let number = self.slots[index].record.transfer.number;
         let is_in_lane = |slot: &&Slot| match &slot.worker {
@@ -504,7 +521,7 @@ impl Transfers {
         Ok(())
     }
 
-    /// Answers the client that waits for a slot, and publishes what has changed.
+    /// Answers the client that waits for a slot, and reports the slot's changes to the frontends.
     fn show(&mut self, index: usize, rooms: &Rooms) {
         let slot = &mut self.slots[index];
         let state = slot.state();
@@ -513,7 +530,7 @@ impl Transfers {
             let transfer = shown(slot, rooms);
             if state == State::Failed {
                 reply(&asker, Err(Refusal::File(format!("cannot send {}", transfer.cause))));
-                // Other clients need not learn of a mistyped path.
+                // Other clients need not learn of a mistyped path, so the failure counts as shown.
                 slot.shown.get_or_insert(state);
             } else {
                 reply(&asker, Ok(Answer::Transfers(vec![transfer])));
@@ -547,8 +564,11 @@ fn warn_unless_writable(dir: &str, inboxes: &Inboxes, event_bus: &EventBus) {
     }
 }
 
-/// The directory of the first rule that lets a peer send so many bytes, and whether it needs no acceptance. A contact or a
-/// member of a private room may offer any file, unless a rule names it and so limits the size, or `--allow-files` lists who may.
+/// Finds the first rule that lets a peer send `size` bytes. Returns its directory and whether it accepts
+/// files automatically, or `None` if the peer may not send such a file.
+///
+/// Without a rule, a contact or a member of a private room may still offer any file, unless a rule names that
+/// peer and so limits the size, or `--allow-files` lists who may send.
 fn rule<'a>(
     rules: &'a [FileRule],
     peer: &PeerId,
@@ -575,6 +595,7 @@ fn rule<'a>(
     (is_known && !is_named && !has_list && size <= FILE_BYTES).then_some((None, false))
 }
 
+/// Returns a transfer as frontends show it, with the peer's name and with hints added to its cause.
 fn shown(slot: &Slot, rooms: &Rooms) -> Transfer {
     let mut transfer = slot.record.transfer.clone();
     transfer.nick = rooms.membership().name_of(&transfer.peer).or(transfer.nick);
@@ -606,7 +627,8 @@ fn shown(slot: &Slot, rooms: &Rooms) -> Transfer {
     transfer
 }
 
-/// A path that means the same after a restart in another directory.
+/// Returns an absolute path, which stays valid after a restart in another directory, or `None` if it is too
+/// long or contains NUL.
 fn absolute(path: &Path) -> Option<String> {
     let path = std::env::current_dir().unwrap_or_default().join(path);
     let bytes = path.as_os_str().as_encoded_bytes();

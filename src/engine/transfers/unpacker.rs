@@ -1,4 +1,7 @@
-//! Makes the files of an [archive](crate::base::files::archive) as its bytes arrive. All functions block.
+//! Unpacks a received [archive](crate::base::files::archive) into a folder as its bytes arrive.
+//!
+//! `part` feeds it the verified pieces and saves its state in checkpoints, and `placer` chooses the names on
+//! the disk. All functions block.
 
 use std::{fs::File, io, num::NonZeroU64, os::unix::fs::FileExt};
 
@@ -19,24 +22,26 @@ use crate::base::{
     limits::FILE_PATH_BYTES,
 };
 
+/// The state of unpacking, which may pause anywhere within an entry.
 #[derive(Default)]
 pub(super) struct Unpacker {
-    /// What has arrived of the current entry before its contents.
+    /// The bytes of the current entry's head that have arrived.
     pub(super) head: Vec<u8>,
-    /// Bytes of its contents that are written.
+    /// The number of bytes of the current entry's contents that have been processed.
     pub(super) written: u64,
-    /// Why its file is dropped when all of it has passed.
+    /// Why the current file is to be removed once all of its bytes have passed.
     pub(super) spoiled: Option<Reason>,
-    /// Those of the entries before it.
+    /// The earlier entries that were left out or renamed.
     pub(super) exceptions: Exceptions,
-    /// An earlier run may have made the next files already.
+    /// Whether an earlier run may have created the next files already.
     pub(super) is_repeating: bool,
     pub(super) placer: Placer,
+    /// The current file, while its contents are incomplete.
     place: Option<Place>,
 }
 
 impl Unpacker {
-    /// Writes a piece, and drops the files that the sender has marked in it.
+    /// Unpacks a piece, and drops the files that the sender has marked in it.
     pub(super) fn write_piece(
         &mut self,
         root: &File,
@@ -53,7 +58,7 @@ impl Unpacker {
         self.write(root, group, &piece[done..])
     }
 
-    /// `group`: as for [`apply`].
+    /// Unpacks the next bytes of the archive below `root`. `group` is passed to [`apply`].
     pub(super) fn write(&mut self, root: &File, group: u32, mut bytes: &[u8]) -> io::Result<()> {
         loop {
             let length = FIXED_BYTES + self.head.get(FIXED_BYTES - 2..FIXED_BYTES).map_or(0, number) as usize;
@@ -84,10 +89,11 @@ impl Unpacker {
                 }
                 _ if size > 0 || self.spoiled.is_some() => return Err(malformed()),
                 Entry::Present(Traits { kind: Kind::Bundle, .. }) => return Err(malformed()),
-                // Until its second entry, a folder has to keep the bit by which it hands down its group.
+                // A folder's first entry has no time. Its mode is not set until its second entry, because it
+                // has to keep its setgid bit meanwhile.
                 Entry::Present(Traits { modified: None, .. }) => {
                     if !self.is_repeating {
-                        // An archive of another program may name a folder more than once.
+                        // An archive from another program may name a folder more than once.
                         self.placer.forget_listings();
                     }
                     let place = self.placer.open(root, &path, true, Made::Perhaps)?;
@@ -109,7 +115,7 @@ impl Unpacker {
         }
     }
 
-    /// Writes the next bytes of the current file, unless it is spoiled.
+    /// Writes the next bytes of the current file, unless it is to be dropped.
     fn add_to_file(&mut self, root: &File, path: &[u8], bytes: &[u8]) -> io::Result<Place> {
         let made = if self.is_repeating { Made::Perhaps } else { Made::No };
         let place = self.place.take().map_or_else(|| self.placer.open(root, path, false, made), Ok)?;
@@ -127,6 +133,7 @@ impl Unpacker {
         Ok(place)
     }
 
+    /// Sets the time and the mode of a complete file, or removes the file if it is to be dropped.
     fn end_file(&mut self, place: Place, path: &[u8], traits: Traits, group: u32) -> io::Result<()> {
         if let Some(reason) = self.spoiled.take() {
             self.exceptions.on_left_out(path, reason);
@@ -137,6 +144,7 @@ impl Unpacker {
         Ok(())
     }
 
+    /// Records an exception if the entry got a substitute name.
     fn note_name(&mut self, place: &Place, path: &[u8]) {
         if place.is_renamed {
             self.exceptions.on_renamed(path, &place.name);
@@ -144,10 +152,11 @@ impl Unpacker {
     }
 }
 
-/// Gives a received file or folder its time and its mode. `group`: the bits of a mode that its group may have.
+/// Sets the time and the mode of a received file or folder. `group` has the permission bits that its group
+/// may get.
 pub(super) fn apply(file: &File, traits: Traits, group: u32) {
     let most = if traits.kind == Kind::File { 0o660 } else { 0o770 };
-    // FAT has no modes, and the contents matter more.
+    // Errors are ignored: FAT has no modes, and the contents matter more.
     let _ = rustix::fs::fchmod(file, Mode::from_raw_mode((0o700 | group) & most));
     if let Some(time) = traits.modified {
         let time =
@@ -156,11 +165,12 @@ pub(super) fn apply(file: &File, traits: Traits, group: u32) {
     }
 }
 
-/// Writes bytes. The disk begins with a whole piece at once, so that the next sync does not hold up the stream.
+/// Writes bytes to a file. For a whole piece, it starts the write-back at once, so that the next sync does
+/// not hold up the stream.
 pub(super) fn write_behind(file: &File, bytes: &[u8], offset: u64) -> io::Result<()> {
     file.write_all_at(bytes, offset)?;
     if bytes.len() == limits::PIECE_BYTES {
-        // It is only advice.
+        // This is only advice, so an error does not matter.
         let _ = rustix::fs::fadvise(file, offset, NonZeroU64::new(bytes.len() as u64), Advice::DontNeed);
     }
     Ok(())

@@ -1,4 +1,5 @@
-//! The protocol `/warren/file`, first in its version 2.0.0. Numbers are big-endian.
+//! The protocol `/warren/file`, which transfers files and folders. This describes version 2.0.0 first, and
+//! then how the other versions differ. Numbers are big-endian.
 //!
 //! ```text
 //! sender    offer   kind (1: 0 offers, 1 withdraws)  token (8)  size (8)  length of the name (1)  name (UTF-8)
@@ -8,22 +9,23 @@
 //! receiver  reply                                        when the file is on its disk
 //! ```
 //!
-//! The sender chooses the token. It is the same in each offer of one transfer. The data of a folder or a bundle is an
-//! [archive](crate::base::files::archive). The offset may be inside a piece: then the hash is that of the whole piece, and the data is
-//! its rest.
+//! The sender chooses the token, which is the same in each offer of one transfer. The data of a folder or a
+//! bundle (several loose files) is an [archive](crate::base::files::archive). If the offset is inside a
+//! piece, the hash is that of the whole piece, and the data is the rest of the piece.
 //!
-//! The verdict `Partial` has a length in place of the offset, and so much text follows, which names the exceptions of a folder.
-//! warren 0.3 takes it for `Failed`.
+//! The verdict `Partial` has a length in place of the offset. That many bytes of text follow, which name the
+//! folder's exceptions: the entries that were left out or renamed. warren 0.3 treats this verdict as
+//! `Failed`.
 //!
-//! Folders prefer `/warren/file/3.0.0`, in which a preface stands before each piece. Its [marks](Mark) name the files that have
-//! changed or vanished since the offer. A blank piece has only zeros, and its data is not sent. Offsets and pieces are the same
-//! as in 2.0.0, so a transfer can resume in either version.
+//! Folders prefer `/warren/file/3.0.0`, in which each piece has a preface. Its [marks](Mark) name the files
+//! that have changed or vanished since the offer. A blank piece has only zeros, and its data is not sent.
+//! Offsets and pieces are the same as in 2.0.0, so a transfer can resume in either version.
 //!
 //! ```text
 //! preface   blank (1: 0 or 1)  number of marks (2)  and for each mark: index in the piece (4)  reason (1)
 //! ```
 //!
-//! In `/warren/file/1.0.0`, an offer ends with the name, and an offset is between two pieces.
+//! In `/warren/file/1.0.0`, an offer ends with the name, and an offset is always between two pieces.
 
 use std::io;
 
@@ -41,7 +43,9 @@ use crate::base::{
     limits::EXCEPTIONS_BYTES,
 };
 
+/// Size of a piece's SHA-256.
 pub(super) const HASH_BYTES: usize = 32;
+/// [`limits::PIECE_BYTES`] in the type of offsets.
 pub(super) const PIECE: u64 = limits::PIECE_BYTES as u64;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -55,25 +59,27 @@ pub(crate) struct Offer {
     pub(super) is_withdrawn: bool,
     pub(super) token: u64,
     pub(super) size: u64,
-    /// A result of [`name::safe`].
+    /// The file's name, sanitised by [`name::safe`].
     pub(super) name: String,
-    /// `None` in version 1.
+    /// The type and the modification time, or `None` in version 1.
     pub(super) traits: Option<Traits>,
 }
 
-/// What the receiver says. It quotes no error, so the sender learns no path outside its own folder.
+/// The receiver's verdict on an offer. It has no error text, so that the sender learns no path outside its
+/// own folder.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum OfferStatus {
+    /// The offer is accepted, and the sender is to start at the reply's offset.
     Send = 0,
     Done = 1,
     Cancelled = 2,
     NotAllowed = 3,
     TooLarge = 4,
-    /// Too many transfers are open: offer again later.
+    /// Too many transfers are open. The sender should offer again later.
     Busy = 5,
-    /// Also stands for verdicts that this version does not know.
+    /// The receiver cannot store the file. Unknown verdicts are also read as this one.
     Failed = 6,
-    /// The folder is on the disk, with exceptions.
+    /// The folder is on the disk, but some entries were left out or renamed.
     Partial = 7,
 }
 
@@ -84,9 +90,10 @@ pub(crate) struct Reply {
     pub(super) exceptions: String,
 }
 
-/// What stands before a piece in version 3.
+/// The header before each piece in version 3.
 #[derive(Default)]
 pub(super) struct Preface {
+    /// Whether the piece has only zeros, which are not sent.
     pub(super) is_blank: bool,
     pub(super) marks: Vec<Mark>,
 }
@@ -144,13 +151,14 @@ impl OfferStatus {
         reply
     }
 
-    /// Ends a stream with this verdict, and waits for nothing: a sender that misses it offers again.
+    /// Writes this verdict and closes the stream, without waiting for either. A sender that misses the
+    /// verdict offers again.
     pub(super) fn end(self, mut stream: Stream) {
         stream.write_all(&self.encode(0)).now_or_never();
         stream.close().now_or_never();
     }
 
-    /// The reply with this verdict. Only [`Self::Partial`] has a text.
+    /// Encodes the reply with this verdict. Only [`Self::Partial`] has a text.
     pub(super) fn with_text(self, text: &str) -> Vec<u8> {
         [&self.encode(text.len() as u64), text.as_bytes()].concat()
     }
@@ -164,7 +172,7 @@ impl Reply {
         let known = [Send, Done, Cancelled, NotAllowed, TooLarge, Busy, Failed, Partial];
         let verdict = known.get(usize::from(head[0])).copied().unwrap_or(Failed);
         let offset = number(&head[1..]);
-        // The count of further exceptions follows the named ones.
+        // The limit is doubled, because a count of further exceptions follows the named ones.
         let most = 2 * EXCEPTIONS_BYTES;
         let mut text = vec![0; if verdict == Partial { offset.min(most as u64) as usize } else { 0 }];
         stream.read_exact(&mut text).await?;
@@ -175,7 +183,8 @@ impl Reply {
 }
 
 impl Preface {
-    /// An entry has at least 20 bytes and at most one mark, so the number of marks in a piece fits.
+    /// Encodes the preface. The number of marks fits in two bytes, because an entry has at least 20 bytes and
+    /// at most one mark.
     pub(super) fn encode(&self) -> Vec<u8> {
         let mut bytes = vec![self.is_blank.into()];
         bytes.extend((self.marks.len() as u16).to_be_bytes());
@@ -203,11 +212,13 @@ pub(super) fn malformed() -> io::Error {
     io::Error::other("the peer sent a malformed folder")
 }
 
+/// Decodes a big-endian number of up to 8 bytes.
 pub(super) fn number(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0, |number, byte| number << 8 | u64::from(*byte))
 }
 
-/// The part of a buffer that has the hash and the data of the piece at `offset`, in a file of `size` bytes.
+/// Returns the part of `buffer` for the hash and the data of the piece at `offset`, in a file of `size`
+/// bytes.
 pub(super) fn piece(buffer: &mut [u8], offset: u64, size: u64) -> &mut [u8] {
     &mut buffer[..HASH_BYTES + (size - offset).min(PIECE) as usize]
 }

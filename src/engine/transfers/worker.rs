@@ -1,5 +1,9 @@
-//! The jobs that block: each runs on a thread of its own, so that neither a slow disk nor hashing delays the node. A transfer has
-//! one job at a time, so its files have one writer.
+//! Runs the jobs of a transfer that block: saving its record, preparing the file to send, and sending or
+//! receiving pieces.
+//!
+//! The service starts a thread for each job, so that neither a slow disk nor hashing delays the node. A
+//! transfer has one job at a time, so its files have one writer. The worker changes its own copy of the
+//! record, and reports that back.
 
 use std::{
     fs::{self, File},
@@ -44,39 +48,43 @@ use crate::{
 pub(super) enum Job {
     /// Save the record.
     Save,
-    /// Append these bytes to an upload, and examine the file to send when it is complete. `true`: it is not, whatever its size.
+    /// Append these bytes to an upload, and examine the file to send once it is complete. The flag is whether
+    /// more bytes will follow, whatever the size says.
     Prepare(Vec<u8>, bool),
     /// Send or receive pieces.
     Carry(Stream, Version),
 }
 
-/// What a worker reports about the transfer in a slot.
+/// A worker's report on the transfer in a slot.
 pub(crate) struct Report {
     pub(super) slot: usize,
-    /// `None`: the job does not change it.
+    /// The worker's copy of the record, or `None` if the job does not change the record.
     pub(super) record: Option<Record>,
-    /// The job has ended.
+    /// Whether the job has finished.
     pub(super) is_last: bool,
-    /// It could not save the record.
+    /// Whether the worker failed to save the record.
     pub(super) is_unsaved: bool,
 }
 
+/// The state of the thread that runs one job.
 pub(super) struct Worker {
+    /// The index of the transfer's slot.
     pub(super) slot: usize,
     pub(super) record: Record,
     pub(super) reports: Sender<Box<Report>>,
-    /// Closes when the stream is not wanted any more.
+    /// Is closed when the job should abort its stream.
     pub(super) stop: Receiver<()>,
     pub(super) inboxes: Inboxes,
+    /// The earliest time for the next report of progress.
     pub(super) next_report: Instant,
     pub(super) is_unsaved: bool,
 }
 
-/// Why a job ends early.
+/// Why a job has stopped early.
 pub(super) enum Fault {
-    /// Another stream resumes the transfer.
+    /// The stream has failed. Another stream will resume the transfer.
     Cut(io::Error),
-    /// The transfer fails, unless it [can wait](Worker::can_wait).
+    /// A file operation has failed. The transfer fails too, unless it [can wait](Worker::can_wait).
     Disk(io::Error),
 }
 
@@ -87,6 +95,7 @@ impl From<io::Error> for Fault {
 }
 
 impl Worker {
+    /// Runs a job to its end, and sends the final report.
     pub(super) fn run(mut self, job: Job) {
         let result = match job {
             Job::Save => {
@@ -123,7 +132,8 @@ impl Worker {
         self.report(Some(&self.record), true);
     }
 
-    /// Whether an error may pass, and a failure would throw away pieces that have arrived.
+    /// Whether the transfer should wait rather than fail: the error may be temporary, and failing would
+    /// discard pieces that have arrived.
     fn can_wait(&self, error: &io::Error) -> bool {
         const PASSING: [Errno; 7] =
             [Errno::NOSPC, Errno::DQUOT, Errno::MFILE, Errno::NFILE, Errno::NOENT, Errno::IO, Errno::ROFS];
@@ -137,13 +147,14 @@ impl Worker {
         has_pieces && Errno::from_io_error(error).is_some_and(|errno| PASSING.contains(&errno))
     }
 
+    /// Runs a [`Job::Prepare`]. Once the source is complete, this determines its size and saves the record.
     fn prepare(&mut self, bytes: &[u8], has_more: bool) -> io::Result<()> {
         let watch = self.watch();
         let record = &mut self.record;
         let source = record.source();
         if record.transfer.path.is_empty() {
             if record.transfer.offset == 0 {
-                // This makes the directory, and has the upload removed after a crash.
+                // Saving creates the directory, and ensures that the upload is removed after a crash.
                 record.save();
             }
             let file = part::create(&source)?;
@@ -159,7 +170,7 @@ impl Worker {
         } else {
             record.traits = Traits::of(&fs::metadata(&source)?);
         }
-        // Listing a large folder takes long on a sound disk, too.
+        // Listing a large folder takes long even on a healthy disk, so it is not watched.
         drop(watch);
         let mut notes = Vec::new();
         (record.transfer.size, record.modified) = if is_folder(record) {
@@ -184,6 +195,7 @@ impl Worker {
         Ok(())
     }
 
+    /// Sends the pieces from the offset that the receiver has asked for, and reads its verdict.
     fn send(&mut self, stream: &mut Blocking, buffer: &mut [u8], version: Version) -> Result<(), Fault> {
         let Record { transfer: Transfer { size, offset: mut sent, .. }, modified, .. } = self.record;
         let watch = self.watch();
@@ -211,7 +223,7 @@ impl Worker {
             }
             let hash = sha256(&piece[HASH_BYTES..]);
             let length = piece.len() - HASH_BYTES;
-            // The hash replaces the end of what the receiver has.
+            // The hash is put directly before the bytes that the receiver lacks, over bytes that it has.
             let rest = &mut piece[(sent - offset) as usize..];
             rest[..HASH_BYTES].copy_from_slice(&hash);
             stream.write_all(if preface.is_blank { &hash } else { rest }).map_err(Fault::Cut)?;
@@ -224,6 +236,7 @@ impl Worker {
         Ok(())
     }
 
+    /// Receives the missing pieces, and moves the complete file or folder to its final name.
     pub(super) fn receive(
         &mut self,
         stream: &mut (impl Read + Write),
@@ -240,7 +253,7 @@ impl Worker {
         let result = self.receive_pieces(stream, buffer, &mut part, version);
         let _watch = self.watch();
         if let Err(Fault::Cut(_)) = result {
-            // A relay may cut each connection before a piece is whole.
+            // Keep the incomplete piece, because a relay may cut every connection before a piece is complete.
             part.sync(&buffer[HASH_BYTES..][..part.begun])?;
         }
         result?;
@@ -272,7 +285,7 @@ impl Worker {
                 part.begun = data.len();
             }
             while part.begun < data.len() {
-                // The end of the stream is an error.
+                // The stream returns an error at its end, never 0.
                 part.begun += stream.read(&mut data[part.begun..]).map_err(Fault::Cut)?;
             }
             if *hash != sha256(&*data) {
@@ -285,11 +298,12 @@ impl Worker {
         Ok(())
     }
 
-    /// Until the result is dropped, a disk that does not answer is a standing fault.
+    /// Returns a guard that raises a fault if the disk stops responding while the guard lives.
     fn watch(&self) -> Watch {
         Watch::new(&self.record.source(), faults!(self.record.faults, faults::Kind::Unavailable))
     }
 
+    /// Records the offset, and reports it unless the last report was too recent.
     fn progress(&mut self, offset: u64) {
         self.record.transfer.offset = offset;
         let now = Instant::now();
@@ -301,7 +315,7 @@ impl Worker {
     }
 
     fn report(&self, record: Option<&Record>, is_last: bool) {
-        // The node may have ended.
+        // The node may have shut down.
         let _ = self.reports.send_blocking(Box::new(Report {
             slot: self.slot,
             record: record.cloned(),
@@ -311,7 +325,7 @@ impl Worker {
     }
 }
 
-/// What is sent.
+/// The file or folder that is being sent.
 enum Source {
     File(File),
     Folder(Box<Packer>),
@@ -326,7 +340,8 @@ impl Source {
         check_exceptions(&exceptions, version).map(|()| Source::Folder(Box::new(packer)))
     }
 
-    /// Reads the next piece. The size and the time are checked after that, so the receiver never completes a mix of two versions.
+    /// Reads the next piece. A file's size and time are checked after the read, so that the receiver never
+    /// completes a mix of two versions.
     fn read(&mut self, data: &mut [u8], offset: u64, (size, modified): (u64, u64)) -> io::Result<()> {
         match self {
             Source::File(file) => {
@@ -338,12 +353,13 @@ impl Source {
     }
 }
 
-/// Whether the node has to pack what it sends. An upload is an archive already.
+/// Whether the node has to pack what it sends. An uploaded folder is an archive already.
 fn is_folder(record: &Record) -> bool {
     record.traits.kind == Kind::Folder && !record.transfer.path.is_empty()
 }
 
-/// Fails if there are any, and the receiver cannot be told of them: it would keep zeros in place of a file.
+/// Fails if entries are left out and the protocol version cannot report that. The receiver would keep zeros
+/// in place of a file.
 fn check_exceptions(exceptions: &Exceptions, version: Version) -> io::Result<()> {
     if exceptions.is_empty() || version == Version::Three {
         return Ok(());
@@ -354,13 +370,13 @@ fn check_exceptions(exceptions: &Exceptions, version: Version) -> io::Result<()>
     )))
 }
 
-/// The size of a file, and when it was last modified.
+/// Returns the size and the modification time of a file.
 fn version(file: &File) -> io::Result<(u64, u64)> {
     let about = file.metadata()?;
     Ok((about.len(), Traits::of(&about).modified.unwrap_or_default().cast_unsigned()))
 }
 
-/// A stream for a thread. The node's thread drives its connection.
+/// Blocking access to a stream, for a worker thread. The node's thread drives the stream's connection.
 struct Blocking {
     stream: Stream,
     stop: Receiver<()>,
@@ -369,9 +385,11 @@ struct Blocking {
 type Operation<'a> = &'a mut dyn FnMut(Pin<&mut Stream>, &mut Context<'_>) -> Poll<io::Result<usize>>;
 
 impl Blocking {
+    /// Blocks until the operation completes, the stream stalls, or the job is stopped. The end of the stream
+    /// is an error.
     fn wait(&mut self, operation: Operation<'_>) -> io::Result<usize> {
         let stopped = async {
-            // Nothing is ever sent.
+            // Nothing is ever sent, so this returns when the channel is closed.
             let _ = self.stop.recv().await;
             Err(io::ErrorKind::ConnectionAborted.into())
         };

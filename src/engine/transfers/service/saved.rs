@@ -1,4 +1,7 @@
-//! Reads the transfers of earlier runs.
+//! Loads the transfers that earlier runs have saved.
+//!
+//! Most records become slots at once. A record waits in [`Spared`] if its file cannot be read yet, or if the
+//! disk of its received file does not respond.
 
 use std::{
     sync::Arc,
@@ -17,18 +20,19 @@ use crate::base::{
     store::{self, StateFile},
 };
 
-/// How long a start waits for the disk of a received file. After that, its transfer is listed when the disk has answered.
+/// How long the start waits for the disk of a received file. After that, the transfer is listed once the disk
+/// responds.
 const INBOX_PATIENCE: Duration = Duration::from_secs(3);
 
-/// The records that are not in use yet. No slot gets the file of one of them.
+/// The saved records that have no slot yet. No new slot gets the file of one of them.
 pub(super) struct Spared {
-    /// The files that this node could neither read nor set aside, with their numbers and paths.
+    /// The files that could be neither read nor set aside, with their numbers and paths.
     unreadable: Vec<(usize, String, StateFile)>,
     unchecked: Vec<Unchecked>,
     errands: Arc<Errands>,
 }
 
-/// The record of a received file whose disk has not answered yet.
+/// The record of a received file whose disk has not responded yet.
 struct Unchecked {
     /// The number of the record's file.
     number: usize,
@@ -37,6 +41,7 @@ struct Unchecked {
     checked: oneshot::Receiver<Record>,
 }
 
+/// Loads the records in `dir`. Returns the slots of those that are ready, and the others.
 pub(super) fn read(dir: &str, faults: &FaultList) -> (Vec<Slot>, Spared) {
     let mut slots = Vec::new();
     let mut spared = Spared::default();
@@ -66,17 +71,19 @@ impl Spared {
         self.unreadable.len() + self.unchecked.len()
     }
 
+    /// Whether the record file with this number is one of these.
     pub(super) fn has(&self, number: usize) -> bool {
         self.unreadable.iter().any(|(other, ..)| *other == number)
             || self.unchecked.iter().any(|record| record.number == number)
     }
 
-    /// Whether an offer repeats a transfer that waits for its disk. A new transfer would store the file twice.
+    /// Whether an offer repeats a transfer that waits for its disk. Treating it as new would store the file
+    /// twice.
     pub(super) fn is_checking(&self, peer: PeerId, token: u64) -> bool {
         self.unchecked.iter().any(|record| record.peer == peer && record.token == token)
     }
 
-    /// Returns a transfer whose file has become readable.
+    /// Returns the slot of a transfer whose record has become readable.
     pub(super) fn take_returned(&mut self, others: &[Slot], faults: &FaultList) -> Option<Slot> {
         let (at, record) = self.unreadable.iter().enumerate().find_map(|(at, (_, path, file))| {
             Some((at, Record::restore(&file.take_returned()??, file, path.clone(), faults)?))
@@ -85,15 +92,16 @@ impl Spared {
         self.check(number, record).map(|record| late_slot(record, others))
     }
 
-    /// Returns a transfer whose disk has answered.
+    /// Returns the slot of a transfer whose disk has responded.
     pub(super) fn poll_checked(&mut self, others: &[Slot], cx: &mut Context<'_>) -> Option<Slot> {
-        // The errands end in their order.
+        // The checks finish in order, so only the first needs polling.
         let Poll::Ready(Ok(record)) = self.unchecked.first_mut()?.checked.poll_unpin(cx) else { return None };
         self.unchecked.remove(0);
         Some(late_slot(record, others))
     }
 
-    /// Returns a restored record, unless it has to wait for the disk of its received file.
+    /// Checks that a received file is in place. Returns the record, unless it has to wait for that file's
+    /// disk.
     fn check(&mut self, number: usize, mut record: Record) -> Option<Record> {
         if !record.claims_arrival() {
             return Some(record);
@@ -112,7 +120,8 @@ impl Spared {
     }
 }
 
-/// Makes the slot of a record that comes after the start. It gets a new number if one of the `others` has taken its own.
+/// Creates the slot for a record that is loaded after the start. The transfer gets a new number if one of the
+/// `others` has taken its own.
 fn late_slot(mut record: Record, others: &[Slot]) -> Slot {
     let numbers = || others.iter().map(|slot| slot.record.transfer.number);
     if numbers().any(|number| number == record.transfer.number) {
@@ -121,6 +130,7 @@ fn late_slot(mut record: Record, others: &[Slot]) -> Slot {
     slot_of(record)
 }
 
+/// Creates the slot for a saved record. An upload that the restart has interrupted fails.
 fn slot_of(record: Record) -> Slot {
     let mut slot = Slot::new(record);
     if slot.state() == State::Preparing {

@@ -1,4 +1,7 @@
-//! One transfer in the list of a node: what it waits for, and which job it needs next.
+//! The state machine of one transfer in a node's list: what it waits for, and which job it needs next.
+//!
+//! A slot waits for its peer with a future ([`Wait`]) that the service polls. Anything that blocks is a
+//! [`Job`], which the service runs on a worker thread.
 
 use std::{io, pin::Pin, sync::Arc, time::Duration};
 
@@ -21,41 +24,45 @@ use crate::{
     net::protocols::{Lease, Streams},
 };
 
-/// Between offers of one file.
+/// The pauses between the offers of one file.
 const RETRY: Backoff = Backoff { first: limits::TRANSFER_RETRY_FIRST, most: limits::TRANSFER_RETRY_MOST };
 
-/// The error of an offer that needs version 2 of the protocol, to a peer that has only version 1.
+/// The error kind that marks an offer that needs version 2 of the protocol, to a peer that has only version
+/// 1.
 const TOO_OLD: io::ErrorKind = io::ErrorKind::NotADirectory;
 
 pub(super) struct Slot {
     pub(super) record: Record,
-    /// The record on disk is older.
+    /// Whether the record has changes that are not on disk.
     pub(super) is_unsaved: bool,
-    /// When to try again, after the disk has refused the record.
+    /// When to save the record again after a failure.
     pub(super) next_save: Option<Delay>,
-    /// The state that frontends know.
+    /// The state that was last reported to frontends.
     pub(super) shown: Option<State>,
-    /// Frontends do not know its offset.
+    /// Whether the offset has changed since it was last reported to frontends.
     pub(super) has_progress: bool,
-    /// When it last changed, as a count of changes: the slot that has rested longest is used again.
+    /// The service's count of changes when this slot last changed. The slot with the lowest count is reused
+    /// first.
     pub(super) changed: u64,
-    /// It waits for a thread. An inbound stream also waits for acceptance.
+    /// The job that waits for a thread. The job for an inbound stream also waits for acceptance.
     pub(super) job: Option<Job>,
-    /// The job that runs. Closing the channel cuts its stream.
+    /// The lane of the running job, and a channel whose closing aborts the job's stream.
     pub(super) worker: Option<(Lane, Sender<()>)>,
     /// The client that waits for a [`Job::Prepare`].
     pub(super) asker: Option<Asker>,
     pub(super) wait: Option<Wait>,
-    /// It is an upload whose size is not known yet.
+    /// Whether this is an upload whose size is not known yet.
     pub(super) is_growing: bool,
+    /// Keeps the connection to the peer open, and at the sender has the peer dialled.
     pub(super) lease: Option<Arc<Lease>>,
-    /// Before the next offer.
+    /// The pause before the next offer.
     pause: Duration,
     /// The offset that the receiver last asked for.
     confirmed: u64,
 }
 
-/// Jobs of one lane share [`limits::TRANSFER_THREADS`], so that none waits for a job of another kind.
+/// A kind of job. Each kind has its own [`limits::TRANSFER_THREADS`], so that no job waits for one of another
+/// kind.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Lane {
     Disk,
@@ -63,10 +70,10 @@ pub(super) enum Lane {
     Outbound,
 }
 
-/// Waits for a peer without a thread. `None`: the time is over.
+/// A future that waits for a peer without a thread. It yields `None` on a timeout.
 pub(super) type Wait = Pin<Box<dyn Future<Output = Option<io::Result<StreamProgress>>> + Send>>;
 
-/// What has happened on a stream.
+/// The step that a [`Wait`] has completed on its stream.
 pub(crate) enum StreamProgress {
     OfferRead(Stream, Version, Offer),
     OfferWritten(Stream, Version),
@@ -74,6 +81,7 @@ pub(crate) enum StreamProgress {
     Ended,
 }
 
+/// Adds a timeout to a step.
 pub(super) fn wait(
     time: Duration,
     step: Pin<Box<dyn Future<Output = io::Result<StreamProgress>> + Send>>,
@@ -81,7 +89,8 @@ pub(super) fn wait(
     Box::pin(timeout(time, step))
 }
 
-/// Ends a stream with a reply. On a busy connection even a few bytes have to wait.
+/// Writes a reply and closes the stream. This is a future, because on a busy connection even a few bytes have
+/// to wait.
 pub(super) fn end_with(mut stream: Stream, reply: Vec<u8>) -> Wait {
     let write = async move {
         stream.write_all(&reply).await?;
@@ -114,12 +123,12 @@ impl Slot {
         self.record.transfer.state
     }
 
-    /// Whether another transfer may have this slot.
+    /// Whether the slot may be reused for another transfer.
     pub(super) fn is_free(&self) -> bool {
         self.state().has_ended() && self.worker.is_none() && !self.is_unsaved
     }
 
-    /// Ends the transfer, unless it has ended.
+    /// Ends the transfer with this state, unless it has ended already.
     pub(super) fn end(&mut self, state: State, cause: &str) {
         if !self.state().has_ended() {
             self.record.set(state, cause);
@@ -127,7 +136,8 @@ impl Slot {
         }
     }
 
-    /// This node has ended the transfer. A receiver that misses the withdrawal gives up after its own patience.
+    /// Stops the worker of a transfer that has ended, and withdraws the offer if this node was sending and
+    /// the file has not arrived. A receiver that misses the withdrawal gives up after its own timeout.
     fn on_ended(&mut self) {
         self.cut();
         self.is_unsaved = true;
@@ -135,14 +145,14 @@ impl Slot {
         self.wait = self.lease.take().filter(|_| is_withdrawn).map(|lease| self.withdraw(lease));
     }
 
-    /// Has the worker give up its stream.
+    /// Makes the worker abort its stream.
     pub(super) fn cut(&self) {
         if let Some((_, stop)) = &self.worker {
             stop.close();
         }
     }
 
-    /// Runs a command about this transfer. An error completes the sentence "transfer 3 ...".
+    /// Runs a command that concerns this transfer. `has_more` is whether more bytes of an upload will follow.
     pub(super) fn on_command(
         &mut self,
         command: FileCommand,
@@ -161,7 +171,7 @@ impl Slot {
                     return Err("is no upload in progress");
                 }
                 if self.asker.is_some() || !self.is_growing && bytes.len() as u64 > size - offset {
-                    // Later bytes would be in the wrong place.
+                    // Later bytes would be written at the wrong offset.
                     self.end(State::Failed, "a broken upload");
                     return Err("has failed: wait for each answer, and upload no more than the size");
                 }
@@ -176,9 +186,9 @@ impl Slot {
         Ok(self)
     }
 
-    /// A worker reports its copy of the record.
+    /// Adopts the worker's copy of the record.
     pub(super) fn on_report(&mut self, record: Record) {
-        // A file that was complete before it was cancelled is there.
+        // A cancelled transfer stays cancelled, unless the file was complete before that.
         if !self.state().has_ended() || record.has_arrived() {
             self.record = record;
             if self.state().has_ended() {
@@ -187,7 +197,7 @@ impl Slot {
         }
     }
 
-    /// [`Self::wait`] has ended.
+    /// Handles the result of [`Self::wait`].
     pub(super) fn on_step(&mut self, step: Option<io::Result<StreamProgress>>) {
         match step {
             _ if self.state().has_ended() => {}
@@ -224,7 +234,8 @@ impl Slot {
             return self.on_verdict(verdict, &reply.exceptions);
         }
         if std::mem::replace(&mut self.confirmed, offset) < offset || !self.record.has_begun {
-            // The next cut may be a relay's limit, and no reason to wait.
+            // The transfer makes progress. The next interruption may only be a relay's limit, and no reason
+            // to pause.
             self.pause = Duration::ZERO;
             self.lease.iter().for_each(|lease| lease.on_progress());
         }
@@ -242,7 +253,7 @@ impl Slot {
         }
     }
 
-    /// Does what needs no thread, and returns the lane of the next job if there is one.
+    /// Starts the next step if it needs no thread, and otherwise returns the lane of the next job.
     pub(super) fn advance(&mut self, streams: &Streams) -> Option<Lane> {
         let Transfer { peer, state, is_inbound, .. } = self.record.transfer;
         if self.worker.is_some() {
@@ -266,16 +277,16 @@ impl Slot {
         } else if self.wait.is_none() {
             self.wait = Some(match lease {
                 Some(lease) if !is_inbound => self.offer(lease),
-                // For the sender, or for acceptance.
+                // Wait for the sender, or for acceptance.
                 Some(_) => wait(limits::TRANSFER_PATIENCE, Box::pin(std::future::pending())),
-                // For the next bytes of an upload.
+                // Wait for the next bytes of an upload.
                 None => wait(limits::TRANSFER_STALL, Box::pin(std::future::pending())),
             });
         }
         lane
     }
 
-    /// The lane in which its job waits.
+    /// Returns the lane of the waiting job, if that job is ready to run.
     pub(super) fn next_lane(&self) -> Option<Lane> {
         let Transfer { state, is_inbound, .. } = self.record.transfer;
         match self.job.as_ref().filter(|_| !state.has_ended())? {
@@ -296,7 +307,7 @@ impl Slot {
         wait(limits::TRANSFER_PATIENCE, Box::pin(write))
     }
 
-    /// Withdraws the offer, again and again until the receiver has read that or the time is over.
+    /// Withdraws the offer, and retries until the receiver has read the withdrawal or the time is up.
     fn withdraw(&self, lease: Arc<Lease>) -> Wait {
         let withdrawal = self.as_offer();
         let write = async move {
@@ -330,7 +341,8 @@ impl Slot {
     }
 }
 
-/// Writes an offer to a new stream, after a pause.
+/// After a pause, opens a stream with the best version of the protocol that the peer has, and writes an
+/// offer.
 async fn send(lease: &Lease, offer: &Offer, pause: Duration) -> io::Result<(Stream, Version)> {
     Delay::new(pause).await;
     let kind = offer.traits.unwrap_or_default().kind;
@@ -347,7 +359,8 @@ async fn send(lease: &Lease, offer: &Offer, pause: Duration) -> io::Result<(Stre
         Version::One => Offer { traits: None, name: offer.name.clone(), ..*offer }.encode(),
         _ => offer.encode(),
     };
-    // A receiver that refuses does not read the offer. Its reply says so, and any other error shows there, too.
+    // Errors are ignored, because a receiver that refuses does not read the offer. Its reply says so, and any
+    // other error shows when the reply is read.
     let _ = stream.write_all(&offer).await;
     let _ = stream.flush().await;
     Ok((stream, version))
