@@ -1,4 +1,9 @@
-//! The task of one tunnel: moves bytes between its link, its session and the sockets of its channels.
+//! The task that drives one tunnel.
+//!
+//! It moves bytes between the [`Link`] (the current libp2p stream), the [`Session`] (the protocol's state)
+//! and the sockets of the channels. The service spawns one [`Tunnel`] for each peer and role, and controls it
+//! with [`TunnelInput`]. The *initiator* opens the streams and the channels, and the *responder* connects
+//! each channel to a local service.
 
 use std::{
     net::Ipv4Addr,
@@ -39,40 +44,42 @@ use crate::{
 /// A service that the peer may use, the frontend that serves it unless it is a port, and whether 127.0.0.1 includes ::1.
 pub(super) type Right = (Service, Option<Arc<dyn Calls>>, bool);
 
-/// From the node to a tunnel. The tunnel ends when the node closes the queue.
+/// A message from the node to a tunnel. The tunnel ends when the node closes the queue.
 pub(super) enum TunnelInput {
-    /// At the initiator.
+    /// At the initiator: opens a channel to a service for this socket.
     Open(Service, Box<TunnelEnd>),
-    /// At the other end: the initiator's next stream.
+    /// At the responder: the initiator's next stream.
     Stream(Box<Stream>),
-    /// At the other end: the stream for copies, which follows that one.
+    /// At the responder: the express stream that belongs to the latest [`Self::Stream`].
     Express(Box<Stream>),
-    /// At the other end: all that the initiator may use from now on.
+    /// At the responder: everything that the initiator may use from now on.
     Rights(Vec<Right>),
 }
 
+/// One end of a tunnel, as a future that completes when the tunnel has ended.
 pub(super) struct Tunnel {
     peer: PeerId,
     inputs: mpsc::Receiver<TunnelInput>,
+    /// Keeps the connection to the peer open, and at the initiator has the peer dialled.
     lease: Lease,
     session: Session<TunnelEnd>,
     link: Option<Link>,
-    /// For datagrams outside the link.
+    /// Carries UDP datagrams as QUIC datagrams, outside the link.
     carrier: Option<Carrier>,
-    /// Only at the initiator.
+    /// Opens new streams. Only the initiator has one.
     opener: Option<Opener>,
     rights: Vec<Right>,
     /// The bytes that all tunnels hold, and the part of this one.
     memory: (Arc<AtomicUsize>, usize),
-    /// For reads. Empty while the tunnel is idle.
+    /// The buffer for reads. It is freed while the tunnel is idle.
     buffer: Vec<u8>,
-    /// When data last moved, or a channel began or ended.
+    /// When data last moved, or a channel was opened or closed.
     active: Instant,
-    /// Tells the node that the initiator has no channel.
+    /// Tells the node whether this is an initiator without channels.
     pub(super) is_unused: Arc<AtomicBool>,
-    /// Since when there is no link.
+    /// Since when the tunnel has had no working link.
     down: Option<Instant>,
-    /// The tunnel is over, and waits until then for its peer to receive that.
+    /// Set once the tunnel has ended: the deadline for the peer to receive the last frame.
     ending: Option<Instant>,
     timer: Delay,
 }
@@ -87,7 +94,8 @@ impl Tunnel {
         carriers: Option<&Arc<Carriers>>,
     ) -> Self {
         let now = Instant::now();
-        // The system's random numbers: those of `fastrand` follow from the time since the boot.
+        // The session ID needs the system's random numbers, because those of `fastrand` follow from the time
+        // since boot.
         let random = PeerId::random().to_bytes().last_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes));
         let mut session = Session::new(is_initiator, random);
         session.announce(ports::spare_files().clamp(limits::TUNNEL_CHANNELS, TUNNEL_PLACES));
@@ -110,7 +118,7 @@ impl Tunnel {
         }
     }
 
-    /// Does what can be done now, and returns when something is due.
+    /// Does all the work that is possible now, and returns the next deadline. An error ends the tunnel.
     fn step(&mut self, now: Instant, cx: &mut Context<'_>) -> Result<Option<Instant>, Reason> {
         let inputs = self.poll_inputs(now, cx);
         if let Some(Poll::Ready(stream)) =
@@ -118,13 +126,15 @@ impl Tunnel {
         {
             self.attach(stream?);
         }
-        // What came before the end is still delivered, as far as the sockets take it.
+        // Errors are returned only after the data that came before them is delivered, as far as the sockets
+        // accept it.
         let read = self.poll_read(cx);
         self.poll_carrier(now, cx);
         let mut channels = self.poll_channels(now, cx);
         inputs.and(read)?;
-        // Filling a short queue again for as long as the stream takes all of it saves turns of every task on the way. With a long one,
-        // the tunnel would outrun those tasks, and other channels would wait behind its data.
+        // Refilling a short queue for as long as the stream accepts all of it saves turns of every task on
+        // the way. With a long queue, the tunnel would outrun those tasks, and other channels would wait
+        // behind its data.
         for _ in 0..TUNNEL_CALLS {
             if !self.session.log.is_queue_short() || !self.write_full_queue(cx)? {
                 break;
@@ -153,7 +163,8 @@ impl Tunnel {
         while let Poll::Ready(input) = self.inputs.poll_next_unpin(cx) {
             match input.ok_or(Reason::Lost)? {
                 TunnelInput::Open(service, endpoint) => {
-                    // Prometheus asks for a node that is off again and again, and no user waits for it.
+                    // Prometheus keeps asking for the metrics of a node that is off, and no user waits for
+                    // them. So those requests do not cut the back-off short.
                     if self.link.is_none() && service != Service::Metrics {
                         self.lease.hurry();
                     }
@@ -179,6 +190,7 @@ impl Tunnel {
         Ok(())
     }
 
+    /// Replaces the link with one on a new stream.
     fn attach(&mut self, stream: Stream) {
         logs::debug!("the tunnel with {} has a new stream", self.peer);
         let link = self.link.insert(Link::new(stream, self.session.hello()));
@@ -190,7 +202,7 @@ impl Tunnel {
         self.on_link(written, cx)
     }
 
-    /// Returns whether the queue was full, and has room now.
+    /// Writes to the link if the send queue is full. Returns whether it was full and now has space.
     fn write_full_queue(&mut self, cx: &mut Context<'_>) -> Result<bool, Reason> {
         if self.session.log.queue_room() > 0 {
             return Ok(false);
@@ -207,7 +219,7 @@ impl Tunnel {
         self.on_link(read, cx)
     }
 
-    /// Drops a link that has failed.
+    /// Handles the result of polling the link, and drops the link if it has failed.
     fn on_link(
         &mut self,
         result: Option<Poll<Result<(), LinkError>>>,
@@ -225,7 +237,7 @@ impl Tunnel {
         }
     }
 
-    /// Delivers some of the datagrams that have come outside the link.
+    /// Delivers a limited number of the datagrams that have arrived outside the link.
     fn poll_carrier(&mut self, now: Instant, cx: &mut Context<'_>) {
         let Some(carrier) = self.carrier.as_ref().filter(|_| features::FORWARD.is_built) else { return };
         for _ in 0..4 * TUNNEL_CALLS {
@@ -240,7 +252,8 @@ impl Tunnel {
         cx.waker().wake_by_ref();
     }
 
-    /// Connects new channels, moves data, and removes those that are over. Returns the earliest deadline of the others.
+    /// Connects new channels, moves data, and removes closed channels. Returns the earliest deadline of the
+    /// others.
     fn poll_channels(&mut self, now: Instant, cx: &mut Context<'_>) -> Option<Instant> {
         let ((is_crowded, mut due), tag) = (self.session.admit(now), self.session.tags().1);
         let is_up = self.link.as_ref().is_some_and(Link::is_up);
@@ -311,7 +324,7 @@ impl Tunnel {
         if is_crowded && channels.len() < count {
             cx.waker().wake_by_ref();
         }
-        // The first channel may have filled the log, so they take turns at being the first.
+        // The first channel may have filled the log, so the channels take turns at being first.
         if log.len() > before && !channels.is_empty() {
             let first = channels.remove(0);
             channels.push(first);
@@ -325,10 +338,11 @@ impl Tunnel {
         self.memory.0.fetch_add(bytes.wrapping_sub(before), Ordering::Relaxed);
     }
 
+    /// Closes all channels, and queues the frame that ends the tunnel.
     fn end(&mut self, reason: Reason, now: Instant, cx: &mut Context<'_>) {
         logs::debug!("the tunnel with {} ends: {reason:?}", self.peer);
         self.inputs.close();
-        // Takes the channels that wait in the queue, and then reports that it is closed.
+        // This takes in the channels that wait in the queue. Its error only reports that the queue is closed.
         let _ = self.poll_inputs(now, cx);
         while let Some((_, endpoint)) = self.session.channels.pop() {
             endpoint.inspect(|endpoint| endpoint.close(self.peer, reason));
@@ -352,7 +366,7 @@ impl Future for Tunnel {
             }
         }
         if let Some(end) = self.ending {
-            // The peer drops the stream when it has read the end.
+            // The peer drops the stream when it has read the last frame.
             if self.poll_read(cx).and(self.poll_write(cx)).is_err() || self.link.is_none() || end <= now {
                 return Poll::Ready(());
             }
@@ -366,11 +380,13 @@ impl Future for Tunnel {
     }
 }
 
+/// Returns the permission that covers the service with this name.
 fn find<'a>(rights: &'a [Right], name: &str) -> Option<&'a Right> {
     let service: Service = name.parse().ok()?;
     let granted = |service: &Service| rights.iter().find(|(granted, ..)| granted == service);
     granted(&service).or_else(|| match &service {
-        // A port without an address means loopback. The channel leads to the address that is granted.
+        // A port without an address means loopback, so a permission for ::1 covers it too. The channel then
+        // leads to ::1.
         Service::Port(port) if port.addr.ip() == Ipv4Addr::LOCALHOST => granted(&Service::Port(twin(port))),
         _ => None,
     })

@@ -1,4 +1,9 @@
-//! The socket of a channel.
+//! The local socket of a tunnel's channel.
+//!
+//! At the initiator, which opens the channel, a frontend supplies the socket. At the responder, the socket is
+//! connected to a port, or is one of a pair whose other half goes to the frontend that serves the call. The
+//! driver polls a [`TunnelEnd`] to copy bytes between its socket and its [`Channel`]. `datagrams` does that
+//! for UDP.
 
 mod datagrams;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -32,44 +37,50 @@ use crate::{
     net::transport::{Route, readiness::PolledSocket},
 };
 
-/// Where the answer to a command goes.
+/// The channel on which a frontend receives the answer to its command.
 pub(super) type Reply = Sender<Result<Answer, Refusal>>;
 
-/// This node as the one that opens a channel.
+/// The settings of this node for the channels that it opens.
 #[derive(Clone, Copy)]
 pub(super) struct Initiator {
-    /// For the command that a refusal names.
+    /// This node's peer ID, for the command that a refusal suggests.
     pub(super) local: PeerId,
-    /// How long the channel may take to open.
+    /// The timeout for opening a channel.
     pub(super) patience: Duration,
 }
 
-/// What the channels of a tunnel share in one turn of its task.
+/// The resources that the channels of a tunnel share during one poll of its task.
 pub(super) struct Way<'a> {
-    /// For reads.
+    /// The buffer for reads.
     pub(super) buffer: &'a mut [u8],
-    /// For datagrams outside the stream, and whether it was full when the turn began.
+    /// The way to send datagrams outside the stream, if there is one.
     pub(super) route: Option<Route<'a>>,
+    /// Whether `route` was full when the poll began.
     pub(super) was_full: bool,
 }
 
+/// The socket of one channel, with the state of its copying.
 pub(super) struct TunnelEnd {
     socket: PolledSocket,
     service: Service,
-    /// At the initiator: the frontend that opened the channel.
+    /// At the initiator: where the answer goes to the frontend that opened the channel.
     reply: Option<Reply>,
     initiator: Option<Initiator>,
+    /// Where a frontend in this process reads why the channel has ended early.
     failure: Option<Arc<Failure>>,
-    /// Until the channel is accepted.
+    /// At the initiator, until the channel is accepted: the text that is then written to the socket.
     greeting: Option<String>,
-    /// The frontend hears of a cut by a second answer, since it has neither a greeting nor a `failure`.
+    /// Whether the frontend learns of a broken channel through a second answer, because it has neither a
+    /// greeting nor a `failure`.
     tells_cut: bool,
-    /// The socket takes no more data. It may still have an answer to read.
+    /// Whether the socket accepts no more data. It may still have an answer to read.
     is_broken: bool,
-    /// A write has reported a reset, which reads no longer do.
+    /// Whether a write has reported a reset. Reads then report a normal end instead.
     is_reset: bool,
+    /// Whether all of the peer's data was written, and the socket was shut down for writing.
     is_shut_down: bool,
-    /// The port on ::1, while that on 127.0.0.1 has not answered; or the other way round for UDP.
+    /// The same port on the other loopback address, to be tried if nothing listens on this one. TCP tries it
+    /// once, and UDP may switch back and forth.
     other_loopback: Option<Port>,
     flow: Flow,
     /// When data last moved.
@@ -77,7 +88,7 @@ pub(super) struct TunnelEnd {
 }
 
 impl TunnelEnd {
-    /// At the initiator.
+    /// Creates the initiator's end from a frontend's socket.
     pub(super) fn of_face(
         open: OpenChannel,
         failure: Option<Arc<Failure>>,
@@ -93,8 +104,8 @@ impl TunnelEnd {
         })
     }
 
-    /// At the other end: connects to a port, or hands a call to the frontend that serves it. `has_twin`: ::1 may answer for
-    /// 127.0.0.1.
+    /// Creates the responder's end: connects to a port, or hands a call to the frontend that serves it. With
+    /// `has_twin`, ::1 is tried if nothing listens on 127.0.0.1.
     pub(super) fn of_service(
         peer: PeerId,
         service: &Service,
@@ -144,8 +155,11 @@ impl TunnelEnd {
         })
     }
 
-    /// When the channel ends unless something happens. `is_queued`: it waits for a place at a peer that is there, which the
-    /// client of a port does for as long as it likes. `is_crowded`: some channel does.
+    /// Returns when the channel times out unless something happens.
+    ///
+    /// `is_queued` is whether the channel waits for a free place at a connected peer. The client of a port
+    /// may wait like that for as long as it likes. `is_crowded` is whether any channel of the tunnel waits
+    /// for a place.
     pub(super) fn deadline(
         &mut self,
         channel: &Channel,
@@ -168,10 +182,10 @@ impl TunnelEnd {
         features::FORWARD.is_built && self.service.is_udp()
     }
 
-    /// Moves some data in both directions, and sets `active` if there was any.
+    /// Moves a limited amount of data in both directions, and updates `active` if there was any.
     ///
     /// # Errors
-    /// The channel is to be reset.
+    /// The reason with which the channel must be reset.
     pub(super) fn poll(
         &mut self,
         (channel, log): (&mut Channel, &mut Log),
@@ -201,7 +215,7 @@ impl TunnelEnd {
         Ok(())
     }
 
-    /// The channel has ended. A frontend that still waits learns why.
+    /// Reports the end of the channel to a frontend that still waits for it.
     pub(super) fn close(&self, peer: PeerId, reason: Reason) {
         if let Some(failure) = &self.failure {
             failure.set(Some(reason).filter(|_| !self.is_shut_down));
@@ -209,12 +223,13 @@ impl TunnelEnd {
         if let (Some(reply), Some(Initiator { local, .. })) = (&self.reply, &self.initiator)
             && (self.greeting.is_some() || self.tells_cut)
         {
-            // The frontend may not wait any more.
+            // The frontend may have stopped waiting.
             let _ = reply.force_send(Err(refusal(local, peer, &self.service, reason)));
         }
     }
 
-    /// Nothing listens at this loopback address. Returns whether the socket is now one for the other.
+    /// Switches to the other loopback address, after nothing listened on this one. Returns whether it has
+    /// switched.
     fn try_other_loopback(&mut self) -> bool {
         let Some(port) = self.other_loopback.take() else { return false };
         let Ok(socket) = connect(&port).and_then(|socket| watch(Arc::new(socket))) else { return false };
@@ -223,7 +238,8 @@ impl TunnelEnd {
         true
     }
 
-    /// Accepts the channel when the socket is connected, or tells the frontend that the other end has.
+    /// Advances the opening of the channel, and returns whether it is accepted. The responder accepts it once
+    /// the socket is connected, and the initiator then notifies the frontend.
     fn poll_accepted(
         &mut self,
         channel: &mut Channel,
@@ -236,9 +252,10 @@ impl TunnelEnd {
             (Some(reply), false) if reply.is_closed() => return Err(Reason::Lost),
             (Some(reply), true) => {
                 let Some(greeting) = self.greeting.take() else { return Ok(true) };
-                // The frontend may not wait any more.
+                // The frontend may have stopped waiting.
                 let _ = reply.try_send(Ok(Answer::Done));
-                // A client that waits for the greeting has read what came before it, so there is room.
+                // A client that waits for the greeting has read everything before it, so the socket has
+                // space.
                 if !greeting.is_empty() && socket.send(greeting.as_bytes()).ok() != Some(greeting.len()) {
                     return Err(Reason::Lost);
                 }
@@ -254,6 +271,7 @@ impl TunnelEnd {
         Ok(channel.is_accepted)
     }
 
+    /// Writes the channel's received bytes to the socket. It is ready if any were consumed.
     fn write(&mut self, channel: &mut Channel, log: &mut Log, cx: &mut Context<'_>) -> Poll<()> {
         let unread = channel.unread();
         let has_data = !unread.is_empty();
@@ -263,18 +281,19 @@ impl TunnelEnd {
             self.is_reset |= written.as_ref().is_err_and(|e| e.kind() != io::ErrorKind::BrokenPipe);
             channel.consume(written.unwrap_or(unread.len()), log);
         }
-        // At once, since the channel may be over now.
+        // Shut down at once, because the channel may be removed after this poll.
         if channel.unread().is_empty()
             && channel.has_received_all
             && !std::mem::replace(&mut self.is_shut_down, true)
         {
-            // The next read reports a socket that has failed.
+            // If the socket has failed, the next read reports that.
             let _ = self.socket.get_ref().set_linger(None);
             let _ = self.socket.get_ref().shutdown(Shutdown::Write);
         }
         if has_data { Poll::Ready(()) } else { Poll::Pending }
     }
 
+    /// Reads from the socket, as much as the channel may send.
     fn read(
         &mut self,
         channel: &mut Channel,
@@ -296,7 +315,7 @@ impl TunnelEnd {
     }
 }
 
-/// Why a channel was not opened, and what to do.
+/// Returns the refusal that explains why a channel was not opened, and what the user can do.
 pub(super) fn refusal(local: &PeerId, peer: PeerId, service: &Service, reason: Reason) -> Refusal {
     let why = match (reason, service) {
         (Reason::Denied, Service::Named(name)) => &format!(
@@ -305,7 +324,7 @@ pub(super) fn refusal(local: &PeerId, peer: PeerId, service: &Service, reason: R
         (Reason::Denied, Service::Port(port)) => {
             let port = port.to_string();
             let port = port.strip_prefix("127.0.0.1:").unwrap_or(&port);
-            // A shell would take the brackets of an IPv6 address for a pattern.
+            // A shell would treat the brackets of an IPv6 address as a pattern.
             let word = if port.starts_with('[') { &format!("\"{port}\"") } else { port };
             &format!(
                 "not allowed; on that machine, type 'warren allow {local} {word}', or configure allow-forward"
@@ -326,22 +345,24 @@ pub(super) fn refusal(local: &PeerId, peer: PeerId, service: &Service, reason: R
     Refusal::Tunnel(format!("'{service}' at {peer}: {why}"))
 }
 
+/// Sets a socket's options, and registers it for polling.
 fn watch(socket: Arc<Socket>) -> io::Result<PolledSocket> {
-    // The sender has waited to fill its segments already, if it wanted to. Other sockets than TCP's refuse this.
+    // The sender has already waited to fill its segments, if it wanted to. Only TCP sockets have this option.
     let _ = socket.set_tcp_nodelay(true);
-    // Until the peer has finished, a close is a reset, also that by the kernel for a node that was killed.
+    // Until the peer has finished, closing the socket resets it, even if the kernel closes it for a killed
+    // node.
     let _ = socket.set_linger(Some(Duration::ZERO));
     PolledSocket::new(socket)
 }
 
-/// The same port on the loopback address of the other IP family.
+/// Returns the same port on the loopback address of the other IP family.
 pub(super) fn twin(port: &Port) -> Port {
     let ip: IpAddr =
         if port.addr.is_ipv4() { Ipv6Addr::LOCALHOST.into() } else { Ipv4Addr::LOCALHOST.into() };
     Port { addr: (ip, port.addr.port()).into(), ..*port }
 }
 
-/// Begins to connect.
+/// Starts a non-blocking connect to a port.
 fn connect(port: &Port) -> io::Result<Socket> {
     let kind = if port.is_udp { Type::DGRAM } else { Type::STREAM };
     let socket = Socket::new(Domain::for_address(port.addr), kind.nonblocking(), None)?;
@@ -354,6 +375,7 @@ fn connect(port: &Port) -> io::Result<Socket> {
     }
 }
 
+/// Returns `Ok` once a socket is connected, `WouldBlock` while it is connecting, and otherwise its error.
 fn check_connected(socket: &Socket) -> io::Result<usize> {
     match socket.peer_addr() {
         Ok(_) => Ok(0),

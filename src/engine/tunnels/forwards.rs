@@ -1,4 +1,7 @@
-//! The ports that the configuration forwards.
+//! The local ports that the configuration forwards to peers (`--forward`).
+//!
+//! Each [`Forward`] listens on its port, and yields a request for a channel for each new client. The service
+//! opens that channel in the tunnel to the peer.
 
 use std::{
     pin::Pin,
@@ -23,9 +26,9 @@ use crate::{
 
 pub(super) struct Forward {
     rule: ForwardRule,
-    /// None while the port cannot be bound.
+    /// Empty while the port cannot be bound.
     listeners: Vec<Listener>,
-    /// When to try that.
+    /// When to try binding again.
     retry: Delay,
     /// When a failure was last logged.
     reported: Option<Instant>,
@@ -33,7 +36,8 @@ pub(super) struct Forward {
 }
 
 impl Forward {
-    /// A rule that stays keeps its port. TCP connections outlast their rule.
+    /// Makes `all` match the rules. A rule that remains keeps its port, and TCP connections outlast their
+    /// rule.
     pub(super) fn configure(all: &mut Vec<Forward>, rules: &[ForwardRule], faults: &FaultList) {
         all.extract_if(.., |forward| !rules.contains(&forward.rule)).for_each(|gone| gone.set_fault(None));
         for rule in rules {
@@ -52,7 +56,8 @@ impl Forward {
         }
     }
 
-    /// Ready with the channel that a new client needs, and where its answers go.
+    /// Polls for a new client. Returns the channel to open for it, and where to send the answers about that
+    /// channel.
     pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<(OpenChannel, Reply)> {
         while self.listeners.is_empty() && Pin::new(&mut self.retry).poll(cx).is_ready() {
             self.bind();
@@ -70,7 +75,8 @@ impl Forward {
         Poll::Pending
     }
 
-    /// The address may come later, and another program may release the port.
+    /// Tries to bind the port. A failure is retried, because the address may appear later, or another program
+    /// may release the port.
     fn bind(&mut self) {
         let ForwardRule { mut listen, is_localhost, peer, port } = self.rule;
         let sockets = ports::bind(&mut listen, is_localhost);
@@ -86,7 +92,7 @@ impl Forward {
         self.retry = Delay::new(NAMED_RETRY_FIRST);
     }
 
-    /// `why`: the port cannot be bound.
+    /// Raises the fault that the port cannot be bound, or clears it if `why` is `None`.
     fn set_fault(&self, why: Option<String>) {
         let option = format!("--forward {}", self.rule.listen);
         faults!(self.faults, Kind::NotListening).set(&option, why.map(|why| format!("{option}: {why}")));

@@ -1,12 +1,16 @@
-//! Which new channels wait for memory before they get a socket. Pure.
+//! Decides which new channels of a tunnel must wait for memory before they get a socket.
+//!
+//! While the process's memory is exhausted, each service is limited to a few channels, so that many downloads
+//! from one port do not lock out, say, SSH. The driver creates a [`Gate`] for each poll. It does no I/O.
 
 use super::{limits, session::Channel};
 use crate::base::{flat::FlatMap, memory::Usage};
 
-/// For one turn of a tunnel. While the memory is exhausted, it has the number of connected channels of each service.
+/// The number of channels of each service, or `None` if no channel has to wait.
 pub(super) struct Gate(Option<FlatMap<String, usize>>);
 
 impl Gate {
+    /// Counts the channels that have a socket, if the memory is exhausted and any channel lacks one.
     pub(super) fn new<E>(usage: Option<Usage>, channels: &[(Channel, Option<E>)]) -> Self {
         let has_new = || channels.iter().any(|(_, endpoint)| endpoint.is_none());
         let mut gate =
@@ -19,7 +23,7 @@ impl Gate {
         gate
     }
 
-    /// Counts a channel, and returns whether it may have a socket.
+    /// Counts a channel of `service`, and returns whether it may have a socket.
     pub(super) fn admits(&mut self, service: &str) -> bool {
         let Some(counts) = &mut self.0 else { return true };
         let count = counts.get_or_insert(service.into(), 0);

@@ -1,4 +1,8 @@
-//! The stream that carries a tunnel, and at the initiator the next one.
+//! The libp2p stream that currently carries a tunnel.
+//!
+//! A [`Link`] exchanges the hellos, and then moves the bytes of the [`Session`]. It may have a second,
+//! *express* stream, on which copies of small writes overtake bulk data. At the end that initiated the
+//! tunnel, an [`Opener`] opens a new stream when the link fails or a better connection appears.
 
 use std::{
     io,
@@ -23,6 +27,7 @@ use crate::{
 pub(super) const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/tunnel/1.0.0");
 pub(super) const EXPRESS: StreamProtocol = StreamProtocol::new("/warren/tunnel/express/1.0.0");
 
+/// A stream that is being opened.
 type Opening = BoxFuture<'static, io::Result<Stream>>;
 
 pub(super) struct Link {
@@ -30,16 +35,17 @@ pub(super) struct Link {
     /// The hello of each end, and how much of it is written or read.
     ours: (TunnelHello, usize),
     theirs: (TunnelHello, usize),
-    /// The stream for copies of sparse data, and the received part of a copy.
+    /// The express stream, with the bytes of an incomplete copy that have arrived on it.
     express: Option<(Stream, Vec<u8>)>,
-    /// At the initiator: opens that stream, once the other end has this link.
+    /// At the initiator: opens the express stream, once the other end has answered on this link.
     pub(super) opening: Option<Opening>,
 }
 
 /// Why a link cannot be used any more.
 pub(super) enum LinkError {
-    /// The tunnel goes on with another one.
+    /// The stream has failed. The tunnel continues on another one.
     Broken,
+    /// The tunnel has to end.
     Fatal(Reason),
 }
 
@@ -64,7 +70,7 @@ impl Link {
         self.theirs.1 == size_of::<TunnelHello>()
     }
 
-    /// Hands the session some of what has arrived. Ready only if the link fails.
+    /// Passes a limited amount of received data to the session. It is ready only if the link fails.
     pub(super) fn poll_read(
         &mut self,
         session: &mut Session<TunnelEnd>,
@@ -90,6 +96,7 @@ impl Link {
         Poll::Pending
     }
 
+    /// Passes the copies from the express stream to the session, and drops that stream if it fails.
     fn read_copies(&mut self, session: &mut Session<TunnelEnd>, buffer: &mut [u8], cx: &mut Context<'_>) {
         let Some((stream, received)) = &mut self.express else { return };
         let Poll::Ready(read) = Pin::new(stream).poll_read(cx, buffer) else { return };
@@ -101,11 +108,12 @@ impl Link {
         cx.waker().wake_by_ref();
     }
 
+    /// Writes the queued copies to the express stream. Without that stream, they are discarded.
     fn write_copies(&mut self, copies: &mut Vec<u8>, cx: &mut Context<'_>) {
         if self.is_up()
             && let Some(Poll::Ready(opened)) = self.opening.as_mut().map(|opening| opening.as_mut().poll(cx))
         {
-            // An older peer does not have the protocol.
+            // This fails if the peer is too old to have the protocol.
             self.express = opened.ok().map(|stream| (stream, Vec::new()));
             self.opening = None;
             cx.waker().wake_by_ref();
@@ -119,7 +127,8 @@ impl Link {
         }
     }
 
-    /// Ready when the stream has all that can be written.
+    /// Writes the hello and then the log. It is ready when everything that can be written is flushed, or the
+    /// link fails.
     pub(super) fn poll_write(&mut self, log: &mut Log, cx: &mut Context<'_>) -> Poll<Result<(), LinkError>> {
         self.write_copies(&mut log.copies, cx);
         loop {
@@ -131,7 +140,7 @@ impl Link {
             match ready!(Pin::new(&mut self.stream).poll_write(cx, bytes))? {
                 0 => return Poll::Ready(Err(LinkError::Broken)),
                 length if hello.is_empty() => {
-                    // Channels have not been read for want of room.
+                    // The channels were not read while the queue was full, so poll them again.
                     if log.queue_room() == 0 {
                         cx.waker().wake_by_ref();
                     }
@@ -146,20 +155,22 @@ impl Link {
 /// Opens a stream whenever the tunnel has none on the best connection.
 #[derive(Default)]
 pub(super) struct Opener {
-    /// The connection of the latest attempt, and whether that has failed since.
+    /// The connection of the latest attempt.
     connection: Option<ConnectionId>,
+    /// Whether that attempt, or its stream, has failed.
     pub(super) has_failed: bool,
     attempt: Option<Opening>,
-    /// Until then there is no second attempt on that connection.
+    /// The earliest time for another attempt on the same connection.
     pub(super) pause: Option<Instant>,
 }
 
 impl Opener {
-    /// For [`Link::opening`], on the connection of the latest stream.
+    /// Returns the future for [`Link::opening`], on the connection of the latest stream.
     pub(super) fn express(&self, lease: &Lease) -> Option<Opening> {
         Some(Box::pin(lease.open_on(self.connection?, EXPRESS)))
     }
 
+    /// Polls for a new stream. Fails only if the peer lacks the protocol.
     pub(super) fn poll(
         &mut self,
         lease: &Lease,

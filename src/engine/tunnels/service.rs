@@ -1,4 +1,8 @@
-//! The tunnels of a node, and the rights of peers.
+//! The subsystem that owns a node's tunnels, and decides which peer may use which service.
+//!
+//! [`Tunnels`] spawns a [`Tunnel`] task for each peer that this node opens channels to, and for each
+//! permitted peer that opens a stream. Permissions come from the grants in the configuration, and from
+//! frontends that serve a service. They are reviewed while a tunnel runs.
 
 use std::{
     future::poll_fn,
@@ -41,10 +45,11 @@ use crate::{
     },
 };
 
+/// All tunnels of a node.
 pub(crate) struct Tunnels {
     initiator: Initiator,
     config: TunnelConfig,
-    /// Those of its grants that are for 127.0.0.1 alone.
+    /// The grants in `config` that are for 127.0.0.1 only, and do not include ::1.
     ipv4_grants: Vec<(Service, Grantee)>,
     streams: Streams,
     protocol: Protocol<()>,
@@ -52,28 +57,32 @@ pub(crate) struct Tunnels {
     tunnels: Vec<Running>,
     served: Vec<Served>,
     forwards: Vec<Forward>,
+    /// Carries UDP datagrams outside the tunnels' streams.
     carriers: Option<Arc<Carriers>>,
-    /// The bytes that the tunnels hold.
+    /// The number of bytes that all tunnels hold.
     memory: Arc<AtomicUsize>,
-    /// When to look at the members of private rooms again.
+    /// When to review the permissions again, because the members of private rooms may have changed.
     review: Option<Instant>,
     faults: FaultList,
 }
 
-/// The node's handle of a tunnel. Dropping it ends the tunnel.
+/// The node's handle to a tunnel. Dropping it ends the tunnel.
 struct Running {
     peer: PeerId,
     is_initiator: bool,
     inputs: mpsc::Sender<TunnelInput>,
-    /// This node has begun the tunnel, and has no channel there. It makes way for a tunnel to another peer.
+    /// Whether this node initiated the tunnel and has no channel in it. Such a tunnel may be closed in favour
+    /// of one to another peer.
     is_unused: Arc<AtomicBool>,
 }
 
-/// A service of a frontend.
+/// A service that a frontend provides.
 struct Served {
     service: Service,
+    /// Who may use the service.
     from: Vec<Grantee>,
-    /// The peers among `from` that were given by their names in rosters need those names.
+    /// The peers in `from` that were given by their name in a private room. They are permitted only while
+    /// they have that name.
     namings: Vec<Naming>,
     calls: Arc<dyn Calls>,
 }
@@ -103,7 +112,7 @@ impl Tunnels {
         }
     }
 
-    /// A right that the operator has withdrawn ends at once, also for open channels.
+    /// Applies a new configuration. A permission that it withdraws ends at once, also for open channels.
     pub(crate) fn set_config(
         &mut self,
         config: &TunnelConfig,
@@ -121,13 +130,13 @@ impl Tunnels {
         }
     }
 
-    /// Whether the operator has granted something to this peer or room.
+    /// Whether the configuration or a frontend has granted anything to exactly this grantee.
     pub(crate) fn names(&self, grantee: &Grantee) -> bool {
         self.config.grants.iter().any(|(_, named)| named == grantee)
             || self.served.iter().any(|served| served.calls.is_used() && served.from.contains(grantee))
     }
 
-    /// The services that running frontends offer to exactly this grantee.
+    /// Returns the services that running frontends offer to exactly this grantee.
     pub(crate) fn served_to<'a>(&'a self, grantee: &'a Grantee) -> impl Iterator<Item = &'a Service> {
         let served =
             self.served.iter().filter(|served| served.calls.is_used() && served.from.contains(grantee));
@@ -151,11 +160,11 @@ impl Tunnels {
             }
             TunnelCommand::Fleet { or_members } => self.fleet(or_members, rooms).map(Answer::Fleet),
         };
-        // The frontend may not wait any more.
+        // The frontend may have stopped waiting.
         let _ = reply.try_send(result);
     }
 
-    /// Serves the forwards of the configuration, and waits for a stream of a peer, which is for [`Self::on_stream`].
+    /// Serves the forwarded ports until a peer opens a stream, which must be passed to [`Self::on_stream`].
     pub(crate) async fn next(&mut self) -> (Caller, Box<Stream>) {
         loop {
             let Self { forwards, protocol, express, .. } = self;
@@ -167,7 +176,7 @@ impl Tunnels {
                 }
                 Poll::Pending
             });
-            // These futures have to live while they wait, or nothing wakes them.
+            // These futures must stay alive while they wait, or nothing would wake them.
             let streams =
                 or(async { Ok((protocol.next().await, false)) }, async { Ok((express.next().await, true)) });
             match or(streams, forward).await {
@@ -189,7 +198,8 @@ impl Tunnels {
         }
     }
 
-    /// A peer without any right has no tunnel, and nothing that it sends is looked at.
+    /// Passes a peer's stream to its tunnel. A peer without any permission gets a refusal, and nothing that
+    /// it sends is interpreted.
     pub(crate) fn on_stream(&mut self, caller: Caller, mut stream: Box<Stream>, rooms: &Rooms) {
         let rights = self.rights(&caller.peer, rooms);
         if !rights.is_empty() {
@@ -202,7 +212,8 @@ impl Tunnels {
         let refuse = async move {
             stream.write_all(&REFUSAL).await?;
             stream.flush().await?;
-            // A reset could overtake the refusal, so this waits for the end behind the peer's hello.
+            // A reset could overtake the refusal, so read past the peer's hello until the peer closes the
+            // stream.
             stream.read_exact(&mut [0; REFUSAL.len() + 1]).await
         };
         self.protocol.serve(caller, async { drop(io_timeout(STREAM_PATIENCE, refuse).await) }, ());
@@ -212,7 +223,8 @@ impl Tunnels {
         self.review
     }
 
-    /// Any event of the node may have changed the members of a private room, so a review follows it.
+    /// Reviews the permissions if that is due, and otherwise schedules a review: any event of the node may
+    /// have changed the members of a private room.
     pub(crate) fn poll(&mut self, rooms: &Rooms, now: Instant) {
         if self.review.take_if(|due| *due <= now).is_some() {
             self.review(rooms);
@@ -221,7 +233,7 @@ impl Tunnels {
         }
     }
 
-    /// Ends the tunnels to and from a peer, and the rights that frontends have given to it.
+    /// Closes the tunnels to and from a peer, and revokes the permissions that frontends have given to it.
     pub(crate) fn forget(&mut self, peer: PeerId) {
         self.tunnels.retain(|tunnel| tunnel.peer != peer);
         for served in &mut self.served {
@@ -229,18 +241,19 @@ impl Tunnels {
         }
     }
 
-    /// Whether a missing peer is sought in the mainline DHT, for which a new channel has to wait longer.
+    /// Sets whether absent peers are searched for in the mainline DHT, in which case a new channel waits
+    /// longer.
     pub(crate) fn set_seeking(&mut self, is_seeking: bool) {
         self.initiator.patience = if is_seeking { limits::TUNNEL_SEEK } else { limits::TUNNEL_OPEN };
     }
 
-    /// Ends all tunnels.
+    /// Closes all tunnels and forwarded ports.
     pub(crate) fn end(&mut self) {
         self.tunnels.clear();
         self.forwards.clear();
     }
 
-    /// See [`TunnelCommand::Open`].
+    /// Opens a channel to a peer's service. See [`TunnelCommand::Open`].
     pub(crate) fn open(&mut self, open: OpenChannel, failure: Option<Arc<Failure>>, reply: &Reply) {
         let peer = open.peer;
         let service = open.service.clone();
@@ -251,12 +264,12 @@ impl Tunnels {
                 },
             );
         if !is_begun {
-            // The frontend may not wait any more.
+            // The frontend may have stopped waiting.
             let _ = reply.try_send(Err(refusal(&self.initiator.local, peer, &service, Reason::Busy)));
         }
     }
 
-    /// See [`TunnelCommand::Serve`].
+    /// Registers a frontend's service. See [`TunnelCommand::Serve`].
     pub(crate) fn serve(
         &mut self,
         service: Service,
@@ -281,13 +294,14 @@ impl Tunnels {
         Ok(Answer::Done)
     }
 
-    /// The frontend that takes the calls of a service now.
+    /// Returns the frontend that currently accepts the calls of a service.
     fn face(&self, service: &Service) -> Option<&Arc<dyn Calls>> {
         let mut open = self.served.iter().filter(|served| served.calls.is_open());
         open.find(|served| served.service == *service).map(|served| &served.calls)
     }
 
-    /// This node, and those of `--fleet`.
+    /// Returns this node and the nodes that `--fleet` names. Without that option, `or_members` allows the
+    /// members of all rooms instead.
     pub(crate) fn fleet(
         &self,
         or_members: bool,
@@ -313,13 +327,14 @@ impl Tunnels {
                 .iter()
                 .for_each(|grantee| rooms.membership().peers_of(grantee).iter().for_each(&mut add)),
         }
-        // Any peer can make up members.
+        // Any peer can make up members, so their number is limited.
         if self.config.fleet.is_empty() {
             nodes.truncate(1 + limits::FLEET_NODES);
         }
         Ok(nodes)
     }
 
+    /// Returns everything that a peer may use.
     fn rights(&self, peer: &PeerId, rooms: &Rooms) -> Vec<Right> {
         let mut rights = Vec::new();
         let mut grant = |service: &Service, grantee: &Grantee, face: Option<&Arc<dyn Calls>>| {
@@ -338,7 +353,8 @@ impl Tunnels {
             }
         };
         self.config.grants.iter().for_each(|(service, grantee)| grant(service, grantee, self.face(service)));
-        // The latest first: a frontend that only finishes its channels may have a successor, with other grantees.
+        // The latest frontend comes first, because one that only finishes its channels may have a successor
+        // with other grantees.
         for Served { service, from, namings, calls } in
             self.served.iter().rev().filter(|served| served.calls.is_used())
         {
@@ -352,7 +368,7 @@ impl Tunnels {
         rights
     }
 
-    /// Gives each peer's tunnel its rights, and ends it if there are none.
+    /// Sends each tunnel that a peer initiated its current permissions, and closes it if there are none.
     pub(crate) fn review(&mut self, rooms: &Rooms) {
         for Served { from, namings, .. } in &mut self.served {
             for ended in
@@ -373,7 +389,8 @@ impl Tunnels {
         self.tunnels = tunnels;
     }
 
-    /// Begins the tunnel if there is none. `None`: a limit is reached.
+    /// Sends an input to the tunnel with a peer, which is started if there is none. Returns `None` if a limit
+    /// is reached.
     fn send(&mut self, peer: PeerId, is_initiator: bool, input: TunnelInput) -> Option<()> {
         self.tunnels.retain(|tunnel| !tunnel.inputs.is_closed());
         let mut others = 0;

@@ -1,11 +1,13 @@
-//! The protocol `/warren/tunnel/1.0.0`. Pure.
+//! The protocol `/warren/tunnel/1.0.0`, which multiplexes channels over a stream that may be replaced. This
+//! module does no I/O: the driver moves the bytes between a [`Session`], the stream and the sockets.
 //!
-//! Each end writes one sequence of frames, and keeps its bytes until the other end has acknowledged them. Each stream begins with a
-//! hello in both directions, and goes on with the first byte that the other end lacks, also in the middle of a frame. Numbers are
-//! big-endian, and counts of bytes wrap at 2^32.
+//! Each end writes one sequence of frames, and keeps its bytes in a [`Log`] until the other end has
+//! acknowledged them. Each new stream begins with a hello in both directions, and continues with the first
+//! byte that the other end lacks, even in the middle of a frame. Only the *initiator* of the tunnel opens
+//! channels. Numbers are big-endian, and counts of bytes wrap at 2^32.
 //!
 //! ```text
-//! hello   session: 8   random; another one than before means that the sender has restarted. 0: the peer has no right here
+//! hello   session: 8   random; a new value means that the sender has restarted. 0: no permission
 //!         other: 8     the session of the other end, as far as the sender knows it
 //!         received: 4  bytes of that session that the sender has
 //! frame   kind: 1, channel: 4, value: 4
@@ -22,7 +24,7 @@
 //!         16 places    the first frame: the sender takes `value` channels, and datagrams outside the stream
 //!         17 extra     as open, but credit begins at 2,048; only to an end that has sent its places
 //! ```
-//! Frames of other kinds are ignored, and nothing follows them.
+//! Frames of other kinds are ignored, and have no payload.
 
 mod express;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -55,63 +57,68 @@ const HEADER_BYTES: usize = 9;
 
 pub(super) type TunnelHello = [u8; 20];
 
-/// The hello for a peer without any right.
+/// The hello that refuses a peer without any permission.
 pub(super) const REFUSAL: TunnelHello = [0; 20];
 
 type SessionId = [u8; 8];
 
-/// One end of a tunnel. `E` is what the driver keeps with a channel.
+/// The protocol state of one end of a tunnel. `E` is the driver's data for a channel, such as its socket.
 pub(super) struct Session<E> {
     is_initiator: bool,
     id: SessionId,
+    /// The session of the other end, once its hello has arrived.
     other: Option<SessionId>,
     pub(super) log: Log,
     pub(super) channels: Vec<(Channel, Option<E>)>,
     places: Places,
     next_channel: u32,
+    /// The number of bytes received from the other end's current session.
     received: u32,
-    /// The received part of a header, and of the name behind it.
+    /// The bytes of an incomplete header, and of the service name that follows it.
     frame: Vec<u8>,
-    /// The channel of the data that is being received, and how many bytes are missing.
+    /// The channel of the data frame that is being received, and how many of its bytes are missing.
     data: (u32, usize),
 }
 
-/// The bytes of this end that the other one has not acknowledged.
+/// The bytes that this end has queued, and that the other end has not acknowledged.
 #[derive(Default)]
 pub(super) struct Log {
     bytes: VecDeque<u8>,
-    /// The number of bytes before them.
+    /// The number of bytes that came before `bytes`.
     acknowledged: u32,
-    /// How many of them the present stream has taken.
+    /// How many of `bytes` have been written to the current stream.
     written: usize,
-    /// How many were added since the last request for an acknowledgement.
+    /// The number of bytes added since the last request for an acknowledgement.
     unpolled: usize,
-    /// The greatest window of the log and of each channel, by the memory that is left.
+    /// The maximum window of the log and of each channel, which depends on the free memory.
     share: usize,
-    /// For the [`express`] stream, and the number by which they name this tunnel.
+    /// The copies that wait for the [`express`] stream.
     pub(super) copies: Vec<u8>,
+    /// The number by which those copies identify this tunnel.
     tunnel: u32,
 }
 
-/// One byte stream in each direction.
+/// A flow-controlled byte stream in each direction.
 #[derive(Default)]
 pub(super) struct Channel {
     pub(super) id: u32,
     pub(super) service: String,
     pub(super) standing: Standing,
-    /// Its first and smallest window.
+    /// The channel's initial and minimum window.
     pub(super) least: usize,
     pub(super) is_accepted: bool,
     pub(super) has_sent_all: bool,
     pub(super) has_received_all: bool,
-    /// Nothing more is sent or received. What is unread can still be read.
+    /// Set once the channel is reset. Nothing more is sent or received, but unread bytes can still be read.
     pub(super) reset: Option<Reason>,
+    /// The received bytes that have not been passed to the socket yet.
     unread: VecDeque<u8>,
-    /// Bytes that this end may send.
+    /// The number of bytes that this end may send.
     credit: usize,
-    /// Bytes that the other end may send.
+    /// The number of bytes that the other end may send.
     granted: usize,
-    /// What `granted` and `unread` may be together. Grows with the data, faster than in TCP's slow start.
+    /// The limit on the sum of `granted` and `unread`. It grows with the data, faster than in TCP's slow
+    /// start.
     window: usize,
     progress: Progress,
 }
@@ -132,7 +139,7 @@ impl<E> Session<E> {
         }
     }
 
-    /// For a new stream. Nothing of the old one may be received after this.
+    /// Returns the hello for a new stream. Nothing from the old stream may be received after this.
     pub(super) fn hello(&self) -> TunnelHello {
         let mut hello = REFUSAL;
         hello[..8].copy_from_slice(&self.id);
@@ -141,7 +148,8 @@ impl<E> Session<E> {
         hello
     }
 
-    /// Returns whether the stream can be used: one that a later stream has overtaken asks for bytes that are gone.
+    /// Handles the other end's hello, and returns whether the stream can be used. A stream that a later one
+    /// has overtaken cannot, because it asks for bytes that are gone.
     pub(super) fn on_hello(&mut self, hello: &TunnelHello) -> Result<bool, Reason> {
         let id = *hello.first_chunk().filter(|id| **id != [0; 8]).ok_or(Reason::Denied)?;
         if self.other.replace(id).is_some_and(|other| other != id) {
@@ -155,7 +163,8 @@ impl<E> Session<E> {
         ))
     }
 
-    /// The other end has lost its channels. Those that it had not accepted have sent no data, and are opened again.
+    /// Handles a restart of the other end, which has lost its channels. Channels that it had not accepted
+    /// have sent no data, and are opened again.
     fn on_restart(&mut self) {
         self.log = Log { share: self.log.share, ..Log::default() };
         self.received = 0;
@@ -170,7 +179,7 @@ impl<E> Session<E> {
         }
     }
 
-    /// Adds a channel to a service. It waits for [`Self::admit`].
+    /// Adds a channel to a service. The other end learns of it when [`Self::admit`] opens it.
     pub(super) fn open(&mut self, service: String, endpoint: E) {
         self.next_channel = self.next_channel.wrapping_add(1);
         let channel =
@@ -178,10 +187,10 @@ impl<E> Session<E> {
         self.channels.push((channel, Some(endpoint)));
     }
 
-    /// Takes bytes of the stream. A channel that the other end opens has no `E` yet.
+    /// Handles bytes from the stream. A channel that the other end opens is added without an `E`.
     ///
     /// # Errors
-    /// The tunnel ends.
+    /// The reason for which the tunnel must end.
     pub(super) fn receive(&mut self, mut bytes: &[u8]) -> Result<(), Reason> {
         while let [byte, ..] = bytes {
             let (id, missing) = self.data;
@@ -202,7 +211,7 @@ impl<E> Session<E> {
         if self.log.bytes.len() > limits::TUNNEL_LOG_BYTES { Err(Reason::Unsupported) } else { Ok(()) }
     }
 
-    /// Handles the frame if it is complete.
+    /// Handles the buffered frame if it is complete.
     fn parse(&mut self) -> Result<(), Reason> {
         let Some((header, name)) = self.frame.split_first_chunk::<HEADER_BYTES>() else { return Ok(()) };
         let id = number(&header[1..]);
@@ -233,7 +242,7 @@ impl<E> Session<E> {
             (FINISH, Some(channel)) => (channel.has_received_all, channel.granted) = (true, 0),
             (RESET, Some(channel)) => channel.on_reset(Reason::of(value), self.is_initiator),
             (POLL, _) => self.log.push(ACK, 0, self.received),
-            // A hello may have overtaken it.
+            // A hello may have overtaken this acknowledgement, so an outdated one is no error.
             (ACK, _) => drop(self.log.acknowledge(value, self.log.written)),
             (END, _) => return Err(Reason::Lost),
             _ => {}
@@ -242,7 +251,7 @@ impl<E> Session<E> {
         Ok(())
     }
 
-    /// Frees the memory that holds no bytes.
+    /// Frees the unused capacity of the log, and requests an acknowledgement so that it can shrink further.
     pub(super) fn trim(&mut self) {
         self.log.poll();
         self.log.bytes.shrink_to_fit();
@@ -250,16 +259,17 @@ impl<E> Session<E> {
 }
 
 impl Log {
-    /// `free`: the bytes that are left for all tunnels. Large windows share the first half of all, small ones the next quarter,
-    /// and the rest is for new channels.
+    /// Sets the maximum window from `free`, the bytes that are left for all tunnels. Large windows share the
+    /// first half of the total, small ones the next quarter, and the rest is for new channels.
     pub(super) fn set_free(&mut self, free: usize) {
         self.share = (free.saturating_sub(limits::TUNNEL_BYTES / 4) / 16)
             .max(free.saturating_sub(limits::TUNNEL_BYTES / 2))
             .clamp(limits::TUNNEL_WINDOW, limits::TUNNEL_WINDOW_MOST);
     }
 
-    /// The memory of the process allows one `window`, and all tunnels hold `held` bytes. They may have two such windows, and
-    /// beyond those an eighth for each channel.
+    /// Lowers the maximum window to what the process can afford. `window` is the size of one window that its
+    /// memory allows, and all tunnels hold `held` bytes. Together they may hold two such windows, and beyond
+    /// that an eighth of one for each channel.
     pub(super) fn limit(&mut self, window: usize, held: usize) {
         let left = window.saturating_mul(2).saturating_sub(held).clamp(window / 8, window);
         self.share = self.share.min(left.max(limits::TUNNEL_WINDOW));
@@ -270,22 +280,23 @@ impl Log {
         self.bytes.len()
     }
 
-    /// The number of all bytes so far.
+    /// Returns the number of bytes that have ever been added.
     fn position(&self) -> u32 {
         self.acknowledged.wrapping_add(self.len() as u32)
     }
 
-    /// How many more bytes may wait for the stream. They are few, since all later frames wait for them.
+    /// Returns how many more bytes may be queued for the stream. The queue is short, because all later frames
+    /// wait behind it.
     pub(super) fn queue_room(&self) -> usize {
         limits::TUNNEL_QUEUE_BYTES.max(self.written / 4).saturating_sub(self.len() - self.written)
     }
 
-    /// Whether so little is in flight that the queue has its least size.
+    /// Whether so little is in flight that the queue has its minimum size.
     pub(super) fn is_queue_short(&self) -> bool {
         self.written / 4 <= limits::TUNNEL_QUEUE_BYTES
     }
 
-    /// The next bytes for the stream.
+    /// Returns the next bytes to write to the stream.
     pub(super) fn unwritten(&mut self) -> &[u8] {
         if self.unpolled >= limits::TUNNEL_STEP_BYTES.min(self.share / 4) {
             self.poll();
@@ -300,11 +311,13 @@ impl Log {
         self.written += bytes;
     }
 
+    /// Queues the frame that ends the tunnel.
     pub(super) fn end(&mut self) {
         self.push(END, 0, 0);
     }
 
-    /// Requests an acknowledgement if that frees much: otherwise two ends would acknowledge each other for ever.
+    /// Requests an acknowledgement, but only if that frees many bytes. Otherwise two ends would acknowledge
+    /// each other for ever.
     fn poll(&mut self) {
         if self.unpolled >= limits::TUNNEL_WINDOW / 4 {
             self.push(POLL, 0, 0);
@@ -312,7 +325,8 @@ impl Log {
         }
     }
 
-    /// The other end has `received` bytes. Returns whether these end within the first `most` of the log.
+    /// Drops the bytes up to the count `received`, which the other end has. Returns `false` and does nothing
+    /// if those would be more than `most`.
     fn acknowledge(&mut self, received: u32, most: usize) -> bool {
         let new = received.wrapping_sub(self.acknowledged) as usize;
         if new <= most {
@@ -346,7 +360,7 @@ impl Channel {
         log.push(ACCEPT, self.id, 0);
     }
 
-    /// How many bytes may be sent now.
+    /// Returns how many bytes may be sent now.
     pub(super) fn room(&self, log: &Log) -> usize {
         let is_open = self.is_accepted && !self.has_sent_all && self.reset.is_none();
         let mut room = log.share.saturating_sub(log.len()).min(log.queue_room());
@@ -356,21 +370,21 @@ impl Channel {
         if is_open { self.credit.min(room) } else { 0 }
     }
 
-    /// Sends at most [`Self::room`] bytes.
+    /// Queues bytes for the other end. They must be no more than [`Self::room`] allows.
     pub(super) fn send(&mut self, bytes: &[u8], log: &mut Log) {
         self.credit -= bytes.len();
         self.copy(bytes, log);
         log.push_bytes(DATA, self.id, bytes);
     }
 
-    /// Takes received bytes, if the other end has the credit.
+    /// Buffers received bytes. Fails if the other end has exceeded its credit.
     fn take(&mut self, bytes: &[u8]) -> Result<(), Reason> {
         self.granted = self.granted.checked_sub(bytes.len()).ok_or(Reason::Unsupported)?;
         append(&mut self.unread, bytes);
         Ok(())
     }
 
-    /// The channel is idle: frees its memory at both ends.
+    /// Frees the memory of an idle channel at both ends.
     pub(super) fn trim(&mut self, log: &mut Log) {
         self.unread.shrink_to_fit();
         if self.credit > self.least && self.reset.is_none() {
@@ -379,19 +393,21 @@ impl Channel {
         }
     }
 
-    /// One direction has ended, and the other one does not wait for a slow reader. Its socket may be gone without a sign.
+    /// Whether the channel is half-closed, and its open direction is not waiting for a slow reader. Its
+    /// socket may then be gone without any sign.
     pub(super) fn is_lingering(&self) -> bool {
         self.unread.is_empty() && (self.has_sent_all || self.has_received_all && self.credit > 0)
     }
 
+    /// Tells the other end that this end has no more data.
     pub(super) fn finish(&mut self, log: &mut Log) {
         self.has_sent_all = true;
         log.push(FINISH, self.id, 0);
     }
 
-    /// Ends the channel, and drops what is unread.
+    /// Resets the channel, and drops the unread bytes.
     pub(super) fn abort(&mut self, reason: Reason, log: &mut Log) {
-        // The reader must not take what it has for all.
+        // The reader must not mistake truncated data for all of it.
         self.has_received_all &= self.unread.is_empty();
         self.unread.clear();
         if self.reset.is_none() {
@@ -400,12 +416,12 @@ impl Channel {
         }
     }
 
-    /// The next received bytes.
+    /// Returns the next received bytes.
     pub(super) fn unread(&self) -> &[u8] {
         self.unread.as_slices().0
     }
 
-    /// So many of them were read, which gives the other end credit.
+    /// Removes bytes that were read, and gives the other end new credit.
     pub(super) fn consume(&mut self, bytes: usize, log: &mut Log) {
         self.unread.drain(..bytes);
         self.window = (self.window + 2 * bytes).min(self.share(log));
@@ -420,11 +436,12 @@ impl Channel {
         }
     }
 
-    /// The bytes that the other end can make this channel hold.
+    /// Returns how many bytes the other end can make this channel hold.
     pub(super) fn memory(&self) -> usize {
         self.granted + self.unread.len()
     }
 
+    /// Whether the channel is closed in both directions or reset, and has nothing left to read.
     pub(super) fn is_over(&self) -> bool {
         self.unread.is_empty() && (self.reset.is_some() || self.has_sent_all && self.has_received_all)
     }
@@ -437,7 +454,8 @@ impl Reason {
     }
 }
 
-/// Frames for a channel that was reset may still arrive, and after a restart its number is used again.
+/// Returns the open channel with this ID. Reset and waiting channels are skipped, because frames for a reset
+/// channel may still arrive, and after a restart its ID is used again.
 fn find<E>(channels: &mut [(Channel, E)], id: u32) -> Option<&mut Channel> {
     channels
         .iter_mut()
@@ -445,7 +463,7 @@ fn find<E>(channels: &mut [(Channel, E)], id: u32) -> Option<&mut Channel> {
         .find(|channel| channel.id == id && channel.reset.is_none() && !channel.is_waiting())
 }
 
-/// A ring touches all of its memory, so it grows by a quarter rather than twofold.
+/// Appends to a ring buffer. A ring touches all of its memory, so it grows by a quarter rather than doubling.
 fn append(queue: &mut VecDeque<u8>, bytes: &[u8]) {
     if queue.capacity() - queue.len() < bytes.len() {
         queue.reserve_exact(bytes.len().max(queue.len() / 4));
@@ -453,7 +471,7 @@ fn append(queue: &mut VecDeque<u8>, bytes: &[u8]) {
     queue.extend(bytes);
 }
 
-/// Frees the memory of a ring whose window has become much smaller.
+/// Shrinks a ring buffer whose window has become much smaller than its capacity.
 fn release(queue: &mut VecDeque<u8>, window: usize) {
     if queue.capacity() / 2 > window.max(queue.len()) {
         queue.shrink_to(window);

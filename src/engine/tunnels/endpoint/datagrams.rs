@@ -1,7 +1,8 @@
-//! The socket of a channel to a UDP port.
+//! Moves datagrams between a UDP socket and its channel of a tunnel.
 //!
-//! A datagram travels by QUIC behind the channel's number if it can. Otherwise it travels in the channel's byte stream, behind its
-//! length as two bytes, big-endian. What the line does not take soon is dropped: its sender has counted it as lost anyway.
+//! If possible, a datagram travels as a QUIC datagram, prefixed with the channel's number. Otherwise it
+//! travels in the channel's byte stream, prefixed with its length as two big-endian bytes. A datagram that
+//! cannot be sent soon is dropped, because its sender has counted it as lost anyway.
 
 use std::{
     io::{self, Read},
@@ -23,25 +24,29 @@ use crate::engine::{
     },
 };
 
+/// The state of a channel that carries datagrams.
 #[derive(Default)]
 pub(super) struct Flow {
-    /// The received part of a datagram, and the part of one that waits for credit.
+    /// The part of a datagram that has arrived through the byte stream, with its length prefix.
     arriving: Vec<u8>,
+    /// The part of a datagram that waits for credit to enter the byte stream.
     leaving: Vec<u8>,
-    /// Since when datagrams wait in the socket.
+    /// Since when datagrams have been waiting in the socket.
     behind: Option<Instant>,
-    /// How many were sent although the route is full.
+    /// The number of datagrams that were sent although the QUIC route is full.
     pub(super) beyond: u8,
-    /// The latest datagram was the peer's.
+    /// Whether the latest datagram came from the peer.
     is_answered: bool,
 }
 
 impl TunnelEnd {
+    /// Returns the number of bytes in partial datagrams.
     pub(in crate::engine::tunnels) fn memory(&self) -> usize {
         self.flow.arriving.len() + self.flow.leaving.len()
     }
 
-    /// A datagram has come outside the stream. It may have overtaken the frame that accepts its channel.
+    /// Handles a datagram that has arrived outside the stream. It may have overtaken the frame that accepts
+    /// its channel.
     pub(in crate::engine::tunnels) fn on_datagram(
         &mut self,
         channel: &Channel,
@@ -54,7 +59,8 @@ impl TunnelEnd {
         }
     }
 
-    /// How long the flow lasts without a datagram.
+    /// Returns how long the flow lasts without a datagram. `is_crowded` is whether other channels wait for a
+    /// place.
     pub(super) fn idle_time(&self, channel: &Channel, is_crowded: bool) -> Duration {
         match (&self.service, is_crowded && channel.standing == Standing::Extra) {
             (_, true) if self.flow.is_answered => limits::UDP_ANSWERED,
@@ -64,6 +70,8 @@ impl TunnelEnd {
         }
     }
 
+    /// Reassembles a datagram from the channel's byte stream, and writes it to the socket once it is
+    /// complete.
     pub(super) fn write_datagram(
         &mut self,
         channel: &mut Channel,
@@ -89,7 +97,7 @@ impl TunnelEnd {
         Poll::Ready(())
     }
 
-    /// Sends a datagram of the peer. An error loses it, as UDP may.
+    /// Writes a datagram from the peer to the socket. On an error it is lost, which UDP allows.
     fn deliver(&mut self, datagram: &[u8], cx: &mut Context<'_>) -> Poll<()> {
         let sent = ready!(self.socket.poll_write(cx, |socket| socket.send(datagram)));
         self.flow.is_answered = true;
@@ -103,6 +111,7 @@ impl TunnelEnd {
         Poll::Ready(())
     }
 
+    /// Reads a datagram from the socket and sends it to the peer, or continues sending a partial one.
     pub(super) fn read_datagram(
         &mut self,
         (channel, log): (&mut Channel, &mut Log),
@@ -119,9 +128,10 @@ impl TunnelEnd {
             return Poll::Ready(Ok(()));
         }
         if flow.behind.take_if(|since| *since + limits::UDP_QUEUE <= now).is_some() {
-            // A socket holds some hundred.
+            // Drop the datagrams that have waited too long. A socket holds a few hundred.
             (0..PORT_SENDERS).take_while(|_| self.socket.get_ref().as_ref().read(&mut [0]).is_ok()).count();
         }
+        // While no datagram can be sent, only peek, to learn whether any are waiting.
         let is_blocked = !flow.leaving.is_empty()
             || channel.reset.is_some()
             || way

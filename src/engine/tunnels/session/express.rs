@@ -1,8 +1,10 @@
-//! The protocol `/warren/tunnel/express/1.0.0`, by which keystrokes overtake the bulk data of other channels. Pure.
+//! The protocol `/warren/tunnel/express/1.0.0`, by which keystrokes overtake the bulk data of other channels.
+//! This module does no I/O.
 //!
-//! In one ordered stream, each byte waits for all before it, and for the repair of each lost packet. So the data of a channel
-//! that sends little is also copied to a second stream, which the initiator opens beside each first one. The receiver takes
-//! whichever arrives first. Nothing depends on a copy: it may be left out, and a peer need not know this protocol.
+//! In one ordered stream, each byte waits for all bytes before it, and for the retransmission of each lost
+//! packet. So the data of a *sparse* channel, one that sends little, is also copied to a second stream, which
+//! the initiator opens beside each main stream. The receiver uses whichever arrives first. Nothing depends on
+//! a copy: it may be omitted, and a peer need not know this protocol.
 //!
 //! ```text
 //! copy    tunnel: 4    the last four bytes of both sessions, XORed
@@ -16,24 +18,26 @@ use crate::engine::tunnels::limits;
 
 const HEADER_BYTES: usize = 16;
 
-/// A channel is sparse while it has less than one in so many of the tunnel's bytes.
+/// A channel is sparse while it sends less than one in this many of the tunnel's bytes.
 const SPARSE_PART: usize = 16;
 
-/// What a channel needs for copies. Counts of bytes wrap.
+/// A channel's counters for copies. Counts of bytes wrap.
 #[derive(Default)]
 pub(super) struct Progress {
+    /// The number of bytes that the channel has sent.
     sent: u32,
-    /// The end of the log after the channel's latest data.
+    /// The position of the log's end after the channel's latest data.
     position: u32,
-    /// The bytes that it had then sent beyond its part.
+    /// How many bytes the channel had then sent beyond the part that [`SPARSE_PART`] allows.
     excess: usize,
-    /// By either stream.
+    /// The number of bytes received on either stream.
     received: u32,
-    /// How many of those the first stream has yet to bring.
+    /// How many of those bytes have arrived only as copies so far.
     ahead: usize,
 }
 
 impl Progress {
+    /// Returns the current excess, which shrinks as the tunnel sends more bytes.
     fn excess(&self, log: &Log) -> usize {
         self.excess.saturating_sub(log.position().wrapping_sub(self.position) as usize / SPARSE_PART)
     }
@@ -42,7 +46,7 @@ impl Progress {
         self.excess(log) < limits::TUNNEL_SPARSE_BYTES
     }
 
-    /// Returns those bytes of the first stream that no copy has brought.
+    /// Counts bytes from the main stream, and returns those that have not arrived as a copy already.
     pub(super) fn on_data<'a>(&mut self, bytes: &'a [u8]) -> &'a [u8] {
         let (known, new) = bytes.split_at(self.ahead.min(bytes.len()));
         self.ahead -= known.len();
@@ -52,7 +56,7 @@ impl Progress {
 }
 
 impl Channel {
-    /// The bytes are about to enter the log. They are copied if there may be something to overtake.
+    /// Counts bytes that are about to enter the log, and queues a copy if there may be bulk data to overtake.
     pub(super) fn copy(&mut self, bytes: &[u8], log: &mut Log) {
         let progress = &mut self.progress;
         if progress.is_sparse(log)
@@ -72,7 +76,8 @@ impl Channel {
 }
 
 impl<E> Session<E> {
-    /// Takes the whole copies from the front of `bytes`. `false`: the stream violates the protocol.
+    /// Handles and removes the complete copies at the front of `bytes`. Returns `false` if the stream
+    /// violates the protocol.
     pub(in crate::engine::tunnels) fn receive_copies(&mut self, bytes: &mut Vec<u8>) -> bool {
         let mut rest = &bytes[..];
         while let Some((header, body)) = rest.split_first_chunk::<HEADER_BYTES>() {

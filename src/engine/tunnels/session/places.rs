@@ -1,11 +1,14 @@
-//! How many channels a tunnel has, and which of them wait. Pure.
+//! Limits the number of channels in a tunnel, and decides which of them wait. This module does no I/O and
+//! takes the time as an argument.
 //!
-//! Each end begins with the frame `places`. One that does not is of 0.2, and has 128. A service may take a place while it has
-//! fewer than 16 times as many as are left, so some always remain for other services. A channel without a place waits at the
-//! initiator, and so does one to a port that the other end has refused as busy.
+//! Each open channel occupies one *place*. Each end announces its number of places in its first frame. An end
+//! that does not is of version 0.2, and has 128. A service may take a place while it has fewer than 16 times
+//! as many as are left, so some always remain for other services. A channel without a place waits at the
+//! initiator, and so does a channel to a port that the other end has refused as busy.
 //!
-//! The first channels of a service are as in 0.2. Further ones are *extra*. If both ends know of that, their windows begin
-//! small, and stay so while memory is scarce: a thousand of them fit a router.
+//! The first channels of a service behave as in 0.2. Further ones are *extra*. If both ends know of extra
+//! channels, their windows start small, and stay small while memory is scarce, so that a thousand of them fit
+//! on a router.
 
 use std::time::Instant;
 
@@ -16,47 +19,52 @@ use crate::engine::{
     tunnels::limits,
 };
 
-/// A service takes no more than so many times the places that are left.
+/// A service gets no more than this many times the places that are left.
 const SHARE: usize = 16;
 
 #[derive(Default)]
 pub(super) struct Places {
-    /// What this end has announced.
+    /// The number of places that this end has announced.
     ours: Option<usize>,
-    /// What the other end has.
+    /// The number of places that the other end has announced.
     pub(super) theirs: Option<usize>,
-    /// A frame of the other end has arrived, so `theirs` is known.
+    /// Whether any frame of the other end has arrived, so that `theirs` is final.
     pub(super) is_known: bool,
-    /// When to ask again for channels that were refused.
+    /// When to retry the channels that were refused.
     retry: Option<Instant>,
 }
 
-/// Where a channel stands.
+/// Whether a channel has a place, and of which kind.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(in crate::engine::tunnels) enum Standing {
+    /// The channel waits for a place.
     Waiting,
-    /// It waits, and not only for a place.
+    /// The other end has refused the channel as busy. It waits for the next retry, and for a place.
     Refused,
+    /// The channel is among the first of its service.
     #[default]
     Ordinary,
+    /// The channel is beyond the first [`SERVICE_CHANNELS`] of its service.
     Extra,
 }
 
 impl<E> Session<E> {
-    /// Before any other frame.
+    /// Announces this end's number of places. This must precede any other frame.
     pub(in crate::engine::tunnels) fn announce(&mut self, places: usize) {
         self.places = Places { ours: Some(places), ..Places::default() };
         self.log.push(PLACES, 0, places as u32);
     }
 
-    /// The other end has restarted, and may be of another version.
+    /// Repeats the announcement, and forgets that of the other end, which has restarted and may be of another
+    /// version.
     pub(super) fn announce_again(&mut self) {
         if let Some(places) = std::mem::take(&mut self.places).ours {
             self.announce(places);
         }
     }
 
-    /// The numbers by which datagrams outside the stream name this end and the other one, if that takes them.
+    /// Returns the tags by which datagrams outside the stream address this end and the other end. The second
+    /// is `None` unless the other end accepts such datagrams.
     pub(in crate::engine::tunnels) fn tags(&self) -> (u32, Option<u32>) {
         (super::number(&self.id[4..]), self.places.theirs.and(self.other).map(|id| super::number(&id[4..])))
     }
@@ -66,13 +74,15 @@ impl<E> Session<E> {
         self.channels.len() >= self.places.ours.unwrap_or(limits::TUNNEL_CHANNELS)
     }
 
-    /// Opens the channels for which there are places. Returns whether some go on waiting for one, and when to call this again.
+    /// Opens the waiting channels for which there are places. Returns whether any are still waiting, and when
+    /// to call this again.
     pub(in crate::engine::tunnels) fn admit(&mut self, now: Instant) -> (bool, Option<Instant>) {
         let Session { channels, places, log, .. } = self;
         let mut retries = if places.retry.take_if(|at| *at <= now).is_some() { SERVICE_CHANNELS } else { 0 };
         let taken = channels.iter().filter(|(channel, _)| !channel.is_waiting()).count();
         let most = places.theirs.unwrap_or(limits::TUNNEL_CHANNELS).min(TUNNEL_PLACES);
         let mut left = most.saturating_sub(taken);
+        // The index of one channel of each service that gets no more places in this call.
         let mut blocked = Vec::new();
         for at in 0..channels.len() {
             let channel = &channels[at].0;
@@ -109,7 +119,8 @@ impl<E> Session<E> {
 }
 
 impl Channel {
-    /// Gives it its first window in both directions.
+    /// Gives the channel a place, and its initial window in both directions. With `is_narrow`, that is the
+    /// small window of an extra channel.
     pub(super) fn place(&mut self, is_extra: bool, is_narrow: bool) {
         self.standing = if is_extra { Standing::Extra } else { Standing::Ordinary };
         self.least = if is_narrow { limits::EXTRA_WINDOW } else { limits::TUNNEL_WINDOW };
@@ -118,7 +129,7 @@ impl Channel {
         self.window = self.least;
     }
 
-    /// The other end does not know it, or no longer.
+    /// Makes the channel wait again, because the other end does not know it.
     pub(super) fn wait(&mut self, standing: Standing) {
         self.standing = standing;
         self.least = 0;
@@ -130,7 +141,8 @@ impl Channel {
         matches!(self.standing, Standing::Waiting | Standing::Refused)
     }
 
-    /// The other end has reset it. Callers of a named service learn that its queue is full.
+    /// Handles a reset from the other end. A channel to a port that is refused as busy waits and retries,
+    /// while the caller of a named service learns that its queue is full.
     pub(super) fn on_reset(&mut self, reason: Reason, is_initiator: bool) {
         let is_port = self.service.starts_with(|first: char| first.is_ascii_digit() || first == '[');
         match reason {
@@ -139,7 +151,7 @@ impl Channel {
         }
     }
 
-    /// Its greatest window now.
+    /// Returns the channel's current maximum window.
     pub(super) fn share(&self, log: &Log) -> usize {
         if log.share < limits::EXTRA_SHARE && self.least < limits::TUNNEL_WINDOW {
             self.least
