@@ -77,9 +77,12 @@ impl Contents {
         if !is_received && (names::tells_of_loss(name) || is_judged && is_damaged(path, &bytes)) {
             self.on_damage(name);
         }
-        self.lasting.extend(
-            LASTING.into_iter().find(|file| *file == name && !is_received && !self.lasting.contains(file)),
-        );
+        if !is_received
+            && let Some(file) = LASTING.into_iter().find(|file| *file == name)
+            && !self.lasting.contains(&file)
+        {
+            self.lasting.push(file);
+        }
         match path {
             b"state/identity.key" => {
                 self.peer =

@@ -127,13 +127,13 @@ impl<'a> Reader<'a> {
         let mut time = [0; 8];
         reader.read(&mut line)?;
         if line != *FIRST_LINE {
-            return Err(match is_backup(&line) {
-                true => "the backup is of a later warren; upgrade this one".into(),
-                false => format!(
-                    "this is no backup of warren, for it begins with '{}'; if it is encrypted or compressed, undo that first",
-                    printable(&line)
-                ),
-            });
+            if is_backup(&line) {
+                return Err("the backup is of a later warren; upgrade this one".into());
+            }
+            return Err(format!(
+                "this is no backup of warren, for it begins with '{}'; if it is encrypted or compressed, undo that first",
+                printable(&line)
+            ));
         }
         reader.read(&mut time)?;
         reader.sum.contents.time_ms = u64::from_be_bytes(time);
@@ -173,13 +173,14 @@ impl<'a> Reader<'a> {
     /// Verifies the hash, and returns the summary. Nothing that was read can be trusted until this has
     /// succeeded.
     pub(super) fn finish(mut self) -> Result<Contents> {
-        let (expected, mut hash): ([u8; 32], _) = (self.sum.hash.clone().finalize().into(), [0; 32]);
+        let expected: [u8; 32] = self.sum.hash.clone().finalize().into();
+        let mut hash = [0; 32];
         self.read(&mut hash)?;
         let has_ended = self.input.fill_buf().map_err(unreadable)?.is_empty();
-        match hash == expected && has_ended && self.sum.contents.peer.is_some() {
-            true => Ok(self.sum.contents),
-            false => Err(unreadable(io::ErrorKind::InvalidData.into())),
+        if hash != expected || !has_ended || self.sum.contents.peer.is_none() {
+            return Err(unreadable(io::ErrorKind::InvalidData.into()));
         }
+        Ok(self.sum.contents)
     }
 
     fn read(&mut self, bytes: &mut [u8]) -> Result<()> {

@@ -49,22 +49,24 @@ pub(crate) fn note(
     let has_usual_key = *key == kept.named(names::KEY) || store::with_suffix(key, ".peers") == kept.peers;
     let old = Places::read(kept);
     let new = Places {
-        key: path::absolute(key).ok().filter(|_| !has_usual_key),
+        key: if has_usual_key { None } else { path::absolute(key).ok() },
         history: history.map_or(old.history.clone(), outside),
     };
-    (new != old).then(|| {
-        let [key, history] = [new.key, new.history].map(|path| path.unwrap_or_default().into_os_string());
-        let (file, _) =
-            StateFile::open_cache(Some(&kept.named(names::PLACES)), limits::PLACES_FILE_BYTES, faults);
-        file.write_now([FIRST_LINE, key.as_bytes(), b"\0", history.as_bytes()].concat());
-        file
-    })
+    if new == old {
+        return None;
+    }
+    let [key, history] = [new.key, new.history].map(|path| path.unwrap_or_default().into_os_string());
+    let (file, _) =
+        StateFile::open_cache(Some(&kept.named(names::PLACES)), limits::PLACES_FILE_BYTES, faults);
+    file.write_now([FIRST_LINE, key.as_bytes(), b"\0", history.as_bytes()].concat());
+    Some(file)
 }
 
 /// Like [`is_among`], but compares only the absolute paths if the history's disk does not respond.
 fn is_history_among(kept: &Kept, history: &Path) -> bool {
-    let owned = (kept.clone(), history.to_owned());
-    errands::within(DISK_PATIENCE, move || is_among(&owned.0, &owned.1)).unwrap_or_else(|| {
+    let owned_kept = kept.clone();
+    let owned_history = history.to_owned();
+    errands::within(DISK_PATIENCE, move || is_among(&owned_kept, &owned_history)).unwrap_or_else(|| {
         let (dir, prefix) = directory(kept);
         let rest = path::absolute(dir).ok().and_then(|dir| history.strip_prefix(dir).ok());
         rest.is_some_and(|rest| rest.as_os_str().as_bytes().starts_with(prefix))

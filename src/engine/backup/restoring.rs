@@ -59,8 +59,9 @@ pub(crate) fn restore(input: &mut dyn BufRead, to: &Destination) -> Result<(Cont
         locks.push(store::lock(key, Duration::ZERO).map_err(|_| in_use(&to.dir))?);
     }
     state.check(to.may_replace)?;
-    let (mut history, inside) =
-        (None, to.history.as_ref().and_then(|history| places::below(&to.dir, history)));
+    let mut history = None;
+    // The path of the history's destination within the state directory, if it is inside.
+    let inside = to.history.as_ref().and_then(|history| places::below(&to.dir, history));
     while let Some(item) = reader.next_item()? {
         match (&inside, &to.history) {
             _ if !item.is_outside() => state.add(b"", &item, &mut reader)?,

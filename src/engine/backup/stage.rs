@@ -123,7 +123,9 @@ impl Stage {
         let aside = numbered.find(|path| !store::exists(path)).unwrap_or_default();
         let moved = enter(&self.dir, part.as_bytes()).and_then(|folder| {
             durable::sync(&self.dir)?;
-            old.iter().try_for_each(|name| transfer(name, &self.dir, &folder))?;
+            for name in &old {
+                transfer(name, &self.dir, &folder)?;
+            }
             durable::rename(&self.path.join(&part), &aside)
         });
         moved.map_err(|e| cannot("move files to", &aside, e))?;
@@ -194,10 +196,10 @@ fn list(dir: &Path, is_wanted: &dyn Fn(&str, &Path) -> bool) -> Result<Vec<Vec<u
         if is_wanted(&String::from_utf8_lossy(name), path) {
             all.insert(if name == names::KEY.as_bytes() { 0 } else { all.len() }, name.to_vec());
         }
-        match all.len() > limits::MOVED_ENTRIES {
-            true => Err(format!("'{}' has too many files for a directory of warren", shown(dir))),
-            false => Ok(()),
+        if all.len() > limits::MOVED_ENTRIES {
+            return Err(format!("'{}' has too many files for a directory of warren", shown(dir)));
         }
+        Ok(())
     })?;
     Ok(all)
 }
@@ -236,5 +238,10 @@ fn adopt(folder: &File, file: File) -> io::Result<File> {
 fn transfer(name: &[u8], from: &File, to: &File) -> io::Result<()> {
     rustix::fs::renameat(from, name, to, name)?;
     // A symbolic link cannot be opened, so only the directories are synced then.
-    open_in(to, name, OFlags::RDONLY).iter().chain([to, from]).try_for_each(durable::sync)
+    let entry = open_in(to, name, OFlags::RDONLY);
+    if let Ok(entry) = &entry {
+        durable::sync(entry)?;
+    }
+    durable::sync(to)?;
+    durable::sync(from)
 }

@@ -146,16 +146,16 @@ impl Taking<'_> {
             let mut all = Vec::new();
             let mut is_same = true;
             list(&mut |path, name| {
-                all.extend(
-                    Snapshot::of(path, true)?.map(|snapshot| (join(names::STATE.as_bytes(), name), snapshot)),
-                );
-                match all.len() > limits::STATE_ENTRIES {
-                    true => Err(format!(
+                if let Some(snapshot) = Snapshot::of(path, true)? {
+                    all.push((join(names::STATE.as_bytes(), name), snapshot));
+                }
+                if all.len() > limits::STATE_ENTRIES {
+                    return Err(format!(
                         "'{}' has too many files for a state directory; move the others elsewhere",
                         shown(dir)
-                    )),
-                    false => Ok(()),
+                    ));
                 }
+                Ok(())
             })?;
             // List the directory again. Each file must have been opened exactly once, and not replaced since.
             list(&mut |path, _| {
@@ -268,7 +268,9 @@ impl Taking<'_> {
         // If the database is a symbolic link, SQLite keeps the log beside the link's target.
         let wal_path = store::with_suffix(&path.canonicalize().unwrap_or_else(|_| path.into()), "-wal");
         let wal = Snapshot::of(&wal_path, false)?.and_then(|wal| wal.file);
-        wal.iter().for_each(|wal| store::wait_for_lock(wal, FlockOperation::LockShared));
+        if let Some(wal) = &wal {
+            store::wait_for_lock(wal, FlockOperation::LockShared);
+        }
         let Some(main) = Snapshot::of(path, true)? else { return Ok(()) };
         // Wait until any further write would change the modification time, which is compared below.
         thread::sleep(if main.about.mtime_nsec() == 0 { limits::COARSE_TICK } else { limits::FINE_TICK });
@@ -286,10 +288,8 @@ impl Taking<'_> {
             self.writer.contents().on_damage(names::DATABASE);
         }
         let stamp = |about: &Metadata| (about.ino(), about.len(), Traits::of(about));
-        match has_wal && path.metadata().is_ok_and(|now| stamp(&now) == stamp(&main.about)) {
-            true => Ok(()),
-            false => Err(too_busy(path)),
-        }
+        let is_unchanged = has_wal && path.metadata().is_ok_and(|now| stamp(&now) == stamp(&main.about));
+        if is_unchanged { Ok(()) } else { Err(too_busy(path)) }
     }
 
     /// Adds the write-ahead log. Returns `false` if the log was restarted during the copy.
