@@ -151,7 +151,10 @@ impl Blobs {
         now: Instant,
         faults: &FaultList,
     ) -> Self {
-        let folder = history.filter(|_| budget > 0).map(|history| Folder::new(history, faults));
+        let folder = match history {
+            Some(history) if budget > 0 => Some(Folder::new(history, faults)),
+            _ => None,
+        };
         let all = if folder.is_some() { limits::BODY_DISK_BYTES } else { budget };
         Blobs {
             failure: String::new(),
@@ -275,7 +278,9 @@ impl Blobs {
         if !matches!(entry.life, Life::Claimed(other) if outlasts(other)) {
             entry.life = Life::Claimed(claim);
         }
-        entry.said = is_young.then_some(view.now).or(entry.said);
+        if is_young {
+            entry.said = Some(view.now);
+        }
         if claim.subject == 0 {
             entry.floor = entry.floor.max(Rank::Passing);
         } else if view.rooms.is_current(&room, &claim) {
@@ -285,7 +290,7 @@ impl Blobs {
         }
         if own.is_some() {
             // Without neighbours, only this node's clients read the value, so there is no fetch to wait for.
-            entry.unshared = own.filter(|_| !view.neighbours(&room).is_empty());
+            entry.unshared = if view.neighbours(&room).is_empty() { None } else { own };
             entry.since = view.now;
         }
         self.serial += 1;
@@ -382,7 +387,9 @@ impl cache::Entry {
 
     /// Answers all clients that wait for the body.
     fn answer(&mut self, result: &Result<Body, Refusal>) {
-        self.waiters.drain(..).for_each(|(answer, _)| reply(&answer, result.clone().map(Answer::Body)));
+        for (answer, _) in self.waiters.drain(..) {
+            reply(&answer, result.clone().map(Answer::Body));
+        }
     }
 }
 

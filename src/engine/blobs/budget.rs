@@ -45,7 +45,10 @@ impl Blobs {
         faults!(self.faults, Kind::Unavailable)
             .set(&dir, silence.map(|e| format!("cannot read large values in '{dir}': {e}")));
         let Ok(Survey { space, files }) = survey else { return self.surveys.on_ended(None, false, now) };
-        let has_listed = files.map(|files| folder.enter(files, &mut self.cache, now)).is_some();
+        let has_listed = files.is_some();
+        if let Some(files) = files {
+            folder.enter(files, &mut self.cache, now);
+        }
         self.surveys.on_ended(Some((space, self.cache.stored())), has_listed, now);
         for at in 0..self.cache.entries.len() {
             if self.cache.entries[at].is_whole() {
@@ -62,11 +65,14 @@ impl Blobs {
         // A survey that hangs would delay the node's shutdown, so none starts while the disk is missing. The
         // history notices when the disk appears.
         if view.rooms.log().missing_disk().is_none()
-            && let Some(survey) = self.surveys.begin(view.now).map(|lists| folder.survey(lists))
+            && let Some(should_list) = self.surveys.begin(view.now)
         {
+            let survey = folder.survey(should_list);
             self.protocol.spawn(async { Outcome::Surveyed(survey.await) });
         }
-        self.surveys.due().into_iter().for_each(|due| self.wake_at(due));
+        if let Some(due) = self.surveys.due() {
+            self.wake_at(due);
+        }
         let stored = self.cache.stored();
         let room = match self.retry {
             Some(_) => stored + self.memory_allowed as u64,

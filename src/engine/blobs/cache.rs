@@ -290,12 +290,18 @@ impl Cache {
             return at;
         }
         for rank in [Rank::Passing, Rank::Current] {
-            // A part at once, because that moves each entry.
-            let mut left = if self.entries.len() >= self.places() { self.places() / 4 } else { break };
+            if self.entries.len() < self.places() {
+                break;
+            }
+            // Entries without data are dropped in batches, because each removal moves the other entries.
+            let mut left = self.places() / 4;
             self.entries.retain(|entry| {
-                let goes = left > 0 && entry.rank() <= rank && !entry.takes_room() && !entry.is_pinned();
-                left -= usize::from(goes);
-                !goes
+                let is_dropped =
+                    left > 0 && entry.rank() <= rank && !entry.takes_room() && !entry.is_pinned();
+                if is_dropped {
+                    left -= 1;
+                }
+                !is_dropped
             });
         }
         self.entries.push(Entry {
@@ -376,13 +382,20 @@ impl Cache {
             let most = in_use.unwrap_or(self.room().saturating_sub(used));
             let first = others.iter().enumerate().filter(|(_, other)| may_go(other)).min_by_key(order);
             let victim = others.swap_remove(first.ok_or(Full { most, will_pass: false })?.0);
-            in_use = in_use.or(victim.is_spared.then_some(most));
+            if victim.is_spared {
+                in_use = Some(most);
+            }
             let cost = self.cost(victim.entry);
-            victim.share.into_iter().for_each(|share| shares.0[share].2 -= cost);
+            for share in victim.share {
+                shares.0[share].2 -= cost;
+            }
             used -= cost;
             victims.push(victim.at);
         }
-        in_use.map_or(Ok(victims), |most| Err(Full { most, will_pass: true }))
+        match in_use {
+            Some(most) => Err(Full { most, will_pass: true }),
+            None => Ok(victims),
+        }
     }
 
     /// Whether the bodies exceed the budget, which can happen when it shrinks.

@@ -197,8 +197,10 @@ impl Folder {
             ));
         }
         let unwanted = std::mem::take(&mut *self.unwanted.lock());
-        // If this fails, the file only takes space.
-        unwanted.iter().for_each(|path| drop(fs::remove_file(path)));
+        for path in &unwanted {
+            // If this fails, the file only takes space.
+            let _ = fs::remove_file(path);
+        }
         Ok(())
     }
 
@@ -334,10 +336,12 @@ pub(crate) fn is_sound(file: &fs::File) -> bool {
         let id = header.0.id;
         let start = write_header(&header).len();
         let Some(pieces) = Pieces::new(id, read(start, Pieces::hash_bytes(id))?) else { return Ok(false) };
-        (0..pieces.count()).try_fold(true, |is_sound, number| {
+        let mut is_intact = true;
+        for number in 0..pieces.count() {
             let piece = read(start + pieces.hashes.len() + number * BODY_PIECE_BYTES, pieces.length(number))?;
-            Ok(is_sound && pieces.has(number, &piece))
-        })
+            is_intact = is_intact && pieces.has(number, &piece);
+        }
+        Ok(is_intact)
     };
     verify().unwrap_or_else(|e| e.kind() == io::ErrorKind::UnexpectedEof)
 }

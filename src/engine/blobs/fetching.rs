@@ -54,8 +54,11 @@ impl Blobs {
             if entry.waiters.first().is_some_and(|(_, give_up)| *give_up <= now) {
                 entry.answer(&Err(Refusal::NoBody(entry.id.size)));
             }
-            running += usize::from(entry.search.is_asking);
-            match entry.search.due.filter(|_| !entry.search.is_asking) {
+            if entry.search.is_asking {
+                running += 1;
+                continue;
+            }
+            match entry.search.due {
                 Some(_) if entry.need() == Need::Keeping && entry.rank() == Rank::Spare => {
                     entry.search.due = None
                 }
@@ -71,8 +74,12 @@ impl Blobs {
         // Searches beyond the limit need no timer, because this runs again whenever a task finishes.
         for at in due.into_iter().rev() {
             let is_read = self.cache.entries[at].need() == Need::Reading;
-            if running < limits::BODY_FETCHES << usize::from(is_read) {
-                running += usize::from(self.search(at, view));
+            let limit = if is_read { 2 * limits::BODY_FETCHES } else { limits::BODY_FETCHES };
+            if running >= limit {
+                continue;
+            }
+            if self.search(at, view) {
+                running += 1;
             }
         }
     }
@@ -152,18 +159,22 @@ impl Blobs {
         let due = now + RETRY.nth(search.round).min(most);
         let goes_on = !is_missing || (is_young || is_current) && search.round < limits::BODY_ROUNDS;
         search.due = goes_on.then_some(due);
-        search.round = search.round + 1;
+        search.round += 1;
         search.asked = 0;
-        if is_loss && !std::mem::replace(&mut search.is_reported, true) {
+        if is_loss && !search.is_reported {
+            search.is_reported = true;
             self.losses.add(BodyLoss::Missing);
         }
-        // Holders evict the oldest first, so the thousands of a camera's earlier snapshots are gone, too.
-        let author = entry.author;
-        let time = entry.time;
-        for other in self.cache.entries.iter_mut().filter(|_| !goes_on && !is_loss) {
-            if other.author == author && other.time < time && other.waiters.is_empty() && !other.is_precious()
-            {
-                other.search.due = None;
+        if !goes_on && !is_loss {
+            // Peers evict the oldest bodies first, so this author's earlier bodies are gone too. There may be
+            // thousands, such as a camera's snapshots.
+            let author = entry.author;
+            let time = entry.time;
+            for other in &mut self.cache.entries {
+                let is_earlier = other.author == author && other.time < time;
+                if is_earlier && other.waiters.is_empty() && !other.is_precious() {
+                    other.search.due = None;
+                }
             }
         }
         self.wake_at(due);
@@ -183,7 +194,8 @@ impl Blobs {
         let is_loss = entry.is_young(view) || entry.rank() == Rank::Current || !entry.waiters.is_empty();
         entry.search.due = None;
         entry.answer(&Err(Refusal::TooLarge { size: entry.id.size, most }));
-        if is_loss && !std::mem::replace(&mut entry.search.is_reported, true) {
+        if is_loss && !entry.search.is_reported {
+            entry.search.is_reported = true;
             self.losses.add(BodyLoss::Skipped);
         }
     }
@@ -214,7 +226,10 @@ impl Blobs {
         };
         // An entry is not removed while a peer is being asked for it.
         let Some(at) = self.cache.find(&call.room, id) else { return self.hang_up(&call, None, view) };
-        let draft = answer.and_then(|(stream, answer)| Ok(self.draft(at, &answer, view)?.zip(Some(stream))));
+        let draft = answer.and_then(|(stream, answer)| {
+            let draft = self.draft(at, &answer, view)?;
+            Ok(draft.map(|draft| (draft, stream)))
+        });
         let Ok(Some((mut draft, mut stream))) = draft else {
             self.cache.entries[at].search.is_asking = false;
             return self.hang_up(&call, draft.err(), view);
@@ -315,7 +330,7 @@ pub(super) fn in_turn(mut neighbours: Vec<PeerId>, far: &[PeerId], is_young: boo
     let again = if is_young { neighbours.len() } else { 0 };
     for peer in far {
         neighbours.push(*peer);
-        (0..again).for_each(|at| neighbours.push(neighbours[at]));
+        neighbours.extend_from_within(..again);
     }
     neighbours
 }

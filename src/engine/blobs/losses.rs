@@ -40,9 +40,10 @@ impl Losses {
             };
             if let Some(count) = due {
                 let message = format!("{count} large values were {text}");
-                match kind == BodyLoss::Skipped as usize || kind == BodyLoss::Evicted as usize {
-                    true => faults!(faults, Kind::OverBudget).occur(&"large values", message),
-                    false => logs::warn!("{message}"),
+                if kind == BodyLoss::Skipped as usize || kind == BodyLoss::Evicted as usize {
+                    faults!(faults, Kind::OverBudget).occur(&"large values", message);
+                } else {
+                    logs::warn!("{message}");
                 }
             }
         }

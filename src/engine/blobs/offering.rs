@@ -95,11 +95,13 @@ impl Blobs {
             let confirmation = self.confirmations.remove(at);
             let is_open = is_open(&confirmation);
             let stays = confirmation.patience < CONFIRM_PATIENCE;
-            // It is told once, and not again at the end of the node.
-            for entry in
-                self.cache.entries.iter_mut().filter(|entry| !stays && confirmation.awaits(entry, view))
-            {
-                entry.unshared = None;
+            if !stays {
+                // A body that no neighbour has fetched is reported once, and not again at shutdown.
+                for entry in &mut self.cache.entries {
+                    if confirmation.awaits(entry, view) {
+                        entry.unshared = None;
+                    }
+                }
             }
             let Confirmation { room, lines, answer, .. } = confirmation;
             let why =
@@ -146,8 +148,10 @@ impl Blobs {
             };
             for keeper in view.neighbours(room).into_iter().filter(|peer| !is_member(peer)) {
                 let known = before.iter().position(|told| told.keeper == keeper && told.room == *room);
-                let new = || Told { room: room.clone(), keeper, serial: 0, due: now };
-                let told = known.map_or_else(new, |at| before.swap_remove(at));
+                let told = match known {
+                    Some(at) => before.swap_remove(at),
+                    None => Told { room: room.clone(), keeper, serial: 0, due: now },
+                };
                 self.tell(told, view);
             }
         }
@@ -163,9 +167,12 @@ impl Blobs {
         };
         let (bodies, serial) = self.offer(&is_news);
         if !bodies.is_empty() {
-            match told.due <= view.now && self.call_with(told.keeper, told.room.clone(), bodies, view) {
-                true => told.serial = serial,
-                false => self.wake_at(told.due.max(view.now + limits::BODY_FRESH)),
+            let is_sent =
+                told.due <= view.now && self.call_with(told.keeper, told.room.clone(), bodies, view);
+            if is_sent {
+                told.serial = serial;
+            } else {
+                self.wake_at(told.due.max(view.now + limits::BODY_FRESH));
             }
         }
         self.told.push(told);
@@ -209,10 +216,13 @@ impl Blobs {
         for (body, status) in bodies.iter().zip(statuses) {
             let Some(at) = self.cache.find(&call.room, body.id) else { continue };
             let entry = &mut self.cache.entries[at];
-            entry.unshared.take_if(|_| *status == wire::HOLDS);
+            if *status == wire::HOLDS {
+                entry.unshared = None;
+            }
             if *status != wire::LACKS && entry.is_whole() {
-                let waiting = self.confirmations.iter_mut().filter(|other| other.room == call.room);
-                waiting.for_each(|confirmation| confirmation.active = now);
+                for confirmation in self.confirmations.iter_mut().filter(|other| other.room == call.room) {
+                    confirmation.active = now;
+                }
             }
         }
     }

@@ -46,8 +46,7 @@ impl Blobs {
                 return true;
             };
             let has_gone_out = matches!(result, Ok(_) | Err(Refusal::NotStored(_)));
-            if let Some(at) = self.cache.find(&receipt.room, receipt.body.pieces.id).filter(|_| has_gone_out)
-            {
+            if has_gone_out && let Some(at) = self.cache.find(&receipt.room, receipt.body.pieces.id) {
                 let entry = &mut self.cache.entries[at];
                 entry.await_reference(now);
                 entry.is_owed = syncs && !entry.has_file && entry.memory.is_some();

@@ -82,8 +82,10 @@ impl Blobs {
         let is_verified = entry.is_verified(now);
         let verify = async move {
             let pieces = pieces.await?;
-            for number in (0..pieces.count()).filter(|_| !is_verified) {
-                pieces.piece(number).await?;
+            if !is_verified {
+                for number in 0..pieces.count() {
+                    pieces.piece(number).await?;
+                }
             }
             Ok(Body::new(pieces))
         };
@@ -161,11 +163,14 @@ impl Blobs {
     pub(super) fn begin_draft(&mut self, at: usize, mut pieces: Pieces) -> Option<Box<Draft>> {
         let is_tight = self.cache.memory() + pieces.id.size > self.memory_allowed / limits::BODY_SHARE;
         let entry = &mut self.cache.entries[at];
-        let folder = self.folder.as_ref().filter(|_| (is_tight || !self.is_lazy) && self.may_write);
-        entry.has_file = folder.is_some();
-        if let Some(folder) = folder {
+        if let Some(folder) = &self.folder
+            && (is_tight || !self.is_lazy)
+            && self.may_write
+        {
+            entry.has_file = true;
             return Some(Box::new(folder.file(entry).draft(pieces)));
         }
+        entry.has_file = false;
         pieces.bytes.try_reserve_exact(pieces.id.size).ok()?;
         Some(Box::new(Draft::new(pieces)))
     }
@@ -188,7 +193,9 @@ impl Blobs {
     /// Drops the bytes of a body from memory and disk, but keeps its entry.
     pub(super) fn release(&mut self, at: usize) {
         let entry = &mut self.cache.entries[at];
-        if let Some(folder) = self.folder.as_ref().filter(|_| entry.takes_room() || entry.has_file) {
+        if let Some(folder) = &self.folder
+            && (entry.takes_room() || entry.has_file)
+        {
             folder.remove(entry);
         }
         entry.state = State::Absent;
@@ -293,9 +300,10 @@ impl Blobs {
         }
         self.make_room(at, Need::Publishing(held.subject), now)?;
         // An existing file may be damaged, so it is written again. It stays until then.
-        match self.cache.entries[at].is_whole() {
-            true => self.cache.entries[at].has_file = false,
-            false => self.release(at),
+        if self.cache.entries[at].is_whole() {
+            self.cache.entries[at].has_file = false;
+        } else {
+            self.release(at);
         }
         self.complete(at, held.body.pieces.clone(), now);
         Ok(held.body.pieces.clone())
@@ -336,8 +344,11 @@ impl Blobs {
     /// Returns a future that writes a body's file, or `None` if the body needs no writing or writes are
     /// suspended.
     fn begin_write(&self, at: usize) -> Option<impl Future<Output = io::Result<()>> + use<>> {
-        let entry = Some(&self.cache.entries[at]).filter(|entry| is_unwritten(entry))?;
-        let body = entry.memory.clone().filter(|_| self.may_write)?;
+        let entry = &self.cache.entries[at];
+        if !is_unwritten(entry) || !self.may_write {
+            return None;
+        }
+        let body = entry.memory.clone()?;
         let mut draft = self.folder.as_ref()?.file(entry).draft(Pieces::new(body.id, body.hashes.clone())?);
         Some(async move {
             for piece in body.bytes.chunks(BODY_PIECE_BYTES) {
@@ -357,7 +368,9 @@ impl Blobs {
             // If the disk is unavailable, the file may be the intact one of an earlier value with the same
             // bytes.
             let is_spoiled = result.as_ref().is_err_and(|e| !is_away(e));
-            self.folder.iter().filter(|_| is_spoiled).for_each(|folder| folder.remove(entry));
+            if is_spoiled && let Some(folder) = &self.folder {
+                folder.remove(entry);
+            }
         }
         if let Err(e) = result {
             self.on_write_failure(&e, now);
@@ -392,7 +405,8 @@ impl Blobs {
     }
 
     fn on_all_written(&mut self) {
-        if let (Some(_), Some(folder)) = (self.retry.take(), &self.folder) {
+        let had_failed = self.retry.take().is_some();
+        if had_failed && let Some(folder) = &self.folder {
             faults!(self.faults, Kind::NotStored).end(&folder.path.display());
         }
     }

@@ -52,7 +52,8 @@ impl Surveys {
     /// Records whether the history's disk is failing. Returns whether it has just recovered, which makes a
     /// survey due.
     pub(super) fn follow_history(&mut self, is_failing: bool, now: Instant) -> bool {
-        let is_back = std::mem::replace(&mut self.is_failing, is_failing) && !is_failing;
+        let is_back = self.is_failing && !is_failing;
+        self.is_failing = is_failing;
         if is_back {
             self.next = self.next.and(Some(now));
             self.is_stale = true;
@@ -63,6 +64,6 @@ impl Surveys {
     /// Returns when the node must wake for the next survey. No timer is needed while the history fails,
     /// because the history watches the disk itself.
     pub(super) fn due(&self) -> Option<Instant> {
-        self.next.filter(|_| self.is_stale && !self.is_failing)
+        if self.is_stale && !self.is_failing { self.next } else { None }
     }
 }

@@ -83,7 +83,11 @@ impl Question {
                 id.write(&mut bytes);
                 bytes.push(u8::from(*has_hashes));
             }
-            Question::Offer(bodies) => bodies.iter().for_each(|body| body.write(&mut bytes)),
+            Question::Offer(bodies) => {
+                for body in bodies {
+                    body.write(&mut bytes);
+                }
+            }
         }
         bytes
     }
