@@ -98,11 +98,12 @@ impl Journal {
         if !self.file.is_on_disk() || !self.has_failed && bytes.is_empty() {
             return;
         }
-        let left = self.slack.checked_sub(bytes.len()).filter(|_| !self.has_failed);
-        self.slack = left.unwrap_or(limits::MAIL_JOURNAL_SLACK_BYTES);
-        match left {
-            Some(_) => self.file.append(bytes),
-            None => self.file.write(encode(store, seen, true)),
+        if !self.has_failed && bytes.len() <= self.slack {
+            self.slack -= bytes.len();
+            self.file.append(bytes);
+        } else {
+            self.slack = limits::MAIL_JOURNAL_SLACK_BYTES;
+            self.file.write(encode(store, seen, true));
         }
         self.writing = Some(self.file.written());
     }
@@ -119,7 +120,9 @@ impl Journal {
     /// Records the result of a write. Returns whether it is the first failure after a success.
     pub(super) fn on_written(&mut self, is_written: bool) -> bool {
         self.writing = None;
-        !std::mem::replace(&mut self.has_failed, !is_written) && !is_written
+        let is_new_failure = !is_written && !self.has_failed;
+        self.has_failed = !is_written;
+        is_new_failure
     }
 }
 
@@ -149,7 +152,9 @@ pub(super) fn encode(store: &mut Store, seen: &mut Seen, is_whole: bool) -> Vec<
 
 fn put_record(bytes: &mut Vec<u8>, fields: &[&[u8]; 5]) {
     let mut record = Vec::new();
-    fields.iter().for_each(|field| put_field(&mut record, field));
+    for field in fields {
+        put_field(&mut record, field);
+    }
     put_field(bytes, &record);
     bytes.extend_from_slice(&sha256(&record)[..CHECK_BYTES]);
 }
@@ -167,12 +172,14 @@ fn put_field(bytes: &mut Vec<u8>, field: &[u8]) {
 pub(super) fn decode(mut bytes: &[u8], store: &mut Store, seen: &mut Seen) -> usize {
     let mut damaged = 0;
     while !bytes.is_empty() {
-        bytes = take_record(bytes, store, seen).unwrap_or_else(|| {
-            let mut rest = bytes;
-            let rest = take_field(&mut rest).and_then(|_| rest.get(CHECK_BYTES..)).unwrap_or_default();
-            damaged += bytes.len() - rest.len();
-            rest
-        });
+        if let Some(rest) = take_record(bytes, store, seen) {
+            bytes = rest;
+            continue;
+        }
+        let mut rest = bytes;
+        let rest = take_field(&mut rest).and_then(|_| rest.get(CHECK_BYTES..)).unwrap_or_default();
+        damaged += bytes.len() - rest.len();
+        bytes = rest;
     }
     store.trim();
     damaged
@@ -200,7 +207,10 @@ fn take_record<'a>(mut bytes: &'a [u8], store: &mut Store, seen: &mut Seen) -> O
     }
     if kind == 0 {
         let known = seen.see(peer, str::from_utf8(field()?).ok()?.parse().ok());
-        (known.is_addressed, known.card) = (field()? == [1], field()?.to_vec());
+        let is_addressed = field()? == [1];
+        let card = field()?.to_vec();
+        known.is_addressed = is_addressed;
+        known.card = card;
         return Some(rest);
     }
     let state = *MailState::ALL.get(usize::from(kind) - 1)?;

@@ -211,12 +211,20 @@ impl Mail {
                     }
                     Err(refusal) => reply(&answer, Err(refusal)),
                 }
-                return sent.into_iter().for_each(|direct| self.defer(Effect::Show(direct)));
+                for direct in sent {
+                    self.defer(Effect::Show(direct));
+                }
+                return;
             }
-            MailCommand::Typing(name) => Directory::new(rooms, leaves, seen).recipients(&name).map(|peers| {
-                peers.into_iter().for_each(|peer| self.send_mark(peer, now));
-                Answer::Done
-            }),
+            MailCommand::Typing(name) => match Directory::new(rooms, leaves, seen).recipients(&name) {
+                Ok(peers) => {
+                    for peer in peers {
+                        self.send_mark(peer, now);
+                    }
+                    Ok(Answer::Done)
+                }
+                Err(refusal) => Err(refusal),
+            },
             MailCommand::Inbox { peer, peek } => {
                 self.list(peer.as_ref(), peek, &Directory::new(rooms, leaves, seen))
             }
@@ -482,9 +490,10 @@ impl Mail {
     /// Starts a write if one is needed and none is in progress. If there is nothing to write, the effects run
     /// at once.
     fn save(&mut self, seen: &mut Seen) {
-        if self.journal.is_writing() || !std::mem::take(&mut self.is_unsaved) {
+        if self.journal.is_writing() || !self.is_unsaved {
             return;
         }
+        self.is_unsaved = false;
         self.covered = self.effects.len();
         self.journal.write(&mut self.store, seen);
         if !self.journal.is_writing() {
@@ -495,9 +504,8 @@ impl Mail {
     /// Handles the end of a write. The node keeps working if the disk fails, but see [`Self::receipt`].
     fn on_written(&mut self, result: io::Result<()>) {
         let failure = result.err().map(|e| e.to_string());
-        if self.journal.on_written(failure.is_none())
-            && let Some(why) = &failure
-        {
+        let is_new_failure = self.journal.on_written(failure.is_none());
+        if is_new_failure && let Some(why) = &failure {
             self.event_bus.emit(Event::Problem(format!("{why}; direct messages end with this run")));
             // The state file retries only a write of the whole file, so request one.
             self.is_unsaved = true;
@@ -512,9 +520,9 @@ impl Mail {
             match self.effects.remove(0) {
                 Effect::Show(direct) => self.publish(MailEvent::Direct(direct)),
                 Effect::Answer(answer, mut sent, is_there) => {
-                    let result = match failure.clone().filter(|_| !is_there) {
-                        Some(why) => Err(Refusal::NotStored(why)),
-                        None => Ok(Answer::Direct(Box::new(sent.remove(0)), sent)),
+                    let result = match &failure {
+                        Some(why) if !is_there => Err(Refusal::NotStored(why.clone())),
+                        _ => Ok(Answer::Direct(Box::new(sent.remove(0)), sent)),
                     };
                     // The client may be gone.
                     reply(&answer, result);

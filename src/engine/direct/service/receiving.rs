@@ -139,7 +139,7 @@ impl Mail {
         }
         match wire::verify(&data, &self.store.local) {
             Some(envelope) if envelope.author == peer => {
-                self.receive(envelope, data, origin.filter(|_| !is_addressed), directory)
+                self.receive(envelope, data, if is_addressed { None } else { origin }, directory)
             }
             _ => Verdict::Refused,
         }

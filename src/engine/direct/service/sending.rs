@@ -163,7 +163,9 @@ impl Mail {
         } else {
             card_of(seen, &letter.to)?.0.deposit(&self.key, &letter.to, &letter.data)?
         };
-        self.couriers[at].offered = Some((letter.id, self.request(hop, request, Outcome::Offered)));
+        let attempt_id = letter.id;
+        let attempt = self.request(hop, request, Outcome::Offered);
+        self.couriers[at].offered = Some((attempt_id, attempt));
         Some(())
     }
 
@@ -184,17 +186,10 @@ impl Mail {
             Ok(Verdict::Taken) => {
                 route.on_success();
                 // The letter may have arrived by the other route in the meantime.
-                if let Some(at) = self
-                    .store
-                    .letters
-                    .iter()
-                    .position(|letter| Some(letter.id) == id && route.carries(letter))
-                {
-                    self.store.letters[at].set(if is_direct {
-                        MailState::Delivered
-                    } else {
-                        MailState::Held
-                    });
+                let is_offered = |letter: &Letter| Some(letter.id) == id && route.carries(letter);
+                if let Some(at) = self.store.letters.iter().position(is_offered) {
+                    let state = if is_direct { MailState::Delivered } else { MailState::Held };
+                    self.store.letters[at].set(state);
                     self.show(at, directory);
                 }
                 return;
