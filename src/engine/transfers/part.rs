@@ -92,12 +92,18 @@ impl PartialFile {
             };
             let mut unpacker = Box::<Unpacker>::default();
             // A user may have removed the folder, and left its checkpoint.
-            if let Some(found) = read_checkpoint(&checkpoint, size, buffer).filter(|_| store::exists(&path)) {
-                (*unpacker, offset, begun) = found;
+            if let Some((restored, restored_offset, restored_begun)) =
+                read_checkpoint(&checkpoint, size, buffer)
+                && store::exists(&path)
+            {
+                *unpacker = restored;
+                offset = restored_offset;
+                begun = restored_begun;
             } else {
                 // Without a checkpoint, leftovers are useless. Usually there are none, and if they cannot be
                 // removed, the next call fails.
-                let _ = (fs::remove_file(&beside), fs::remove_dir_all(&path));
+                let _ = fs::remove_file(&beside);
+                let _ = fs::remove_dir_all(&path);
                 rustix::fs::mkdirat(CWD, &path, Mode::RWXU)?;
                 files::owner::inherit(&path);
             }
@@ -160,7 +166,7 @@ impl PartialFile {
                 unpacker.is_repeating &= !(self.offset + PIECE).is_multiple_of(SYNC_BYTES);
             }
         }
-        self.offset = self.offset + data.len() as u64;
+        self.offset += data.len() as u64;
         self.begun = 0;
         Ok(())
     }
@@ -237,8 +243,10 @@ impl PartialFile {
 /// Parses a checkpoint. Returns the unpacker's state, the offset, and how many bytes of the next piece were
 /// copied to `buffer`, or `None` if the checkpoint is damaged.
 pub(super) fn read_checkpoint(bytes: &[u8], size: u64, buffer: &mut [u8]) -> Option<(Unpacker, u64, usize)> {
-    let (mut rest, count) =
-        bytes.strip_prefix(CHECKPOINT).zip(Some(6)).or(bytes.strip_prefix(CHECKPOINT_1).zip(Some(3)))?;
+    let (mut rest, count) = match bytes.strip_prefix(CHECKPOINT) {
+        Some(rest) => (rest, 6),
+        None => (bytes.strip_prefix(CHECKPOINT_1)?, 3),
+    };
     let mut numbers = [0; 6];
     let mut unpacker = Unpacker::default();
     for number in &mut numbers[..count] {
@@ -251,7 +259,10 @@ pub(super) fn read_checkpoint(bytes: &[u8], size: u64, buffer: &mut [u8]) -> Opt
     unpacker.spoiled = Reason::decode(spoiled as u8);
     unpacker.written = written;
     unpacker.is_repeating = true;
-    let piece = (offset <= size).then(|| wire::piece(buffer, offset, size))?;
+    if offset > size {
+        return None;
+    }
+    let piece = wire::piece(buffer, offset, size);
     piece[HASH_BYTES..].get_mut(..rest.len())?.copy_from_slice(rest);
     Some((unpacker, offset, rest.len()))
 }
@@ -298,7 +309,11 @@ fn rename_to(
             Err(Errno::EXIST) => continue,
             // NFS and old kernels do not support the flag, so the name is reserved first.
             Err(Errno::INVAL | Errno::NOSYS) => {
-                if is_folder { fs::create_dir(&path) } else { File::create_new(&path).map(drop) }?;
+                if is_folder {
+                    fs::create_dir(&path)?;
+                } else {
+                    File::create_new(&path)?;
+                }
                 fs::rename(from, &path)
             }
             result => Ok(result?),

@@ -76,8 +76,10 @@ impl Placer {
     ) -> io::Result<Place> {
         let names: Vec<&[u8]> = path.split(|byte| *byte == b'/').collect();
         let is_bad = |name: &&[u8]| matches!(*name, b"" | b"." | b"..") || name.contains(&0);
-        let is_valid = names.len() <= limits::FOLDER_DEPTH && !names.iter().any(is_bad);
-        let (&wanted, folders) = names.split_last().filter(|_| is_valid).ok_or_else(malformed)?;
+        if names.len() > limits::FOLDER_DEPTH || names.iter().any(is_bad) {
+            return Err(malformed());
+        }
+        let (&wanted, folders) = names.split_last().ok_or_else(malformed)?;
         let mut parent = root.try_clone()?;
         for (depth, name) in folders.iter().enumerate() {
             let substitute = self.find_substitute(&parent, name, depth);
@@ -137,8 +139,10 @@ impl Placer {
 
     /// Returns the substitute for a name, if one exists in `parent`.
     fn find_substitute(&self, parent: &File, name: &[u8], depth: usize) -> Option<Vec<u8>> {
-        let substitutes = self.has_substitutes.then(|| self.substitutes(name, depth))?;
-        substitutes.into_iter().find(|name| type_of(parent, name).is_some())
+        if !self.has_substitutes {
+            return None;
+        }
+        self.substitutes(name, depth).into_iter().find(|name| type_of(parent, name).is_some())
     }
 
     fn create_substitute(
@@ -161,7 +165,9 @@ impl Placer {
     /// Returns the two possible substitutes for a name. The one that is closer to the name comes first.
     fn substitutes(&self, name: &[u8], depth: usize) -> [Vec<u8>; 2] {
         let text = os_text::with_mark(name, "%");
-        if let Some((number, rest)) = text.split_once(' ').filter(|_| self.is_bundled(depth)) {
+        if self.is_bundled(depth)
+            && let Some((number, rest)) = text.split_once(' ')
+        {
             let safe = name::safe(rest);
             return [&safe, &name::plain(&safe)].map(|name| format!("{number} {name}").into());
         }

@@ -107,16 +107,25 @@ impl Record {
     fn is_in_place(&self) -> bool {
         let path = os_text::decode(&self.transfer.path);
         // On FAT, a power cut between the rename and the sync leaves an empty entry.
-        let is_whole = || match self.traits.kind.is_archive() {
-            true => {
+        let is_whole = || {
+            if self.traits.kind.is_archive() {
                 fs::read_dir(&path).is_ok_and(|mut entries| entries.next().is_some_and(|entry| entry.is_ok()))
+            } else {
+                fs::metadata(&path).is_ok_and(|about| about.len() == self.transfer.size)
             }
-            false => fs::metadata(&path).is_ok_and(|about| about.len() == self.transfer.size),
         };
-        let settle =
-            || File::open(&path).and_then(|file| durable::settle(&file, &path)).map(|()| self.clean());
         // The file of hashes is removed after the sync, so its absence shows that the sync has happened.
-        !self.beside("part").exists() && (!self.beside("hashes").exists() || is_whole() && settle().is_ok())
+        if self.beside("part").exists() {
+            return false;
+        }
+        if !self.beside("hashes").exists() {
+            return true;
+        }
+        if !is_whole() || File::open(&path).and_then(|file| durable::settle(&file, &path)).is_err() {
+            return false;
+        }
+        self.clean();
+        true
     }
 
     /// Parses a record. Each field ends with NUL, which no path contains.
@@ -139,7 +148,8 @@ impl Record {
         let mut skipped = String::new();
         if let word @ [_, ..] = fields.next()?.as_bytes() {
             traits.kind = Kind::ALL.into_iter().find(|kind| kind.word().as_bytes() == word)?;
-            (traits.modified, skipped) = (fields.next()?.parse().ok(), fields.next()?);
+            traits.modified = fields.next()?.parse().ok();
+            skipped = fields.next()?;
             fields.next()?;
         }
         let is_inbound = is_inbound == 1;
@@ -190,7 +200,10 @@ impl Record {
         let path = os_text::decode(&self.file);
         let _watch = Watch::new(&path, faults!(self.faults, faults::Kind::Unavailable));
         let written = check_state(&path).and_then(|()| files::write_atomically(&path, &bytes));
-        let e = written.inspect(|()| faults.end(&name)).err()?;
+        let Err(e) = written else {
+            faults.end(&name);
+            return None;
+        };
         let why = format!("cannot save the transfer in '{name}', so a restart forgets it: {e}");
         faults.occur(&name, why.clone());
         Some(why)
@@ -213,7 +226,11 @@ impl Record {
                 }
             }
             (false, true) => remove(self.source()),
-            (false, false) => self.list_path().into_iter().for_each(remove),
+            (false, false) => {
+                if let Some(list) = self.list_path() {
+                    remove(list);
+                }
+            }
             (true, true) => {}
         }
     }

@@ -15,7 +15,7 @@ use libp2p::{PeerId, Stream};
 use smol::future;
 
 use self::saved::Spared;
-use self::slot::{Lane, Slot, StreamProgress, Wait};
+use self::slot::{CommandError, Lane, Slot, StreamProgress, Wait};
 use super::{
     inboxes::Inboxes,
     limits,
@@ -167,7 +167,9 @@ impl Transfers {
     /// Reports the offers from earlier runs that wait to be accepted.
     pub(crate) fn repeat_offers(&mut self, rooms: &Rooms) {
         let is_waiting = |slot: &&mut Slot| slot.record.transfer.is_inbound && slot.state() == State::Offered;
-        self.slots.iter_mut().filter(is_waiting).for_each(|slot| slot.shown = None);
+        for slot in self.slots.iter_mut().filter(is_waiting) {
+            slot.shown = None;
+        }
         self.advance(rooms);
     }
 
@@ -194,21 +196,25 @@ impl Transfers {
                 return Poll::Ready(Event::Changed);
             }
             for slot in &mut *slots {
-                if slot.next_save.take_if(|due| due.poll_unpin(cx).is_ready()).is_some() {
+                if let Some(due) = &mut slot.next_save
+                    && due.poll_unpin(cx).is_ready()
+                {
+                    slot.next_save = None;
                     slot.is_unsaved = true;
                     return Poll::Ready(Event::Changed);
                 }
-                if let Some(Poll::Ready(step)) = slot.wait.as_mut().map(|wait| wait.as_mut().poll(cx)) {
+                if let Some(wait) = &mut slot.wait
+                    && let Poll::Ready(step) = wait.as_mut().poll(cx)
+                {
                     slot.wait = None;
                     slot.on_step(step);
                     return Poll::Ready(Event::Changed);
                 }
             }
             for index in (0..callers.len()).rev() {
-                if let Poll::Ready(step) = callers[index].1.as_mut().poll(cx)
-                    && let ((peer, _), Some(Ok(StreamProgress::OfferRead(stream, version, offer)))) =
-                        (callers.swap_remove(index), step)
-                {
+                let Poll::Ready(step) = callers[index].1.as_mut().poll(cx) else { continue };
+                let (peer, _) = callers.swap_remove(index);
+                if let Some(Ok(StreamProgress::OfferRead(stream, version, offer))) = step {
                     return Poll::Ready(Event::Offer(peer, Box::new((stream, offer)), version));
                 }
             }
@@ -436,7 +442,7 @@ impl Transfers {
             FileCommand::Accept(number) | FileCommand::Cancel(number) | FileCommand::Upload(number, _) => {
                 let slot = self.slots.iter_mut().find(|slot| slot.record.transfer.number == number);
                 let done = slot
-                    .ok_or("is not in the list of files")
+                    .ok_or(CommandError::NotListed)
                     .and_then(|slot| slot.on_command(command, details.has_more));
                 return done.map(Some).map_err(|why| Refusal::File(format!("transfer {number} {why}")));
             }
@@ -502,7 +508,7 @@ impl Transfers {
             return Ok(());
         }
         let slot = &mut self.slots[index];
-        let job = slot.job.take_if(|_| !slot.is_unsaved).unwrap_or(Job::Save);
+        let job = if slot.is_unsaved { Job::Save } else { slot.job.take().unwrap_or(Job::Save) };
         let (stopper, stop) = async_channel::bounded(1);
         let record = slot.record.clone();
         let reports = self.reporter.clone();
@@ -526,7 +532,7 @@ impl Transfers {
         let slot = &mut self.slots[index];
         let state = slot.state();
         let is_prepared = state != State::Preparing || slot.job.is_none() && slot.worker.is_none();
-        if let Some(asker) = slot.asker.take_if(|_| is_prepared) {
+        if is_prepared && let Some(asker) = slot.asker.take() {
             let transfer = shown(slot, rooms);
             if state == State::Failed {
                 reply(&asker, Err(Refusal::File(format!("cannot send {}", transfer.cause))));
@@ -537,7 +543,8 @@ impl Transfers {
             }
         }
         let is_progress = std::mem::take(&mut slot.has_progress);
-        if is_prepared && (slot.shown.replace(state) != Some(state) || is_progress) {
+        if is_prepared && (slot.shown != Some(state) || is_progress) {
+            slot.shown = Some(state);
             self.changes += 1;
             slot.changed = self.changes;
             let transfer = Box::new(shown(slot, rooms));

@@ -51,7 +51,10 @@ impl Unpacker {
     ) -> io::Result<()> {
         let mut done = 0;
         for &(at, reason) in marks {
-            self.write(root, group, piece.get(done..at).filter(|_| at < piece.len()).ok_or_else(malformed)?)?;
+            if at < done || at >= piece.len() {
+                return Err(malformed());
+            }
+            self.write(root, group, &piece[done..at])?;
             self.spoiled = Some(reason);
             done = at;
         }
@@ -118,7 +121,10 @@ impl Unpacker {
     /// Writes the next bytes of the current file, unless it is to be dropped.
     fn add_to_file(&mut self, root: &File, path: &[u8], bytes: &[u8]) -> io::Result<Place> {
         let made = if self.is_repeating { Made::Perhaps } else { Made::No };
-        let place = self.place.take().map_or_else(|| self.placer.open(root, path, false, made), Ok)?;
+        let place = match self.place.take() {
+            Some(place) => place,
+            None => self.placer.open(root, path, false, made)?,
+        };
         if self.is_repeating && place.file.metadata()?.len() < self.written {
             self.spoiled.get_or_insert(Reason::Lost);
         }

@@ -173,7 +173,7 @@ impl Worker {
         // Listing a large folder takes long even on a healthy disk, so it is not watched.
         drop(watch);
         let mut notes = Vec::new();
-        (record.transfer.size, record.modified) = if is_folder(record) {
+        let (size, modified) = if is_folder(record) {
             let summary = listing::make(record)?;
             if !summary.exceptions.is_empty() {
                 notes.push(format!("{}{}", obstacle::OFFERED_PARTLY, summary.exceptions));
@@ -188,9 +188,14 @@ impl Worker {
             }
             version
         };
+        record.transfer.size = size;
+        record.modified = modified;
         record.transfer.offset = 0;
         record.set(State::Waiting, "");
-        notes.extend(record.save().inspect(|_| self.is_unsaved = true));
+        if let Some(failure) = record.save() {
+            self.is_unsaved = true;
+            notes.push(failure);
+        }
         record.transfer.cause = notes.join("; ");
         Ok(())
     }

@@ -70,6 +70,21 @@ pub(super) enum Lane {
     Outbound,
 }
 
+/// Why a command for a transfer is refused. Each text completes the sentence "transfer 3 ...".
+#[derive(Debug, thiserror::Error)]
+pub(super) enum CommandError {
+    #[error("is not in the list of files")]
+    NotListed,
+    #[error("has ended")]
+    Ended,
+    #[error("is no offer that waits for acceptance here")]
+    NotOffered,
+    #[error("is no upload in progress")]
+    NotUploading,
+    #[error("has failed: wait for each answer, and upload no more than the size")]
+    BrokenUpload,
+}
+
 /// A future that waits for a peer without a thread. It yields `None` on a timeout.
 pub(super) type Wait = Pin<Box<dyn Future<Output = Option<io::Result<StreamProgress>>> + Send>>;
 
@@ -142,7 +157,10 @@ impl Slot {
         self.cut();
         self.is_unsaved = true;
         let is_withdrawn = !self.record.transfer.is_inbound && !self.record.has_arrived();
-        self.wait = self.lease.take().filter(|_| is_withdrawn).map(|lease| self.withdraw(lease));
+        self.wait = match self.lease.take() {
+            Some(lease) if is_withdrawn => Some(self.withdraw(lease)),
+            _ => None,
+        };
     }
 
     /// Makes the worker abort its stream.
@@ -157,23 +175,23 @@ impl Slot {
         &mut self,
         command: FileCommand,
         has_more: bool,
-    ) -> Result<&mut Self, &'static str> {
+    ) -> Result<&mut Self, CommandError> {
         let Transfer { state, is_inbound, size, offset, .. } = self.record.transfer;
         match command {
-            _ if state.has_ended() => return Err("has ended"),
+            _ if state.has_ended() => return Err(CommandError::Ended),
             FileCommand::Accept(_) if is_inbound && state == State::Offered => {
                 self.record.set(State::Waiting, "");
                 self.is_unsaved = true;
             }
-            FileCommand::Accept(_) => return Err("is no offer that waits for acceptance here"),
+            FileCommand::Accept(_) => return Err(CommandError::NotOffered),
             FileCommand::Upload(_, bytes) => {
                 if state != State::Preparing {
-                    return Err("is no upload in progress");
+                    return Err(CommandError::NotUploading);
                 }
                 if self.asker.is_some() || !self.is_growing && bytes.len() as u64 > size - offset {
                     // Later bytes would be written at the wrong offset.
                     self.end(State::Failed, "a broken upload");
-                    return Err("has failed: wait for each answer, and upload no more than the size");
+                    return Err(CommandError::BrokenUpload);
                 }
                 if self.is_growing {
                     self.record.transfer.size = offset + bytes.len() as u64;
@@ -233,14 +251,21 @@ impl Slot {
         if verdict != OfferStatus::Send || offset > size {
             return self.on_verdict(verdict, &reply.exceptions);
         }
-        if std::mem::replace(&mut self.confirmed, offset) < offset || !self.record.has_begun {
+        let has_advanced = offset > self.confirmed;
+        self.confirmed = offset;
+        if has_advanced || !self.record.has_begun {
             // The transfer makes progress. The next interruption may only be a relay's limit, and no reason
             // to pause.
             self.pause = Duration::ZERO;
-            self.lease.iter().for_each(|lease| lease.on_progress());
+            if let Some(lease) = &self.lease {
+                lease.on_progress();
+            }
         }
         self.record.transfer.offset = offset;
-        self.is_unsaved |= !std::mem::replace(&mut self.record.has_begun, true);
+        if !self.record.has_begun {
+            self.record.has_begun = true;
+            self.is_unsaved = true;
+        }
         self.job = Some(Job::Carry(stream, version));
     }
 
@@ -263,14 +288,18 @@ impl Slot {
             return Some(Lane::Disk);
         }
         if state.has_ended() {
-            if let (Some(Job::Carry(stream, _)), true) = (self.job.take(), is_inbound) {
+            let job = self.job.take();
+            if is_inbound && let Some(Job::Carry(stream, _)) = job {
                 self.wait = Some(end_with(stream, self.record.verdict()));
             }
             return None;
         }
         // The sender dials; the receiver only keeps the connection from being pruned.
-        let lease = || Arc::new(if is_inbound { streams.keep(peer) } else { streams.lease(peer) });
-        let lease = (state != State::Preparing).then(|| self.lease.get_or_insert_with(lease).clone());
+        let new_lease = || Arc::new(if is_inbound { streams.keep(peer) } else { streams.lease(peer) });
+        let lease = match state {
+            State::Preparing => None,
+            _ => Some(self.lease.get_or_insert_with(new_lease).clone()),
+        };
         let lane = self.next_lane();
         if lane.is_some() {
             self.wait = None;
@@ -289,7 +318,10 @@ impl Slot {
     /// Returns the lane of the waiting job, if that job is ready to run.
     pub(super) fn next_lane(&self) -> Option<Lane> {
         let Transfer { state, is_inbound, .. } = self.record.transfer;
-        match self.job.as_ref().filter(|_| !state.has_ended())? {
+        if state.has_ended() {
+            return None;
+        }
+        match self.job.as_ref()? {
             Job::Carry(..) if is_inbound => (state != State::Offered).then_some(Lane::Inbound),
             Job::Carry(..) => Some(Lane::Outbound),
             _ => Some(Lane::Disk),
