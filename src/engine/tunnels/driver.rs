@@ -24,7 +24,7 @@ use super::{
     gate::Gate,
     limits,
     link::{Link, LinkError, Opener},
-    session::{Session, Standing},
+    session::{Channel, Session, Standing},
 };
 use crate::{
     base::{delay::Delay, features, logs, memory},
@@ -121,8 +121,8 @@ impl Tunnel {
     /// Does all the work that is possible now, and returns the next deadline. An error ends the tunnel.
     fn step(&mut self, now: Instant, cx: &mut Context<'_>) -> Result<Option<Instant>, Reason> {
         let inputs = self.poll_inputs(now, cx);
-        if let Some(Poll::Ready(stream)) =
-            self.opener.as_mut().map(|opener| opener.poll(&self.lease, now, cx))
+        if let Some(opener) = &mut self.opener
+            && let Poll::Ready(stream) = opener.poll(&self.lease, now, cx)
         {
             self.attach(stream?);
         }
@@ -239,7 +239,10 @@ impl Tunnel {
 
     /// Delivers a limited number of the datagrams that have arrived outside the link.
     fn poll_carrier(&mut self, now: Instant, cx: &mut Context<'_>) {
-        let Some(carrier) = self.carrier.as_ref().filter(|_| features::FORWARD.is_built) else { return };
+        if !features::FORWARD.is_built {
+            return;
+        }
+        let Some(carrier) = &self.carrier else { return };
         for _ in 0..4 * TUNNEL_CALLS {
             let Some(bytes) = carrier.receive(cx) else { return };
             if let Some((id, datagram)) = bytes.split_first_chunk()
@@ -255,7 +258,8 @@ impl Tunnel {
     /// Connects new channels, moves data, and removes closed channels. Returns the earliest deadline of the
     /// others.
     fn poll_channels(&mut self, now: Instant, cx: &mut Context<'_>) -> Option<Instant> {
-        let ((is_crowded, mut due), tag) = (self.session.admit(now), self.session.tags().1);
+        let (is_crowded, mut due) = self.session.admit(now);
+        let (_, peer_tag) = self.session.tags();
         let is_up = self.link.as_ref().is_some_and(Link::is_up);
         let Self {
             peer,
@@ -274,8 +278,10 @@ impl Tunnel {
         log.limit(memory::window(), held);
         let mut gate = Gate::new(usage, channels);
         let has_flows = channels.iter().any(|(_, endpoint)| endpoint.as_ref().is_some_and(TunnelEnd::is_udp));
-        let route =
-            carrier.as_mut().zip(tag.filter(|_| has_flows)).and_then(|(carrier, tag)| carrier.route(tag, cx));
+        let route = match (carrier, peer_tag) {
+            (Some(carrier), Some(tag)) if has_flows => carrier.route(tag, cx),
+            _ => None,
+        };
         let mut way = Way { buffer, was_full: route.as_ref().is_some_and(|route| route.is_full), route };
         let mut used = 0;
         let before = log.len();
@@ -286,19 +292,12 @@ impl Tunnel {
                     due = due.into_iter().chain([now + memory::limits::RETRY]).min();
                     return true;
                 }
-                // Extra channels leave some memory and some files to the first ones of each service.
-                let is_scarce = || free < limits::TUNNEL_BYTES / 8 || ports::spare_files() == 0;
-                let connected = match find(rights, &channel.service).filter(|_| channel.reset.is_none()) {
-                    Some(_) if free == 0 || channel.standing == Standing::Extra && is_scarce() => {
-                        Err(Reason::Busy)
-                    }
-                    Some((service, calls, has_twin)) => {
-                        TunnelEnd::of_service(*peer, service, calls.as_deref(), *has_twin, now)
-                    }
-                    None => Err(Reason::Denied),
-                };
+                let connected = connect(*peer, channel, rights, free, now);
                 logs::debug!("{peer} opens {:?}: {:?}", channel.service, connected.as_ref().map(drop));
-                *endpoint = connected.map_err(|reason| channel.abort(reason, log)).ok();
+                match connected {
+                    Ok(connected) => *endpoint = Some(connected),
+                    Err(reason) => channel.abort(reason, log),
+                }
             }
             let Some(endpoint) = endpoint else { return false };
             if let Err(reason) = endpoint.poll((channel, log), &mut way, now, cx) {
@@ -312,7 +311,9 @@ impl Tunnel {
                 channel.trim(log);
             }
             if channel.is_over() {
-                channel.reset.into_iter().for_each(|reason| endpoint.close(*peer, reason));
+                if let Some(reason) = channel.reset {
+                    endpoint.close(*peer, reason);
+                }
                 *active = now;
                 return false;
             }
@@ -345,7 +346,9 @@ impl Tunnel {
         // This takes in the channels that wait in the queue. Its error only reports that the queue is closed.
         let _ = self.poll_inputs(now, cx);
         while let Some((_, endpoint)) = self.session.channels.pop() {
-            endpoint.inspect(|endpoint| endpoint.close(self.peer, reason));
+            if let Some(endpoint) = endpoint {
+                endpoint.close(self.peer, reason);
+            }
         }
         self.set_memory(0);
         self.session.log.end();
@@ -378,6 +381,27 @@ impl Future for Tunnel {
         }
         Poll::Pending
     }
+}
+
+/// Connects a channel that the peer has opened to its local service. `free` is the memory that is left for all
+/// tunnels.
+fn connect(
+    peer: PeerId,
+    channel: &Channel,
+    rights: &[Right],
+    free: usize,
+    now: Instant,
+) -> Result<TunnelEnd, Reason> {
+    let (service, calls, has_twin) = find(rights, &channel.service).ok_or(Reason::Denied)?;
+    if channel.reset.is_some() {
+        return Err(Reason::Denied);
+    }
+    // Extra channels leave some memory and file descriptors for the first channels of each service.
+    let is_scarce = || free < limits::TUNNEL_BYTES / 8 || ports::spare_files() == 0;
+    if free == 0 || channel.standing == Standing::Extra && is_scarce() {
+        return Err(Reason::Busy);
+    }
+    TunnelEnd::of_service(peer, service, calls.as_deref(), *has_twin, now)
 }
 
 /// Returns the permission that covers the service with this name.

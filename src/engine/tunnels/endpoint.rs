@@ -116,8 +116,9 @@ impl TunnelEnd {
         let mut other_loopback = None;
         let (socket, failure) = match (service, calls) {
             (Service::Port(port), _) => {
-                other_loopback =
-                    Some(twin(port)).filter(|_| has_twin && port.addr.ip() == Ipv4Addr::LOCALHOST);
+                if has_twin && port.addr.ip() == Ipv4Addr::LOCALHOST {
+                    other_loopback = Some(twin(port));
+                }
                 let connected = connect(port).or_else(|e| connect(&other_loopback.take().ok_or(e)?));
                 (connected.map_err(|_| Reason::Refused)?, None)
             }
@@ -200,12 +201,15 @@ impl TunnelEnd {
             self.flow.beyond = 0;
         }
         for _ in 0..TUNNEL_CALLS {
-            let (written, read) = match self.is_udp() {
-                true => {
-                    (self.write_datagram(channel, log, cx), self.read_datagram((channel, log), way, now, cx)?)
-                }
-                false => (self.write(channel, log, cx), self.read(channel, log, way.buffer, cx)?),
-            };
+            let written;
+            let read;
+            if self.is_udp() {
+                written = self.write_datagram(channel, log, cx);
+                read = self.read_datagram((channel, log), way, now, cx)?;
+            } else {
+                written = self.write(channel, log, cx);
+                read = self.read(channel, log, way.buffer, cx)?;
+            }
             if written.is_pending() && read.is_pending() {
                 return if self.is_broken && channel.has_sent_all { Err(Reason::Lost) } else { Ok(()) };
             }
@@ -218,7 +222,7 @@ impl TunnelEnd {
     /// Reports the end of the channel to a frontend that still waits for it.
     pub(super) fn close(&self, peer: PeerId, reason: Reason) {
         if let Some(failure) = &self.failure {
-            failure.set(Some(reason).filter(|_| !self.is_shut_down));
+            failure.set(if self.is_shut_down { None } else { Some(reason) });
         }
         if let (Some(reply), Some(Initiator { local, .. })) = (&self.reply, &self.initiator)
             && (self.greeting.is_some() || self.tells_cut)
@@ -282,10 +286,8 @@ impl TunnelEnd {
             channel.consume(written.unwrap_or(unread.len()), log);
         }
         // Shut down at once, because the channel may be removed after this poll.
-        if channel.unread().is_empty()
-            && channel.has_received_all
-            && !std::mem::replace(&mut self.is_shut_down, true)
-        {
+        if channel.unread().is_empty() && channel.has_received_all && !self.is_shut_down {
+            self.is_shut_down = true;
             // If the socket has failed, the next read reports that.
             let _ = self.socket.get_ref().set_linger(None);
             let _ = self.socket.get_ref().shutdown(Shutdown::Write);

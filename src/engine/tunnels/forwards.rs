@@ -39,7 +39,9 @@ impl Forward {
     /// Makes `all` match the rules. A rule that remains keeps its port, and TCP connections outlast their
     /// rule.
     pub(super) fn configure(all: &mut Vec<Forward>, rules: &[ForwardRule], faults: &FaultList) {
-        all.extract_if(.., |forward| !rules.contains(&forward.rule)).for_each(|gone| gone.set_fault(None));
+        for removed in all.extract_if(.., |forward| !rules.contains(&forward.rule)) {
+            removed.set_fault(None);
+        }
         for rule in rules {
             if all.iter().all(|forward| forward.rule != *rule) {
                 let retry = Delay::at(Instant::now());

@@ -13,12 +13,12 @@ impl Gate {
     /// Counts the channels that have a socket, if the memory is exhausted and any channel lacks one.
     pub(super) fn new<E>(usage: Option<Usage>, channels: &[(Channel, Option<E>)]) -> Self {
         let has_new = || channels.iter().any(|(_, endpoint)| endpoint.is_none());
-        let mut gate =
-            Gate(usage.filter(|usage| usage.is_exhausted() && has_new()).map(|_| FlatMap::default()));
-        if gate.0.is_some() {
-            for (channel, _) in channels.iter().filter(|(_, endpoint)| endpoint.is_some()) {
-                gate.admits(&channel.service);
-            }
+        if !usage.is_some_and(|usage| usage.is_exhausted() && has_new()) {
+            return Gate(None);
+        }
+        let mut gate = Gate(Some(FlatMap::default()));
+        for (channel, _) in channels.iter().filter(|(_, endpoint)| endpoint.is_some()) {
+            gate.admits(&channel.service);
         }
         gate
     }

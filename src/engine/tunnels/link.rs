@@ -111,7 +111,8 @@ impl Link {
     /// Writes the queued copies to the express stream. Without that stream, they are discarded.
     fn write_copies(&mut self, copies: &mut Vec<u8>, cx: &mut Context<'_>) {
         if self.is_up()
-            && let Some(Poll::Ready(opened)) = self.opening.as_mut().map(|opening| opening.as_mut().poll(cx))
+            && let Some(opening) = &mut self.opening
+            && let Poll::Ready(opened) = opening.as_mut().poll(cx)
         {
             // This fails if the peer is too old to have the protocol.
             self.express = opened.ok().map(|stream| (stream, Vec::new()));
@@ -122,7 +123,10 @@ impl Link {
             match self.express.as_mut().map(|(stream, _)| Pin::new(stream).poll_write(cx, copies)) {
                 Some(Poll::Pending) => return,
                 Some(Poll::Ready(Ok(length @ 1..))) => drop(copies.drain(..length)),
-                _ => (self.express, *copies) = (None, Vec::new()),
+                _ => {
+                    self.express = None;
+                    *copies = Vec::new();
+                }
             }
         }
     }
@@ -180,8 +184,9 @@ impl Opener {
         self.pause.take_if(|pause| *pause <= now);
         let is_retry = self.has_failed && self.pause.is_none() && self.attempt.is_none();
         if let Some(best) = lease.connection(cx)
-            && (self.connection.replace(best) != Some(best) || is_retry)
+            && (self.connection != Some(best) || is_retry)
         {
+            self.connection = Some(best);
             self.attempt = Some(Box::pin(lease.open_on(best, PROTOCOL)));
         }
         let Some(attempt) = &mut self.attempt else { return Poll::Pending };

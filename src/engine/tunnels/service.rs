@@ -87,6 +87,14 @@ struct Served {
     calls: Arc<dyn Calls>,
 }
 
+/// What has woken [`Tunnels::next`].
+enum Wakeup {
+    Tunnel(StreamEvent<()>),
+    Express(StreamEvent<()>),
+    /// A client has connected to a forwarded port.
+    Forward(OpenChannel, Reply),
+}
+
 impl Tunnels {
     pub(crate) fn new(
         config: &TunnelConfig,
@@ -105,7 +113,7 @@ impl Tunnels {
             tunnels: Vec::new(),
             served: Vec::new(),
             forwards: Vec::new(),
-            carriers: side.map(Side::carriers).filter(|_| features::FORWARD.is_built),
+            carriers: if features::FORWARD.is_built { side.map(Side::carriers) } else { None },
             memory: Arc::default(),
             review: None,
             faults: faults.clone(),
@@ -169,28 +177,30 @@ impl Tunnels {
         loop {
             let Self { forwards, protocol, express, .. } = self;
             let forward = poll_fn(|cx| {
-                for forward in forwards.iter_mut().filter(|_| features::FORWARD.is_built) {
-                    if let Poll::Ready(open) = forward.poll(cx) {
-                        return Poll::Ready(Err(open));
+                if features::FORWARD.is_built {
+                    for forward in forwards.iter_mut() {
+                        if let Poll::Ready((open, reply)) = forward.poll(cx) {
+                            return Poll::Ready(Wakeup::Forward(open, reply));
+                        }
                     }
                 }
                 Poll::Pending
             });
             // These futures must stay alive while they wait, or nothing would wake them.
-            let streams =
-                or(async { Ok((protocol.next().await, false)) }, async { Ok((express.next().await, true)) });
-            match or(streams, forward).await {
-                Ok((StreamEvent::Inbound(caller, stream), false)) => return (caller, stream),
-                // Only a peer with a right has a tunnel, and that does without the stream if its queue is full.
-                Ok((StreamEvent::Inbound(Caller { peer, .. }, stream), true)) => {
+            let tunnel = async { Wakeup::Tunnel(protocol.next().await) };
+            let express = async { Wakeup::Express(express.next().await) };
+            match or(or(tunnel, express), forward).await {
+                Wakeup::Tunnel(StreamEvent::Inbound(caller, stream)) => return (caller, stream),
+                // Only a permitted peer has a tunnel. If its queue is full, it does without an express stream.
+                Wakeup::Express(StreamEvent::Inbound(Caller { peer, .. }, stream)) => {
                     if let Some(tunnel) =
                         self.tunnels.iter_mut().find(|it| it.peer == peer && !it.is_initiator)
                     {
                         let _ = tunnel.inputs.try_send(TunnelInput::Express(stream));
                     }
                 }
-                Ok((StreamEvent::Done(()), _)) => {}
-                Err((open, reply)) => {
+                Wakeup::Tunnel(StreamEvent::Done(())) | Wakeup::Express(StreamEvent::Done(())) => {}
+                Wakeup::Forward(open, reply) => {
                     self.open(open, None, &reply);
                     smol::future::yield_now().await;
                 }
@@ -314,18 +324,25 @@ impl Tunnels {
             }
         };
         match &*self.config.fleet {
-            [] if or_members => rooms
-                .membership()
-                .iter()
-                .for_each(|(_, members)| members.iter().for_each(|(peer, _)| add(peer))),
+            [] if or_members => {
+                for (_, members) in rooms.membership().iter() {
+                    for (peer, _) in members.iter() {
+                        add(peer);
+                    }
+                }
+            }
             [] => {
                 return Err(Refusal::Tunnel(
                     "this would go to all members of all rooms; name your nodes with --fleet".into(),
                 ));
             }
-            named => named
-                .iter()
-                .for_each(|grantee| rooms.membership().peers_of(grantee).iter().for_each(&mut add)),
+            named => {
+                for grantee in named {
+                    for peer in &rooms.membership().peers_of(grantee) {
+                        add(peer);
+                    }
+                }
+            }
         }
         // Any peer can make up members, so their number is limited.
         if self.config.fleet.is_empty() {
@@ -352,7 +369,9 @@ impl Tunnels {
                 ));
             }
         };
-        self.config.grants.iter().for_each(|(service, grantee)| grant(service, grantee, self.face(service)));
+        for (service, grantee) in &self.config.grants {
+            grant(service, grantee, self.face(service));
+        }
         // The latest frontend comes first, because one that only finishes its channels may have a successor
         // with other grantees.
         for Served { service, from, namings, calls } in
@@ -402,12 +421,11 @@ impl Tunnels {
             others += 1;
         }
         let is_fleet = matches!(input, TunnelInput::Open(Service::Control | Service::Metrics, _));
-        if others >= if is_fleet { limits::FLEET_NODES } else { limits::TUNNELS } {
-            self.tunnels.remove(
-                self.tunnels
-                    .iter()
-                    .position(|tunnel| is_initiator && tunnel.is_unused.load(Ordering::Relaxed))?,
-            );
+        let limit = if is_fleet { limits::FLEET_NODES } else { limits::TUNNELS };
+        if others >= limit {
+            let is_unused = |tunnel: &Running| is_initiator && tunnel.is_unused.load(Ordering::Relaxed);
+            let unused = self.tunnels.iter().position(is_unused)?;
+            self.tunnels.remove(unused);
         }
         let (mut inputs, receiver) = mpsc::channel(2 * TUNNEL_PLACES);
         inputs.try_send(input).ok()?;

@@ -157,10 +157,8 @@ impl<E> Session<E> {
         }
         self.log.written = 0;
         self.log.tunnel = number(&id[4..]) ^ number(&self.id[4..]);
-        Ok(self.log.acknowledge(
-            if hello[8..16] == self.id { number(&hello[16..]) } else { 0 },
-            self.log.bytes.len(),
-        ))
+        let received = if hello[8..16] == self.id { number(&hello[16..]) } else { 0 };
+        Ok(self.log.acknowledge(received, self.log.bytes.len()))
     }
 
     /// Handles a restart of the other end, which has lost its channels. Channels that it had not accepted
@@ -172,9 +170,10 @@ impl<E> Session<E> {
         self.frame.clear();
         self.announce_again();
         for (channel, _) in &mut self.channels {
-            match self.is_initiator && !channel.is_accepted && channel.reset.is_none() {
-                true => channel.wait(Standing::Waiting),
-                false => channel.reset = channel.reset.or(Some(Reason::Lost)),
+            if self.is_initiator && !channel.is_accepted && channel.reset.is_none() {
+                channel.wait(Standing::Waiting);
+            } else {
+                channel.reset.get_or_insert(Reason::Lost);
             }
         }
     }
@@ -237,9 +236,13 @@ impl<E> Session<E> {
             (ACCEPT, Some(channel)) => channel.is_accepted |= self.is_initiator,
             (CREDIT, Some(channel)) => channel.credit = channel.credit.saturating_add(length),
             (RELEASE, Some(channel)) => {
-                (channel.granted, channel.window) = (channel.granted.saturating_sub(length), channel.least)
+                channel.granted = channel.granted.saturating_sub(length);
+                channel.window = channel.least;
             }
-            (FINISH, Some(channel)) => (channel.has_received_all, channel.granted) = (true, 0),
+            (FINISH, Some(channel)) => {
+                channel.has_received_all = true;
+                channel.granted = 0;
+            }
             (RESET, Some(channel)) => channel.on_reset(Reason::of(value), self.is_initiator),
             (POLL, _) => self.log.push(ACK, 0, self.received),
             // A hello may have overtaken this acknowledgement, so an outdated one is no error.

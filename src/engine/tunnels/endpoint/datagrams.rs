@@ -129,7 +129,11 @@ impl TunnelEnd {
         }
         if flow.behind.take_if(|since| *since + limits::UDP_QUEUE <= now).is_some() {
             // Drop the datagrams that have waited too long. A socket holds a few hundred.
-            (0..PORT_SENDERS).take_while(|_| self.socket.get_ref().as_ref().read(&mut [0]).is_ok()).count();
+            for _ in 0..PORT_SENDERS {
+                if self.socket.get_ref().as_ref().read(&mut [0]).is_err() {
+                    break;
+                }
+            }
         }
         // While no datagram can be sent, only peek, to learn whether any are waiting.
         let is_blocked = !flow.leaving.is_empty()
@@ -159,12 +163,12 @@ impl TunnelEnd {
         }
         let datagram = &way.buffer[..length];
         flow.is_answered = false;
-        flow.beyond += u8::from(way.route.as_ref().is_some_and(|route| route.is_full));
-        if !way
-            .route
-            .as_mut()
-            .is_some_and(|route| route.send(&[&channel.id.to_be_bytes(), datagram].concat(), cx))
-        {
+        let mut is_sent = false;
+        if let Some(route) = &mut way.route {
+            flow.beyond += u8::from(route.is_full);
+            is_sent = route.send(&[&channel.id.to_be_bytes(), datagram].concat(), cx);
+        }
+        if !is_sent {
             flow.leaving = [&(length as u16).to_be_bytes(), datagram].concat();
         }
         Poll::Ready(Ok(()))

@@ -89,7 +89,7 @@ impl<E> Session<E> {
             let is_same = |other: &Channel| other.service == channel.service;
             match channel.standing {
                 Standing::Refused if retries == 0 => {
-                    _ = places.retry.get_or_insert(now + limits::TUNNEL_REOPEN)
+                    places.retry.get_or_insert(now + limits::TUNNEL_REOPEN);
                 }
                 _ if !channel.is_waiting() || channel.reset.is_some() => {}
                 _ if blocked.iter().any(|other: &usize| is_same(&channels[*other].0)) => {}
@@ -101,8 +101,10 @@ impl<E> Session<E> {
                         blocked.push(at);
                         continue;
                     }
-                    left = left - 1;
-                    retries = retries - usize::from(standing == Standing::Refused);
+                    left -= 1;
+                    if standing == Standing::Refused {
+                        retries -= 1;
+                    }
                     let channel = &mut channels[at].0;
                     let is_narrow = is_extra && places.theirs.is_some();
                     channel.place(is_extra, is_narrow);
