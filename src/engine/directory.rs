@@ -1,10 +1,12 @@
-//! The directory of peers: which peer a user means by a name.
+//! Resolves the names that a user types to peer IDs, and chooses the name to show for a peer.
 //!
-//! The name of a contact ([`Paired`]) means that contact in every command. Next come the names in the rosters of private
-//! rooms, and those of this hub's leaves. A leaf chooses its own name, so it never takes a name from another peer: the name
-//! is refused instead. Otherwise, rooms know their members, and [`Seen`] the peers that are away.
-//! A command looks for a name in one list of sets after the other, until a list has it. A name that several
-//! peers of that list have is refused.
+//! The name of a contact ([`Paired`]) means that contact in every command. Next come the names in the *rosters*
+//! (member lists) of private rooms, and the names of this hub's leaves. A leaf chooses its own name, so it never
+//! wins a name against another peer: the name is refused as ambiguous instead.
+//!
+//! Last come nicknames. The rooms know those of their members, and [`Seen`] those of peers that are away. A peer is
+//! *addressed* once the user has written to it or reached it by its nickname. Each command searches the groups in the
+//! following table in turn, until one has the name. A name that several peers of that group have is refused.
 //!
 //! | Command | Looks among | Then among |
 //! |---|---|---|
@@ -41,25 +43,25 @@ use crate::{
     },
 };
 
-/// All that a node knows of the names of peers.
+/// A temporary view of everything that a node knows about the names of peers.
 pub(crate) struct Directory<'a> {
     pub(crate) rooms: &'a Rooms,
     leaves: &'a dyn LeafList,
     pub(crate) seen: &'a mut Seen,
 }
 
-/// Peers with their nicknames.
+/// A group of peers whose nicknames can be searched.
 #[derive(Clone, Copy)]
 enum Set<'a> {
-    /// Of one room, or of all.
+    /// The members of one room, or of all rooms.
     Members(Option<&'a Room>),
-    /// Those that this node has addressed, or all.
+    /// All seen peers if `is_any`, and otherwise only the addressed ones.
     Seen {
         is_any: bool,
     },
-    /// Of the latest messages. They may have left.
+    /// The authors of the latest messages. They may have left.
     Authors,
-    /// In the rosters, with their last nicknames.
+    /// The devices in the rosters, with their last nicknames.
     Listed,
     Muted,
 }
@@ -69,7 +71,8 @@ impl<'a> Directory<'a> {
         Directory { rooms, leaves, seen }
     }
 
-    /// The peer to write to. Addressed peers rank with members, so that a member cannot take the name of one that is away.
+    /// Resolves the name of a single recipient. Addressed peers rank equally with members, so that a member cannot
+    /// take over the name of an addressed peer that is away.
     pub(crate) fn recipient(&self, name: &PeerName) -> Result<PeerId, Refusal> {
         match self.leaf_to_reach(name)? {
             Some(leaf) => Ok(leaf),
@@ -87,7 +90,7 @@ impl<'a> Directory<'a> {
         self.find(name, &[&among(false), &among(true), &[Set::Listed]]).map_err(Refusal::PeerName)
     }
 
-    /// The same, or all devices of a person.
+    /// Like [`Self::recipient`], but the name of a person resolves to all of that person's devices.
     pub(crate) fn recipients(&self, name: &PeerName) -> Result<Vec<PeerId>, Refusal> {
         if let Some(leaf) = self.leaf_to_reach(name)? {
             return Ok(vec![leaf]);
@@ -96,8 +99,8 @@ impl<'a> Directory<'a> {
         if devices.is_empty() { Ok(vec![self.member_or_contact(name)?]) } else { Ok(devices) }
     }
 
-    /// Finds the leaf in one of some `states` that a name means, in one room or in any. A name that also means a member there
-    /// is refused. A removed leaf gives way to any member.
+    /// Resolves a name among the leaves that are in one of `states`, in one room or in any. A name that also means a
+    /// member there is refused, except that a member takes precedence over a removed leaf.
     pub(crate) fn leaf(
         &self,
         name: &PeerName,
@@ -147,8 +150,8 @@ impl<'a> Directory<'a> {
         peers
     }
 
-    /// Finds the leaf for a direct message, a file, a port or a service. These commands also take the nicknames of peers
-    /// outside the rosters, so those make a name ambiguous, too.
+    /// Resolves a name to a leaf for a direct message, a file, a port or a service. These commands also accept the
+    /// nicknames of peers outside the rosters, so those nicknames make a name ambiguous, too.
     fn leaf_to_reach(&self, name: &PeerName) -> Result<Option<PeerId>, Refusal> {
         let PeerName::Word(word) = name else { return Ok(None) };
         let Some(leaf) = self.leaf(name, None, &[LeafState::Enrolled])? else { return Ok(None) };
@@ -161,10 +164,11 @@ impl<'a> Directory<'a> {
         Ok(Some(leaf.peer))
     }
 
-    /// Finds the device that gets a permission, with the names in rosters on which that permission depends.
+    /// Resolves the device that gets a permission, and returns it with the roster names on which that permission
+    /// depends.
     ///
-    /// A script may give a permission to a name long after that name's device has gone. So a leaf is refused under a name that
-    /// the user has given to anybody else, also in the past. `contacts` has the former names of contacts.
+    /// A script may give a permission to a name long after that name's device has gone. So a leaf is refused under a
+    /// name that the user has given to anybody else, also in the past. `contacts` has the former names of contacts.
     pub(crate) fn grantee(
         &self,
         name: &PeerName,
@@ -192,7 +196,7 @@ impl<'a> Directory<'a> {
         self.leaves.names_of(peer).map(|(_, name)| name.clone())
     }
 
-    /// Returns the name to show for a peer: that of a contact, in a roster or of a leaf, or else its nickname.
+    /// Returns the name to show for a peer: its name as a contact, in a roster or as a leaf, or else its nickname.
     pub(crate) fn name_of(&self, peer: &PeerId) -> Option<Nick> {
         let membership = self.rooms.membership();
         match self.leaf_name(peer) {
@@ -205,12 +209,13 @@ impl<'a> Directory<'a> {
         }
     }
 
-    /// The one device that has this name in the rosters, unless a contact has it.
+    /// Returns the single device that has this name in the rosters, unless a contact has the name.
     fn device(&self, name: &PeerName) -> Result<Option<PeerId>, Refusal> {
         only(name, &self.devices(name)?)
     }
 
-    /// The names of that device in all rooms where the word means it. Empty: the word means no device.
+    /// Returns the roster names of the device that `name` means, one for each room in which it means that device.
+    /// The result is empty if the name means no device.
     fn namings(&self, name: &PeerName) -> Result<Vec<Naming>, Refusal> {
         let (Some(peer), PeerName::Word(word)) = (self.device(name)?, name) else { return Ok(Vec::new()) };
         let mut rosters = self.rooms.rosters();
@@ -218,6 +223,7 @@ impl<'a> Directory<'a> {
         Ok(rosters.iter().filter_map(|roster| self.rooms.membership().naming(&roster.room, peer)).collect())
     }
 
+    /// Returns all devices that have this name in the rosters, unless a contact has the name.
     fn devices(&self, name: &PeerName) -> Result<Vec<PeerId>, Refusal> {
         match name {
             PeerName::Word(word) if self.rooms.membership().contact_called(word).is_none() => {
@@ -232,7 +238,8 @@ impl<'a> Directory<'a> {
         }
     }
 
-    /// Whether a contact is called as its person, who is in a room that has removed this device.
+    /// Whether the contact `word` is a device that a room has removed, while the person of that name still has
+    /// another device in the room.
     fn is_lost_contact(&self, word: &Nick) -> bool {
         let is_of_person =
             |device: &&Device| device.name.as_ref().is_some_and(|name| name.is_of(word.as_str()));
@@ -244,7 +251,7 @@ impl<'a> Directory<'a> {
         })
     }
 
-    /// The one removed device that a word means, unless a leaf has that name now.
+    /// Returns the single removed device that a word means, unless a leaf has that name now.
     pub(crate) fn removed(&self, word: &Nick) -> Option<PeerId> {
         if !matches!(self.leaf(&PeerName::Word(word.clone()), None, &[LeafState::Enrolled]), Ok(None)) {
             return None;
@@ -254,7 +261,7 @@ impl<'a> Directory<'a> {
         self.rooms.rosters().iter().find_map(one)
     }
 
-    /// Users who name themselves mean their other devices.
+    /// Drops this node from a list of several devices: users who name themselves mean their other devices.
     fn others(&self, mut devices: Vec<PeerId>) -> Vec<PeerId> {
         if devices.len() > 1 {
             devices.retain(|peer| *peer != self.rooms.membership().local());
@@ -262,7 +269,8 @@ impl<'a> Directory<'a> {
         devices
     }
 
-    /// The other peer for a file, a port or a service. One that is named by a word keeps that name from now on.
+    /// Resolves the remote peer for a file, a port or a service. A peer that is found by its nickname becomes
+    /// addressed, so that it keeps that name from now on.
     pub(crate) fn address(&mut self, name: &PeerName) -> Result<PeerId, Refusal> {
         let peer = self.recipient(name)?;
         if peer == self.rooms.membership().local() {
@@ -277,6 +285,7 @@ impl<'a> Directory<'a> {
         Ok(peer)
     }
 
+    /// Resolves the peer for the command `mute`.
     pub(crate) fn to_mute(&self, name: &PeerName) -> Result<PeerId, Refusal> {
         if let Some(leaf) = self.leaf_to_reach(name)? {
             return Ok(leaf);
@@ -289,10 +298,11 @@ impl<'a> Directory<'a> {
         let local = self.rooms.membership().local();
         let other =
             found.and_then(|peer| if peer == local { Err(MuteError::Itself(peer)) } else { Ok(peer) });
-        // It may be known only from a direct message.
+        // The peer may be known only from a direct message.
         other.or_else(|error| self.recipient(name).ok().filter(|peer| *peer != local).ok_or(error.into()))
     }
 
+    /// Resolves the peer for the command `unmute`.
     pub(crate) fn to_unmute(&self, name: &PeerName) -> Result<PeerId, Refusal> {
         if let Some(leaf) = self.muted_leaf(name)? {
             return Ok(leaf);
@@ -337,13 +347,14 @@ impl<'a> Directory<'a> {
         Ok(Some(leaf.peer))
     }
 
-    /// The devices to remove from a private room.
+    /// Resolves the devices to remove from a private room.
     pub(crate) fn to_remove(&self, room: &Room, name: &PeerName) -> Result<Vec<PeerId>, Refusal> {
         self.in_roster(&self.rooms.roster(room)?, name, &[false])
     }
 
-    /// A device of one room, or those of a person there: at least one. `sides`: whether to look among the removed ones, in
-    /// the order of the attempts.
+    /// Resolves a name to one device of a roster, or to the devices of one person there. The result is never empty.
+    ///
+    /// `sides` gives the order of the search: `false` stands for the present devices, and `true` for the removed ones.
     pub(crate) fn in_roster(
         &self,
         roster: &Roster,
@@ -356,7 +367,8 @@ impl<'a> Directory<'a> {
                     people::in_one(roster, word, *is_removed),
                     self.rooms.membership().contact_called(word),
                 ) {
-                    // A contact that is called as its person must not leave that person's other devices in the room.
+                    // If a contact has its person's name, the name must mean all of that person's devices, so that a
+                    // removal leaves none in the room.
                     (Ok(found), contact)
                         if contact.map_or(!found.is_empty(), |peer| found.contains(&peer)) =>
                     {
@@ -370,12 +382,13 @@ impl<'a> Directory<'a> {
         Ok(vec![self.find(name, &[&[Set::Members(Some(&roster.room))]]).map_err(MuteError::Name)?])
     }
 
-    /// Notes a member with its nickname, for when it is away.
+    /// Remembers a member and its nickname for when the member is away.
     pub(crate) fn see(&mut self, peer: PeerId) -> &mut SeenPeer {
         self.seen.see(peer, self.rooms.membership().nick_of(&peer))
     }
 
-    /// The name of a contact, a person or a leaf, or the nickname of a seen peer, marked if another member used it first.
+    /// Returns a peer's name as a contact, a person or a leaf, or else its remembered nickname, which is marked if
+    /// another member used it first.
     pub(crate) fn nick_of(&self, peer: &PeerId) -> Option<Nick> {
         let seen = || Some(self.rooms.membership().marked(peer, self.seen.get(peer)?.nick.clone()?));
         self.rooms
@@ -386,11 +399,12 @@ impl<'a> Directory<'a> {
             .or_else(seen)
     }
 
-    /// Whether the user has chosen to deal with a peer, which may therefore write without a common room.
+    /// Whether a peer is addressed or a contact. Such a peer may write to this node without a common room.
     pub(crate) fn is_addressed(&self, peer: &PeerId) -> bool {
         self.seen.is_addressed(peer) || self.rooms.membership().contact_name(peer).is_some()
     }
 
+    /// Resolves a name as a peer ID, as a contact, or in the first of `lists` that has it.
     fn find(&self, name: &PeerName, lists: &[&[Set<'_>]]) -> Result<PeerId, PeerNameError> {
         let word = match name {
             PeerName::Id(peer) => return Ok(*peer),
@@ -411,6 +425,7 @@ impl<'a> Directory<'a> {
         Err(PeerNameError::Unknown(word.clone()))
     }
 
+    /// Calls `visit` for each peer of a set, with its nickname.
     fn visit(&self, set: Set<'_>, visit: &mut dyn FnMut(&PeerId, Option<&Nick>)) {
         match set {
             Set::Members(wanted) => {
@@ -454,7 +469,7 @@ fn refuse_namesakes(word: &Nick, leaf: &FoundLeaf, others: &[PeerId]) -> Result<
     Err(Refusal::PeerName(PeerNameError::Several(word.clone(), list)))
 }
 
-/// The refusal of a name that a leaf has chosen, and that the user has given to another device.
+/// Returns the refusal for a name that a leaf has chosen, and that the user has given to another device.
 fn reserved(word: &Nick, leaf: &FoundLeaf) -> Refusal {
     Refusal::Contact(format!(
         "a leaf calls itself '{}', but '{word}' is also the name of a former contact, a removed member or an invited guest; \
@@ -463,7 +478,7 @@ fn reserved(word: &Nick, leaf: &FoundLeaf) -> Refusal {
     ))
 }
 
-/// Refuses a name that means several devices, for a command that takes one.
+/// Returns the single device, for a command that accepts only one. Refuses a name that means several.
 pub(crate) fn only(name: &PeerName, devices: &[PeerId]) -> Result<Option<PeerId>, Refusal> {
     match (name, devices) {
         (PeerName::Word(word), [_, _, ..]) => Err(Refusal::PeerName(match people::several(word, devices) {

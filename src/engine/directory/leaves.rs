@@ -1,4 +1,6 @@
-//! Which leaves of this hub a name means. Pure.
+//! Resolves a name to one of this hub's leaves, the devices that exchange messages with a room through this node.
+//!
+//! The directory reads the leaves through [`LeafList`], which `engine/leaves` implements.
 
 use libp2p::PeerId;
 
@@ -32,6 +34,7 @@ impl LeafList for NoLeaves {
     }
 }
 
+/// A leaf, a removed leaf, or a device that waits for approval.
 #[derive(Clone, Copy)]
 pub(crate) struct LeafEntry<'a> {
     pub(crate) peer: &'a PeerId,
@@ -50,7 +53,7 @@ pub(crate) struct FoundLeaf {
     pub(crate) name: Nick,
 }
 
-/// Finds the one device in one of some `states` that a name means, in one room or in any. Refuses a name that means several.
+/// Finds the device in one of `states` that a name means, in one room or in any. Refuses a name that means several.
 pub(crate) fn find(
     mut entries: Vec<LeafEntry<'_>>,
     name: &PeerName,
@@ -69,8 +72,10 @@ pub(crate) fn find(
     Ok(Some(FoundLeaf { peer: *first.peer, room: first.room.clone(), name: first.name.clone() }))
 }
 
-/// Looks for `NAME`, `GROUP/NAME`, a peer ID or the end of one. An exact spelling takes precedence over one that looks alike,
-/// a leaf over a device that waits for its name, and both over a removed leaf.
+/// Returns the entries that match `NAME`, `GROUP/NAME`, a peer ID or the end of one.
+///
+/// An exact spelling takes precedence over a look-alike, a leaf over a waiting device with the same name, and both
+/// over a removed leaf.
 pub(crate) fn matching<'a>(entries: &[LeafEntry<'a>], name: &PeerName) -> Vec<LeafEntry<'a>> {
     let select = |is_meant: &dyn Fn(&LeafEntry<'a>) -> bool| -> Vec<LeafEntry<'a>> {
         entries.iter().copied().filter(is_meant).collect()
@@ -87,7 +92,7 @@ pub(crate) fn matching<'a>(entries: &[LeafEntry<'a>], name: &PeerName) -> Vec<Le
     if found.is_empty() {
         found = select(&|entry| entry.state == LeafState::Waiting && is_spelled(entry));
     }
-    // A device can call itself like the ID of another one, so neither kind of match takes precedence.
+    // A device can name itself like the ID of another one, so neither kind of match takes precedence.
     if word.len() >= PEER_ID_END && word.chars().all(|c| c.is_ascii_alphanumeric()) {
         let mut by_id = select(&|entry| entry.peer.to_base58().ends_with(word));
         by_id.retain(|new| found.iter().all(|known| known.peer != new.peer));

@@ -1,5 +1,7 @@
-//! The contacts of a node and the rights that its user has granted, with the file that keeps them. Each change begins a
-//! write; the node applies it before its next event.
+//! A node's contacts, the permissions (`Right`s) that its user has granted, and the state file that stores both.
+//!
+//! A contact is a peer that the user has paired with and named. Each change starts a write of the file and sets
+//! [`Paired::is_changed`], so that the node applies it before its next event. `settings/contacts.rs` has the format.
 
 use std::time::Instant;
 
@@ -35,19 +37,20 @@ use crate::{
 pub(crate) struct Paired {
     list: ContactList,
     file: StateFile,
-    /// The node has yet to apply a change.
+    /// Whether the node has yet to apply a change.
     pub(crate) is_changed: bool,
-    /// When to write new addresses, and the earliest time for that.
+    /// When to write new addresses.
     save_due: Option<Instant>,
+    /// The earliest time for the next such write.
     save_after: Option<Instant>,
-    /// Removed contacts, and when to close the connections to each. The earliest first.
+    /// Removed contacts, and when to close the connections to each, the earliest first.
     leaving: Vec<(PeerId, Instant)>,
-    /// The rights that were withdrawn while the file could not be read.
+    /// The permissions that were revoked while the file could not be read.
     withdrawn: Vec<(Grantee, Vec<Right>)>,
 }
 
 impl Paired {
-    /// Begins with the file of an earlier run.
+    /// Loads the file from the state directory, if there is one.
     pub(crate) fn open(kept: Option<&Kept>, faults: &FaultList) -> Self {
         let path = kept.filter(|_| features::PAIRING.is_built).map(Kept::contacts);
         let (file, bytes) = StateFile::open(path.as_deref(), limits::CONTACTS_FILE_BYTES, faults);
@@ -66,21 +69,22 @@ impl Paired {
     fn read(file: &StateFile, bytes: Option<Vec<u8>>) -> ContactList {
         let Some(bytes) = bytes else { return ContactList::default() };
         let (list, is_damaged) = ContactList::parse(&bytes);
-        // The node writes a first line in any case.
+        // An empty file is damaged, since the node always writes a header line.
         if is_damaged || bytes.is_empty() {
             file.set_damaged();
         }
         list
     }
 
-    /// Returns whether the file has just become readable. The changes since the start are applied to it.
+    /// Loads the file if it has become readable since it was opened, and reapplies the changes made since the start.
+    /// Returns whether it has loaded the file.
     pub(crate) fn take_returned(&mut self) -> bool {
         let Some(bytes) = self.file.take_returned() else { return false };
         let recent = std::mem::replace(&mut self.list, Self::read(&self.file, bytes));
         for (grantee, rights) in std::mem::take(&mut self.withdrawn) {
             self.withdraw(&grantee, &rights);
         }
-        // Only a full list refuses, and the user was told that these changes were not stored.
+        // These calls fail only if the list is full, and the user was warned that the changes were not stored.
         for Contact { name, peer, secret, .. } in recent.contacts {
             let _ = self.add(self.free_name(&name, &peer), peer, secret);
         }
@@ -94,19 +98,19 @@ impl Paired {
         &self.list
     }
 
-    /// One for each contact.
+    /// Returns the secret shared with each contact, by which the two meet in the mainline DHT.
     pub(crate) fn relations(&self) -> impl Iterator<Item = Relation> {
         let relation =
             |contact: &Contact| Relation { secret: contact.secret, with: With::Peer(contact.peer) };
         self.list.contacts.iter().map(relation)
     }
 
-    /// Whether this peer or room has a stored right.
+    /// Whether a peer or room has a stored permission.
     pub(crate) fn names(&self, grantee: &Grantee) -> bool {
         self.list.grants_to(grantee).next().is_some()
     }
 
-    /// Whether a peer, or a yet unknown one, can have this name.
+    /// Checks that a name is valid and not used by a contact other than `peer`, which may be unknown yet.
     pub(crate) fn check_name(&self, name: &Nick, peer: Option<&PeerId>) -> Result<(), Refusal> {
         contacts::name(name.as_str()).map_err(Refusal::Contact)?;
         match self.list.called(name).filter(|other| Some(&other.peer) != peer) {
@@ -117,15 +121,17 @@ impl Paired {
         }
     }
 
-    /// A name for a peer that the user has not named: the one that it has, or else one like its nickname. It is none that
-    /// another contact has or had, so a peer cannot choose the rights that a configuration gives to that.
+    /// Chooses a name for a peer that the user has not named: its present name, or else one like its nickname.
+    ///
+    /// The name is never one that another contact has or had. Otherwise a peer could pick up the permissions that a
+    /// configuration gives to that name.
     pub(crate) fn free_name(&self, nick: &Nick, peer: &PeerId) -> Nick {
         if let Some(contact) = self.list.get(peer) {
             return contact.name.clone();
         }
         let word: String = nick.as_str().chars().filter(|c| contacts::is_in_name(*c)).collect();
         let mut stem = word.trim_start_matches(['-', '.']);
-        // There is room for a number behind it.
+        // Leave room for a numeric suffix.
         if stem.is_empty() || stem.len() + 4 > NICK_BYTES {
             stem = "contact";
         }
@@ -136,7 +142,7 @@ impl Paired {
         (1..1000_u32).find_map(|number| numbered(number).parse().ok().filter(is_free)).unwrap_or(nick.clone())
     }
 
-    /// Makes a peer a contact. If it is one already, it gets this name and secret, and keeps its rights.
+    /// Makes a peer a contact. An existing contact gets the new name and secret, and keeps its permissions.
     pub(crate) fn add(&mut self, name: Nick, peer: PeerId, secret: [u8; 32]) -> Result<(), Refusal> {
         self.check_name(&name, Some(&peer))?;
         let addrs = self.take(&peer).map(|contact| contact.addrs).unwrap_or_default();
@@ -150,19 +156,20 @@ impl Paired {
         Ok(())
     }
 
-    /// Forgets a contact and its rights.
+    /// Removes a contact and its permissions.
     pub(crate) fn remove(&mut self, peer: PeerId, now: Instant) {
         self.take(&peer);
         self.leaving.push((peer, now + limits::CONTACT_GOODBYE));
         self.withdraw(&Grantee::Peer(peer), &[]);
     }
 
-    /// Gives all of these rights, or none.
+    /// Grants all of `rights`, or none if there would be too many.
     pub(crate) fn grant_all(&mut self, grantee: &Grantee, rights: &[Right]) -> Result<(), Refusal> {
         self.grant_named(grantee, rights, &[])
     }
 
-    /// The same for as long as the grantee has these names. That replaces the terms of a right that it has already.
+    /// Like [`Self::grant_all`], but the permissions last only while the grantee keeps the roster names `namings`.
+    /// This replaces the terms of a permission that the grantee already has.
     pub(crate) fn grant_named(
         &mut self,
         to: &Grantee,
@@ -185,7 +192,8 @@ impl Paired {
         Ok(())
     }
 
-    /// Pauses or resumes the rights that were given to names. Withdraws those whose names have ended, and returns them.
+    /// Pauses or resumes the permissions that depend on roster names. Revokes and returns those whose device was
+    /// renamed or removed.
     pub(crate) fn review_names(&mut self, validity: &dyn Fn(&Naming) -> Validity) -> Vec<Grant> {
         let mut ended = Vec::new();
         for grant in &mut self.list.rights {
@@ -200,7 +208,7 @@ impl Paired {
         ended
     }
 
-    /// Takes these rights away; without any, all.
+    /// Revokes permissions of a grantee, or all of them if `rights` is empty.
     pub(crate) fn withdraw(&mut self, grantee: &Grantee, rights: &[Right]) {
         let entry = (grantee.clone(), rights.to_vec());
         if self.file.obstacle().is_some() && !self.withdrawn.contains(&entry) {
@@ -211,13 +219,13 @@ impl Paired {
         self.change();
     }
 
-    /// For whoever has to wait until a change is stored.
+    /// Returns the file, so that a caller can wait until a change is stored.
     pub(crate) fn file(&self) -> &StateFile {
         &self.file
     }
 
-    /// Gives the book the last known addresses in place of those that it has saved itself. Both together could fill a
-    /// peer's record, and no report would displace them.
+    /// Adds the contacts' last known addresses to the address book, in place of those that the book has saved itself.
+    /// Both together could fill a peer's entry, and no newly reported address would displace them.
     pub(crate) fn fill(&self, book: &mut Book, now: Instant) {
         for Contact { peer, addrs, .. } in
             self.list.contacts.iter().filter(|contact| !contact.addrs.is_empty())
@@ -232,8 +240,8 @@ impl Paired {
         }
     }
 
-    /// Keeps the best addresses that the book has of a peer, if that is a contact. The book forgets peers, and contacts
-    /// have to be found next month.
+    /// Stores the best addresses that the address book has for a peer, if that peer is a contact. The book forgets
+    /// peers, but a contact must still be found next month.
     pub(crate) fn note_addresses(&mut self, peer: PeerId, book: &Book, now: Instant) {
         if !features::PAIRING.is_built {
             return;
@@ -243,7 +251,7 @@ impl Paired {
         };
         let mut addrs = book.dialable(peer);
         addrs.retain(|addr| !addr.to_string().contains(char::is_whitespace));
-        // The book has relays last, but they stay when the peer's ports change.
+        // The book lists relayed addresses last. Keep one, since it stays valid when the peer's ports change.
         if let Some(at @ 1..) = addrs.iter().position(scope::is_circuit) {
             addrs.swap(at, at.min(CONTACT_ADDRESSES - 1));
         }
@@ -258,7 +266,7 @@ impl Paired {
         self.save_due.into_iter().chain(self.leaving.first().map(|(_, due)| *due)).min()
     }
 
-    /// Writes new addresses when that is due. Returns a removed contact whose connections are to be closed now.
+    /// Writes new addresses if that is due. Returns a removed contact whose connections should be closed now.
     pub(crate) fn poll(&mut self, now: Instant) -> Option<PeerId> {
         if self.save_due.is_some_and(|due| due <= now) {
             self.save_after = Some(now + limits::CONTACT_ADDRESSES_SAVE);
@@ -267,7 +275,7 @@ impl Paired {
         self.leaving.first().is_some_and(|(_, due)| *due <= now).then(|| self.leaving.remove(0).0)
     }
 
-    /// Waits until all is written.
+    /// Writes any pending addresses, and waits until the file is written.
     pub(crate) async fn end(&mut self) {
         if self.save_due.is_some() {
             self.save();
@@ -275,7 +283,7 @@ impl Paired {
         self.file.flush().await;
     }
 
-    /// Takes a contact out of the list. Its name is a former one from now on.
+    /// Removes a contact from the list, and records its name as a former name.
     fn take(&mut self, peer: &PeerId) -> Option<Contact> {
         let ContactList { contacts, former, .. } = &mut self.list;
         let contact = contacts.remove(contacts.iter().position(|contact| contact.peer == *peer)?);

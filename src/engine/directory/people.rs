@@ -1,4 +1,7 @@
-//! Which devices of the rosters a name means. Pure.
+//! Resolves a name to devices in the rosters of private rooms, for the directory.
+//!
+//! A roster lists a room's members under names of the form `person/device`, which the room's owners give. A word can
+//! mean a person, a device, a nickname, or the end of a peer ID. The functions here do no I/O.
 
 use libp2p::PeerId;
 
@@ -11,10 +14,11 @@ use crate::{
     engine::api::roster::{Device, Roster},
 };
 
-/// The devices that all rosters mean by a word: one, or those of a person. Empty: no roster has that name.
+/// Returns the devices that a word means in all rosters together: one device, or those of a person. The result is
+/// empty if no roster has that name.
 ///
-/// An owner can give any name in its own room. So a name is refused if it means another peer in another private room, or
-/// if the user has addressed another peer by it.
+/// An owner can give any name in its own room. So a name is refused if it means another peer in another private
+/// room, or if the user has addressed another peer by that name.
 pub(super) fn in_all(rosters: &[Roster], seen: &Seen, word: &Nick) -> Result<Vec<PeerId>, PeerNameError> {
     let mut found = Vec::new();
     let mut rivals = addressed(rosters, seen, word);
@@ -56,7 +60,8 @@ pub(super) fn addressed(rosters: &[Roster], seen: &Seen, word: &Nick) -> Vec<Pee
     peers
 }
 
-/// Returns all present devices of a roster that a word can mean, also as the last nickname of a device that has a name.
+/// Returns all present devices of a roster that a word can mean. Here even a device with a roster name matches by
+/// its last nickname.
 pub(super) fn candidates(roster: &Roster, word: &Nick) -> Vec<PeerId> {
     let Matches { named, claimants, .. } = Matches::new(roster, word, false);
     let others = roster.devices.iter().filter(|device| !device.is_removed && !device.is_local);
@@ -64,12 +69,12 @@ pub(super) fn candidates(roster: &Roster, word: &Nick) -> Vec<PeerId> {
     named.into_iter().chain(claimants).chain(by_nick.map(|device| device.peer)).collect()
 }
 
-/// Whether a word is the person of a removed device, alone or with the name of that device.
+/// Whether a word is the person of a removed device, either alone or as `person/device`.
 pub(super) fn was_person(roster: &Roster, word: &Nick) -> bool {
     Matches::new(roster, word, true).is_person
 }
 
-/// Whether an owner has given a word as a name to a device that was removed, or to a guest that has yet to come.
+/// Whether an owner has given a word as a name to a removed device, or to an invited guest that has yet to join.
 pub(super) fn is_reserved(roster: &Roster, word: &Nick) -> bool {
     let mut guests = roster.invitations.iter().filter_map(|invitation| invitation.name.as_ref());
     let is_called = |name: &RosterName| {
@@ -79,7 +84,8 @@ pub(super) fn is_reserved(roster: &Roster, word: &Nick) -> bool {
     !Matches::new(roster, word, true).named.is_empty() || guests.any(is_called)
 }
 
-/// The present or the removed devices of one roster that a word means, also as a nickname or the end of a peer ID.
+/// Returns the present devices of one roster that a word means, or the removed ones if `is_removed`. Fails if the
+/// word means several devices that are not those of one person.
 pub(super) fn in_one(roster: &Roster, word: &Nick, is_removed: bool) -> Result<Vec<PeerId>, PeerNameError> {
     let Matches { named, claimants, is_person } = Matches::new(roster, word, is_removed);
     let is_one_person = is_person && claimants.is_empty();
@@ -87,19 +93,20 @@ pub(super) fn in_one(roster: &Roster, word: &Nick, is_removed: bool) -> Result<V
     if all.len() > 1 && !is_one_person { Err(several(word, &all)) } else { Ok(all) }
 }
 
-/// The error for a word that means all these peers.
+/// Returns the error for a word that means all of `peers`.
 pub(super) fn several(word: &Nick, peers: &[PeerId]) -> PeerNameError {
     let found = PeerName::Word(word.clone()).resolve(&mut peers.iter().map(|peer| (peer, Some(word))));
     found.err().unwrap_or_else(|| PeerNameError::Unknown(word.clone()))
 }
 
+/// The devices of one roster that match a word.
 struct Matches {
-    /// By the names that owners gave.
+    /// The devices that match by a name that an owner has given.
     named: Vec<PeerId>,
-    /// By the ends of their peer IDs, or by their nicknames if they have no name.
+    /// The devices that match by the end of their peer ID, or by their nickname if they have no roster name.
     claimants: Vec<PeerId>,
-    /// The word is a person, with a device or without. That outranks what members choose themselves: their nicknames, and
-    /// the names of devices that were made of those.
+    /// Whether the word is a person, with or without a device. That outranks what members choose themselves: their
+    /// nicknames, and the device names that were derived from nicknames.
     is_person: bool,
 }
 
@@ -107,7 +114,7 @@ impl Matches {
     fn new(roster: &Roster, word: &Nick, is_removed: bool) -> Self {
         let text = word.as_str();
         let devices = || roster.devices.iter().filter(|one| one.is_removed == is_removed);
-        // A look ignores the slash, but `ada/m` is no device of `adam`.
+        // Split first: the comparison of look-alikes ignores the slash, but `ada/m` is not a device of `adam`.
         let (person, part) = text.split_once('/').map_or((text, None), |(person, part)| (person, Some(part)));
         let is_called = |device: &Device, part: &str| {
             device.name.as_ref().and_then(|name| name.device()).is_some_and(|own| are_alike(own, part))
@@ -121,7 +128,7 @@ impl Matches {
         for device in devices() {
             let has_nick = !matches.is_person && device.name.is_none() && !device.is_local;
             if is_of_person(device) || !matches.is_person && part.is_none() && is_called(device, text) {
-                // Owners that were apart may have given one name to two devices.
+                // Owners that were out of contact may have given one name to two devices.
                 let is_twin = part.is_some() && !matches.named.is_empty();
                 if is_twin { &mut matches.claimants } else { &mut matches.named }.push(device.peer);
             } else if answers_to(word, &device.peer, device.nick.as_ref().filter(|_| has_nick)) {
@@ -132,6 +139,7 @@ impl Matches {
     }
 }
 
+/// Whether a word matches a peer's nickname or the end of its ID.
 pub(super) fn answers_to(word: &Nick, peer: &PeerId, nick: Option<&Nick>) -> bool {
     PeerName::Word(word.clone()).resolve(&mut std::iter::once((peer, nick))).is_ok()
 }

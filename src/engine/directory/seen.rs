@@ -1,5 +1,7 @@
-//! Peers that this node has seen. A room forgets a member that leaves, and a letter or a file needs its name just then.
-//! The journal of direct messages keeps them over restarts, in a build that has it. Pure.
+//! Remembers the nicknames and mailboxes of peers that this node has seen.
+//!
+//! A room forgets a member that leaves, which is just when a direct message or a file needs the member's name. This
+//! module does no I/O: the journal of direct messages stores the list across restarts, in a build that has it.
 
 use libp2p::PeerId;
 
@@ -8,16 +10,17 @@ use crate::{base::model::Nick, engine::limits};
 pub(crate) struct SeenPeer {
     pub(crate) peer: PeerId,
     pub(crate) nick: Option<Nick>,
-    /// The encoded card of its mailbox. Empty: it has none.
+    /// The encoded announcement of the peer's mailbox, or empty if it has none.
     pub(crate) card: Vec<u8>,
-    /// This node has written to it, or pinned its name. It may answer, and made-up members do not push it out.
+    /// Whether this node has written to the peer, or reached it by its nickname. Such a peer may answer without a
+    /// common room, and a flood of fake members does not evict it.
     pub(crate) is_addressed: bool,
-    /// The journal lacks this state of it.
+    /// Whether the entry has changed since it was written to the journal.
     pub(crate) is_changed: bool,
 }
 
 impl SeenPeer {
-    /// Whether it is worth a write to flash.
+    /// Whether the entry is worth a write to flash.
     pub(crate) fn is_lasting(&self) -> bool {
         self.is_addressed || !self.card.is_empty()
     }
@@ -25,9 +28,9 @@ impl SeenPeer {
 
 #[derive(Default)]
 pub(crate) struct Seen {
-    /// The least recently seen first.
+    /// The peers, the least recently seen first.
     pub(crate) all: Vec<SeenPeer>,
-    /// A name was pinned, and the journal is to be written soon.
+    /// Whether a peer's `is_addressed` has changed, so that the journal should be written soon.
     pub(crate) is_unsaved: bool,
 }
 
@@ -40,14 +43,15 @@ impl Seen {
         self.get(peer).is_some_and(|entry| entry.is_addressed)
     }
 
-    /// Marks a peer as addressed, and returns whether the journal lacks something of it.
+    /// Marks a peer as addressed, and returns whether its entry needs to be written to the journal.
     pub(crate) fn address(&mut self, peer: PeerId, nick: Option<Nick>) -> bool {
         let entry = self.see(peer, nick);
         entry.is_changed |= !std::mem::replace(&mut entry.is_addressed, true);
         entry.is_changed
     }
 
-    /// The peer may not write without a common room any more, and its nickname is like any other.
+    /// Clears the mark of an addressed peer. It may no longer write without a common room, and its nickname loses
+    /// its precedence.
     pub(crate) fn unaddress(&mut self, peer: &PeerId) {
         if let Some(entry) = self.all.iter_mut().find(|entry| entry.peer == *peer && entry.is_addressed) {
             entry.is_addressed = false;
@@ -56,7 +60,8 @@ impl Seen {
         }
     }
 
-    /// Finds or adds a peer. Its nickname is `nick` from now on, if that is known.
+    /// Finds or adds a peer, makes it the most recently seen, and updates its nickname if `nick` is known. A full
+    /// list evicts the oldest of its least important entries.
     pub(crate) fn see(&mut self, peer: PeerId, nick: Option<Nick>) -> &mut SeenPeer {
         let mut entry = match self.all.iter().position(|entry| entry.peer == peer) {
             Some(at) => self.all.remove(at),
