@@ -1,7 +1,8 @@
 //! Pairing: two nodes that have the same short code become contacts.
 //!
-//! The *host* makes the code and waits. The *guest* is given it, and asks every peer that may be the host: those that are
-//! connected, those of the local network, and those that Kademlia has under a key that follows from the code.
+//! The *host* creates the code and waits. The *guest* is given the code, and asks every peer that may be the host:
+//! those that are connected, those on the local network, and those that Kademlia lists under a key derived from the
+//! code. This module finds the other end and runs the exchange of [`wire`]; `node/pairing.rs` stores the contact.
 
 mod at_servers;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -48,54 +49,59 @@ use crate::{
 pub(crate) struct Pairing {
     local: PeerId,
     streams: Streams,
-    /// Offered only while a code of this node is open.
+    /// The protocol, which is offered only while this node hosts a pairing.
     protocol: Protocol<Step>,
     open: Vec<Open>,
-    /// How many were opened.
+    /// The number of pairings opened so far, from which each gets its number.
     count: u32,
+    /// When a build without Kademlia next asks its relays and bootstrap peers.
     servers_due: Instant,
 }
 
 /// A pairing that waits for its other end.
 pub(crate) struct Open {
     pub(crate) number: u32,
-    /// It ends when this client disconnects.
+    /// The client that has opened the pairing. The pairing is closed when this client disconnects.
     pub(crate) client: u32,
+    /// What the user has asked for.
     pub(crate) wish: PairWish,
-    /// The invitation to the room of the wish, until the other end has got it and needs it.
+    /// The invitation to the room of `wish`, until the other end has received it and is going to use it.
     pub(crate) unused: Option<InvitationId>,
     /// The name under which the ends find each other in Kademlia, as the members of a room do.
     pub(crate) meeting_point: Room,
+    /// The secret by which the ends find each other in the mainline DHT.
     relation: Relation,
     end: Arc<End>,
-    /// By both clocks, since the monotonic one stands still while the machine sleeps.
+    /// The deadline by both clocks, since the monotonic clock stands still while the machine sleeps.
     until: (Instant, SystemTime),
-    /// Peers that may be the host, and when to ask each. `None`: it is being asked, or has no such code.
+    /// Peers that may be the host, and when to ask each. `None`: the peer is being asked, or has no such code.
     peers: FlatMap<PeerId, Option<Instant>>,
-    /// The greeting of the first exchange. A guest that repeats the exchange cannot name another room.
+    /// The other end's greeting in the first exchange. It is kept so that a guest that repeats the exchange cannot
+    /// name another room.
     greeting: Option<String>,
-    /// A message cancels the task that confirms the latest exchange.
+    /// Cancels the task that confirms the latest exchange.
     confirming: Option<Sender<()>>,
 }
 
-/// The other end has proved the code.
+/// The other end of a pairing, after it has proved that it knows the code.
 pub(crate) struct Partner {
     pub(crate) peer: PeerId,
-    /// With which the two meet from now on.
+    /// The secret by which the two contacts meet from now on.
     pub(crate) secret: [u8; 32],
     pub(crate) greeting: String,
-    /// It is a host that could not take this node as a contact.
+    /// Whether the partner is a host that could not store this node as a contact.
     pub(crate) has_refused: bool,
     stream: Stream,
 }
 
-/// What the node has to do.
+/// What the node has to do next for a pairing.
 pub(crate) enum Event {
-    /// Store the contact of the pairing with this number, and call [`Pairing::confirm`]. A host may meet its guest again.
+    /// Store the contact of the pairing with this number, and call [`Pairing::confirm`]. This can happen again if
+    /// the guest repeats the exchange.
     Met(u32, Box<PairWish>, Box<Partner>),
-    /// Close the pairing, and tell the frontends.
+    /// Close the pairing, and notify the frontends.
     Ended(PairOutcome),
-    /// A server has these peers under the meeting point of a pairing.
+    /// A relay or bootstrap peer lists these peers under the meeting point of a pairing.
     Found(Room, Vec<Contact>),
     /// [`Pairing::poll`] may have something to do.
     Changed,
@@ -104,14 +110,14 @@ pub(crate) enum Event {
 /// The result of a task.
 enum Step {
     Met(Weak<End>, Box<Partner>),
-    /// An exchange of this guest's broke off, so the peer may still be the host.
+    /// An exchange that this node began as a guest has broken off, so the peer may still be the host.
     Missed(Weak<End>, PeerId),
     Confirmed(PairOutcome),
     Found(Room, Vec<Contact>),
     Nothing,
 }
 
-/// `None`: the system has no random numbers.
+/// Returns a random code, or `None` if the system has no random numbers.
 pub(crate) fn new_code() -> Option<Code> {
     random::bytes().ok().map(Code::new)
 }
@@ -129,12 +135,13 @@ impl Pairing {
         }
     }
 
-    /// The secrets under which the two ends of each open pairing meet.
+    /// Returns the secret of each open pairing, by which its two ends meet in the mainline DHT.
     pub(crate) fn relations(&self) -> impl Iterator<Item = Relation> {
         self.open.iter().map(|open| open.relation)
     }
 
-    /// Why a client cannot open a pairing with this code, in place of the one that it has.
+    /// Returns why a client cannot open a pairing with this code. The client's present pairing does not count
+    /// towards the limit, since the new one replaces it.
     pub(crate) fn obstacle(&self, code: &Code, client: u32) -> Option<&'static str> {
         let own = Relation { secret: meeting_secret(&End::new(code, String::new())), with: With::Guests };
         if self.relations().any(|relation| relation == own) {
@@ -144,7 +151,7 @@ impl Pairing {
         (others >= limits::PAIRINGS).then_some("too many pairings are open; end one first")
     }
 
-    /// `greeting`: the three lines that the other end is told when it has proved the code.
+    /// Opens a pairing. `greeting` has the three lines that the other end receives once it has proved the code.
     pub(crate) fn open(&mut self, code: &Code, wish: PairWish, greeting: String, client: u32) -> &mut Open {
         let end = End::new(code, greeting + "\n" + wire::RECEIPT);
         let with = if wish.code.is_some() { With::Host } else { With::Guests };
@@ -167,14 +174,14 @@ impl Pairing {
         &mut self.open[last]
     }
 
-    /// Ends the first pairing that is meant. Its code is worth nothing once the result is dropped.
+    /// Closes the first pairing for which `is_meant` holds. Its code becomes invalid when the result is dropped.
     pub(crate) fn close(&mut self, is_meant: &dyn Fn(&Open) -> bool) -> Option<Open> {
         let open = self.open.remove(self.open.iter().position(is_meant)?);
         self.offer();
         Some(open)
     }
 
-    /// The other end of a pairing is going to use its invitation. Returns the ID of that invitation.
+    /// Notes that the other end of a pairing is going to use its invitation, and returns that invitation's ID.
     pub(crate) fn on_invited(&mut self, number: u32) -> Option<InvitationId> {
         self.open.iter_mut().find(|open| open.number == number)?.unused.take()
     }
@@ -183,12 +190,12 @@ impl Pairing {
         self.protocol.offer(self.open.iter().any(Open::is_host));
     }
 
-    /// Whether [`Self::suspect`] has any effect.
+    /// Whether this node is the guest of some pairing, so that [`Self::suspect`] has an effect.
     pub(crate) fn is_seeking(&self) -> bool {
         !self.open.iter().all(Open::is_host)
     }
 
-    /// A peer may be the host of any code, or of the one with this meeting point.
+    /// Adds a peer to those that may be the host: of the pairing with the meeting point `point`, or else of any.
     pub(crate) fn suspect(&mut self, peer: PeerId, point: Option<&Room>, now: Instant) {
         for open in self.open.iter_mut().filter(|open| !open.is_host() && peer != self.local) {
             let most = limits::PAIRING_PEERS + point.map_or(0, |_| CANDIDATES);
@@ -208,7 +215,7 @@ impl Pairing {
             .min()
     }
 
-    /// Asks the peers that are due.
+    /// Starts an exchange with each possible host that is due.
     pub(crate) fn poll(&mut self, now: Instant) {
         for open in &mut self.open {
             while let Some((_, peer)) = open.next_ask().filter(|(due, _)| *due <= now)
@@ -265,8 +272,8 @@ impl Pairing {
         }
     }
 
-    /// Waits until the contact is `stored`, and a host until its guest knows that. Only then does the outcome come back
-    /// as an event, since a node may end with its pairing.
+    /// Waits until the contact is `stored` and, at a host, until the guest has acknowledged that. Only then is the
+    /// outcome returned as [`Event::Ended`], since a node may exit when its pairing ends.
     pub(crate) fn confirm(
         &mut self,
         mut partner: Box<Partner>,
@@ -276,11 +283,11 @@ impl Pairing {
         let Some(open) = self.open.iter_mut().find(|open| open.number == outcome.number) else { return };
         let (is_host, until, (cancel, cancelled)) = (open.is_host(), open.until.0, async_channel::bounded(1));
         if let Some(earlier) = open.confirming.replace(cancel) {
-            // That task may have ended.
+            // The earlier task may already have finished.
             let _ = earlier.try_send(());
         }
         let cancelled = async move {
-            // A pairing that is closed meanwhile still has its outcome.
+            // Closing the pairing drops the sender, which must not cancel the outcome.
             if cancelled.recv().await.is_err() {
                 future::pending::<()>().await;
             }
@@ -316,7 +323,7 @@ impl Open {
         self.wish.code.is_none()
     }
 
-    /// Whether the other end has proved the code. The outcome then comes from [`Pairing::confirm`].
+    /// Whether the other end has proved that it knows the code. The outcome then comes from [`Pairing::confirm`].
     pub(crate) fn has_met(&self) -> bool {
         self.greeting.is_some()
     }
@@ -325,17 +332,18 @@ impl Open {
         now >= self.until.0 || SystemTime::now() >= self.until.1
     }
 
-    /// Whether a pairing that has expired did so by the system clock alone.
+    /// Whether an expired pairing has expired only by the system clock, as after the machine has slept.
     pub(crate) fn is_cut_short(&self, now: Instant) -> bool {
         self.until.0.saturating_duration_since(now).as_secs() > 0
     }
 
-    /// The peer that has waited longest to be asked.
+    /// Returns the peer that is due to be asked first, with its time.
     fn next_ask(&self) -> Option<(Instant, PeerId)> {
         self.peers.iter().filter_map(|(peer, due)| Some(((*due)?, *peer))).min_by_key(|(due, _)| *due)
     }
 }
 
+/// Returns the time after `wait` by the monotonic clock and by the system clock.
 fn after(wait: Duration) -> (Instant, SystemTime) {
     (Instant::now() + wait, SystemTime::now() + wait)
 }
@@ -344,7 +352,7 @@ fn meeting_secret(end: &End) -> [u8; 32] {
     end.derive("meeting", &[])
 }
 
-/// A guest has met the host only when that has confirmed it.
+/// Runs the exchange with one peer. `peers` are this node and that peer. A guest also waits for the host's verdict.
 async fn meet(
     mut stream: Stream,
     is_host: bool,

@@ -1,5 +1,7 @@
-//! How a build without Kademlia finds the other end: the host announces itself at its relays and bootstrap peers, and the
-//! guest asks there. They use Kademlia's key and messages, so the other end may have any build.
+//! Finds the other end of a pairing in a build without Kademlia.
+//!
+//! The host announces itself at its *servers*, which are its relays and bootstrap peers, and the guest asks there.
+//! Both use Kademlia's key and messages, so the other end may have any build.
 
 use std::time::Instant;
 
@@ -18,12 +20,12 @@ use crate::{
 };
 
 impl Pairing {
-    /// When to call [`Self::ask_servers`].
+    /// Returns when to call [`Self::ask_servers`].
     pub(crate) fn servers_due(&self) -> Option<Instant> {
         (!features::KAD.is_built && !self.open.is_empty()).then_some(self.servers_due)
     }
 
-    /// `own`: the addresses of this node.
+    /// Announces or looks up each waiting pairing at each server. `own` are the addresses of this node.
     pub(crate) fn ask_servers(
         &mut self,
         servers: &[PeerId],

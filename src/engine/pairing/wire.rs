@@ -9,14 +9,15 @@
 //!                                     ◀──      one byte: 1 if it has stored the contact
 //!     receipt: one byte               ──▶
 //! ```
-//! Nonces and proofs have 32 bytes. A proof is an HMAC-SHA-256 under the code, of the sender's part, both peer IDs and both
-//! nonces. So it is worth nothing in another exchange, or between other peers. The lasting secret is made in the same way:
-//! only the two ends have seen the nonces. A stranger that plays the guest gets a nonce, and one that plays the host a
-//! proof, against which it would have to try 2⁷⁵ codes in ten minutes.
+//! Nonces and proofs have 32 bytes. A proof is an HMAC-SHA-256, keyed with the code, of the sender's role, both peer
+//! IDs and both nonces. So it is useless in another exchange, or between other peers. The contacts' permanent secret
+//! is derived in the same way, and only the two ends have seen the nonces. A stranger that poses as the guest gets a
+//! nonce. One that poses as the host gets a proof, against which it would have to try 2⁷⁵ codes in ten minutes.
 //!
-//! A greeting is a protobuf string behind its length, with a line each for the sender's name, the rights that it grants, an
-//! invitation, and the word `receipt`. Further lines are ignored. A guest of 0.3 has neither that word nor the last step.
-//! Until the host has the receipt, the same guest may repeat the exchange, and both ends keep the secret of the last one.
+//! A greeting is a length-prefixed protobuf string, with a line each for the sender's name, the permissions that it
+//! grants, an invitation, and the word `receipt`. Further lines are ignored. A guest of version 0.3 sends neither that
+//! word nor the receipt. Until the host has the receipt, the same guest may repeat the exchange, and both ends keep
+//! the secret of the last exchange.
 
 use std::{
     io,
@@ -35,24 +36,27 @@ use crate::{
 
 pub(super) const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/pair/1.0.0");
 
-/// The fourth line of a greeting.
+/// The fourth line of a greeting, which announces support for the receipt.
 pub(super) const RECEIPT: &str = "receipt";
 
+/// A nonce, a proof or a secret.
 type Bytes = [u8; 32];
 
-/// One end of a pairing. Exchanges hold it weakly, so that a code is worth nothing from the moment it is withdrawn.
+/// This node's end of a pairing. Exchanges hold a weak reference, so that a code becomes invalid as soon as its
+/// pairing is closed.
 pub(super) struct End {
+    /// The code, as a key.
     key: hmac::Key,
     greeting: String,
-    /// The first peer that proved the code. It may try again if its connection breaks, and no other one may.
+    /// The first peer that proved the code. Only this peer may try again, for example if its connection breaks.
     partner: OnceLock<PeerId>,
 }
 
-/// What an exchange has brought.
+/// The result of a successful exchange.
 pub(super) struct Met {
     pub(super) end: Weak<End>,
     pub(super) secret: Bytes,
-    /// That of the other end.
+    /// The other end's greeting.
     pub(super) greeting: String,
 }
 
@@ -62,13 +66,14 @@ impl End {
         Arc::new(End { key, greeting, partner: OnceLock::new() })
     }
 
-    /// A secret that follows from the code. Those for other purposes tell nothing of it.
+    /// Derives a secret from the code. The secrets for other purposes reveal nothing about it.
     pub(super) fn derive(&self, purpose: &str, transcript: &[u8]) -> Bytes {
         let mut bytes = [0; 32];
         bytes.copy_from_slice(hmac::sign(&self.key, &message(purpose, transcript)).as_ref());
         bytes
     }
 
+    /// Verifies a peer's proof. The first peer with a valid proof becomes the partner, and all others are rejected.
     fn admits(&self, peer: PeerId, part: &str, transcript: &[u8], proof: &Bytes) -> bool {
         hmac::verify(&self.key, &message(part, transcript), proof).is_ok()
             && *self.partner.get_or_init(|| peer) == peer
@@ -79,11 +84,12 @@ fn message(purpose: &str, transcript: &[u8]) -> Vec<u8> {
     [b"warren-pair ", purpose.as_bytes(), b":", transcript].concat()
 }
 
-/// Carries out either part with `peer`, up to the greetings. A guest has one end, and a host one for each of its codes.
+/// Runs the exchange with `peer` in either role, up to and including the greetings. `ends` has one element at a
+/// guest, and one for each open code at a host.
 ///
 /// # Errors
-/// [`io::ErrorKind::PermissionDenied`] if the peer has none of these codes, or another one has used it; otherwise those of
-/// the stream.
+/// [`io::ErrorKind::PermissionDenied`] if the peer has none of these codes, or another peer has used the code.
+/// Otherwise, the errors of the stream.
 pub(super) async fn exchange(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     is_host: bool,
@@ -97,7 +103,7 @@ pub(super) async fn exchange(
     if !is_host {
         parts.reverse();
     }
-    // A peer ID begins with its length.
+    // The concatenation is unambiguous, since a peer ID encodes its own length.
     let transcript = parts.concat();
     let denied = || io::Error::from(io::ErrorKind::PermissionDenied);
     if !is_host {
@@ -109,7 +115,7 @@ pub(super) async fn exchange(
     let part = if is_host { "guest" } else { "host" };
     let end = ends.iter().filter_map(Weak::upgrade).find(|end| end.admits(peer, part, &transcript, &proof));
     if is_host {
-        // A refusal tells the guest that it need not ask again.
+        // Answer even without a match, so that the guest knows that it need not ask again.
         let proof = end.as_ref().map_or(ours, |end| end.derive("host", &transcript));
         send(stream, &proof).await?;
     }
@@ -121,11 +127,11 @@ pub(super) async fn exchange(
     Ok(Met { end, secret, greeting: frame::read(stream, limits::PAIRING_GREETING_BYTES).await? })
 }
 
-/// The last step. The host sends its `verdict`, whether it has the contact, and waits for the guest's
-/// receipt. The guest has none, and returns the host's.
+/// Runs the last step of the exchange. The host sends its `verdict`, which is whether it has stored the contact, and
+/// waits for the guest's receipt. The guest passes `None`, and gets the host's verdict as the result.
 ///
 /// # Errors
-/// Those of the stream.
+/// The errors of the stream.
 pub(super) async fn confirm(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     verdict: Option<bool>,
@@ -136,7 +142,7 @@ pub(super) async fn confirm(
     let mut byte = [0];
     stream.read_exact(&mut byte).await?;
     if verdict.is_none() {
-        // The verdict holds without it.
+        // The verdict is valid even if the receipt cannot be sent.
         let _ = send(stream, &[1]).await;
     }
     Ok(byte == [1])
