@@ -1,4 +1,8 @@
-//! Opens the state directory, which belongs to the node that holds the lock of the key in it.
+//! Opens the state directory when a node starts: loads or creates the node's key, locks it, and removes the
+//! leftovers of interrupted writes.
+//!
+//! The directory belongs to the node that holds the lock of the key. If the default key cannot be used, the node
+//! may fall back to a temporary identity without any files.
 
 pub(crate) mod token_rights;
 
@@ -20,20 +24,22 @@ use crate::{
 
 /// Why a node has no key.
 pub(crate) enum NoKey {
+    /// The key file cannot be used.
     File(IdentityError),
     /// Another node holds the lock of this file.
     InUse(String),
 }
 
-/// Returns the node's key and its lock, which keeps a second node from using the same identity and files: each of them would lose
-/// half of its peers to the other. `patience`: how long another node may take to release the lock.
+/// Returns the node's key and its lock. The lock keeps a second node from using the same identity and files, in which
+/// case each node would lose half of its peers to the other. `patience` is how long to wait for another node to
+/// release the lock.
 ///
-/// A node that has to do with a temporary identity gets no files, since they belong to another one.
+/// If the node falls back to a temporary identity, this clears `config.kept`, since the files belong to another one.
 pub(crate) fn open_directory(
     config: &mut Config,
     patience: Duration,
 ) -> Result<(Keypair, Option<fs::File>), NoKey> {
-    // A start that hangs here names its disk, and a signal still ends it.
+    // If the start hangs here, a fault names the disk, and a signal can still stop the program.
     let watch = |path: &Path| Watch::new(path, faults!(config.faults, Kind::Unavailable));
     let notes = NameNotes::dir();
     for path in notes.iter().chain(config.kept.as_ref().map(|kept| &kept.clock)) {
@@ -82,7 +88,7 @@ pub(crate) fn open_directory(
                 path.display()
             ),
         ),
-        // In the middle of a restore, nothing tells which rooms are private.
+        // In the middle of a restore, the node cannot know which rooms are private, so it must not start.
         Err(IdentityError::Read(path, why)) if why.kind() == io::ErrorKind::ResourceBusy => {
             return Err(NoKey::File(IdentityError::Read(path, why)));
         }
@@ -98,7 +104,7 @@ pub(crate) fn open_directory(
     Ok((identity::generate(), None))
 }
 
-/// Fails if a new key would hide one whose disk is not mounted.
+/// Fails if the key seems to be on a disk that is not mounted, where a new key would hide the real one.
 pub(crate) fn check_disk(key: &Path, config: &Config) -> Result<(), IdentityError> {
     let why =
         "its disk seems not to be mounted; mount that, or make a new key with 'warren id' and the same path";
@@ -109,8 +115,8 @@ pub(crate) fn check_disk(key: &Path, config: &Config) -> Result<(), IdentityErro
     }
 }
 
-/// Whether a key is missing because its disk is: a link to the key leads nowhere, or a file elsewhere shows that the node has
-/// run before, and the key's place looks like a mount point without its disk.
+/// Whether a key is missing because its disk is not mounted. That is assumed if a symbolic link to the key is broken,
+/// or if a file elsewhere shows that the node has run before and the key's directory looks like an empty mount point.
 fn is_on_absent_disk(key: &Path, config: &Config) -> bool {
     if !matches!(key.try_exists(), Ok(false)) {
         return false;
@@ -134,6 +140,7 @@ fn report_temporary(faults: &FaultList, why: String) {
     faults!(faults, Kind::Identity).begin(&TEMPORARY_KEY, why);
 }
 
+/// Removes the temporary files that interrupted writes of state files have left behind.
 fn remove_leftovers(kept: &Kept) {
     kept.all().into_iter().for_each(|path| files::remove_leftovers(path));
     files::remove_leftovers(&store::with_suffix(&kept.private_rooms, ".names"));

@@ -1,6 +1,8 @@
-//! What the token of the node's page allows. A token that was handed out under 0.2 could neither grant rights nor read files,
-//! and one of 0.3 could not change messages. An upgrade must not widen that. Tokens do not show their age, so the first start
-//! decides, and stores the result:
+//! Decides which permissions the access token of the node's web page has.
+//!
+//! A token issued by version 0.2 could neither grant permissions nor read files, and one of 0.3 could not change
+//! messages. An upgrade must not widen that. A token does not show its age, so the first start after the upgrade
+//! decides, and stores the result in a file beside the token:
 //!
 //! ```text
 //! warren token rights 1
@@ -17,14 +19,14 @@ use crate::{
     engine::{limits, settings::Kept},
 };
 
-/// Each includes those before it.
+/// The permissions of a token. Each level includes the ones before it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum TokenRights {
-    /// Those of 0.2.
+    /// The permissions of version 0.2.
     Limited,
-    /// Those of 0.3: it also pairs, grants rights and downloads files.
+    /// The permissions of version 0.3: the token can also pair, grant permissions and download files.
     Granting,
-    /// It also edits and deletes the node's messages.
+    /// The token can also edit and delete the node's messages.
     Editing,
 }
 
@@ -38,11 +40,12 @@ impl TokenRights {
     }
 }
 
-/// Files that 0.2 did not write. Beside one of them, the token has had the rights of 0.3 already.
+/// Files that version 0.2 did not write. If one exists, the token has already had the permissions of 0.3.
 const LATER_FILES: [&str; 5] =
     ["contacts", "remembered", "private-rooms.names", "history.typed", "mqtt-sessions"];
 
-/// Stores the decision, before the node writes any other file. `has_page`: the node will make a token if it has none.
+/// Stores the token's permissions unless they are stored already, and reports a damaged file. This must run before
+/// the node writes any other file. `has_page` is whether the node serves the page, and so will create a missing token.
 pub(super) fn settle(kept: &Kept, has_page: bool, faults: &FaultList) {
     let is_due = if store::exists(&kept.web_token) { !store::exists(&path(kept)) } else { has_page };
     if is_due && let Err(e) = files::write_atomically(&path(kept), of(kept).text()) {
@@ -59,7 +62,7 @@ pub(super) fn settle(kept: &Kept, has_page: bool, faults: &FaultList) {
     }
 }
 
-/// The rights of the token, or of the one that the node will make.
+/// Returns the permissions of the existing token, or of the one that the node will create.
 pub(crate) fn of(kept: &Kept) -> TokenRights {
     if !store::exists(&kept.web_token) {
         return TokenRights::Editing;
@@ -68,7 +71,7 @@ pub(crate) fn of(kept: &Kept) -> TokenRights {
         let is_later = LATER_FILES.iter().any(|name| store::exists(&kept.named(name)));
         return if is_later { TokenRights::Granting } else { TokenRights::Limited };
     }
-    // A file that cannot be read gives the fewest rights.
+    // A file that cannot be read gives the fewest permissions.
     let bytes = store::read(&path(kept), limits::WEB_TOKEN_FILE_BYTES).unwrap_or_default();
     let mut wider = [TokenRights::Granting, TokenRights::Editing].into_iter();
     wider.find(|rights| bytes == rights.text()).unwrap_or(TokenRights::Limited)
