@@ -1,4 +1,8 @@
-//! A forwarded port at the end that listens. Each TCP connection gets a channel, and so does each sender of datagrams.
+//! The listening end of a forwarded TCP or UDP port.
+//!
+//! A [`Listener`] accepts local clients, and asks the node to open a *channel* (a stream within a tunnel to the
+//! peer) for each: one for each TCP connection, and one for each sender of datagrams. Every channel needs file
+//! descriptors, so this module also manages the process's limit of open files.
 
 mod udp;
 
@@ -33,36 +37,38 @@ use crate::{
     },
 };
 
+/// The node's answers to a request for a channel. The receiver is closed when the channel has ended.
 type Answers = Receiver<Result<Answer, Refusal>>;
 
-/// One bound socket of a port.
+/// One bound socket of a forwarded port.
 pub(crate) struct Listener {
     peer: PeerId,
     service: Service,
     socket: PolledSocket,
     udp: Option<UdpPort>,
-    /// Among senders of datagrams, the one that was silent longest is the first.
+    /// The clients that have a channel. For UDP, they are ordered by their latest datagram, the oldest first.
     clients: Vec<Client>,
-    /// The sender for which [`Self::poll`] has just asked for a channel.
+    /// The sender of datagrams for which [`Self::poll`] has just requested a channel.
     newcomer: Option<Flow>,
-    /// Nothing is accepted before it fires.
+    /// No client is accepted until this timer fires.
     pause: Option<Delay>,
 }
 
 struct Client {
     answers: Pin<Box<Answers>>,
-    /// The peer has accepted its channel. How that ends is no news.
+    /// Whether the peer has accepted the client's channel. After that, errors are not reported.
     is_open: bool,
     flow: Option<Flow>,
 }
 
-/// A sender of datagrams, and this end of the pair of sockets whose other end its channel has.
+/// A sender of datagrams, and one end of a socket pair. The sender's channel has the other end.
 struct Flow {
     origin: Origin,
     socket: PolledSocket,
 }
 
-/// Binds a port, and enters the number that the system chose for 0. `is_localhost`: also on ::1, if that is possible.
+/// Binds a port. If its number is 0, `port` is updated with the number that the system chose. With `is_localhost`,
+/// a port at 127.0.0.1 is also bound at ::1 if possible.
 pub(crate) fn bind(port: &mut Port, is_localhost: bool) -> Result<Vec<Socket>, Refusal> {
     let bind = |addr: SocketAddr| -> io::Result<Socket> {
         let kind = if port.is_udp { Type::DGRAM } else { Type::STREAM };
@@ -88,14 +94,15 @@ pub(crate) fn bind(port: &mut Port, is_localhost: bool) -> Result<Vec<Socket>, R
     Ok(sockets)
 }
 
-/// Lets this process open as many files as its channels and peers need, as far as its hard limit allows.
+/// Raises this process's limit of open files to what its channels and peers need, as far as the hard limit allows.
 pub(crate) fn raise_file_limit() {
     let limit = getrlimit(Resource::Nofile);
-    // If this fails, clients wait sooner.
+    // If this fails, clients only have to wait sooner.
     let _ = setrlimit(Resource::Nofile, Rlimit { current: Some(raised(limit)), ..limit });
 }
 
-/// How many peers a relay or a hub can serve beside the connections of any node. Each needs a descriptor if it uses TCP.
+/// Returns how many peers a relay or a hub can serve besides the connections that any node has. Each peer needs a
+/// descriptor if it uses TCP.
 pub(crate) fn most_served_peers() -> usize {
     served_peers_within(raised(getrlimit(Resource::Nofile)))
 }
@@ -106,19 +113,20 @@ pub(crate) fn served_peers_within(files: u64) -> usize {
     usize::try_from(files.saturating_sub(others)).unwrap_or(usize::MAX)
 }
 
-/// The limit of open files after [`raise_file_limit`].
+/// Returns the limit of open files after [`raise_file_limit`].
 fn raised(Rlimit { current, maximum }: Rlimit) -> u64 {
     maximum.unwrap_or(u64::MAX).min(limits::FILES_WANTED).max(current.unwrap_or(u64::MAX))
 }
 
-/// About how many more files channels may open. A new file gets the lowest free number, so 0 is exact.
+/// Estimates how many more files channels may open. A new file gets the lowest free descriptor, so a result of 0 is
+/// exact.
 pub(crate) fn spare_files() -> usize {
     let Ok(probe) = Socket::new(Domain::UNIX, Type::DGRAM, None) else { return 0 };
     let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX).min(u32::MAX.into());
     limit.saturating_sub(probe.as_raw_fd() as u64 + limits::FILES_RESERVED) as usize
 }
 
-/// Whether another client would take one of the last descriptors.
+/// Whether another client would use one of the last, reserved descriptors.
 fn is_at_reserve() -> bool {
     Socket::new(Domain::UNIX, Type::DGRAM, None).and_then(|probe| Caller::Network.admit(&probe)).is_err()
 }
@@ -128,7 +136,7 @@ fn cannot_listen(port: &Port, why: &io::Error) -> Refusal {
 }
 
 impl Listener {
-    /// One for each socket of [`bind`].
+    /// Creates a listener for each socket that [`bind`] has returned.
     pub(crate) fn all(sockets: Vec<Socket>, peer: PeerId, service: &Service) -> Result<Vec<Self>, Refusal> {
         let mut all = Vec::new();
         for socket in sockets {
@@ -141,11 +149,12 @@ impl Listener {
         Ok(all)
     }
 
-    /// Passes datagrams on. Ready with the channel that a new client needs, or with the reason why one was not served.
+    /// Polls all listeners, and forwards their datagrams. Returns the request for a new client's channel, or the
+    /// reason why a client was not served.
     pub(crate) fn poll_all(all: &mut [Self], cx: &mut Context<'_>) -> Poll<Result<OpenChannel, Refusal>> {
         for at in 0..all.len() {
             if let ready @ Poll::Ready(_) = all[at].poll(cx) {
-                // They take turns.
+                // Move the listener to the end, so that all take turns and `add` finds it there.
                 all.swap(at, all.len() - 1);
                 return ready;
             }
@@ -153,7 +162,7 @@ impl Listener {
         Poll::Pending
     }
 
-    /// The channel that [`Self::poll_all`] returned is being opened.
+    /// Registers the client whose channel [`Self::poll_all`] has just requested.
     pub(crate) fn add(all: &mut [Self], answers: Answers) {
         if let [.., last] = all {
             last.clients.push(Client {
@@ -165,7 +174,7 @@ impl Listener {
     }
 
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Result<OpenChannel, Refusal>> {
-        // In a burst, the kernel's queue is emptied before the clients are looked at.
+        // In a burst, drain the kernel's queue before polling the existing clients.
         for turn in 1..=limits::TUNNEL_CALLS {
             match self.poll_accept(cx) {
                 Poll::Ready(Ok(Some(socket))) => {
@@ -187,7 +196,7 @@ impl Listener {
         let mut at = 0;
         while let Some(Client { answers, is_open, flow }) = self.clients.get_mut(at) {
             if let (Some(flow), Some(udp)) = (flow, &mut self.udp) {
-                // The channel runs on the same thread, so no more comes than its queue has now.
+                // The channel runs on the same thread, so this loop reads only what is queued now.
                 while let Poll::Ready(Ok(length)) =
                     flow.socket.poll_read(cx, |socket| socket.as_ref().read(&mut udp.buffer))
                 {
@@ -204,7 +213,8 @@ impl Listener {
         Poll::Pending
     }
 
-    /// The socket for a new channel, unless a sender has one already.
+    /// Accepts a connection or a datagram, and returns the socket for a new channel. Returns `None` if the sender
+    /// already has a channel, or if no more TCP clients fit.
     fn poll_accept(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Option<Socket>>> {
         if let Some(pause) = &mut self.pause {
             ready!(Pin::new(pause).poll(cx));

@@ -1,4 +1,7 @@
-//! The datagrams of a forwarded UDP port. A client drops an answer unless it comes from the address that it has asked.
+//! Receives and answers the datagrams of a forwarded UDP port.
+//!
+//! A client drops an answer unless it comes from the address to which the client has sent. So a socket that is bound
+//! to a wildcard address has to note the destination of each datagram, and answer from there.
 
 #[cfg_attr(not(feature = "quic"), path = "udp/inert.rs")]
 mod wildcard;
@@ -14,21 +17,22 @@ use socket2::{MsgHdr, Socket};
 use self::wildcard::Wildcard;
 use crate::{engine::limits, net::transport::egress::add_control};
 
-/// Receives them.
+/// The receiving state of a UDP socket.
 pub(super) struct UdpPort {
     pub(super) buffer: Vec<u8>,
-    /// Of what was last received.
+    /// The origin of the latest datagram.
     pub(super) origin: Origin,
-    /// The kernel may merge datagrams of one sender, of this size each.
+    /// The size of each datagram in `buffer`. The kernel may merge several datagrams of one sender.
     stride: usize,
-    /// Only at a wildcard address.
+    /// Present only if the socket is bound to a wildcard address.
     wildcard: Option<Wildcard>,
 }
 
+/// The sender and the destination of a datagram, which together identify a client.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct Origin {
     sender: SocketAddr,
-    /// The address of this machine, if the socket has several.
+    /// The local address to which the datagram was sent, if the socket has several.
     asked: Option<IpAddr>,
 }
 
@@ -42,7 +46,7 @@ impl UdpPort {
         }
     }
 
-    /// Returns the number of bytes.
+    /// Receives into `buffer`, updates `origin`, and returns the number of bytes.
     pub(super) fn receive(&mut self, socket: &Socket) -> io::Result<usize> {
         if let Some(wildcard) = &self.wildcard {
             let (length, stride, sender, asked) = wildcard.receive(socket, &mut self.buffer)?;
@@ -55,7 +59,7 @@ impl UdpPort {
         Ok(length)
     }
 
-    /// Sends what was received to the socket of its flow.
+    /// Sends the first `length` bytes of `buffer` to the socket of their flow, one datagram at a time.
     pub(super) fn pass(&self, length: usize, flow: &Socket) {
         let mut rest = &self.buffer[..length];
         loop {
@@ -70,7 +74,8 @@ impl UdpPort {
 }
 
 impl Origin {
-    /// An error loses one datagram, as UDP may.
+    /// Sends a datagram back to the sender, from the address that it has used. An error loses the datagram, as UDP
+    /// allows.
     pub(super) fn answer(&self, socket: &Socket, bytes: &[u8]) {
         let mut control = Vec::new();
         match self.asked {
@@ -90,7 +95,7 @@ impl Origin {
         let send = |control| {
             socket.sendmsg(&MsgHdr::new().with_addr(&to).with_buffers(&buffers).with_control(control), 0)
         };
-        // Nothing can come from a broadcast address.
+        // A broadcast address cannot be a source, so let the kernel choose one.
         if send(&control).is_err() && self.asked.is_some() {
             let _ = send(&[]);
         }

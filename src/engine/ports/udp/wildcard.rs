@@ -1,4 +1,5 @@
-//! A UDP port at a wildcard address, where the kernel has to report which address was asked.
+//! Receives datagrams on a socket that is bound to a wildcard address, together with the local address to which
+//! each was sent. It uses `quinn_udp`, so only builds with QUIC have it.
 
 use std::{
     io,
@@ -11,17 +12,18 @@ use socket2::Socket;
 pub(super) struct Wildcard(quinn_udp::UdpSocketState);
 
 impl Wildcard {
-    /// `None` at any other address. Unlike those of QUIC, large datagrams are still sent in fragments.
+    /// Returns `None` unless the socket is bound to a wildcard address.
     pub(super) fn new(socket: &Socket) -> Option<Self> {
         socket.local_addr().ok()?.as_socket().filter(|addr| addr.ip().is_unspecified())?;
+        // `quinn_udp` turns fragmentation off, as QUIC needs. It is turned on again below for large datagrams.
         let state = quinn_udp::UdpSocketState::new(socket.into()).ok();
-        // A socket of IPv4 refuses the second one.
+        // An IPv4 socket rejects the second option.
         let _ = sockopt::set_ip_mtu_discover(socket, Ipv4PathMtuDiscovery::WANT);
         let _ = sockopt::set_ipv6_mtu_discover(socket, Ipv6PathMtuDiscovery::WANT);
         state.map(Wildcard)
     }
 
-    /// Returns the number of bytes, the size of each datagram among them, the sender, and the address that it has asked.
+    /// Returns the number of bytes, the size of each datagram among them, the sender, and the destination address.
     pub(super) fn receive(
         &self,
         socket: &Socket,
