@@ -1,16 +1,17 @@
-//! `/warren/pulse/1.0.0`: how the nodes with `--offline-after` notice a silent one within seconds.
+//! `/warren/pulse/1.0.0`: heartbeats, by which nodes with `--offline-after` detect a silent member within seconds.
 //!
-//! Each sends *beats* to a few neighbours, its *watchers*, so the cost does not grow with the room. A beat is one byte: the sender's
-//! [patience] in seconds. A watcher that misses one tells the rooms, which ask for the member and give it time to answer.
-//! A member may have failed together with its watchers, so a watcher that misses a beat also pings its other neighbours.
-//! If all nodes did that, the pings of a large room would make its beats late.
+//! Each node sends *beats* to a few neighbours, its *watchers*, so the cost does not grow with the room. A beat is one
+//! byte: the sender's timeout, or [patience], in seconds. A watcher that misses a beat notifies the rooms, which ask
+//! for the member by gossip and give it time to answer. A member may have failed together with its watchers, so a
+//! watcher that misses a beat also pings its other neighbours. If all nodes did that, the pings of a large room would
+//! delay its beats.
 //!
-//! A node that can send but not receive keeps beating, so its watchers notice nothing. But it misses beats itself, and asks the
-//! room for their senders, which then ping it. For that each node has to get beats: one that no neighbour has chosen as a
-//! watcher requests them from one of its own watchers. A watcher also pings a neighbour that ends its beats, since a node does
-//! that when it has given all others up.
+//! A node that can send but not receive keeps sending beats, so its watchers notice nothing. But it misses beats
+//! itself, and asks the room for their senders, which then ping it. So every node has to receive beats: one that no
+//! neighbour has chosen as a watcher requests them from one of its own watchers. A watcher also pings a neighbour that
+//! stops its beats, since a node does that when it considers all others offline.
 //!
-//! No connection is closed here. A node that was only slow comes back without a handshake.
+//! This module closes no connection, so a node that was only slow comes back without a handshake.
 
 mod patience;
 
@@ -34,44 +35,46 @@ use crate::{
 
 const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/pulse/1.0.0");
 
-/// The byte before a beat with which its sender requests beats in return. It is no valid patience, so 0.5 takes it for a beat.
+/// The byte before a beat with which its sender requests beats in return. It is not a valid patience, so version 0.5
+/// treats it as a plain beat.
 const BEAT_REQUEST: u8 = 0;
 
 pub(crate) struct Pulse {
-    /// `None` without the option.
+    /// `None` if the node runs without `--offline-after`.
     patience: Option<Patience>,
     protocol: Protocol<PulseResult>,
     streams: Streams,
-    /// The watchers for which a task runs.
+    /// The watchers to which a task is sending beats.
     watchers: FlatSet<PeerId>,
     /// The neighbours that are watchers because they have requested it.
     requesters: FlatSet<PeerId>,
     /// When this node last had a peer to watch, or had no watcher to request beats from.
     last_watching: Instant,
-    /// The neighbours with a pulse at the latest look.
+    /// The neighbours that took part in this protocol at the latest review.
     known: FlatSet<PeerId>,
     /// The peers for which a ping is under way. A second one would displace the stream of their regular pings.
     pinged: FlatSet<PeerId>,
-    /// When to look for further watchers.
+    /// When to review the neighbours, and look for further watchers.
     due: Instant,
     /// The earliest time for the next round of pings.
     next_pings: Instant,
 }
 
+/// The result of a task. An `OfflineAfter` is the patience that applied to the task.
 pub(crate) enum PulseResult {
-    /// The next beat to a watcher is due. Without a stream, the last one has failed.
+    /// The next beat to a watcher is due. There is no stream if the last beat has failed.
     Beaten(PeerId, Option<Box<Stream>>),
-    /// A peer's beat has not come.
+    /// A peer's beat has not arrived in time.
     Missed(Caller, Box<Stream>, OfflineAfter),
-    /// The beat has come after all.
+    /// A beat has arrived after a missed one.
     Recovered(Caller, Box<Stream>, OfflineAfter),
     /// The sender of beats requests beats in return.
     Requested(Caller, Box<Stream>, OfflineAfter),
-    /// A peer has ended its beats.
+    /// A peer has stopped sending beats.
     Ended(PeerId),
-    /// How long a ping has taken.
+    /// A ping was answered after this time.
     Pinged(PeerId, Duration),
-    /// A ping has had no answer in the time that this patience allows.
+    /// A ping was not answered within the time that this patience allows.
     Unanswered(PeerId, OfflineAfter),
     /// The stream of a ping has failed, which says nothing about the member.
     NotPinged(PeerId),
@@ -98,11 +101,12 @@ impl Pulse {
         self.protocol.next()
     }
 
-    /// A member has announced itself, and may be this node's first watcher.
+    /// Schedules a review, since a member has announced itself and may become this node's first watcher.
     pub(crate) fn on_announcement(&mut self, now: Instant) {
         self.due = self.due.min(now);
     }
 
+    /// Whether the patience has grown because this node or its neighbours were late.
     pub(crate) fn is_strained(&self) -> bool {
         self.patience.as_ref().is_some_and(Patience::has_grown)
     }
@@ -111,13 +115,14 @@ impl Pulse {
         self.patience.as_ref().and(Some(self.due))
     }
 
+    /// Adjusts the patience, starts beats to new watchers, and pings the neighbours that are in doubt.
     pub(crate) fn poll(&mut self, rooms: &mut Rooms, now: Instant) {
         let Some(patience) = &mut self.patience else { return };
         (0..rooms.membership_mut().take_needless_doubts()).for_each(|_| patience.on_needless_doubt(now));
         if now > self.due + patience.tolerance() {
             patience.on_late(now);
         } else if patience.relax(now) && !patience.has_grown() {
-            // Others may have given this node up meanwhile.
+            // Other members may have declared this node offline meanwhile.
             rooms.membership_mut().announce_in_turn(now);
         }
         let own = patience.time();
@@ -161,7 +166,7 @@ impl Pulse {
         }
         match event {
             StreamEvent::Inbound(caller, stream) => self.watch(caller, stream, own, false),
-            // Nodes have turned out to be late since these waits began, and questions to the room would make that worse.
+            // The patience has grown since these waits began, so wait again. Asking the room would add to the load.
             StreamEvent::Done(PulseResult::Missed(caller, stream, time)) if has_grown && time < own => {
                 self.watch(caller, stream, own, true)
             }
@@ -214,7 +219,7 @@ impl Pulse {
         }
     }
 
-    /// Sends a watcher its next beat, or ends the stream, which relieves the watcher.
+    /// Sends a watcher its next beat, or closes the stream if the watcher is no longer needed.
     fn on_beaten(
         &mut self,
         peer: PeerId,
@@ -236,7 +241,7 @@ impl Pulse {
         self.spawn(beat(peer, stream, own, requests_beats).boxed());
     }
 
-    /// The neighbours that have to get this node's beats.
+    /// Returns the neighbours that should get this node's beats.
     fn wanted_watchers(&self, rooms: &Rooms) -> FlatSet<PeerId> {
         let mut wanted = successors(rooms, limits::WATCHERS);
         for peer in self.requesters.iter().filter(|peer| self.known.contains(peer)) {
@@ -245,6 +250,7 @@ impl Pulse {
         wanted
     }
 
+    /// Pings a peer after `delay`, unless a ping is under way.
     fn ping(&mut self, peer: PeerId, delay: Duration, own: OfflineAfter) {
         if !self.pinged.insert(peer) {
             return;
@@ -254,7 +260,7 @@ impl Pulse {
         self.spawn(Box::pin(async move {
             Delay::new(delay).await;
             let began = Instant::now();
-            // The time is random, so that the first neighbour asks the room for all.
+            // The timeout is random, so that one neighbour times out first and asks the room on behalf of all.
             match timeout_awake(own.ping() / 100 * fastrand::u32(150..250), own, exchange).await {
                 Some(Ok(_)) => PulseResult::Pinged(peer, began.elapsed()),
                 Some(Err(_)) => PulseResult::NotPinged(peer),
@@ -267,6 +273,7 @@ impl Pulse {
         self.protocol.spawn(task);
     }
 
+    /// Starts a task that reads a peer's beats until one is missed, or until the next one arrives if `has_missed`.
     fn watch(&mut self, caller: Caller, mut stream: Box<Stream>, mut time: OfflineAfter, has_missed: bool) {
         let watch = async move {
             let mut byte = [0];
@@ -294,7 +301,7 @@ impl Pulse {
                     }
                     Some(Err(_)) => return PulseResult::Ended(caller.peer),
                     None if is_late => return PulseResult::Missed(caller, stream, time),
-                    // This node may have stood still itself, with the beat in its socket.
+                    // This node may have been stalled itself, with the beat waiting in its socket.
                     None => is_late = true,
                 }
             }
@@ -303,7 +310,8 @@ impl Pulse {
     }
 }
 
-/// A timeout that begins once more if this node has stood still at its end. Its peers may share the busy processor.
+/// Like `timeout`, but starts once more if this node was stalled when the time ran out. Its peers may share the busy
+/// processor.
 async fn timeout_awake<T>(limit: Duration, own: OfflineAfter, work: impl Future<Output = T>) -> Option<T> {
     let mut work = pin!(work);
     for _ in 0..2 {
@@ -334,7 +342,8 @@ async fn beat(
     PulseResult::Beaten(peer, stream)
 }
 
-/// In each room, so many of the neighbours with a pulse: those whose IDs follow this node's in a circle. That spreads the work evenly.
+/// Returns up to `count` neighbours with this protocol from each room: those whose IDs follow this node's ID, wrapping
+/// around. That spreads the work evenly.
 fn successors(rooms: &Rooms, count: usize) -> FlatSet<PeerId> {
     let local = rooms.membership().local();
     let mut all = FlatSet::default();

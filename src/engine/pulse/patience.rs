@@ -1,5 +1,8 @@
-//! How long a node lets others take. A question to the room is work for all, so nodes that are short of CPU would otherwise make
-//! each other later and later. Pure.
+//! The adaptive timeout after which a silent member counts as offline.
+//!
+//! It starts at `--offline-after`, doubles while this node or its neighbours are late, and halves after a calm
+//! period. Asking the room for a member is work for every node, so with a fixed timeout, nodes that are short of CPU
+//! would delay each other more and more. This module does no I/O and takes the time as an argument.
 
 use std::time::{Duration, Instant};
 
@@ -9,11 +12,12 @@ use crate::{
 };
 
 pub(super) struct Patience {
+    /// The value of `--offline-after`.
     least: OfflineAfter,
     doublings: u32,
-    /// When the patience has last changed, or had reason to grow.
+    /// When the patience last changed, or had reason to grow.
     changed: Instant,
-    /// For [`limits::NEEDLESS_DOUBTS`].
+    /// The token bucket for [`limits::NEEDLESS_DOUBTS`].
     needless: Option<Bucket>,
 }
 
@@ -22,6 +26,7 @@ impl Patience {
         Patience { least, doublings: 0, changed: now, needless: None }
     }
 
+    /// Returns the present timeout.
     pub(super) fn time(&self) -> OfflineAfter {
         OfflineAfter::new((u64::from(self.least.seconds()) << self.doublings).min(OfflineAfter::MOST))
             .unwrap_or(self.least)
@@ -31,13 +36,14 @@ impl Patience {
         self.least
     }
 
-    /// By how much this node's own timer may be late. It does not grow with the patience, since the pauses of all nodes on the
-    /// way of a question add up. After a first sign of strain, shorter pauses count too.
+    /// Returns by how much this node's own timer may be late. This does not grow with the patience, since the stalls
+    /// of all nodes that relay a question add up. After a first sign of strain, shorter stalls count, too.
     pub(super) fn tolerance(&self) -> Duration {
         if self.has_grown() { self.least.slack() } else { self.least.ping() }
     }
 
-    /// This node or a live neighbour was late. One pause has many such signs, which count once.
+    /// Doubles the patience because this node or a live neighbour was late. One stall causes many such calls, which
+    /// count once.
     pub(super) fn on_late(&mut self, now: Instant) {
         if self.doublings == 0 || now >= self.changed + self.least.beat() {
             self.doublings = (self.doublings + 1).min(limits::PATIENCE_DOUBLINGS);
@@ -49,14 +55,15 @@ impl Patience {
         self.doublings > 0
     }
 
-    /// The room was asked for a member that lives. Many such questions show that gossip lags, even if this node does not.
+    /// Notes that the room was asked for a member that is alive. Many such questions show that gossip lags, even if
+    /// this node does not.
     pub(super) fn on_needless_doubt(&mut self, now: Instant) {
         if !limits::NEEDLESS_DOUBTS.admit(&mut self.needless, now) {
             self.on_late(now);
         }
     }
 
-    /// Halves the patience after a calm time. Returns whether it has.
+    /// Halves the patience after a calm period, and returns whether it has done so.
     pub(super) fn relax(&mut self, now: Instant) -> bool {
         let is_calm =
             self.doublings > 0 && now >= self.changed + Duration::from_secs(self.time().seconds().into());
