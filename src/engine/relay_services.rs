@@ -1,4 +1,7 @@
-//! What a relay offers to other libp2p programs beside circuits: a rendezvous point, and AutoNAT v1.
+//! The services that a relay offers to other libp2p programs besides circuits: a rendezvous point, and dial-backs for
+//! AutoNAT v1.
+//!
+//! This module also counts the requests that the relay refuses, for the metrics and for a fault.
 
 use std::time::Instant;
 
@@ -36,11 +39,13 @@ pub(crate) struct RelayServices {
     point: RendezvousPoint,
     rendezvous: Responder,
     dial_backs: Responder,
+    /// The number of dial-backs that AutoNAT has not admitted.
     refused_dials: u32,
     /// The refusals at the latest review.
     reviewed: Refusals,
 }
 
+/// A request that the node has to pass to [`RelayServices::on_rendezvous`] or [`RelayServices::on_dial_back`].
 pub(crate) enum ServiceRequest {
     Rendezvous(Request),
     DialBack(Request),
@@ -71,6 +76,7 @@ impl RelayServices {
         self.rendezvous.respond(request, future::ready(response).boxed());
     }
 
+    /// Answers an AutoNAT v1 request by dialling the client's addresses, if the policy and the rate limit allow.
     pub(crate) fn on_dial_back(
         &mut self,
         request: Request,
@@ -82,7 +88,7 @@ impl RelayServices {
         let client = request.caller.peer;
         let observed = table.ips(|peer| *peer == client).map(|(_, ip)| ip).collect();
         let policy = DialPolicy { client, observed, networks: networks.clone() };
-        // A circuit does not show where its peer is.
+        // A relayed connection does not show the client's address.
         let seen = table
             .addresses(|peer| *peer == client)
             .map(|(_, addr)| addr)
@@ -105,13 +111,13 @@ impl RelayServices {
         self.point.registrations(now)
     }
 
-    /// Adds the refusals of these services to those of the relay itself.
+    /// Combines the refusals of these services with the relay's own refusals of reservations and circuits.
     pub(crate) fn refusals(&self, [reservations, circuits]: [u32; 2]) -> Refusals {
         let [registrations, discoveries] = self.point.refused();
         [reservations, circuits, registrations, discoveries, self.refused_dials]
     }
 
-    /// Reports the refusals since the last call as a fault.
+    /// Reports a fault if a request was refused since the last call. `of_relay` is as for [`Self::refusals`].
     pub(crate) fn review(&mut self, of_relay: [u32; 2], faults: &FaultList) {
         let refusals = self.refusals(of_relay);
         let before = std::mem::replace(&mut self.reviewed, refusals);

@@ -1,4 +1,8 @@
-//! When to look up the members of a room in the DHT, and when to announce this node there. Pure.
+//! Schedules the Kademlia queries by which the members of a room find each other: lookups of the members, and
+//! announcements of this node as a provider of the room's key.
+//!
+//! A room is *satisfied* while enough of its members are neighbours, and is then queried less often. This module does
+//! no I/O and takes the time as an argument. The node runs the queries that [`Rendezvous::next`] returns.
 
 use std::time::{Duration, Instant};
 
@@ -18,22 +22,23 @@ use crate::{
     },
 };
 
-/// Of the queries for all rooms.
+/// Rate limit for the queries of all rooms together.
 const PACE: Rate = Rate { burst: limits::DHT_QUERY_BURST, interval: limits::DHT_QUERY_PACE };
 
 /// The rooms of this node, with the times of their next queries.
 pub struct Rendezvous {
-    /// The two ends of a pairing count as a room. Boxed, since a full table has 12 kB.
+    /// The meeting point of a pairing counts as a room. The table is boxed, since it has 12 kB.
     rooms: Box<LinearMap<Room, RoomTasks, { ROOMS + PAIRINGS }>>,
-    /// Known nodes of the DHT: without any, no query is possible.
+    /// The number of known DHT nodes. Without any, no query is possible.
     routes: usize,
-    /// No announcement before this time: an address at a relay is expected.
+    /// Announcements wait until this time, because an address at a relay is expected.
     held_until: Option<Instant>,
     /// [`limits::DHT_STEADY`] with a random part, so that nodes that started together do not stay synchronised.
     steady_interval: Duration,
+    /// The token bucket for [`PACE`].
     pace: Option<Bucket>,
     pub(crate) is_metered: bool,
-    /// This node has a reservation at a relay.
+    /// Whether this node has a reservation at a relay.
     is_findable: bool,
 }
 
@@ -46,18 +51,18 @@ struct RoomTasks {
     satisfied: bool,
 }
 
-/// One kind of query for one room.
+/// The schedule of one kind of query for one room.
 struct Task {
     due: Instant,
-    /// The delay after the next one.
+    /// The delay after the next query.
     delay: Duration,
-    /// Whether it is in progress.
+    /// Whether a query is in progress.
     busy: bool,
-    /// Known nodes of the DHT when it last began.
+    /// The number of known DHT nodes when the latest query started.
     routes: usize,
-    /// When it last began.
+    /// When the latest query started.
     started: Option<Instant>,
-    /// Whether its content has changed since then.
+    /// Whether the content of the query has changed while it was in progress.
     is_outdated: bool,
 }
 
@@ -66,8 +71,8 @@ impl Task {
         Task { due: now, delay, busy: false, routes: 0, started: None, is_outdated: false }
     }
 
-    /// Waits for the current delay, less up to a fifth, and doubles the next one up to `most`. `min_interval` is for
-    /// [`Self::repeat`].
+    /// Schedules the next query after the current delay, shortened by up to a fifth, and doubles the delay up to
+    /// `most`. `min_interval` is for [`Self::repeat`].
     fn wait(&mut self, most: Duration, min_interval: Duration, now: Instant, jitter: f64) {
         self.busy = false;
         let delay = Backoff { first: self.delay, most }.advance(&mut self.delay);
@@ -77,7 +82,8 @@ impl Task {
         }
     }
 
-    /// The content has changed: repeats the query at once, or after `min_interval` if it has only just run.
+    /// Repeats the query because its content has changed: at once, but no sooner than `min_interval` after its latest
+    /// start.
     fn repeat(&mut self, min_interval: Duration, now: Instant) {
         self.is_outdated = self.busy;
         let earliest = self.started.map_or(now, |started| now.max(started + min_interval));
@@ -89,26 +95,26 @@ impl Task {
         self.routes * 2 <= routes
     }
 
-    /// Repeats the query soon, but not at once: more changes may follow.
+    /// Repeats the query within `pause`. It is not repeated at once, since more changes may follow.
     fn run_soon(&mut self, now: Instant, pause: Duration) {
         self.due = self.due.min(now + pause);
     }
 }
 
 impl RoomTasks {
-    /// Delay before queries are repeated because the DHT has grown.
+    /// Returns the delay before queries are repeated because the DHT has grown.
     fn pause(&self, steady_interval: Duration) -> Duration {
         if self.satisfied { steady_interval } else { limits::DHT_LOOKUP_FIRST }
     }
 
-    /// The least time between two announcements.
+    /// Returns the minimum interval between two announcements.
     fn min_interval(&self, steady_interval: Duration) -> Duration {
         if self.satisfied { steady_interval } else { limits::DHT_PROVIDE_LEAST }
     }
 }
 
 impl Rendezvous {
-    /// `jitter` is random in 0..1.
+    /// Creates an empty schedule. `jitter` is a random number in 0..1.
     pub fn new(jitter: f64) -> Self {
         let steady_interval = limits::DHT_STEADY.mul_f64(0.5 + jitter.clamp(0.0, 1.0));
         Rendezvous {
@@ -122,7 +128,7 @@ impl Rendezvous {
         }
     }
 
-    /// `key`: under which its members find each other.
+    /// Adds a room, whose members find each other under `key`.
     pub fn joined(&mut self, room: &Room, key: RoomKey, now: Instant) {
         let state = RoomTasks {
             key,
@@ -134,23 +140,24 @@ impl Rendezvous {
         let _ = self.rooms.insert(room.clone(), state);
     }
 
-    /// Returns its key.
+    /// Removes a room, and returns its key.
     pub fn left(&mut self, room: &Room) -> Option<RoomKey> {
         self.rooms.remove(room).map(|state| state.key)
     }
 
-    /// The room of a key in the DHT, if this node is in it.
+    /// Returns the room that has a key in the DHT, if this node is in that room.
     pub fn room(&self, key: &RoomKey) -> Option<&Room> {
         self.rooms.iter().find(|(_, state)| state.key == *key).map(|(room, _)| room)
     }
 
-    /// The rooms with enough neighbours: that of `key`, or else all.
+    /// Returns the rooms with enough neighbours: only the room of `key` if that is given, and otherwise all.
     pub(crate) fn satisfied_rooms(&self, key: Option<RoomKey>) -> impl Iterator<Item = &Room> {
         let is_wanted = move |state: &RoomTasks| state.satisfied && key.is_none_or(|key| key == state.key);
         self.rooms.iter().filter(move |(_, state)| is_wanted(state)).map(|(room, _)| room)
     }
 
-    /// Whether enough members of the room are neighbours. When they become too few, the room is looked up again soon.
+    /// Sets whether enough members of a room are neighbours. When they become too few, the room is looked up again
+    /// soon.
     pub fn satisfied(&mut self, room: &Room, satisfied: bool, now: Instant) {
         if let Some(state) = self.rooms.get_mut(room) {
             if state.satisfied && !satisfied {
@@ -161,8 +168,8 @@ impl Rendezvous {
         }
     }
 
-    /// Sets the number of known nodes of the DHT. Queries from a time with half as many are repeated: other nodes are
-    /// responsible for the keys now, and the first ones may have been malicious.
+    /// Sets the number of known DHT nodes. Queries from a time with half as many nodes are repeated, since other nodes
+    /// are responsible for the keys now, and the first ones may have been malicious.
     pub fn routes(&mut self, routes: usize, now: Instant) {
         if std::mem::replace(&mut self.routes, routes) >= routes {
             return;
@@ -177,7 +184,7 @@ impl Rendezvous {
         }
     }
 
-    /// The addresses of this node have changed: it is announced again.
+    /// Schedules new announcements, because the addresses of this node have changed.
     pub fn moved(&mut self, now: Instant) {
         self.held_until = None;
         for state in self.rooms.values_mut() {
@@ -185,7 +192,8 @@ impl Rendezvous {
         }
     }
 
-    /// Whether this node has a reservation at a relay. A change ends the rare lookups, since members may have missed it.
+    /// Sets whether this node has a reservation at a relay. A change resets the longest interval of lookups, since
+    /// members may have missed this node.
     pub(crate) fn set_findable(&mut self, is_findable: bool, now: Instant) {
         if std::mem::replace(&mut self.is_findable, is_findable) != is_findable {
             for state in self.rooms.values_mut().filter(|state| !state.satisfied) {
@@ -195,8 +203,8 @@ impl Rendezvous {
         }
     }
 
-    /// Nodes are short of CPU, and a query dials a dozen of them. So a room with enough neighbours repeats its queries later, though
-    /// no more rarely than a settled room does.
+    /// Postpones the due queries of rooms with enough neighbours, because nodes are short of CPU and a query dials a
+    /// dozen of them. No query is postponed beyond its longest regular interval.
     pub(crate) fn on_strain(&mut self, now: Instant) {
         for state in self.rooms.values_mut().filter(|state| state.satisfied) {
             for (task, most) in [
@@ -212,12 +220,12 @@ impl Rendezvous {
         }
     }
 
-    /// An address that other peers can dial may come before this time.
+    /// Delays announcements until `until`, since an address that other peers can dial may arrive before then.
     pub fn hold(&mut self, until: Instant) {
         self.held_until = Some(until);
     }
 
-    /// The next query to start, if one is due. It counts as in progress until [`Self::done`].
+    /// Returns the next query to start, if one is due. It counts as in progress until [`Self::done`].
     pub fn next(&mut self, now: Instant) -> Option<DhtQuery> {
         let routes = self.routes;
         if routes == 0 || self.busy() >= DHT_QUERIES {
@@ -244,7 +252,8 @@ impl Rendezvous {
         Some(query)
     }
 
-    /// A query has ended. A failed one is repeated as soon as a first one. `jitter` is random in 0..1.
+    /// Handles the end of a query, and schedules the next one. A failed query is repeated within seconds. `jitter` is
+    /// a random number in 0..1.
     pub fn done(&mut self, query: DhtQuery, succeeded: bool, now: Instant, jitter: f64) {
         let (DhtQuery::Provide(key) | DhtQuery::Lookup(key)) = query;
         let Some(state) = self.rooms.values_mut().find(|state| state.key == key) else { return };
@@ -252,7 +261,7 @@ impl Rendezvous {
         let min_interval = state.min_interval(self.steady_interval);
         let (task, most) = match query {
             DhtQuery::Provide(_) => (&mut state.provide, limits::DHT_PROVIDE_MOST),
-            // A room with enough neighbours is looked up from time to time: it may be split in two parts.
+            // A room with enough neighbours is still looked up from time to time, since it may be split in two.
             DhtQuery::Lookup(_) if state.satisfied => {
                 state.lookup.delay = limits::DHT_LOOKUP_SATISFIED;
                 (&mut state.lookup, limits::DHT_LOOKUP_SATISFIED)
@@ -272,8 +281,8 @@ impl Rendezvous {
         if is_outgrown {
             task.run_soon(now, pause);
         }
-        // Two members that look up the room before either is announced would both have to wait: the later one to
-        // announce itself finds the other one now.
+        // Two members that look up the room before either is announced would both have to wait. So look again after
+        // the first announcement: the member that announces later then finds the other one.
         if let DhtQuery::Provide(_) = query
             && is_first
             && !state.satisfied
@@ -285,7 +294,7 @@ impl Rendezvous {
         }
     }
 
-    /// When [`Self::next`] returns a query.
+    /// Returns when [`Self::next`] will return a query.
     pub fn next_due(&self) -> Option<Instant> {
         if self.routes == 0 || self.busy() >= DHT_QUERIES {
             return None;
@@ -299,6 +308,7 @@ impl Rendezvous {
         Some(PACE.next_token(self.pace, due))
     }
 
+    /// Returns the number of queries in progress.
     fn busy(&self) -> usize {
         self.tasks().filter(|task| task.busy).count()
     }
@@ -309,7 +319,7 @@ impl Rendezvous {
 }
 
 impl RoomKey {
-    /// SHA-256 of `warren-room:` and the room's name.
+    /// Returns a room's key in the DHT: the SHA-256 of `warren-room:` and the room's name.
     pub fn new(room: &Room) -> Self {
         RoomKey(Sha256::new_with_prefix(b"warren-room:").chain_update(room.as_str()).finalize().into())
     }
