@@ -1,7 +1,7 @@
-//! The settings of a node. A [`Config`] is valid by construction, and each file here has one kind of value with its check.
+//! The settings of a node. A [`Config`] is valid by construction: each submodule parses and checks one kind of value.
 //!
-//! The program makes it from options, in `app/config.rs`, and the library in `embed/builder.rs`. `node/settings.rs` gives
-//! each subsystem its part.
+//! The program builds a `Config` from its options in `app/config.rs`, and the library in `embed/builder.rs`.
+//! `node/settings.rs` gives each subsystem its part.
 
 pub(crate) mod access;
 pub(crate) mod addresses;
@@ -68,13 +68,13 @@ use libp2p::{Multiaddr, PeerId};
 /// Where a node's key comes from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum IdentitySource {
-    /// A file that the operator named. If it cannot be used, the node does not start.
+    /// A file that the user has named. If it cannot be used, the node does not start.
     File(PathBuf),
-    /// The file in the state directory. If another node uses it, this one has a temporary identity.
+    /// The file in the state directory. If another node uses that file, this node gets a temporary identity.
     State(PathBuf),
-    /// A number, for tests.
+    /// A key derived from a number, for tests.
     Seed(u64),
-    /// There is no directory for a file: a temporary identity.
+    /// A temporary identity, because there is no directory for a file.
     Temporary,
 }
 
@@ -85,6 +85,7 @@ pub(crate) fn is_lobby(room: &Room) -> bool {
     room.as_str() == DEFAULT_ROOM
 }
 
+/// Converts the value of an option to a path, and rejects an empty value.
 pub(crate) fn path(option: &'static str, value: Option<String>) -> Result<Option<PathBuf>, ConfigError> {
     match value {
         Some(value) if value.is_empty() => Err(ConfigError::Empty(option)),
@@ -92,6 +93,7 @@ pub(crate) fn path(option: &'static str, value: Option<String>) -> Result<Option
     }
 }
 
+/// Fails if an option was given more than `most` times.
 pub(crate) fn at_most(option: &'static str, count: usize, most: usize) -> Result<(), ConfigError> {
     if count > most { Err(ConfigError::TooMany { option, most }) } else { Ok(()) }
 }
@@ -101,7 +103,7 @@ pub(crate) fn at_most(option: &'static str, count: usize, most: usize) -> Result
 pub(crate) struct Config {
     /// Addresses to listen on.
     pub(crate) listen: Vec<Multiaddr>,
-    /// The operator named them. Otherwise they are all interfaces, and a machine without IPv6 is fine.
+    /// Whether the user has named `listen`. Otherwise it covers all interfaces, and a lack of IPv6 is no error.
     pub(crate) is_listen_named: bool,
     /// The transports to use.
     pub(crate) transports: TransportSet,
@@ -111,19 +113,19 @@ pub(crate) struct Config {
     pub(crate) stun_servers: Vec<ServerName>,
     /// Relays at which to reserve a slot, with their addresses.
     pub(crate) relays: Vec<(PeerId, Multiaddr)>,
-    /// External addresses that the operator named.
+    /// External addresses that the user has named.
     pub(crate) external: Vec<Multiaddr>,
     /// Rooms to join. A message without a room goes to the first.
     pub(crate) rooms: Vec<Room>,
-    /// What opens the private ones among them.
+    /// The secrets of the private rooms among `rooms`.
     pub(crate) secrets: Vec<(Room, Secret)>,
-    /// The peers whose invitations to them say that they can be found in the mainline DHT.
+    /// The inviters of `rooms` that, according to their invitations, can be found in the mainline DHT.
     pub(crate) inviters: Vec<(Room, PeerId)>,
     /// The addresses among `bootstrap` that only invitations name.
     pub(crate) invited: Vec<Multiaddr>,
-    /// Nickname and rooms outlast a restart.
+    /// Whether the nickname and the rooms are remembered across a restart.
     pub(crate) remembers: bool,
-    /// A person reads the chat at a terminal, and types there.
+    /// Whether a person reads the chat at a terminal, and types there.
     pub(crate) is_interactive: bool,
     /// The nickname. The default is the end of the peer ID.
     pub(crate) nick: Option<Nick>,
@@ -135,44 +137,46 @@ pub(crate) struct Config {
     pub(crate) mainline: MainlineConfig,
     /// Request port mappings from the router.
     pub(crate) portmap: bool,
-    /// Save bytes at rest, at the price of slower recovery.
+    /// Save traffic while idle, at the price of slower recovery.
     pub(crate) is_metered: bool,
-    /// Dial only the peers that the operator named.
+    /// Dial only the peers that the user has named.
     pub(crate) no_discovery: bool,
-    /// If there are some, only these peers may connect, and those that the operator named.
+    /// If not empty, only these peers and those that the user has named elsewhere may connect.
     pub(crate) allow: Vec<PeerId>,
     /// Peers that may not connect, and whose messages are ignored.
     pub(crate) deny: Vec<PeerId>,
-    /// Messages a second that are accepted from each author.
+    /// Maximum number of messages a second that are accepted from each author.
     pub(crate) author_rate: Option<u32>,
+    /// The time after which a silent member counts as offline, if heartbeats are used.
     pub(crate) offline_after: Option<OfflineAfter>,
-    /// The rooms in which texts share envelopes.
+    /// The rooms in which several text messages may share one envelope.
     pub(crate) batch_texts: Vec<Room>,
     /// gossipsub's D, D_low and D_high.
     pub(crate) mesh_sizes: [usize; 3],
-    /// Messages to one peer.
+    /// The settings of direct messages.
     pub(crate) mail: MailConfig,
     /// The peers that may send files.
     pub(crate) file_rules: Vec<FileRule>,
-    /// What peers may use through tunnels, and the fleet.
+    /// What peers may use through tunnels, and the nodes that this one controls.
     pub(crate) tunnels: TunnelConfig,
     /// Local ports that lead to peers.
     pub(crate) forwards: Vec<ForwardRule>,
     /// Run as a relay.
     pub(crate) is_relay: bool,
-    /// Otherwise, relay for the members of private rooms while peers can dial this node.
+    /// Unless `is_relay`, relay for the members of private rooms while peers can dial this node.
     pub(crate) relays_for_members: bool,
     /// Limits on what a relay gives to its peers.
     pub(crate) relay_limits: RelayLimits,
-    /// The files beside the key; none for a temporary identity.
+    /// The paths of the state files, or `None` for a temporary identity.
     pub(crate) kept: Option<Kept>,
-    /// Where the private rooms are that this user has, also if another node uses the files.
+    /// The file with this user's private rooms. It is set even if another node uses the state files.
     pub(crate) private_rooms: Option<PathBuf>,
-    /// Where the names of those rooms are noted for commands.
+    /// Where the names of those private rooms are noted for commands such as `pub` and `sub`.
     pub(crate) name_notes: name_notes::NameNotes,
     /// Where the key comes from.
     pub(crate) identity: IdentitySource,
-    /// The node does not start without a file for its key: others have its address, or its directory was named.
+    /// Whether the node refuses to start without a key file, because others have its address or its directory was
+    /// named.
     pub(crate) needs_key_file: bool,
     /// Where to write a copy of the key.
     pub(crate) identity_out: Option<PathBuf>,
@@ -180,31 +184,31 @@ pub(crate) struct Config {
     pub(crate) publish: Vec<String>,
     /// Whether to read commands from standard input.
     pub(crate) stdin: bool,
-    /// Otherwise standard output is discarded.
+    /// Whether standard output leads anywhere. If not, the output is discarded.
     pub(crate) has_output: bool,
     /// Use JSON lines instead of the chat.
     pub(crate) json: bool,
-    /// Programs receive no messages from before, unless they ask for them.
+    /// Programs receive no earlier messages, unless they ask for them.
     pub(crate) live: bool,
     /// Send bare text in StrictSign messages instead of envelopes.
     pub(crate) plain: bool,
-    /// How much of what is said in its rooms the node remembers.
+    /// How much of its rooms' history the node remembers.
     pub(crate) keep: Keep,
-    /// Where it also writes that. `None`: to memory only.
+    /// The directory for the history on disk. `None` keeps the history in memory only.
     pub(crate) history: Option<PathBuf>,
-    /// What the options say about that directory. `node/settings.rs` adds the defaults.
+    /// The options for the history on disk. `node/settings.rs` adds the defaults.
     pub(crate) disk: DiskKeep,
-    /// The operator has chosen when to sync. Otherwise the file system decides.
+    /// Whether the user has chosen when to sync. Otherwise the default depends on the file system.
     pub(crate) is_sync_named: bool,
     /// Use mDNS, in a build that has it.
     pub(crate) mdns: bool,
-    /// If there are some, mDNS runs only on the interfaces of these names.
+    /// If not empty, mDNS runs only on the interfaces with these names.
     pub(crate) mdns_interfaces: Vec<String>,
     /// The verbosity and the format of the log.
     pub(crate) log: LogConfig,
     /// Where the control socket is.
     pub(crate) control: ControlSocket,
-    /// The options that this was made of.
+    /// The options from which this configuration was built.
     pub(crate) source: ConfigSource,
     /// Where to serve metrics, if anywhere.
     pub(crate) metrics: Option<SocketAddr>,
@@ -212,19 +216,19 @@ pub(crate) struct Config {
     pub(crate) web: Option<SocketAddr>,
     /// Sites whose pages may open a WebSocket, as browsers write them in `Origin`.
     pub(crate) web_origins: Vec<String>,
-    /// The names under which the pages are served, beside IP addresses and `localhost`.
+    /// The host names under which the pages are served, besides IP addresses and `localhost`.
     pub(crate) web_hosts: Vec<sites::WebHost>,
     /// The MQTT server, if there is one.
     pub(crate) mqtt: Option<MqttConfig>,
-    /// Who may use it.
+    /// The files that control access to the MQTT server.
     pub(crate) mqtt_files: MqttFiles,
     /// Persistent MQTT sessions get the messages of a gap if they arrive later.
     pub(crate) mqtt_late: bool,
-    /// At a leaf, the topics of MQTT clients are put below the leaf's name.
+    /// At a leaf, the topics of MQTT clients are put under the leaf's name.
     pub(crate) mqtt_site: bool,
-    /// Only the program sets a proxy, from its environment.
+    /// The proxy for outgoing connections. Only the program sets one, from its environment.
     pub(crate) proxy: Proxy,
-    /// The faults of the node, which begin before it exists. A clone of the configuration has the same list.
+    /// The node's faults, which can be reported before the node exists. Clones of the configuration share the list.
     pub(crate) faults: FaultList,
 }
 
@@ -234,8 +238,8 @@ impl Config {
         self.source.names_rooms && self.rooms.iter().any(is_lobby)
     }
 
-    /// Decides what the node remembers, once it has its files. At a terminal it does so by itself, unless options show
-    /// that it is there for one task.
+    /// Decides what the node remembers across restarts, once its files are known. At a terminal, it remembers by
+    /// default, unless the options show that it runs for a single task.
     pub(crate) fn settle_memory(&mut self) {
         let is_for_chat = self.is_interactive && !self.is_relay && !self.plain && self.publish.is_empty();
         self.remembers |= is_for_chat && !self.source.forbids_memory;

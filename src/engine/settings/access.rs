@@ -1,4 +1,4 @@
-//! Peers that may connect, and peers that may not.
+//! Parses `--allow` and `--deny`, the lists of peers that may or may not connect.
 
 use libp2p::PeerId;
 
@@ -8,9 +8,9 @@ use crate::base::{
     model::{limits::PEER_ID_CHARS, spelling},
 };
 
-/// From `--allow` and `--deny`.
+/// Returns the allowed and the denied peers. Fails if a peer is in both lists.
 pub(crate) fn lists(allow: &[String], deny: &[String]) -> Result<(Vec<PeerId>, Vec<PeerId>), ConfigError> {
-    // Others were refused before.
+    // A build without the feature has already rejected these options.
     if !features::MODERATION.is_built {
         return Ok((Vec::new(), Vec::new()));
     }
@@ -22,6 +22,7 @@ pub(crate) fn lists(allow: &[String], deny: &[String]) -> Result<(Vec<PeerId>, V
     }
 }
 
+/// Parses the values of an option as peer IDs.
 pub(super) fn peers(option: &'static str, values: &[String]) -> Result<Vec<PeerId>, ConfigError> {
     at_most(option, values.len(), limits::LISTED_PEERS)?;
     let peer = |value: &String| {

@@ -1,4 +1,6 @@
-//! The addresses among the options: what each option takes.
+//! Parses the options whose values are addresses, and checks that each address suits its option.
+//!
+//! Each check returns the reason for a rejection as a phrase, which becomes part of [`ConfigError::Unusable`].
 
 use std::net::IpAddr;
 
@@ -15,6 +17,7 @@ use crate::{
     },
 };
 
+/// Parses the values of an option as addresses, each of which has to pass `check`.
 pub(crate) fn addresses(
     option: &'static str,
     values: &[String],
@@ -33,7 +36,7 @@ pub(crate) fn addresses(
     values.iter().map(parse).collect()
 }
 
-/// An address as a node prints it ends with its peer ID.
+/// Strips the peer ID from a direct address. Users copy addresses from a node's output, where they end with that ID.
 pub(super) fn without_peer(addr: &Multiaddr) -> Multiaddr {
     let is_before = |part: &Protocol<'_>| !matches!(part, Protocol::P2p(_) | Protocol::P2pCircuit);
     match scope::is_circuit(addr) {
@@ -42,6 +45,7 @@ pub(super) fn without_peer(addr: &Multiaddr) -> Multiaddr {
     }
 }
 
+/// Checks that a node with these transports can listen at an address.
 pub(super) fn listenable(addr: &Multiaddr, transports: TransportSet) -> Result<(), &'static str> {
     let mut parts = addr.iter();
     let host = Host::read(&mut parts);
@@ -64,16 +68,18 @@ pub(super) fn listenable(addr: &Multiaddr, transports: TransportSet) -> Result<(
     }
 }
 
+/// The reason for rejecting an address of a browser transport, which shares the port of TCP or QUIC.
 const SAME_PORT: &str = "leave out /ws or /webtransport: each port serves browsers, too; only the --external of a relay can end with /tcp/PORT/wss";
 
-/// A link-local address alone means another machine on each link.
+/// The reason for rejecting a link-local address without an interface. It means another machine on each link.
 const NO_ZONE: &str = "its interface is missing: /ip6zone/eth0/ip6/fe80::1/... names it";
 
 pub(super) fn is_loopback(addr: &Multiaddr) -> bool {
     scope::ip_of(addr).is_some_and(|ip| ip.is_loopback())
 }
 
-/// Whether an address can be dialled at all, directly or through a relay; the same for `--bootstrap` and `connect`.
+/// Checks that an address can be dialled at all, directly or through a relay. Both `--bootstrap` and `connect` use
+/// this check.
 pub fn dialable(addr: &Multiaddr) -> Result<(), &'static str> {
     let is_before = |part: &Protocol<'_>| *part != Protocol::P2pCircuit;
     let first: Multiaddr = addr.iter().take_while(is_before).collect();
@@ -86,7 +92,7 @@ pub fn dialable(addr: &Multiaddr) -> Result<(), &'static str> {
     }
 }
 
-/// Whether an address can be one of a machine, and be dialled.
+/// Checks that an address belongs to one machine, and can be dialled without a relay.
 fn direct(addr: &Multiaddr) -> Result<(), &'static str> {
     let mut parts = addr.iter();
     match addr.iter().next() {
@@ -131,7 +137,7 @@ fn direct(addr: &Multiaddr) -> Result<(), &'static str> {
     }
 }
 
-/// Whether peers can dial an address of this node.
+/// Checks that peers could dial an external address of this node.
 pub(crate) fn external(addr: &Multiaddr) -> Result<(), &'static str> {
     match addr.iter().next() {
         Some(Protocol::Ip6zone(_)) => Err("other machines do not know this interface"),
@@ -140,6 +146,7 @@ pub(crate) fn external(addr: &Multiaddr) -> Result<(), &'static str> {
     }
 }
 
+/// Parses the values of `--relay`, each of which has to end with the relay's peer ID.
 pub(super) fn relays(values: &[String]) -> Result<Vec<(PeerId, Multiaddr)>, ConfigError> {
     let with_peer = |addr: &Multiaddr| match addr.iter().last() {
         Some(Protocol::P2p(_)) => direct(addr),

@@ -1,4 +1,6 @@
-//! The settings that both the program and the library take as text, and the defaults of all others.
+//! The settings that both the program and the library accept as text, and the defaults of all other settings.
+//!
+//! Both build their [`Config`] by calling [`CommonSettings::check`], and then filling in their own fields.
 
 use libp2p::Multiaddr;
 
@@ -36,11 +38,12 @@ pub(crate) struct CommonSettings {
 }
 
 impl CommonSettings {
-    /// The features that `mailbox` and `no_relaying` need, also in the program's table of options.
+    /// The feature that `mailbox` needs. The program's table of options uses it, too.
     pub(crate) const MAILBOX: Feature = features::MAIL;
+    /// The feature that `no_relaying` needs. The program's table of options uses it, too.
     pub(crate) const RELAYING: Feature = features::RELAY_SERVER;
 
-    /// Refuses the first setting that this build cannot serve.
+    /// Fails with the first setting that this build does not support.
     pub(crate) fn check_built(&self) -> Result<(), NotBuilt> {
         match &self.mailbox {
             Some(addr) if !Self::MAILBOX.is_built => Err(NotBuilt::new("mailbox", addr, Self::MAILBOX.noun)),
@@ -51,8 +54,10 @@ impl CommonSettings {
         }
     }
 
-    /// The configuration of a node without files, rooms and frontends. It listens `everywhere` unless addresses are named,
-    /// and has the members that have `invited` it among its bootstrap peers.
+    /// Checks the settings, and returns the configuration of a node without files, rooms and frontends.
+    ///
+    /// The node listens at the addresses `everywhere` unless `listen` is set. `invited` are the addresses from its
+    /// invitations, which are added to the bootstrap peers.
     pub(crate) fn check(
         &self,
         transports: TransportSet,

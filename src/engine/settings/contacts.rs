@@ -1,11 +1,13 @@
-//! The contacts and rights that a node stores, and the text of their file. Pure.
+//! The contacts and permissions ([`Right`]s) that a node stores, and the format of their file.
+//!
+//! This module only converts between the list and its text. `directory/paired.rs` changes the list and writes it.
 //!
 //! ```text
 //! warren contacts 1
 //! contact NAME PEER SECRET ADDRESS...     the secret in base64url
 //! former NAME PEER
 //! allow RIGHT GRANTEE
-//! named RIGHT PEER ROOM NAME              a right that ends with that name; one line for each room that gives the name
+//! named RIGHT PEER ROOM NAME              valid while the peer has that name; one line for each room that gives it
 //! ```
 
 use std::{fmt, str::FromStr};
@@ -28,26 +30,27 @@ use crate::{
 
 const HEAD: &str = "warren contacts 1\n";
 
+/// The content of the file.
 #[derive(Default)]
 pub(crate) struct ContactList {
-    /// At most [`limits::CONTACTS`], whose names do not look alike.
+    /// At most [`limits::CONTACTS`] contacts, whose names do not look alike.
     pub(crate) contacts: Vec<Contact>,
-    /// The names of contacts that were renamed or removed, the oldest first. A configuration may still have one, and that
-    /// must not keep the node from starting.
+    /// The names of contacts that were renamed or removed, the oldest first. A configuration may still use such a
+    /// name, and that must not keep the node from starting.
     pub(crate) former: Vec<(Nick, PeerId)>,
-    /// At most [`limits::GRANTS`] lines of the file.
+    /// The permissions, which take at most [`limits::GRANTS`] lines of the file.
     pub(crate) rights: Vec<Grant>,
 }
 
-/// A stored right.
+/// A stored permission.
 #[derive(Clone)]
 pub(crate) struct Grant {
     pub(crate) to: Grantee,
     pub(crate) right: Right,
-    /// If the right was given to a name in a roster: that name in each room that had it. The right needs all of them,
-    /// since an operator that one room has removed would read on in that room.
+    /// If the permission was given to a name in a roster: that name in each room that had it. The permission needs
+    /// all of these names, since an operator that one room has removed could otherwise keep reading that room.
     pub(crate) namings: Vec<Naming>,
-    /// The right does not apply now, since a room has not confirmed its name. This is not stored.
+    /// Whether the permission is suspended because a room has not confirmed its name. This is not stored.
     pub(crate) is_paused: bool,
 }
 
@@ -57,27 +60,29 @@ impl Grant {
     }
 }
 
-/// A name that the user gave, bound to a key.
+/// A peer that the user has paired with and named.
 pub(crate) struct Contact {
     pub(crate) name: Nick,
     pub(crate) peer: PeerId,
-    /// Only the two ends have it. They meet under it.
+    /// A secret that only the two nodes have, and by which they find each other.
     pub(crate) secret: [u8; 32],
-    /// Where it was last known to be.
+    /// The last known addresses of the peer.
     pub(crate) addrs: Vec<Multiaddr>,
 }
 
-/// What the user lets a peer do. Written as a port, `files` or `operator`.
+/// A permission that the user gives to a peer. Written as a port, `files` or `operator`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Right {
+    /// The peer may connect to this port through a tunnel.
     Port(Port),
-    /// Its files arrive without being accepted one by one.
+    /// The peer's files are accepted without confirmation.
     Files,
+    /// The peer may control this node.
     Operator,
 }
 
 impl ContactList {
-    /// Also returns whether a line was left out.
+    /// Parses the file. Also returns whether it is damaged: a line was skipped, or the last line is incomplete.
     pub(crate) fn parse(bytes: &[u8]) -> (Self, bool) {
         let mut list = ContactList::default();
         let mut is_damaged = false;
@@ -86,7 +91,7 @@ impl ContactList {
         for (number, line) in
             crate::base::text_input::entries(&text).filter(|(_, line)| *line != HEAD.trim_end())
         {
-            // A line that was cut short may name another room. Any other line is whole if it can be read.
+            // A truncated line may name the wrong room. Any other line is complete if it can be parsed.
             let is_read = !(number == last && line.contains(" room ")) && list.add_line(line).is_some();
             let why = match (is_read, number == last) {
                 (true, false) => continue,
@@ -100,6 +105,7 @@ impl ContactList {
         (list, is_damaged)
     }
 
+    /// Returns the content of the file.
     pub(crate) fn text(&self) -> String {
         let mut text = String::from(HEAD);
         for Contact { name, peer, secret, addrs } in &self.contacts {
@@ -117,7 +123,7 @@ impl ContactList {
         text
     }
 
-    /// How many lines of the file are rights.
+    /// Returns how many lines of the file the permissions take.
     pub(crate) fn lines_of_rights(&self) -> usize {
         self.rights.iter().map(|grant| grant.namings.len().max(1)).sum()
     }
@@ -130,20 +136,21 @@ impl ContactList {
         self.contacts.iter().find(|contact| contact.peer == *peer)
     }
 
-    /// The contact whose name looks like this one.
+    /// Returns the contact whose name looks like `name`.
     pub(crate) fn called(&self, name: &Nick) -> Option<&Contact> {
         let look = look_of(name);
         self.contacts.iter().find(|contact| look_of(&contact.name) == look)
     }
 
-    /// The peer that last had a name like this one.
+    /// Returns the peer that most recently gave up a name that looks like `name`.
     pub(crate) fn once_called(&self, name: &Nick) -> Option<PeerId> {
         let look = look_of(name);
         self.former.iter().rfind(|(other, _)| look_of(other) == look).map(|(_, peer)| *peer)
     }
 
+    /// Adds the entry of one line. Returns `None` if the line is invalid or exceeds a limit.
     fn add_line(&mut self, line: &str) -> Option<()> {
-        // A room's name may begin with `#`.
+        // A comment needs spaces around its `#`, since a room's name may begin with that character.
         let line = line.split_once(" # ").map_or(line, |(before, _)| before.trim_end());
         let (kind, rest) = line.split_once(' ')?;
         let (word, rest) = rest.split_once(' ')?;
@@ -179,7 +186,8 @@ impl ContactList {
     }
 }
 
-/// A name for a contact. It has to be one word in `me@NAME`, `NAME:22` and a rule, and no option of a command.
+/// Parses the name of a contact. It has to be a single word in `me@NAME`, `NAME:22` and a rule, and must not look like
+/// an option of a command.
 ///
 /// # Errors
 /// A sentence that quotes the word and says what a name consists of.
@@ -194,8 +202,9 @@ pub(crate) fn name(word: &str) -> Result<Nick, String> {
     })
 }
 
+/// Whether the name of a contact may contain a character.
 pub(crate) fn is_in_name(c: char) -> bool {
-    // Frontends show a peer as "ada (…RzfL4S)".
+    // The ellipsis is excluded because frontends show a peer as "ada (…RzfL4S)".
     matches!(c, '-' | '_' | '.') || !(c.is_ascii_punctuation() || c.is_whitespace() || c == '…')
 }
 
@@ -229,7 +238,8 @@ impl fmt::Display for Right {
     }
 }
 
-/// Whether an address is one word in a line. An empty text is a valid address, and a name in one may have any character.
+/// Whether an address can be written as one word of a line. An empty text is a valid address, and a host name may
+/// contain any character.
 fn is_word(addr: &Multiaddr) -> bool {
     !addr.is_empty() && !addr.to_string().contains(|c: char| c.is_whitespace() || c.is_control())
 }

@@ -1,4 +1,4 @@
-//! What can be wrong with options.
+//! The errors for options that cannot be used, with the messages that the user sees.
 
 use std::{fmt, net::SocketAddr, path::PathBuf};
 
@@ -77,17 +77,18 @@ pub enum ConfigError {
     Line { file: PathBuf, line: usize, why: String },
 }
 
-/// A given option that this build cannot serve.
+/// An option that this build does not support.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("--{option} cannot be used: this warren was built without {noun}; leave it out")]
 pub struct NotBuilt {
-    /// With its value, if it has one.
+    /// The name of the option, with its value if it has one.
     pub option: String,
+    /// The missing feature, as the message calls it.
     pub noun: &'static str,
 }
 
 impl NotBuilt {
-    /// The `value` of a switch is empty.
+    /// Creates the error. `value` is empty for a switch.
     pub(crate) fn new(name: &str, value: &str, noun: &'static str) -> Self {
         NotBuilt { option: if value.is_empty() { name.into() } else { format!("{name} '{value}'") }, noun }
     }
@@ -121,7 +122,7 @@ impl fmt::Display for AddressError {
     }
 }
 
-/// An address that the option accepts.
+/// Returns an example of an address that the option accepts.
 fn example_of(option: &str) -> &'static str {
     match option {
         "relay" | "mailbox" => "/ip4/192.0.2.1/tcp/4001/p2p/PEER",

@@ -1,4 +1,4 @@
-//! Which peers may send files, how large, and where to.
+//! Parses the rules that say which peers may send files to this node, up to what size, and into which directory.
 
 use super::{ConfigError, Grantee, at_most, grantee::rule_parts, limits};
 use crate::{
@@ -6,19 +6,19 @@ use crate::{
     engine::limits::FILE_BYTES,
 };
 
-/// Written as `[SIZE from] GRANTEE [to DIR]`.
+/// A rule for incoming files. Written as `[SIZE from] GRANTEE [to DIR]`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FileRule {
     pub from: Grantee,
-    /// The size of the largest file.
+    /// The maximum size of a file.
     pub most_bytes: u64,
-    /// An absolute path. `None`: `files` in the state directory.
+    /// The absolute path of the target directory. `None` means `files` in the state directory.
     pub dir: Option<String>,
-    /// No user has to accept the file.
+    /// Whether files are accepted without asking the user.
     pub is_automatic: bool,
 }
 
-/// From `--accept-files` and `--allow-files`, in this order: the first rule that fits an offer applies.
+/// Parses `--accept-files` and `--allow-files`, in this order. The first rule that matches an offer applies.
 pub(crate) fn rules(accept: &[String], allow: &[String]) -> Result<Vec<FileRule>, ConfigError> {
     let mut rules = Vec::new();
     if features::TRANSFERS.is_built {

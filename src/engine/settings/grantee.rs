@@ -1,4 +1,4 @@
-//! The peers to which an operator grants a right.
+//! The recipients of a permission, and the syntax of the rules that name them.
 
 use std::{fmt, str::FromStr};
 
@@ -6,7 +6,8 @@ use libp2p::PeerId;
 
 use crate::base::model::{PeerName, Room, limits, spelling};
 
-/// Written as a peer ID, or as `room NAME`. A nickname proves nothing, so it cannot have a right.
+/// The peers that get a permission. Written as a peer ID, or as `room NAME`. A nickname proves nothing, so it cannot
+/// have a permission.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Grantee {
     Peer(PeerId),
@@ -14,14 +15,15 @@ pub enum Grantee {
     Room(Room),
 }
 
-/// A text that names no grantee.
+/// The error for a text that names no grantee.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "'{0}' is neither a contact, a peer ID as 'warren id' prints it, nor 'room NAME' for the members of a private room"
 )]
 pub struct GranteeError(String);
 
-/// The parts of `[WHAT from] GRANTEE [to DIR]`, as slices of it. A directory begins at the root or at home.
+/// Splits a rule `[WHAT from] GRANTEE [to DIR]` into its three parts. The word `to` counts only if the directory after
+/// it begins with `/`, `~` or `$`.
 pub(crate) fn rule_parts(rule: &str) -> (&str, &str, Option<&str>) {
     let mut what = "";
     let mut from = 0;

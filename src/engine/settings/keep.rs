@@ -1,4 +1,4 @@
-//! Reads `--keep`, `--keep-bytes` and `--keep-disk`, which say how much a node remembers, and chooses their defaults.
+//! Parses `--keep`, `--keep-bytes` and `--keep-disk`, which limit a node's history, and chooses their defaults.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::{
     engine::limits::HISTORY_BYTES_MOST,
 };
 
-/// From `--keep` and `--keep-bytes`.
+/// Parses `--keep` and `--keep-bytes`.
 pub(crate) fn keep(age: Option<&str>, bytes: Option<&str>) -> Result<Keep, ConfigError> {
     let age = match age {
         None => HISTORY_AGE,
@@ -30,17 +30,17 @@ pub(crate) fn keep(age: Option<&str>, bytes: Option<&str>) -> Result<Keep, Confi
     Ok(Keep { age, bytes })
 }
 
-/// From `--keep-disk`.
+/// Parses `--keep-disk`.
 pub(crate) fn disk_bytes(value: &str) -> Result<u64, ConfigError> {
     spelling::size(value, 0).filter(|bytes| *bytes >= limits::KEEP_DISK_LEAST).ok_or_else(|| {
         let why = format!("'{value}' is not a size from 1M, as 500M or 20G{}", spelling::ambiguity(value));
-        // The variants are those of 0.2, and this one takes any sentence.
+        // The variants of `ConfigError` are fixed since version 0.2, and this one accepts any sentence.
         ConfigError::Grant { option: "keep-disk", why }
     })
 }
 
-/// A share of the machine's memory, or of the lowest limit of this process or its control groups, in whole MiB. `read` returns
-/// a file of the system, or nothing.
+/// Returns the default of `--keep-bytes`, in whole MiB: a share of the machine's memory, or of the lowest limit of this
+/// process or its control groups. `read` returns the text of a system file, or an empty string.
 fn default_bytes(read: &dyn Fn(&str) -> String) -> usize {
     let Machine { total, limit } = Machine::read(read);
     let share = (total.min(limit) / limits::HISTORY_MEMORY_SHARE) >> 20 << 20;

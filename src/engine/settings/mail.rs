@@ -1,4 +1,4 @@
-//! The settings of direct messages.
+//! The settings of direct messages: this node's mailbox, and the peers for which it is a mailbox.
 
 use libp2p::{Multiaddr, PeerId};
 
@@ -9,16 +9,16 @@ use crate::{
     net::{limits::ADDRESS_BYTES, scope::peer_of},
 };
 
-/// How a node handles messages to one peer.
+/// How a node handles direct messages.
 #[derive(Clone, Debug, Default)]
 pub struct MailConfig {
-    /// The node that holds messages while this one is away. The address ends with its peer ID.
+    /// The node that stores messages while this one is away. The address ends with its peer ID.
     pub mailbox: Option<Multiaddr>,
     /// The peers whose mailbox this node is.
     pub owners: Vec<PeerId>,
-    /// Typing marks are sent and shown.
+    /// Whether typing indicators are sent and shown.
     pub has_typing: bool,
-    /// The node takes no messages, since it only serves one `warren pub` or `warren sub`.
+    /// Whether the node rejects direct messages, since it only serves one `warren pub` or `warren sub`.
     pub is_off: bool,
 }
 
@@ -28,7 +28,7 @@ impl MailConfig {
         mailbox_for: &[String],
         no_typing: bool,
     ) -> Result<Self, ConfigError> {
-        // Its options were refused before.
+        // A build without the feature has already rejected these options.
         if !features::MAIL.is_built {
             return Ok(MailConfig::default());
         }
@@ -47,6 +47,7 @@ impl MailConfig {
     }
 }
 
+/// Checks that the address of a mailbox can be announced to other peers, and dialled by them.
 fn announceable(addr: &Multiaddr) -> Result<(), &'static str> {
     match peer_of(addr) {
         None => {

@@ -1,4 +1,4 @@
-//! Settings of the MQTT server.
+//! The settings of the built-in MQTT server, which makes the subjects of one room available as topics.
 
 #[cfg_attr(not(feature = "mqtt"), path = "mqtt/inert.rs")]
 pub(crate) mod access;
@@ -8,19 +8,19 @@ use std::{net::SocketAddr, num::NonZeroU32};
 pub(crate) use self::access::*;
 use crate::base::model::Room;
 
-/// The MQTT server.
+/// The configuration of the MQTT server.
 #[derive(Clone, Debug)]
 pub struct MqttConfig {
     pub addr: SocketAddr,
-    /// Topics are the subjects of this room.
+    /// The room whose subjects are the server's topics.
     pub room: Room,
-    /// The room may be a public one.
+    /// Whether the room is allowed to be a public one.
     pub is_public: bool,
-    /// Empty: clients need no password, and `addr` is a loopback address.
+    /// The users. If there are none, clients need no password, and `addr` is a loopback address.
     pub users: Vec<MqttUser>,
 }
 
-/// The files that say who may use the server.
+/// The paths of the files that control access to the server.
 pub(crate) struct MqttPaths<'a> {
     pub(crate) users: Option<&'a str>,
     pub(crate) acl: Option<&'a str>,
@@ -41,7 +41,7 @@ pub struct MqttUser {
 }
 
 impl MqttUser {
-    /// The iterations that stand for `$6$`.
+    /// The value of `iterations` that marks a `$6$` hash.
     pub(crate) const SALTED_SHA512: NonZeroU32 = NonZeroU32::MAX;
 }
 

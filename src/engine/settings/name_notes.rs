@@ -1,5 +1,7 @@
-//! Where a node notes which names of rooms are private, outside its state directory. `pub` and `sub` read these notes when
-//! they cannot ask the node, and the node reads its own when its state is lost.
+//! The paths of the *notes*: files outside a node's state directory that list the names of its private rooms.
+//!
+//! `pub` and `sub` read the notes to learn whether a room is private when they cannot ask the node. The node reads its
+//! own notes when its state is lost.
 
 use std::{
     env, fs,
@@ -13,22 +15,24 @@ use super::{
 };
 use crate::base::{base64, features, hash::sha256, store};
 
-/// The state directories of the services on Debian and OpenWrt. Commands look there without a note.
+/// The state directories of the system services on Debian and OpenWrt. Commands look there even without a note.
 pub(crate) const SERVICE_STATE_DIRS: [&str; 2] = ["/var/lib/warren", "/etc/warren"];
 
-/// The control socket of those services.
+/// The control sockets of those system services.
 pub(crate) const SERVICE_SOCKETS: [&str; 2] = ["/run/warren/control", "/var/run/warren/control"];
 
-/// The notes of one node. The default is none, as for a node within another program.
+/// The notes of one node. The default is no notes, as for a node that is embedded in another program.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct NameNotes {
-    /// The note in the user's home.
+    /// The note in the user's home directory.
     pub(crate) in_home: Option<PathBuf>,
-    /// The state is among temporary files. The note in the home is then a link to this file of names, and ends with it.
+    /// The target of `in_home` if the state is in the temporary directory. The note is then a symbolic link to this
+    /// file of names, so that it expires with the state.
     pub(crate) link_target: Option<PathBuf>,
-    /// The note for users who may not open the control socket.
+    /// The note beside the control socket, for users who may not open that socket.
     pub(crate) beside_socket: Option<PathBuf>,
-    /// The names in the usual state directory, if the user's configuration file has led the node away from there.
+    /// The file of names in the default state directory, if the user's configuration file has moved the state
+    /// elsewhere.
     pub(crate) inherited: Option<PathBuf>,
 }
 
@@ -60,18 +64,19 @@ impl NameNotes {
         }
     }
 
-    /// The directory of this user's notes. It ignores `XDG_STATE_HOME`, which cron does not pass on.
+    /// Returns the directory of this user's notes. It ignores `XDG_STATE_HOME`, which cron does not pass on.
     pub(crate) fn dir() -> Option<PathBuf> {
         home_state_dir().map(|dir| dir.join("other-nodes"))
     }
 
-    /// The file of names that belongs to a file of keys, or to a control socket.
+    /// Returns the file of names that belongs to a file of room keys, or to a control socket.
     pub(crate) fn beside(path: &Path) -> PathBuf {
         store::with_suffix(path, ".names")
     }
 }
 
-/// Under sudo, `HOME` may be that of another user, who could not use a directory that root makes there.
+/// Whether the home directory belongs to the effective user. Under sudo, `HOME` may be that of another user, who could
+/// not use a directory that root creates there.
 fn has_own_home() -> bool {
     let home = env::home_dir().and_then(|home| fs::metadata(home).ok());
     home.is_some_and(|home| home.uid() == rustix::process::geteuid().as_raw())

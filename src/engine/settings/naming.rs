@@ -1,4 +1,7 @@
-//! The name in a roster on which a right depends. Pure.
+//! The roster name on which a permission depends.
+//!
+//! A permission that the user gives to a name in the roster (member list) of a private room is revoked when that
+//! device is renamed or removed. The file of contacts stores a [`Naming`] with the permission for that purpose.
 
 use std::fmt;
 
@@ -12,19 +15,20 @@ use crate::base::{
 /// The fact that a private room gives a device a name. Written as `PEER ROOM NAME`, with the room's ID in base64url.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Naming {
-    /// Another device that gets the name later inherits no right.
+    /// The device. Another device that gets the name later inherits no permission.
     pub(crate) peer: PeerId,
-    /// Unlike the room's name, its ID cannot pass to another room.
+    /// The room's ID, which unlike its name cannot pass to another room.
     pub(crate) room: RoomId,
-    /// Only the person, if no owner had listed the device yet.
+    /// The device's name, or only its person if no owner had listed the device yet.
     pub(crate) name: RosterName,
 }
 
-/// Whether a [`Naming`] is still true, the best case first.
+/// Whether a [`Naming`] is still true. The variants are ordered from the best case to the worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Validity {
     Holds,
-    /// This node is not in the room, the room is closed or in dispute, or no owner has listed the device yet.
+    /// This node is not in the room or cannot read it, the owners are in dispute, or no owner has listed the device
+    /// yet.
     Unknown,
     /// The device was removed or renamed.
     Ended,
@@ -40,7 +44,7 @@ impl Naming {
         })
     }
 
-    /// Whether the present name of the device is still this one.
+    /// Whether the device's `present` name still matches this one.
     pub(crate) fn fits(&self, present: &RosterName) -> bool {
         present.is_of(self.name.person().as_str())
             && (self.name.device().is_none() || present.looks_like(self.name.whole().as_str()))

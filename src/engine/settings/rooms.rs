@@ -1,21 +1,22 @@
-//! The rooms that settings name, by their names or by invitations.
+//! Parses the values of options such as `--room`, each of which is the name of a room or an invitation.
 
 use libp2p::{Multiaddr, PeerId};
 
 use super::{addresses::dialable, at_most, error::ConfigError};
 use crate::base::model::{Invitation, Room, Secret, limits};
 
-/// The rooms that options name.
+/// The rooms that an option names, and what their invitations contain.
 #[derive(Default)]
 pub(crate) struct Named {
     pub(crate) rooms: Vec<Room>,
-    /// Members that invitations name.
+    /// The addresses of members, from the invitations.
     pub(crate) invited: Vec<Multiaddr>,
-    /// The peers of their marks.
+    /// The inviters that, according to their invitations, can be found in the mainline DHT.
     pub(crate) inviters: Vec<(Room, PeerId)>,
     pub(crate) secrets: Vec<(Room, Secret)>,
 }
 
+/// Parses room names and invitations, and drops duplicate rooms. Without `values`, it uses `default`.
 pub(crate) fn named_rooms(values: &[String], default: &[&str]) -> Result<Named, ConfigError> {
     let mut named = Named::default();
     let names: Vec<&str> = match values.is_empty() {

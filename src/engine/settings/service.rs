@@ -1,4 +1,4 @@
-//! Options for a node that runs as a service: its sockets for other programs, and its log.
+//! Parses the options of a node that runs as a service: its sockets for other programs, and its log format.
 
 use std::{net::SocketAddr, path::PathBuf};
 
@@ -8,15 +8,16 @@ use crate::base::{features, logs::Format, model::spelling};
 /// Where the control socket is.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ControlSocket {
-    /// At a path that the operator named. If it cannot be created, the node does not start.
+    /// At a path that the user has named. If the socket cannot be created, the node does not start.
     At(PathBuf),
-    /// At the default path. If it cannot be created, the node runs without it.
+    /// At the default path. If the socket cannot be created, the node runs without it.
     Usual(PathBuf),
     /// There is none.
     Off,
 }
 
-/// The default is a socket in the runtime directory. Without one, the node that has the user's key has it beside that key.
+/// Parses `--control`. The default is a socket in the runtime directory. Without such a directory, the node that uses
+/// the user's default key has its socket beside that key.
 pub(crate) fn control(
     value: Option<String>,
     identity: &IdentitySource,
@@ -36,7 +37,7 @@ pub(crate) fn control(
     })
 }
 
-/// The directories in which a client looks for a socket, in this order.
+/// Returns the directories in which a client looks for a control socket, in the order of the search.
 pub fn control_dirs() -> impl Iterator<Item = PathBuf> {
     // cron and sudo do not pass the variable on.
     let of_login = std::env::var_os("XDG_RUNTIME_DIR")
@@ -48,8 +49,8 @@ pub fn control_dirs() -> impl Iterator<Item = PathBuf> {
         .flatten()
 }
 
-/// The runtime directory that systemd made for this service, the first one if there are several, or else one in that of the
-/// user.
+/// Returns the runtime directory that systemd has created for this service (the first if there are several), or else
+/// `warren` in the user's runtime directory.
 fn runtime_dir() -> Option<PathBuf> {
     let absolute = |dir: &PathBuf| dir.is_absolute();
     let of_service = std::env::var_os("RUNTIME_DIRECTORY")
@@ -58,7 +59,7 @@ fn runtime_dir() -> Option<PathBuf> {
     of_service.or_else(|| of_user().filter(|dir| dir.is_dir()).map(|dir| dir.join("warren")))
 }
 
-/// An IP address and port to listen at. `example`: the port in the error's example.
+/// Parses an IP address and port to listen at. `example` is the port that the error message suggests.
 pub(crate) fn address(
     option: &'static str,
     value: Option<String>,
@@ -69,7 +70,7 @@ pub(crate) fn address(
         .transpose()
 }
 
-/// The web page and the metrics have different readers, so each has a port of its own.
+/// Checks that the web page and the metrics have different addresses, since they are meant for different readers.
 pub(crate) fn are_apart(metrics: Option<SocketAddr>, web: Option<SocketAddr>) -> Result<(), ConfigError> {
     match web.filter(|web| metrics == Some(*web) && web.port() > 0) {
         Some(addr) => Err(ConfigError::OneAddress(addr)),
@@ -77,7 +78,7 @@ pub(crate) fn are_apart(metrics: Option<SocketAddr>, web: Option<SocketAddr>) ->
     }
 }
 
-/// The default depends on what standard error is.
+/// Parses `--log-format`. The default depends on where standard error leads.
 pub(crate) fn log_format(value: Option<String>) -> Result<Format, ConfigError> {
     match value.as_deref() {
         None => Ok(Format::usual()),

@@ -1,4 +1,4 @@
-//! `--web-host`: the names under which browsers may open the pages.
+//! Parses `--web-host`: the host names under which browsers may open the node's web pages.
 
 use std::net::{IpAddr, Ipv6Addr};
 
@@ -8,15 +8,15 @@ use crate::base::{features, model::spelling};
 /// A value of `--web-host`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct WebHost {
-    /// In lower case. An IPv6 address has its brackets.
+    /// The host name in lower case. An IPv6 address has its brackets.
     pub(crate) name: String,
     pub(crate) is_https: bool,
-    /// The port of a proxy. `None`: browsers connect to the port of `--web`.
+    /// The port of a reverse proxy. `None` if browsers connect to the port of `--web`.
     pub(crate) port: Option<u16>,
 }
 
 impl WebHost {
-    /// Reads a bare name, or the URL of a proxy.
+    /// Parses a bare host name, or the URL of a reverse proxy.
     fn parse(value: &str) -> Option<Self> {
         let value = spelling::keyword(value);
         let value = value.strip_suffix('/').unwrap_or(&value);
@@ -41,7 +41,7 @@ impl WebHost {
     }
 }
 
-/// `has_web`: the node has `--web`.
+/// Parses the values of `--web-host`. They are rejected unless `has_web`, which is whether `--web` is given.
 pub(crate) fn web_hosts(values: &[String], has_web: bool) -> Result<Vec<WebHost>, ConfigError> {
     let mut hosts = Vec::new();
     for value in if features::WEB.is_built { values } else { &[] } {

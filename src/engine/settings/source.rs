@@ -1,4 +1,6 @@
-//! Where a [`Config`] came from, and how a running node gets a new one.
+//! Where a [`Config`] came from, and how a running node reloads it.
+//!
+//! The engine cannot depend on the program's option parser, so it reaches the options through the trait [`Options`].
 
 use std::{any::Any, fmt, panic::RefUnwindSafe, sync::Arc};
 
@@ -7,47 +9,51 @@ use super::{Config, ConfigError, Grantee, Service, contacts::ContactList};
 /// The subject of the fault of a node whose program was replaced or deleted since its start.
 pub(crate) const REPLACED_PROGRAM: &str = "program";
 
-/// What a node needs to know about the options of its `Config`. The default is for a node within another program.
+/// What a node needs to know about the options behind its `Config`. The default is for a node that is embedded in
+/// another program.
 #[derive(Clone, Debug, Default)]
 pub struct ConfigSource {
     pub(crate) options: Option<Arc<dyn Options>>,
+    /// The configuration file, if there is one.
     pub(crate) file: Option<std::path::PathBuf>,
-    /// A reload has something to read: a configuration file, or the files of the MQTT server.
+    /// Whether a reload has something to read: a configuration file, or the files of the MQTT server.
     pub(crate) is_reloadable: bool,
-    /// The rooms are the user's, and not the default one.
+    /// Whether the user has named the rooms, so that they are not just the default room.
     pub(crate) names_rooms: bool,
-    /// The node joins private rooms only.
+    /// Whether the node joins private rooms only.
     pub(crate) forbids_public_rooms: bool,
     /// The file that should name the node's rooms, if it is empty and no option names a room.
     pub(crate) empty_file: Option<String>,
-    /// A sentence about each setting that the script of a service has left out of the file.
+    /// A sentence about each setting that the script of a system service has left out of the configuration file.
     pub(crate) skipped: Vec<String>,
-    /// The page may pair and grant rights from anywhere.
+    /// Whether the web page may pair and grant permissions from any address.
     pub(crate) has_web_grants: bool,
     /// The grants of ports that are written with the address 127.0.0.1, and so do not include ::1.
     pub(crate) ipv4_grants: Vec<(Service, Grantee)>,
-    /// The node remembers nothing for its next start, even at a terminal.
+    /// Whether the node remembers nothing for its next start, even at a terminal.
     pub(crate) forbids_memory: bool,
-    /// The node runs until a signal stops it, and returns to the rooms into which it was paired.
+    /// Whether the node runs until a signal stops it, and rejoins the rooms that it has joined by pairing.
     pub(crate) is_service: bool,
-    /// The user's usual file decides where the state is, since the command line does not.
+    /// Whether the user's default configuration file decides where the state is, since the command line does not.
     pub(crate) leaves_state_to_user: bool,
 }
 
-/// The options of the program. A node cannot read them, but it can have them turned into settings again.
+/// The options of the program. A node cannot read them, but it can have them converted to settings again.
 pub(crate) trait Options: Any + Send + Sync + RefUnwindSafe {
     /// Reads the files from the disk again. The command line still takes precedence.
     fn read_again(&self) -> Result<Config, ConfigError>;
 
-    /// Compares with the options `before` these. Options that need a restart are compared with those of the `start`, so
-    /// that they are named until they are as they were then.
+    /// Returns the options that differ from those `before` the reload. Options that need a restart are compared with
+    /// those of the `start` instead, so that they are reported until they have their original values again.
     fn changes(&self, before: &ConfigSource, start: &ConfigSource) -> OptionChanges;
 
-    /// Gives the names in the options the meaning that they have in this list. Returns whether there are any.
+    /// Resolves the names of contacts in the options with `list`, and updates `config`. Returns whether the options
+    /// have any such names.
     fn set_contacts(&self, list: &ContactList, config: &mut Config) -> bool;
 }
 
-/// The `Config` shows what the options mean. As a supertrait, `Debug` would be in every program, although none calls it.
+/// Prints no content, since the `Config` shows what the options mean. As a supertrait, `Debug` would be linked into
+/// every program, although none calls it.
 impl fmt::Debug for dyn Options {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Options").finish_non_exhaustive()
@@ -58,7 +64,7 @@ impl ConfigSource {
     /// Reads the files from the disk again.
     ///
     /// # Errors
-    /// Those of a start; and there is no file, or it is not a regular one, which may never end.
+    /// Fails as a start would. Also fails if there is no file, or if it is not a regular file, which might never end.
     pub(crate) fn read_again(&self) -> Result<Config, ConfigError> {
         self.options.as_ref().filter(|_| self.is_reloadable).ok_or(ConfigError::NoFile)?.read_again()
     }
@@ -79,14 +85,14 @@ impl Config {
 /// The names of changed options.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct OptionChanges {
-    /// Those that the running node applies.
+    /// The options that the running node applies.
     pub live: Vec<String>,
-    /// Those that need a restart.
+    /// The options that need a restart.
     pub restart: Vec<String>,
 }
 
 impl OptionChanges {
-    /// The applied changes, for the log.
+    /// Describes the applied changes, for the log.
     pub fn sentence(&self) -> String {
         match self.live.is_empty() {
             true => "nothing has changed".into(),

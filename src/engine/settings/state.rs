@@ -1,4 +1,4 @@
-//! Where a node stores its files.
+//! The paths of a node's state files, and the default directories for state and configuration.
 
 use std::{
     env,
@@ -8,7 +8,7 @@ use std::{
 use super::IdentitySource;
 use crate::base::{features, store};
 
-/// The files of a node beside its key.
+/// The paths of the files that a node keeps besides its key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Kept {
     /// The address book.
@@ -21,18 +21,19 @@ pub struct Kept {
     pub web_token: PathBuf,
     /// The keys of private rooms.
     pub private_rooms: PathBuf,
-    /// A directory: the list of transfers, and uploads.
+    /// The directory for the list of transfers, and for uploads.
     pub transfers: PathBuf,
-    /// A directory: received files for which no rule names another.
+    /// The directory for received files, unless a rule names another one.
     pub files: PathBuf,
     /// The muted peers.
     pub muted: PathBuf,
-    /// Messages to and from single peers.
+    /// Direct messages.
     pub mail: PathBuf,
 }
 
 impl Kept {
-    /// The files belong to an identity. They are beside its key, unless the operator named a state directory.
+    /// Returns the paths for an identity. The files are in `state_dir` if the user has named one, and otherwise beside
+    /// the key. Without either, there are no files.
     pub(crate) fn new(identity: &IdentitySource, state_dir: Option<PathBuf>) -> Option<Self> {
         if let Some(dir) = state_dir {
             return Some(Kept::in_dir(&dir));
@@ -61,19 +62,20 @@ impl Kept {
         }
     }
 
-    /// The file with the names of this user's private rooms, also for a node without files of its own.
+    /// Returns the file of this user's private rooms, even for a node without files of its own.
     pub(crate) fn private_rooms(identity: &IdentitySource, state_dir: Option<PathBuf>) -> Option<PathBuf> {
         let own = Kept::new(identity, state_dir);
         own.or_else(|| usual_state_dir().or_else(home_state_dir).as_deref().map(Kept::in_dir))
             .map(|kept| kept.private_rooms)
     }
 
-    /// The file of contacts and rights.
+    /// Returns the file of contacts and permissions.
     pub(crate) fn contacts(&self) -> PathBuf {
         self.named("contacts")
     }
 
-    /// A file that 0.2 does not have: `DIR/NAME`, or `KEY.NAME`.
+    /// Returns the path of a further state file, `DIR/NAME` or `KEY.NAME`. The fields cover only the files of
+    /// version 0.2.
     pub(crate) fn named(&self, name: &str) -> PathBuf {
         match self.peers.extension() {
             Some(_) => self.peers.with_extension(name),
@@ -81,7 +83,7 @@ impl Kept {
         }
     }
 
-    /// All but the directories.
+    /// Returns the paths of all fields except the directories.
     pub fn all(&self) -> [&PathBuf; 7] {
         let Kept { peers, clock, history, web_token, private_rooms, muted, mail, .. } = self;
         [peers, clock, history, web_token, private_rooms, muted, mail]
@@ -104,30 +106,32 @@ impl Kept {
     }
 }
 
-/// The state directory by the XDG base directory specification.
+/// Returns the default state directory, by the XDG base directory specification.
 pub(crate) fn usual_state_dir() -> Option<PathBuf> {
     usual_dir("XDG_STATE_HOME", ".local/state")
 }
 
-/// The state directory in the user's home, even if the environment names no home.
+/// Returns the state directory in the user's home, even if the environment names no home.
 pub(crate) fn home_state_dir() -> Option<PathBuf> {
     env::home_dir().filter(|home| home.is_absolute()).map(|home| home.join(".local/state/warren"))
 }
 
-/// The configuration file of this user, if there is one. Those in `/etc/warren` are for the services that name them.
+/// Returns this user's configuration file, if it exists. Files in `/etc/warren` are only for the system services that
+/// name them.
 pub(crate) fn user_file() -> Option<String> {
     let path = user_file_path()?;
-    // A broken link is a file that cannot be read, and may have named a private room.
+    // A broken link counts as an unreadable file and not as a missing one, since it may have named a private room.
     let is_there =
         !path.starts_with("/etc/warren") && (store::exists(&path) || store::has_broken_link(&path));
     is_there.then(|| crate::base::files::os_text::encode(path))
 }
 
-/// Where that file would be.
+/// Returns where this user's configuration file would be.
 pub(crate) fn user_file_path() -> Option<PathBuf> {
     Some(features::HISTORY.is_built.then(|| usual_dir("XDG_CONFIG_HOME", ".config"))??.join("warren.conf"))
 }
 
+/// Returns `warren` in the directory that an XDG variable names, or else in `in_home` below the home directory.
 fn usual_dir(variable: &str, in_home: &str) -> Option<PathBuf> {
     let absolute = |name: &str| env::var_os(name).map(PathBuf::from).filter(|p| p.is_absolute());
     Some(absolute(variable).or_else(|| absolute("HOME").map(|home| home.join(in_home)))?.join("warren"))

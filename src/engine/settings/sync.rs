@@ -1,4 +1,4 @@
-//! Reads `--sync`, and chooses its default by the file system of the history.
+//! Parses `--sync`, and detects raw flash, on which its default is different.
 
 use std::path::{self, Path};
 
@@ -8,7 +8,7 @@ use crate::base::{
     model::spelling,
 };
 
-/// From `--sync`.
+/// Parses `--sync`, and returns whether it is `lazy`.
 pub(crate) fn is_lazy(value: &str) -> Result<bool, ConfigError> {
     match spelling::keyword(value).as_str() {
         "always" => Ok(false),
@@ -20,8 +20,8 @@ pub(crate) fn is_lazy(value: &str) -> Result<bool, ConfigError> {
     }
 }
 
-/// Whether a directory, which need not exist yet, is on raw flash or on a router's overlay. Other disks are not touched,
-/// since they may hang.
+/// Whether a directory, which need not exist yet, is on raw flash or on a router's overlay. This does not access
+/// other disks, since they may hang.
 pub(crate) fn wears_flash(dir: &Path) -> bool {
     let mounts = MountTable::read();
     path::absolute(dir).is_ok_and(|dir| mounts.disk(&mounts.resolve(&dir, is_flash)).is_some_and(is_flash))

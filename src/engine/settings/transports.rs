@@ -1,4 +1,5 @@
-//! The transports to use, the default addresses to listen on, and the sites from which browsers may connect.
+//! Chooses the transports and the default addresses to listen on, and parses the sites from which browsers may
+//! connect.
 
 use libp2p::{Multiaddr, multiaddr::Protocol};
 
@@ -23,7 +24,8 @@ pub(crate) fn transports(
     }
 }
 
-/// All interfaces. With port 0, the system assigns a free port for each IP family and transport.
+/// Returns the addresses to listen on all interfaces. With port 0, the system assigns a free port for each IP family
+/// and transport.
 pub(crate) fn everywhere(
     port: u16,
     udp_port: Option<u16>,
@@ -44,7 +46,7 @@ pub(crate) fn everywhere(
     addrs
 }
 
-/// The values of `--allow-origin`, as browsers write them.
+/// Parses the values of `--allow-origin`, and normalises them to the form that browsers send.
 pub(crate) fn web_origins(values: &[String]) -> Result<Vec<String>, ConfigError> {
     let mut origins = Vec::new();
     for value in if features::WEBSOCKET.is_built { values } else { &[] } {

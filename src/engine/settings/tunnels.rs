@@ -1,4 +1,5 @@
-//! Forwarded ports, what peers may use of this node through tunnels, and which nodes are its fleet.
+//! Parses the options for tunnels: the ports that this node forwards to peers, the services that peers may use here,
+//! and the *fleet* of nodes that this node controls.
 
 use std::{fmt, net::SocketAddr, str::FromStr};
 
@@ -10,10 +11,12 @@ use crate::{
     engine::limits,
 };
 
-/// From `--allow-forward`, `--operator` and `--fleet`.
+/// The values of `--allow-forward`, `--operator` and `--fleet`.
 #[derive(Clone, Debug, Default)]
 pub struct TunnelConfig {
+    /// The services of this node, each with the peers that may use it.
     pub grants: Vec<(Service, Grantee)>,
+    /// The nodes that this node controls.
     pub fleet: Vec<Grantee>,
 }
 
@@ -24,21 +27,21 @@ pub struct Port {
     pub is_udp: bool,
 }
 
-/// From `--forward`.
+/// A value of `--forward`: a local port that leads to a port of a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ForwardRule {
     pub(crate) listen: Port,
-    /// It was written without an IP address, and so means loopback in both families.
+    /// Whether `listen` was written without an IP address, and so means loopback in both IP families.
     pub(crate) is_localhost: bool,
     pub(crate) peer: PeerId,
     pub(crate) port: Port,
 }
 
-/// What a channel leads to at the other peer.
+/// What a channel of a tunnel leads to at the other peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Service {
     Port(Port),
-    /// What a program serves: a letter, then letters, digits and `-_.`.
+    /// A service of a program. The name is a letter, followed by letters, digits and `-_.`.
     Named(String),
     /// JSON lines, as on the control socket. Written `/control`.
     Control,
@@ -53,7 +56,7 @@ impl TunnelConfig {
         fleet: &[String],
     ) -> Result<Self, ConfigError> {
         let mut config = TunnelConfig::default();
-        // Otherwise the options were refused before.
+        // A build without tunnels has already rejected these options.
         if features::HAS_TUNNELS {
             each("allow-forward", allow_forward, &mut |value| {
                 let (port, peer, dir) = rule_parts(value);
@@ -74,12 +77,13 @@ impl TunnelConfig {
 }
 
 impl ForwardRule {
-    /// The parts of `LOCAL PEER:PORT`, as slices of it.
+    /// Splits `LOCAL PEER:PORT` into its three parts.
     pub(crate) fn parts(value: &str) -> Option<[&str; 3]> {
         let (local, target) = value.trim().split_once(char::is_whitespace)?;
         target.split_once(':').map(|(peer, port)| [local, peer.trim(), port])
     }
 
+    /// Parses all values of `--forward`.
     pub(crate) fn all(values: &[String]) -> Result<Vec<Self>, ConfigError> {
         let mut rules: Vec<Self> = Vec::new();
         if features::FORWARD.is_built {
@@ -104,7 +108,8 @@ impl ForwardRule {
 }
 
 impl Port {
-    /// The two ends of a forward, which is for UDP if one of them says so; and whether the local one lacks an IP address.
+    /// Parses the two ends of a forward, which are both UDP if either is. Also returns whether the local end was
+    /// written without an IP address.
     pub(crate) fn ends(local: &str, remote: &str) -> Result<([Port; 2], bool), String> {
         let ends: [Port; 2] = [local.parse()?, remote.parse()?];
         let is_udp = ends[0].is_udp || ends[1].is_udp;
@@ -112,6 +117,7 @@ impl Port {
     }
 }
 
+/// Calls `take` for each value of an option, and adds the option's name to an error.
 fn each(
     option: &'static str,
     values: &[String],
@@ -146,10 +152,10 @@ impl fmt::Display for Port {
 }
 
 impl Service {
-    /// A service of a program.
+    /// Creates the service of a program from its name.
     ///
     /// # Errors
-    /// A sentence that quotes the name and says what one consists of.
+    /// A sentence that quotes the name and says what a valid name consists of.
     pub fn named(name: &str) -> Result<Self, String> {
         let is_valid = name.len() <= limits::SERVICE_NAME_BYTES
             && name.as_bytes().first().is_some_and(u8::is_ascii_alphabetic)

@@ -1,4 +1,7 @@
-//! The files that say who may use the MQTT server, in mosquitto's formats, and their way to the running server.
+//! Reads the files that control access to the MQTT server: passwords and ACL in mosquitto's formats, and the TLS
+//! certificate.
+//!
+//! [`MqttFiles`] passes their content to the running server, at the start and after each reload.
 
 use std::{num::NonZeroU32, sync::Arc, task::Context};
 
@@ -18,16 +21,16 @@ use crate::{
     net::transport::{Chain, ServerConfig},
 };
 
-/// What the files say.
+/// The parsed content of the files.
 #[derive(Default)]
 pub(crate) struct MqttAccess {
-    /// Empty: clients need no password.
+    /// The users. If there are none, clients need no password.
     pub(crate) users: Vec<MqttUser>,
-    /// `None`: each client may read and write each topic.
+    /// The access control list. Without one, each client may read and write each topic.
     pub(crate) acl: Option<Vec<AclLine>>,
-    /// `None`: clients connect without TLS.
+    /// The files for TLS. Without them, clients connect without TLS.
     pub(crate) certificate: Option<CertificateFiles>,
-    /// What those files have, if they can be used.
+    /// The TLS configuration from those files, if they can be used.
     pub(crate) tls: Option<Arc<ServerConfig>>,
 }
 
@@ -38,15 +41,16 @@ pub(crate) struct CertificateFiles {
     key: String,
 }
 
-/// Of each file its option and its hash, to tell which ones a reload changes.
+/// The option and the hash of each file, to find out which files a reload has changed.
 type Hashes = Vec<(&'static str, [u8; 32])>;
 
 /// A line `topic` or `pattern` of the ACL file.
 #[derive(Clone)]
 pub(crate) struct AclLine {
-    /// Whose topic it is; empty for clients without a user name. `None`: it is a pattern, for all clients.
+    /// The user to whom a `topic` line applies, which is empty for clients without a user name. `None` for a `pattern`
+    /// line, which applies to all clients.
     pub(crate) user: Option<String>,
-    /// [`Self::READ`] and [`Self::WRITE`]. A line `deny` has neither.
+    /// A combination of [`Self::READ`] and [`Self::WRITE`]. A `deny` line has neither.
     pub(crate) rights: u8,
     pub(crate) filter: Pattern,
 }
@@ -56,7 +60,8 @@ impl AclLine {
     pub(crate) const WRITE: u8 = 2;
 }
 
-/// The files as they were read. The server has a clone, by which it gets them and those of each reload.
+/// A handle to the files as they were last read. The server has a clone, through which it gets their content at the
+/// start and after each reload.
 #[derive(Clone, Default)]
 pub(crate) struct MqttFiles {
     hashes: Hashes,
@@ -73,8 +78,10 @@ impl std::fmt::Debug for MqttFiles {
 }
 
 impl MqttFiles {
-    /// Reads the files. Also returns the users. A certificate that cannot be used is only an [obstacle](Self::obstacle):
-    /// other programs replace it, and the node may be the only way into its machine.
+    /// Reads the files, and also returns the users.
+    ///
+    /// An unusable certificate is not an error, only an [obstacle](Self::obstacle). Other programs replace the
+    /// certificate, and the node may be the only way into its machine.
     pub(crate) fn read(paths: &MqttPaths<'_>) -> Result<(Self, Vec<MqttUser>), String> {
         let mut all = MqttFiles::default();
         let mut access = MqttAccess::default();
@@ -96,16 +103,17 @@ impl MqttFiles {
         Ok((all, users))
     }
 
-    /// Why the server cannot speak TLS, although it has to.
+    /// Returns why the server cannot use TLS, although it is configured to.
     pub(crate) fn obstacle(&self) -> Option<String> {
         self.obstacle.lock().clone()
     }
 
+    /// Clears the obstacle, once the server has a usable certificate.
     pub(crate) fn end_obstacle(&self) {
         *self.obstacle.lock() = None;
     }
 
-    /// Passes the files of a reload on to the server, and adds the options of those that differ to `changed`.
+    /// Passes the files of a reload to the server, and adds the options of those that differ to `changed`.
     pub(crate) fn follow(&mut self, new: &MqttFiles, changed: &mut Vec<String>) {
         for file @ (option, _) in &new.hashes {
             if !self.hashes.contains(file) && !changed.iter().any(|other| other == option) {
@@ -117,7 +125,8 @@ impl MqttFiles {
         self.unread.1.wake();
     }
 
-    /// What the files say, once after each time that they were read.
+    /// Returns the content of the files, once after each time that they were read. The task of `cx` is woken at the
+    /// next reload.
     pub(crate) fn take(&self, cx: &Context<'_>) -> Option<MqttAccess> {
         self.unread.1.register(cx.waker());
         self.replace(None)
@@ -136,6 +145,7 @@ impl CertificateFiles {
     }
 }
 
+/// Reads and parses the file of an option, and records its hash.
 fn read_file<T>(
     option: &'static str,
     path: &str,
@@ -148,6 +158,7 @@ fn read_file<T>(
         .map_err(|why| format!("--{option} '{path}' cannot be used: {why}"))
 }
 
+/// Parses the password file.
 fn users(access: &mut MqttAccess, path: &str, text: &str) -> Result<(), String> {
     for (number, line) in entries(text) {
         let (name, hash) = match line.split_once(':') {
@@ -162,7 +173,7 @@ fn users(access: &mut MqttAccess, path: &str, text: &str) -> Result<(), String> 
         if name.starts_with(is_quote) {
             print_error(&format!("'{path}', line {number}: the quotes are a part of the user name {name}"));
         }
-        // The hash is not quoted: it may be a password.
+        // The error must not quote the hash, which may be a password.
         access.users.push(user(name, hash.split(':').next().unwrap_or(hash).trim()).ok_or_else(|| {
             format!(
                 "line {number} is not a user with a hash $6$, or $7$ of at most {} iterations; set the password of \
@@ -174,6 +185,7 @@ fn users(access: &mut MqttAccess, path: &str, text: &str) -> Result<(), String> 
     if access.users.is_empty() { Err("it has no user; use mosquitto_passwd".into()) } else { Ok(()) }
 }
 
+/// Parses one entry of the password file. See [`MqttUser`] for the format.
 fn user(name: &str, hash: &str) -> Option<MqttUser> {
     let (iterations, rest) = match hash.strip_prefix("$6$") {
         Some(rest) => (MqttUser::SALTED_SHA512, rest),
@@ -187,6 +199,7 @@ fn user(name: &str, hash: &str) -> Option<MqttUser> {
     Some(MqttUser { name: name.into(), iterations, salt: base64::decode(salt)?, hash })
 }
 
+/// Parses the ACL file. A `user` line applies to the `topic` lines after it.
 fn acl(access: &mut MqttAccess, text: &str) -> Result<(), String> {
     let lines = access.acl.insert(Vec::new());
     let mut user = "";
@@ -206,6 +219,7 @@ fn acl(access: &mut MqttAccess, text: &str) -> Result<(), String> {
     Ok(())
 }
 
+/// Parses an ACL line that consists of the keyword `word` and the `rest`.
 fn acl_line(word: &str, rest: &str, user: &str) -> Option<AclLine> {
     let (first, filter) = first_word(rest);
     let (rights, filter) = match first.to_ascii_lowercase().as_str() {
@@ -214,7 +228,7 @@ fn acl_line(word: &str, rest: &str, user: &str) -> Option<AclLine> {
         "read" => (AclLine::READ, filter),
         "write" => (AclLine::WRITE, filter),
         "deny" => (0, filter),
-        // A mistyped right before the filter `#` is no topic with a comment.
+        // A topic followed by a comment. The slash distinguishes it from a mistyped permission before the filter `#`.
         _ if first.contains('/') && filter.starts_with('#') => (AclLine::READ | AclLine::WRITE, first),
         _ => return None,
     };
@@ -234,7 +248,7 @@ fn certificates(text: &str) -> Result<Chain, String> {
     )?)
 }
 
-/// The first word and the rest.
+/// Splits a text into its first word and the rest.
 fn first_word(text: &str) -> (&str, &str) {
     let (word, rest) = text.split_once(char::is_whitespace).unwrap_or((text, ""));
     (word, rest.trim())

@@ -1,4 +1,4 @@
-//! Replaces the files of the MQTT server in a build without it, which refuses the options for them.
+//! Replaces `access.rs` in a build without the MQTT server. Such a build rejects the options for the server's files.
 
 use super::{MqttPaths, MqttUser};
 
