@@ -1,18 +1,23 @@
 //! A hybrid logical clock: wall-clock milliseconds that never run backwards (Kulkarni et al., "Logical Physical Clocks",
 //! 2014).
 //!
-//! A node judges by its time which messages are old, and dates its own. What time is it? Routers without a clock chip boot in
-//! 1970, or when their firmware was made, and peers may lie. So:
+//! A node uses this clock to timestamp its own messages, and to judge which received messages are old.
+//! Routers without a clock chip boot in 1970, or at the date of their firmware, and peers may lie. So the
+//! node estimates the current time by these rules:
 //!
-//! 1. The system clock counts, if it is plausible. No single peer moves it.
-//! 2. If neighbours in [`limits::CLOCK_NETWORKS`] networks are known and none of them agrees with it, their median counts.
-//! 3. Without a plausible system clock the median of the neighbours counts, from the first neighbour on.
+//! 1. It uses the system clock, if that is plausible. No single peer can override it.
+//! 2. If it has neighbours in [`limits::CLOCK_NETWORKS`] IP networks and none of them agrees with the system
+//!    clock, it uses their median.
+//! 3. Without a plausible system clock it uses the median of the neighbours, even if there is only one.
 //!
-//! A [`Timestamp`] of this node is also later than all earlier ones, and than the messages that it answers. For that it runs
-//! ahead of the time by at most [`limits::CLOCK_FOLLOWED`], or by hours if most networks do, as after a power cut. An upper bound
-//! of the timestamps is persisted, because the machine may lose its clock again: `reserve`. After a crash the node continues from the
-//! time rather than from that bound if the machine was not rebooted, or its clock is set, or a neighbour agrees with it.
-//! A message whose timestamp is further ahead says by how much, and is shown with the time.
+//! Each [`Timestamp`] of this node is later than all its earlier ones, and than the messages that it answers.
+//! To achieve that, timestamps run ahead of the estimated time by at most [`limits::CLOCK_FOLLOWED`], or by
+//! hours if those of most networks do, as after a power cut. A message whose timestamp is further ahead
+//! states this *lead*, and readers subtract it.
+//!
+//! The machine may lose its clock, so the module `reserve` persists an upper bound of the timestamps. After a
+//! crash, the node continues from the current time rather than from that bound if the machine was not
+//! rebooted, or its clock gets set, or a neighbour agrees with its clock.
 
 mod neighbours;
 mod ntp;
@@ -37,31 +42,36 @@ use self::{
 use super::{envelope::Header, limits};
 use crate::base::model::Timestamp;
 
-/// The clock of one node. Pure: each call gets the system clock and the monotonic one.
+/// The hybrid logical clock of one node.
+///
+/// It does no I/O. Methods take the system clock as `wall`, and the monotonic clock as `now`.
 pub struct Clock {
     /// The latest timestamp that was issued or followed.
     latest: Timestamp,
     neighbours: Neighbours,
     upper_bound: UpperBound,
-    /// The system clock at the start, and the instant of the start.
+    /// The system clock and the monotonic clock when the node started.
     start: (Timestamp, Instant),
-    /// The system clock contradicts the persisted upper bound: it lost its time while the machine was off, or it is far ahead.
+    /// Whether the system clock contradicts the persisted upper bound: it lost its time while the machine was
+    /// off, or it is far ahead.
     is_doubtful: bool,
-    /// Of the last run, until this one knows the time or issues a timestamp.
+    /// The lead that was persisted before this start. It is cleared once the node knows the time or issues a
+    /// timestamp.
     earlier_lead: Option<Lead>,
-    /// A neighbour has disagreed with the system clock, so none can confirm it any more: an attacker has one guess.
+    /// Whether a neighbour has disagreed with the system clock. After that, no neighbour can confirm the
+    /// clock, so an attacker has only one guess.
     is_disputed: bool,
 }
 
-/// What time it is.
+/// An estimate of the current time.
 struct Reading {
     time: Timestamp,
-    /// It is certain enough to set this clock back.
+    /// Whether the estimate is certain enough to set the timestamps back.
     is_certain: bool,
 }
 
 impl Clock {
-    /// Continues from the persisted upper bound of an earlier run, if there is one.
+    /// Creates a clock that continues from the upper bound persisted before this start, if there is one.
     pub fn new(bound: Option<Bound>, wall: SystemTime, now: Instant) -> Self {
         let persisted = bound.map(|bound| bound.until);
         let wall = Timestamp::from_wall(wall);
@@ -69,7 +79,8 @@ impl Clock {
             wall.ahead(limits::CLOCK_AHEAD) < until || wall > until.ahead(limits::CLOCK_PAUSE)
         });
         Clock {
-            // So a machine that starts years ahead does not begin there.
+            // A doubtful system clock is ignored, so that a machine that boots years ahead does not start
+            // there.
             latest: persisted.filter(|until| is_doubtful || *until > wall).unwrap_or(wall),
             neighbours: Neighbours::default(),
             upper_bound: UpperBound::new(persisted, wall, now),
@@ -80,7 +91,7 @@ impl Clock {
         }
     }
 
-    /// The system clock is right: it has run since the last run, or NTP has set it.
+    /// Declares the system clock correct, because it has kept running since the last start or NTP has set it.
     pub fn trust(&mut self, wall: SystemTime) {
         self.resume_at(Timestamp::from_wall(wall));
     }
@@ -90,34 +101,35 @@ impl Clock {
         self.earlier_lead.is_some()
     }
 
-    /// Looks whether the system clock was set since the start.
+    /// Checks whether the system clock was set since the start, and if so, resumes from the current time.
     pub fn check_step(&mut self, wall: SystemTime, now: Instant) {
         let wall = Timestamp::from_wall(wall);
         if self.is_unsure() && self.has_been_set(wall, now) {
-            // One that was fast is likely to have been so in the last run, too.
+            // A clock that was fast was probably fast before the restart, too.
             self.resume_at(wall.max(self.expected(now)));
         }
     }
 
-    /// It is `time`, so the last run did not use the timestamps that it had reserved beyond its lead.
+    /// Lowers the latest timestamp to `time` plus the persisted lead. Given that `time` is correct, the node
+    /// cannot have used the rest of the reserved timestamps before its restart.
     fn resume_at(&mut self, time: Timestamp) {
         if let Some(lead) = self.earlier_lead.take_if(|lead| time >= lead.since) {
             self.latest = self.latest.min(time.ahead(lead.most));
         }
     }
 
-    /// What time it is, as far as this node can know. Forwarded messages are judged by it.
+    /// Returns the best estimate of the current time. The age of forwarded messages is judged by it.
     pub fn time(&self, wall: SystemTime, now: Instant) -> Timestamp {
         self.read(wall, &self.neighbours.clocks(now), now).time
     }
 
-    /// The time of a message that is sent now, or the latest issued timestamp if that is later. Issues no timestamp.
+    /// Returns the estimated time, or the latest timestamp if that is later. Issues no timestamp.
     pub fn now(&self, wall: SystemTime, now: Instant) -> Timestamp {
         self.latest.max(self.time(wall, now))
     }
 
-    /// Issues the next timestamp. It is later than all earlier ones, unless those were days ahead of a time that is certain: then
-    /// peers treat this node as a restarted peer.
+    /// Issues the next timestamp. It is later than all earlier ones, unless those were days ahead of a time
+    /// that is certain. In that case, peers treat this node as restarted.
     pub fn tick(&mut self, wall: SystemTime, now: Instant) -> Timestamp {
         self.check_step(wall, now);
         self.earlier_lead = None;
@@ -129,7 +141,7 @@ impl Clock {
         self.latest
     }
 
-    /// A neighbour at `ip` issued this timestamp and sent it just now.
+    /// Records a timestamp that a neighbour at `ip` has just issued and sent.
     pub fn on_neighbour(
         &mut self,
         peer: PeerId,
@@ -141,7 +153,7 @@ impl Clock {
         self.on_envelope(peer, ip, (time, &Header::default()), wall, now);
     }
 
-    /// The same with the header of its envelope.
+    /// Like [`Self::on_neighbour`], but takes the lead in the envelope's header into account.
     fn on_envelope(
         &mut self,
         peer: PeerId,
@@ -163,16 +175,17 @@ impl Clock {
         }
     }
 
-    /// A neighbour disconnected.
+    /// Forgets the clock of a neighbour that has disconnected.
     pub fn on_disconnected(&mut self, peer: &PeerId) {
         self.neighbours.on_disconnected(peer);
     }
 
-    /// A new message has this timestamp: later ones of this node are to be later, unless it is far ahead of the time.
+    /// Advances the clock to the timestamp of a received message, so that this node's next messages sort
+    /// after it. A timestamp that is far ahead of the current time is ignored.
     pub fn follow(&mut self, other: Timestamp, wall: SystemTime, now: Instant) {
         let clocks = self.neighbours.clocks(now);
         let time = self.read(wall, &clocks, now).time;
-        // More than half of all networks, with that of this node, are at least there.
+        // A time that more than half of all networks have reached, counting this node's own network.
         let most = (clocks.len() / 2).checked_sub(1).and_then(|at| clocks.get(at)).copied();
         let limit = most.unwrap_or_default().min(time.ahead(limits::CLOCK_AHEAD));
         if other <= limit.max(time.ahead(limits::CLOCK_FOLLOWED)) {
@@ -180,13 +193,15 @@ impl Clock {
         }
     }
 
-    /// The upper bound to persist before the first timestamp of this run. `None`: that of the last run holds until then.
+    /// Returns the upper bound to persist before the first timestamp after a start, or `None` if the
+    /// persisted bound holds until then.
     pub fn begin(&mut self, wall: SystemTime, now: Instant) -> Option<Bound> {
         (!self.is_unsure())
             .then(|| self.upper_bound.begin(self.latest, self.time(wall, now), self.lead(wall)))
     }
 
-    /// The upper bound to persist now, if it has to change. To be called whenever this clock may have advanced.
+    /// Returns the upper bound to persist now, if it has to change. Call it whenever the clock may have
+    /// advanced.
     pub fn wanted_bound(&mut self, wall: SystemTime, now: Instant) -> Option<Renewal> {
         if self.is_unsure() {
             return None;
@@ -194,7 +209,8 @@ impl Clock {
         self.upper_bound.wanted(self.latest, self.time(wall, now), self.lead(wall), now)
     }
 
-    /// The upper bound to persist at a clean shutdown, after which only goodbyes are sent. `None`: the persisted one stays.
+    /// Returns the upper bound to persist at a clean shutdown, after which only goodbyes are sent. Returns
+    /// `None` if the persisted bound can stay.
     pub fn end(&mut self) -> Option<Bound> {
         self.upper_bound.end(self.latest)
     }
@@ -203,7 +219,8 @@ impl Clock {
         Lead::of(self.latest, Timestamp::from_wall(wall))
     }
 
-    /// `clocks`: those of the neighbours.
+    /// Estimates the current time from the system clock and the neighbours' `clocks`, which are sorted. The
+    /// module's documentation has the rules.
     fn read(&self, wall: SystemTime, clocks: &[Timestamp], now: Instant) -> Reading {
         let wall = Timestamp::from_wall(wall);
         // Honest clocks run ahead after power cuts, but never behind.
@@ -228,7 +245,7 @@ impl Clock {
         !wall.is_near(self.expected(now), limits::CLOCK_STEP)
     }
 
-    /// What the system clock shows if it was not set.
+    /// Returns what the system clock should show if it was not set since the start.
     fn expected(&self, now: Instant) -> Timestamp {
         let (then, start) = self.start;
         then.ahead(now.saturating_duration_since(start))

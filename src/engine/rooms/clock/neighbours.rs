@@ -1,4 +1,5 @@
-//! The clocks of the neighbours, as their own messages show them. Pure.
+//! Estimates the neighbours' clocks from the timestamps of their own messages. [`Clock`](super::Clock) uses
+//! the estimates to check or replace the system clock. This module takes the time as an argument.
 
 use std::{
     net::IpAddr,
@@ -14,24 +15,26 @@ use crate::{
     net::{relay::limits::CONNECTIONS, scope::Prefix},
 };
 
-/// What each neighbour sent last as its own time.
+/// The latest time that each neighbour has sent.
 #[derive(Default)]
 pub(super) struct Neighbours {
     all: FlatMap<PeerId, Neighbour>,
-    /// The clocks at the start of a span of time in which no neighbour falls silent. A message reads the time six times,
-    /// and would sort the neighbours for each.
+    /// A cache of [`Self::compute`]: a span of time in which no neighbour's entry expires, and the clocks at
+    /// its start. Handling one message reads the time six times, and each would sort the neighbours.
     known: Option<(Range<Instant>, Vec<Timestamp>)>,
 }
 
 struct Neighbour {
     network: Prefix,
     time: Timestamp,
-    /// It has its time from its own neighbours, perhaps from this node.
+    /// Whether the neighbour takes its time from its own neighbours, perhaps from this node.
     is_borrowed: bool,
+    /// When the message with `time` arrived.
     arrived: Instant,
 }
 
 impl Neighbours {
+    /// Records the time in a neighbour's message. If the table is full, the oldest entry is evicted.
     pub(super) fn on_message(
         &mut self,
         peer: PeerId,
@@ -55,8 +58,8 @@ impl Neighbours {
         }
     }
 
-    /// The time at `now` by the neighbours in each network, in ascending order: one for each network, since peer IDs cost
-    /// nothing. Those that announce themselves no more do not count.
+    /// Returns the median clock of each IP network at `now`, in ascending order. Each network counts once,
+    /// since peer IDs cost nothing. Neighbours that have stopped announcing themselves are left out.
     pub(super) fn clocks(&self, now: Instant) -> Vec<Timestamp> {
         match &self.known {
             Some((span, clocks)) if span.contains(&now) => {
@@ -67,7 +70,7 @@ impl Neighbours {
         }
     }
 
-    /// Whether the system clock of any neighbour is near `time`. `None`: none is known.
+    /// Returns whether any neighbour's system clock is near `time`, or `None` if no such clock is known.
     pub(super) fn agree(&self, time: Timestamp, within: Duration, now: Instant) -> Option<bool> {
         let mut verdict = None;
         for neighbour in self.all.values() {
@@ -82,6 +85,7 @@ impl Neighbours {
         verdict
     }
 
+    /// Computes [`Self::clocks`] without the cache.
     fn compute(&self, now: Instant) -> Vec<Timestamp> {
         let of_neighbour = |neighbour: &Neighbour| {
             let age = now.saturating_duration_since(neighbour.arrived);

@@ -1,4 +1,5 @@
-//! The clock of a node over restarts: a timestamp is reserved in a file before the clock reaches it.
+//! Connects the [`Clock`] to the system's clocks, to NTP and to a state file. Timestamps are reserved in the
+//! file before they are issued, so they keep rising across restarts.
 
 use std::{
     hash::{BuildHasher, RandomState},
@@ -23,9 +24,9 @@ use crate::{
 pub struct PersistentClock {
     clock: Clock,
     file: StateFile,
-    /// The next run continues from the bounds of this one.
+    /// Whether upper bounds are persisted, so that the next start continues from them.
     is_lasting: bool,
-    /// What a file would have.
+    /// The bound that a file would contain.
     #[cfg(test)]
     written: Option<Bound>,
     ntp: Ntp,
@@ -33,18 +34,19 @@ pub struct PersistentClock {
     passed: Timestamp,
     /// See [`Self::wait_for_time`].
     waits_until: Option<Instant>,
-    /// What the system clock and the monotonic one show in this turn of the node. `None`: they are read each time.
+    /// The system clock and the monotonic clock for this turn of the node's loop. If `None`, both are read at
+    /// each use.
     clocks: Option<(SystemTime, Instant)>,
 }
 
 impl PersistentClock {
-    /// Continues from the latest timestamp that an earlier run may have issued.
+    /// Loads the file, and continues from the latest timestamp that may have been issued before this start.
     pub(crate) fn from_settings(settings: &Settings<'_>) -> Self {
         // Messages of plain rooms have no timestamp.
         let (file, persisted) = load(settings.clock_file.filter(|_| !settings.plain), &settings.faults);
         let wall = SystemTime::now();
         let now = Instant::now();
-        // The system's random numbers: those of `fastrand` follow from the time since the boot.
+        // This uses the system's random numbers, because `fastrand` is seeded from the time since boot.
         let random = RandomState::new().hash_one(0_u64);
         let mut this = Self::start(file, persisted.map(|(bound, _)| bound), random, wall, now);
         this.look_for_ntp(wall, now);
@@ -54,8 +56,9 @@ impl PersistentClock {
         this
     }
 
-    /// The clock of a machine that has booted, without a file. It continues from what `former` has persisted: as after a clean
-    /// stop if that has [ended](Self::end), and otherwise as after a power cut.
+    /// Simulates the clock of a rebooted machine, without a file. It continues from what `former` has
+    /// persisted: as after a clean stop if `former` has [ended](Self::end), and otherwise as after a power
+    /// cut.
     #[cfg(test)]
     pub(super) fn after(former: Option<&Self>, wall: SystemTime, now: Instant) -> Self {
         let written = former.and_then(|former| former.written);
@@ -63,6 +66,8 @@ impl PersistentClock {
         PersistentClock { is_lasting: true, clocks: Some((wall, now)), ..this }
     }
 
+    /// Creates the clock. If it cannot start from the system clock, `random` offsets its first timestamp, see
+    /// [`limits::CLOCK_SCATTER`].
     fn start(file: StateFile, bound: Option<Bound>, random: u64, wall: SystemTime, now: Instant) -> Self {
         let mut clock = Clock::new(bound, wall, now);
         let time = Timestamp::from_wall(wall);
@@ -83,12 +88,13 @@ impl PersistentClock {
         }
     }
 
+    /// Sets the readings of the system's clocks that all methods use until the next call.
     pub(crate) fn set_clocks(&mut self, wall: SystemTime, now: Instant) {
         self.clocks = Some((wall, now));
         self.look_for_ntp(wall, now);
     }
 
-    /// NTP matters only for what lasts from one run to the next.
+    /// Checks for NTP, but only with a file: NTP matters only for state that survives a restart.
     fn look_for_ntp(&mut self, wall: SystemTime, now: Instant) {
         if self.file.is_on_disk() {
             self.ntp.look(&NOTES, Timestamp::from_wall(wall), now);
@@ -99,15 +105,15 @@ impl PersistentClock {
         self.clocks.unwrap_or_else(|| (SystemTime::now(), Instant::now()))
     }
 
-    /// Until when a message that can wait should do so, because a neighbour or NTP may yet confirm the time. The wait begins
-    /// with the first call.
+    /// Returns until when a message that is not urgent should wait, because a neighbour or NTP may yet
+    /// confirm the time. The wait begins with the first call.
     pub fn wait_for_time(&mut self, now: Instant) -> Option<Instant> {
         self.clock.check_step(self.clocks().0, now);
         let until = *self.waits_until.get_or_insert(now + limits::CLOCK_WAIT);
         (self.clock.is_unsure() && now < until).then_some(until)
     }
 
-    /// Writes the first upper bound, and waits for it: this run has not sent anything yet.
+    /// Writes the first upper bound, and waits for the write. Call it before anything is sent.
     pub fn begin(&mut self) {
         let (wall, now) = self.clocks();
         if let Some(bound) = self.clock.begin(wall, now) {
@@ -120,7 +126,7 @@ impl PersistentClock {
         self.clock.is_unsure()
     }
 
-    /// The timestamp of the next message.
+    /// Issues the timestamp of the next message.
     pub fn tick(&mut self) -> Timestamp {
         let (wall, now) = self.clocks();
         let before = self.clock.latest;
@@ -144,23 +150,25 @@ impl PersistentClock {
         self.clock.time(wall, now)
     }
 
-    /// Whether the time is taken from the neighbours' messages. It is then behind by as long as those were under way.
+    /// Whether the time is taken from the neighbours' messages. It is then behind by their transit time.
     pub(crate) fn is_borrowed(&self) -> bool {
         let (wall, now) = self.clocks();
         self.clock.time(wall, now) != Timestamp::from_wall(wall)
     }
 
-    /// What an envelope says of its timestamp `time`, which was just issued.
+    /// Returns the header fields that describe the timestamp `time`, which was just issued.
     pub(crate) fn header(&self, time: Timestamp) -> Header {
         let shown = self.time();
         let ahead_ms = time.ms().saturating_sub(shown.ms());
-        // A reply that has followed a faster clock is still shown behind what it answers.
+        // A small lead is not stated, so a reply that has followed a faster clock is shown after what it
+        // answers.
         let is_far = ahead_ms > limits::CLOCK_FOLLOWED.as_millis() as u64;
         let lead = if is_far { ahead_ms.div_ceil(1000).try_into().unwrap_or(u32::MAX) } else { 0 };
         Header { lead, is_borrowed: self.is_borrowed(), ..Header::default() }
     }
 
-    /// The same for a message that people read. It is not shown before those of earlier runs because the clock is not set.
+    /// Like [`Self::header`], for a message that people read. If the system clock is not set, the message
+    /// shows the last known time, so that it is not shown before the messages from before the restart.
     pub(crate) fn header_of_message(&self, time: Timestamp) -> Header {
         let mut header = self.header(time);
         if !self.time().is_plausible() && self.passed.is_plausible() {
@@ -178,7 +186,8 @@ impl PersistentClock {
         wall.is_plausible() && (self.ntp.confirms(wall, now) || is_shared())
     }
 
-    /// What is wrong with the system clock, for people.
+    /// Describes what is wrong with the system clock, if anything. The text completes a sentence for the
+    /// user.
     pub(crate) fn fault(&self) -> Option<&'static str> {
         let (wall, now) = self.clocks();
         let wall = Timestamp::from_wall(wall);
@@ -190,31 +199,31 @@ impl PersistentClock {
             .then_some("differs from those of its peers by more than a day")
     }
 
-    /// As [`Self::on_neighbour`], with the header of the envelope.
+    /// Like [`Self::on_neighbour`], but takes the lead in the envelope's header into account.
     pub(crate) fn on_envelope(&mut self, peer: PeerId, ip: IpAddr, at: (Timestamp, &Header)) {
         let (wall, now) = self.clocks();
         self.clock.on_envelope(peer, ip, at, wall, now);
     }
 
-    /// A neighbour at `ip` issued this timestamp and sent it just now.
+    /// Records a timestamp that a neighbour at `ip` has just issued and sent.
     pub fn on_neighbour(&mut self, peer: PeerId, ip: IpAddr, time: Timestamp) {
         let (wall, now) = self.clocks();
         self.clock.on_neighbour(peer, ip, time, wall, now);
     }
 
-    /// A neighbour disconnected.
+    /// Forgets the clock of a neighbour that has disconnected.
     pub fn on_disconnected(&mut self, peer: &PeerId) {
         self.clock.on_disconnected(peer);
     }
 
-    /// A new message has this timestamp.
+    /// Advances the clock to the timestamp of a received message. See [`Clock::follow`].
     pub fn follow(&mut self, time: Timestamp) {
         let (wall, now) = self.clocks();
         self.clock.follow(time, wall, now);
         self.persist_bound();
     }
 
-    /// The clock has advanced: writes a higher bound if little is left of the last one.
+    /// Writes a higher bound if little is left of the last one. Called whenever the clock has advanced.
     fn persist_bound(&mut self) {
         let (wall, now) = self.clocks();
         if self.is_lasting
@@ -224,7 +233,8 @@ impl PersistentClock {
         }
     }
 
-    /// Writes a bound that leaves room only for the goodbyes. Waits for the write; nothing is written after it.
+    /// Writes a bound that leaves room only for the goodbyes, and waits for the write. Nothing is written
+    /// later.
     pub fn end(&mut self) {
         if let Some(bound) = self.clock.end() {
             self.persist(Renewal { bound, is_urgent: true });
@@ -233,7 +243,8 @@ impl PersistentClock {
         self.is_lasting = false;
     }
 
-    /// Flash may take a second for it, so only an urgent one is waited for, and not for long.
+    /// Writes a bound. A write to flash may take a second, so only an urgent write is awaited, with a
+    /// timeout.
     fn persist(&mut self, Renewal { bound, is_urgent }: Renewal) {
         self.passed = Some(self.time()).filter(|time| time.is_plausible()).unwrap_or(self.passed);
         let bound = Bound { passed: self.passed, ..bound };

@@ -1,10 +1,10 @@
 //! The upper bound of a node's timestamps, persisted in a small file. With it the clock never runs backwards, neither
 //! over a reboot of a router without a clock chip nor over a power cut.
 //!
-//! Peers recognise a message that they have seen by its author's timestamps, which rise. If an author starts again in
-//! 1970, its neighbours accept the messages that it sends them itself, but all other peers drop the forwarded ones as
-//! replays. So a node persists an upper bound for the next [`limits::CLOCK_RESERVE`] before it issues those timestamps,
-//! and the next run continues from there:
+//! Peers recognise replays by their author's timestamps, which must rise. If an author restarts in 1970, its
+//! neighbours accept the messages that they get from it directly, but all other peers drop the forwarded
+//! copies as replays. So a node persists an upper bound for the next [`limits::CLOCK_RESERVE`] before it
+//! issues those timestamps, and continues from there at its next start:
 //!
 //! ```text
 //! # warren clock 1
@@ -13,8 +13,8 @@
 //! 1799978400000 1000 ID    optional: a `Lead`, and the boot ID of the kernel
 //! passed 1799978400000     optional: the latest time that the node has known
 //! ```
-//! After a crash or a power cut that bound is hours ahead. The lead lets the next run continue from the real time
-//! instead, if it learns that time before its first message.
+//! After a crash or a power cut, that bound is hours ahead. The lead lets the node continue from the real
+//! time instead, if it learns that time before its first message.
 
 use std::{
     path::Path,
@@ -33,30 +33,32 @@ use crate::{
 /// The first line. Another number means another format.
 const HEADER: &str = "# warren clock 1";
 
+/// The comment in the file, for people who open it.
 const EXPLANATION: &str = "\
 # Upper bound of the timestamps of this node's messages, in milliseconds since 1970. The next start continues from it,
 # unless it knows the time. Without this file the node uses only the system clock.
 ";
 
-/// What a run promises about its timestamps.
+/// The content of the file: the guarantees that a node gives about its timestamps.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Bound {
-    /// All are earlier than this.
+    /// All timestamps are earlier than this.
     pub(super) until: Timestamp,
-    /// `None`: they do not go by a plausible system clock.
+    /// `None` if the timestamps do not follow a plausible system clock.
     pub(super) lead: Option<Lead>,
-    /// A time that has passed. Messages show it while the node knows no other.
+    /// A time that is known to have passed. Messages show it while the node does not know the current time.
     pub(super) passed: Timestamp,
 }
 
 /// A bound to persist.
 pub struct Renewal {
     pub(super) bound: Bound,
-    /// The last one does not hold for the latest timestamp, which must not be sent before this one is written.
+    /// Whether the latest timestamp violates the previous bound, and so must not be sent before this bound is
+    /// written.
     pub(super) is_urgent: bool,
 }
 
-/// From the time `since` on, no timestamp is further ahead of the system clock than `most`.
+/// A guarantee that from the time `since` on, no timestamp is further ahead of the system clock than `most`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Lead {
     pub(super) since: Timestamp,
@@ -64,26 +66,27 @@ pub(super) struct Lead {
 }
 
 impl Lead {
-    /// Of the latest timestamp. It is rounded up, so that it seldom has to be written again.
+    /// Returns the lead of the latest timestamp, rounded up so that it seldom has to be written again.
+    /// Returns `None` if the lead is too large or the system clock is implausible.
     pub(super) fn of(latest: Timestamp, wall: Timestamp) -> Option<Self> {
         let most = limits::CLOCK_LEADS.into_iter().find(|most| latest.ms() <= wall.ahead(*most).ms())?;
         wall.is_plausible().then_some(Lead { since: wall, most })
     }
 }
 
-/// The persisted upper bound, and when to persist another one. Pure.
+/// Tracks the persisted upper bound, and decides when to persist another one. It does no I/O.
 #[derive(Debug)]
 pub(super) struct UpperBound {
     persisted: Bound,
-    /// The first timestamp of this run, if the system clock was behind it. While the clock only counts up from there, it
-    /// needs little of the bound.
+    /// The first timestamp after the start, if the system clock was behind it. While the clock only counts up
+    /// from there, it uses little of the reserved range.
     counting_from: Option<Timestamp>,
-    /// The number of writes that are allowed now, and when it was last updated.
+    /// The number of writes that are allowed now, and when that number was last updated.
     allowed: (u32, Instant),
 }
 
 impl UpperBound {
-    /// `persisted`: the bound of an earlier run. `wall`: the system clock.
+    /// `persisted` is the bound from before this start, and `wall` is the system clock.
     pub(super) fn new(persisted: Option<Timestamp>, wall: Timestamp, now: Instant) -> Self {
         UpperBound {
             persisted: Bound::default(),
@@ -92,14 +95,14 @@ impl UpperBound {
         }
     }
 
-    /// The bound to persist before the first timestamp of this run. `latest`: the latest timestamp of the clock. `time`: what
-    /// time it is.
+    /// Computes a new bound, and records it as persisted. `latest` is the clock's latest timestamp, and
+    /// `time` is the estimate of the current time.
     pub(super) fn begin(&mut self, latest: Timestamp, time: Timestamp, lead: Option<Lead>) -> Bound {
         self.persisted = Bound { until: self.next_bound(latest, time), lead, ..Bound::default() };
         self.persisted
     }
 
-    /// The bound to persist now, if it has to change. To be called whenever the clock has advanced.
+    /// Returns the bound to persist now, if it has to change. Call it whenever the clock has advanced.
     pub(super) fn wanted(
         &mut self,
         latest: Timestamp,
@@ -113,14 +116,16 @@ impl UpperBound {
         // The clock may have been set back by days.
         let is_far = old.until > until.ahead(limits::CLOCK_AHEAD);
         let is_due = latest.ahead(left) >= old.until || is_far || old.lead.is_none() && lead.is_some();
-        // Such a write cannot wait. There is at most one for each of the leads until the next allowed one.
+        // If the persisted lead is exceeded, the write cannot wait for the rate limit. That happens at most
+        // once for each possible lead until the next allowed write.
         let is_broken = old.lead.is_some_and(|old| lead.is_none_or(|new| new.most > old.most));
         let is_urgent = is_broken || latest >= old.until;
         (is_broken || is_due && self.is_allowed(now))
             .then(|| Renewal { bound: self.begin(latest, time, lead), is_urgent })
     }
 
-    /// The bound to persist at a clean shutdown, after which only goodbyes are sent. `None`: the persisted one stays.
+    /// Returns the bound to persist at a clean shutdown, after which only goodbyes are sent. Returns `None`
+    /// if the persisted bound is close enough.
     pub(super) fn end(&mut self, latest: Timestamp) -> Option<Bound> {
         let until = latest.ahead(limits::CLOCK_COUNT);
         (until.ahead(limits::CLOCK_STEP) < self.persisted.until).then(|| {
@@ -137,11 +142,13 @@ impl UpperBound {
         }
     }
 
+    /// Whether the clock has only counted up from the bound that it started at.
     fn is_counting(&self, latest: Timestamp) -> bool {
         self.counting_from.is_some_and(|from| latest < from.ahead(limits::CLOCK_COUNT) && latest >= from)
     }
 
-    /// Limits the writes: peers can advance the clock, but must not wear out the flash.
+    /// Spends one write of the rate limit, and returns whether one was left. Peers can advance the clock, but
+    /// must not be able to wear out the flash.
     fn is_allowed(&mut self, now: Instant) -> bool {
         let (left, then) = self.allowed;
         let passed = now.saturating_duration_since(then).as_secs() / limits::CLOCK_SAVE_EVERY.as_secs();
@@ -165,12 +172,12 @@ pub(super) fn load(path: Option<&Path>, faults: &FaultList) -> (StateFile, Optio
     (file, persisted)
 }
 
-/// What the file has for a bound.
+/// Returns the content of the file for a bound.
 pub(super) fn encode(bound: Bound) -> Vec<u8> {
     to_text(bound, &boot_id()).into_bytes()
 }
 
-/// Empty where there is no `/proc`.
+/// Returns the kernel's boot ID, or an empty string where there is no `/proc`.
 fn boot_id() -> String {
     let id = store::read(Path::new("/proc/sys/kernel/random/boot_id"), limits::CLOCK_FILE_BYTES);
     String::from_utf8_lossy(id.unwrap_or_default().trim_ascii()).into()
@@ -183,6 +190,7 @@ pub(in crate::engine::rooms) fn to_text(Bound { until, lead, passed }: Bound, bo
     format!("{HEADER}\n{EXPLANATION}{until}\n{}passed {}\n", lead.unwrap_or_default(), passed.ms())
 }
 
+/// Parses the file. Returns its bound, and whether the file has the given `boot_id`.
 pub(in crate::engine::rooms) fn from_text(text: &str, boot_id: &str) -> Option<(Bound, bool)> {
     let mut lines = text.lines();
     if lines.next()?.trim_end() != HEADER {
