@@ -18,8 +18,8 @@
 //!   repeated bytes addrs = 8;  // for kind 3: multiaddrs at which the author may be reached
 //!   string  subject = 9;  // for kind 5, as the next two
 //!   bytes   bytes   = 10;
-//!   bool    retain  = 11; // members keep the last one of its subject; for kind 3: the author is an MQTT broker of the room
-//!   bytes   card    = 12; // for kind 3: the author's mailbox, see `mail/wire.rs`
+//!   bool    retain  = 11; // members keep the latest value of the subject; for kind 3: the author is an MQTT broker of the room
+//!   bytes   card    = 12; // for kind 3: the author's mailbox, see `direct/wire.rs`
 //!   bytes   place   = 13; // for kinds 1 to 5: run (8 bytes) and number (4), see `cursor.rs`; 0.1 and 0.2 have none
 //!   uint64  run_age = 20; // milliseconds since that run began, if `time` has jumped or stood still meanwhile
 //!   bytes   large   = 14; // for kind 5, in place of the bytes: see `large.rs`
@@ -101,8 +101,9 @@ pub struct Envelope {
 pub enum Body {
     /// What a user says.
     Said(Said),
-    /// The author is in the room, and may be dialled at these addresses: so a new member that knows one member finds
-    /// the others. With the encoded card of its mailbox, which is empty if it has none.
+    /// An announcement that the author is in the room. It has the addresses at which the author can be
+    /// dialled, so that a new member that knows one member finds the others. The bytes are the encoded record
+    /// of the author's mailbox, or empty if it has none.
     Here(Vec<Multiaddr>, Vec<u8>),
     /// A text to one peer. In a room it counts as unknown.
     Letter(String),
@@ -113,7 +114,7 @@ pub enum Body {
 }
 
 impl Envelope {
-    /// What is remembered of it. `id`: the SHA-256 of its data.
+    /// Returns the key under which a history stores the envelope. `id` is the SHA-256 of the envelope's data.
     pub fn key(&self, id: MessageId) -> Key<'_> {
         Key {
             author: &self.author,
@@ -126,7 +127,8 @@ impl Envelope {
 }
 
 impl Entry {
-    /// What is remembered of an envelope. `data`: as gossipsub carries it, with the SHA-256 `id`.
+    /// Creates the history entry for an envelope. `data` is the message as gossipsub carries it, and `id` is
+    /// its SHA-256.
     pub(crate) fn of(envelope: &Envelope, header: &Header, id: MessageId, data: &[u8]) -> Self {
         let _entered = Account::History.enter();
         let mut entry = Entry::new(envelope.key(id), Some(data.into()));
@@ -143,17 +145,18 @@ impl Entry {
 }
 
 impl Body {
-    /// A chat message.
+    /// Creates a chat message.
     pub fn text(text: impl Into<String>) -> Self {
         Body::Said(Said::Text(text.into()))
     }
 
-    /// Whether a user says it, and not the node itself.
+    /// Whether the message comes from a user, and not from the node itself.
     pub fn is_said(&self) -> bool {
         matches!(self, Body::Said(_))
     }
 
-    /// As how many messages it counts, in statistics and against a rate. An envelope of MQTT is one, as in 0.2.
+    /// Returns how many messages this counts as, in statistics and for rate limits. An envelope from MQTT
+    /// counts as one, as in 0.2.
     pub(crate) fn lines(&self) -> u32 {
         match self {
             Body::Said(said) if !said.is_of_series() => said.lines(),
@@ -161,7 +164,7 @@ impl Body {
         }
     }
 
-    /// In which of its author's shares of the history it counts.
+    /// Returns which of its author's quotas in the history the message counts against.
     pub fn class(&self) -> Class {
         match self {
             Body::Said(Said::Data(data)) if data.is_retained && data.bytes.is_empty() => Class::Deletion,
@@ -170,7 +173,8 @@ impl Body {
         }
     }
 
-    /// [`Subject::hash`](crate::base::model::Subject::hash) of the subject whose last value this may be. 0: it is not retained.
+    /// Returns the [`Subject::hash`](crate::base::model::Subject::hash) of a retained message's subject, or 0
+    /// if the message is not retained.
     pub fn retained(&self) -> u64 {
         match self {
             Body::Said(Said::Data(data)) if data.is_retained => data.subject.hash(),
@@ -180,6 +184,7 @@ impl Body {
 }
 
 impl Post {
+    /// Converts a validated envelope into a post, the form in which it passes the ordering stage and the log.
     pub(crate) fn new(envelope: Envelope, header: &Header, id: MessageId, origin: Origin) -> Self {
         let Envelope { author, room, nick, time, body } = envelope;
         let is_goodbye = matches!(body, Body::Gone);
@@ -215,7 +220,7 @@ pub enum OpenError {
     /// Longer than [`limits::ENVELOPE_BYTES`].
     #[error("{0} bytes are more than the {most} of an envelope", most = limits::ENVELOPE_BYTES)]
     Oversized(usize),
-    /// Not in the form above.
+    /// Not in the format of an envelope.
     #[error("not an envelope: {0}")]
     Malformed(&'static str),
     /// A version that this program does not know.
@@ -224,14 +229,15 @@ pub enum OpenError {
     /// The signature does not belong to the content and the author.
     #[error("the signature is invalid")]
     Forged,
-    /// The author's key is one of those for which anybody can sign.
+    /// Anybody can sign for the author's key.
     #[error("the author's key proves nothing")]
     WeakKey,
-    /// It belongs to an epoch of a private room that this node does not know.
+    /// The message is encrypted with a key of a private room that this node does not have.
     #[error("it has a key that this node does not know")]
     Unreadable,
 }
 
+/// The outer protobuf message. The module's documentation describes the fields.
 #[derive(Clone, PartialEq, prost::Message)]
 struct Sealed {
     #[prost(bytes = "vec", tag = "1")]
@@ -240,6 +246,7 @@ struct Sealed {
     signature: Vec<u8>,
 }
 
+/// The signed protobuf message. The module's documentation describes the fields.
 #[derive(Clone, PartialEq, prost::Message)]
 struct Content {
     #[prost(uint32, tag = "1")]
@@ -298,7 +305,9 @@ struct Content {
     offline_after: u32,
 }
 
+/// The version of the format.
 const VERSION: u32 = 1;
+/// The prefix of the signed bytes, which keeps the signature from being valid for anything but an envelope.
 const DOMAIN: &[u8] = b"warren-envelope:";
 
 /// Encodes and signs a message. The caller must refuse contents larger than [`TEXT_BYTES`], because peers reject
@@ -313,7 +322,7 @@ pub fn seal(
     seal_at(key, room, nick, (time, &Header::default()), body)
 }
 
-/// The same with a header.
+/// Like [`seal`], with a header.
 pub(crate) fn seal_at(
     key: &Keypair,
     room: &Room,
@@ -390,7 +399,7 @@ pub fn open(data: &[u8]) -> Result<Envelope, OpenError> {
     read(data)?.verify_signature()
 }
 
-/// Decodes a message without checking its signature, which takes a router milliseconds.
+/// Decodes a message without checking its signature, since that check takes milliseconds on a router.
 pub fn read(data: &[u8]) -> Result<Unverified, OpenError> {
     if data.len() > limits::ENVELOPE_BYTES {
         return Err(OpenError::Oversized(data.len()));
@@ -421,24 +430,25 @@ pub fn read(data: &[u8]) -> Result<Unverified, OpenError> {
     Ok(Unverified { key, room, nick, content, signed, signature })
 }
 
-/// The time that a message names, or 0. It is cheap, and proves nothing.
+/// Returns the timestamp that a message claims, or 0 if it is malformed. This is cheap, and verifies nothing.
 pub(crate) fn time_of(data: &[u8]) -> Timestamp {
     let content = Sealed::decode(data).and_then(|sealed| Content::decode(&*sealed.content));
     Timestamp::from_bits(content.map_or(0, |content| content.time))
 }
 
 impl Unverified {
-    /// The author that the message names.
+    /// Returns the author that the message claims.
     pub fn author(&self) -> PeerId {
         self.key.to_peer_id()
     }
 
-    /// The time that the message names.
+    /// Returns the timestamp that the message claims.
     pub fn time(&self) -> Timestamp {
         Timestamp::from_bits(self.content.time)
     }
 
-    /// Checks for which topic the message is. `room`: the name that this node has for it.
+    /// Checks that the message was written for `topic`, and replaces its room by `room`, which is this node's
+    /// name for the topic.
     ///
     /// # Errors
     /// [`OpenError::Malformed`].
@@ -449,7 +459,7 @@ impl Unverified {
         }
     }
 
-    /// Whether members keep it for as long as it is the last one of its subject.
+    /// Whether the message is retained: members keep it until a later value of its subject replaces it.
     pub fn is_retained(&self) -> bool {
         self.content.kind == 5 && self.content.retain
     }
@@ -465,7 +475,7 @@ impl Unverified {
         Ok(self.trust())
     }
 
-    /// The same for a message whose signature was checked before.
+    /// Converts the message without checking its signature. Use it only if the signature was checked before.
     pub fn trust(self) -> Envelope {
         let author = self.author();
         let time = self.time();
@@ -496,7 +506,7 @@ impl Unverified {
     }
 }
 
-/// The first valid addresses.
+/// Decodes the first valid addresses, up to the limit for an announcement.
 fn addresses(encoded: Vec<Vec<u8>>) -> Vec<Multiaddr> {
     let short = encoded.into_iter().filter(|addr| addr.len() <= ADDRESS_BYTES);
     short.filter_map(|addr| Multiaddr::try_from(addr).ok()).take(PRESENCE_ADDRESSES).collect()

@@ -1,4 +1,5 @@
-//! What an envelope says beside the fields of [`Envelope`](super::Envelope).
+//! The fields of an envelope that the public [`Envelope`](super::Envelope) type lacks: line numbers, clock
+//! data, and links to other lines.
 
 use std::{sync::Arc, time::Duration};
 
@@ -12,51 +13,56 @@ use crate::{
     engine::rooms::history::version::Version,
 };
 
+/// An envelope's metadata. A *run* is the sequence of lines that an author has numbered from 0 since a start.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Header {
-    /// Of its first line, or of the author's next line if it has none.
+    /// The run and number of the envelope's first line, or of the author's next line if the envelope has
+    /// none.
     pub(crate) place: Place,
-    /// Milliseconds since its run began. 0: its timestamp tells that.
+    /// Milliseconds since the run began, or 0 if the timestamp implies that age.
     pub(crate) run_age: u64,
-    /// Milliseconds since the latest line of its run. 0: not told, as in all lines, where the bytes would add up.
+    /// Milliseconds since the run's latest line, or 0 if not stated. Lines never state it, to save bytes.
     pub(crate) pause: u64,
-    /// Seconds by which its timestamp is ahead of the time to show.
+    /// Seconds by which the timestamp is ahead of the time to show.
     pub(crate) lead: u32,
-    /// The author has that time from its neighbours, so it confirms nobody's clock.
+    /// Whether the author took that time from its neighbours. Such a time cannot confirm another node's
+    /// clock.
     pub(crate) is_borrowed: bool,
-    /// Questions and answers, as `replay/echoes.rs` encodes them.
+    /// Liveness challenges and their answers, as `replay/echoes.rs` encodes them.
     pub(crate) echoes: Vec<u8>,
     /// How the author's latest runs have ended, as `endings.rs` encodes them.
     pub(crate) endings: Vec<u8>,
-    /// It announces an MQTT broker of its room.
+    /// Whether the envelope announces its author as an MQTT broker of the room.
     pub(crate) is_broker: bool,
-    /// Of a retained value.
+    /// The version of a retained value.
     pub(crate) version: Version,
-    /// Its links to other lines, as `links.rs` encodes them.
+    /// Links to other lines, as `links.rs` encodes them.
     pub(crate) links: Vec<u8>,
-    /// When its lines were first published, if they have crossed between a hub and a leaf.
+    /// When each line was first published, as varints, if the lines were passed between a hub and a leaf.
     pub(crate) taken: Vec<u8>,
     /// The author's version of warren. Only announcements in private rooms have this field and the next.
     pub(crate) release: String,
-    /// The author's lines that no other member is known to have.
+    /// Number of the author's lines that no other member is known to have.
     pub(crate) backlog: u64,
-    /// The author of an announcement has a pulse.
+    /// The `--offline-after` of an announcement's author, if the author sends heartbeats.
     pub(crate) offline_after: Option<OfflineAfter>,
 }
 
 impl Header {
+    /// Decodes [`Self::taken`] into milliseconds since 1970.
     pub(super) fn decode_taken(&self) -> Option<Arc<[u64]>> {
         let mut bytes = &self.taken[..];
         (features::LEAVES.is_built && !bytes.is_empty())
             .then(|| std::iter::from_fn(|| Some(varint(&mut bytes)?.min(Timestamp::END.ms()))).collect())
     }
 
-    /// What time it was for the author of an envelope with the timestamp `time`.
+    /// Returns the time to show for an envelope with the timestamp `time`: the timestamp minus the lead.
     pub(crate) fn shown(&self, time: Timestamp) -> Timestamp {
         time.back(Duration::from_secs(self.lead.into()))
     }
 
-    /// The same, or the timestamp if the author did not know the time. Rights are judged by it.
+    /// Returns [`Self::shown`], or the timestamp if the author did not know the time. The author's permission
+    /// to write is checked for this time.
     pub(crate) fn written(&self, time: Timestamp) -> Timestamp {
         Some(self.shown(time)).filter(|shown| shown.is_plausible()).unwrap_or(time)
     }
@@ -69,7 +75,7 @@ impl From<Place> for Header {
 }
 
 impl Unverified {
-    /// The place of its first line. `None`: it has no lines, or its author does not count.
+    /// Returns the run and number of the first line, or `None` if the envelope has no numbered lines.
     pub(crate) fn place_of_lines(&self) -> Option<Place> {
         Some(Place::decode(&self.content.place))
             .filter(|place| place.run != 0 && matches!(self.content.kind, 1 | 2 | 5))

@@ -1,14 +1,16 @@
-//! Where an envelope has the [reference](crate::base::model::large) to a large value.
+//! Moves the [reference](crate::base::model::large) to a large value between the payload, where the rest of
+//! the node expects it, and the envelope's field `large`, where it travels.
 //!
-//! A large value has empty bytes, so that a retained one deletes the earlier value at a node that knows no large values. One that
-//! is not retained has its subject in `text`, and `$batch` in its place: such a node remembers it and counts it in its series, but
-//! does not take it for an empty value of the subject.
+//! On the wire, a large value has an empty payload. At a node that does not know large values, a retained one
+//! therefore deletes the earlier value. A large value that is not retained has its subject in `text`, and
+//! `$batch` in `subject`. Such a node then stores it and counts it in its series, but does not mistake it for
+//! an empty value of the subject.
 
 use super::Content;
 use crate::base::features;
 
 impl Content {
-    /// Moves a reference from the bytes to where it travels.
+    /// Moves a reference from the payload to the field `large`.
     pub(super) fn pack_large(mut self) -> Self {
         if let Some(reference) = crate::base::model::large::reference_in(&self.bytes) {
             self.large = reference.to_vec();
@@ -20,7 +22,7 @@ impl Content {
         self
     }
 
-    /// The inverse. A malformed reference is ignored, as 0.2 ignores all.
+    /// Reverses [`Self::pack_large`]. A malformed reference is ignored, as 0.2 ignores all references.
     pub(super) fn unpack_large(mut self) -> Self {
         if features::HAS_LARGE
             && self.kind == 5

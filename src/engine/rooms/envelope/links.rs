@@ -1,4 +1,9 @@
-//! Field 22 of a text or an action: its [links](crate::base::model::links) to other lines. Pure.
+//! Encodes and decodes field 22 of a text or an action: its [links](crate::base::model::links) to other
+//! lines.
+//!
+//! To edit or delete a line, its author signs a *replacement*: an envelope with the line's timestamp and
+//! number, and a higher revision. Members never fetch a number twice, so the replacement travels inside a
+//! *correction*, which is an ordinary line with a new number.
 //!
 //! ```proto
 //! message Links {
@@ -25,6 +30,7 @@ use crate::{
     engine::rooms::limits,
 };
 
+// The tags of the fields of `Links`.
 const REPLY: u64 = 1;
 const CORRECTS: u64 = 2;
 const REVISION: u64 = 3;
@@ -35,7 +41,7 @@ const REPLACEMENTS: u64 = 6;
 /// Bytes of an item of `corrections`.
 const CORRECTION_BYTES: usize = 24;
 
-/// The links of a line that is yet to be sealed.
+/// The links of a line that has not been signed yet.
 pub(crate) enum Draft {
     Reply(LineRef),
     Correction(Box<Change>),
@@ -43,11 +49,12 @@ pub(crate) enum Draft {
 
 /// An edit or a deletion.
 pub(crate) struct Change {
+    /// The line to change.
     pub(crate) line: LineRef,
     /// The line's current version.
     pub(crate) envelope: Envelope,
     pub(crate) header: Header,
-    /// `None` deletes the line.
+    /// The new text. `None` deletes the line.
     pub(crate) text: Option<String>,
 }
 
@@ -55,13 +62,13 @@ pub(crate) struct Change {
 type Seal<'a, E> = &'a dyn Fn(&Envelope, &Header) -> Result<Vec<u8>, E>;
 
 impl Header {
-    /// 0 for the first version of a line. Only a numbered line can have another one.
+    /// Returns the line's revision, which is 0 for its first version. Only a numbered line can have another.
     pub(crate) fn revision(&self) -> u8 {
         let number = Fields(&self.links).number(REVISION).filter(|_| self.place.run != 0);
         number.and_then(|number| number.try_into().ok()).unwrap_or(0)
     }
 
-    /// The replacements that a correction carries. They are not validated.
+    /// Returns the replacements that a correction carries. They are not validated.
     pub(crate) fn replacements(&self) -> Vec<&[u8]> {
         let mut all = Vec::new();
         for field in Fields(&self.links) {
@@ -90,7 +97,7 @@ impl Header {
 }
 
 impl Unverified {
-    /// Whether it is a numbered text, action or attachment.
+    /// Whether the message can be edited or deleted: it is a numbered text, action or attachment.
     pub(crate) fn may_have_versions(&self) -> bool {
         self.place_of_lines().is_some()
             && (self.content.kind != 5 || self.content.text == crate::base::model::large::ATTACHMENT)
@@ -98,7 +105,7 @@ impl Unverified {
 }
 
 impl Draft {
-    /// The field for a line with this timestamp and header.
+    /// Encodes the links for a line with this timestamp and header. `seal` signs a correction's replacements.
     pub(crate) fn encode<E>(
         &self,
         time: Timestamp,
@@ -122,7 +129,8 @@ impl Draft {
 }
 
 impl Change {
-    /// Deletes a deleted line once more, and with it the corrections that these items name.
+    /// Creates a second deletion of a deleted line. It also deletes the corrections in `items`, each of which
+    /// is encoded by [`correction_item`].
     pub(crate) fn repeated_deletion(
         line: LineRef,
         envelope: &Envelope,
@@ -133,11 +141,13 @@ impl Change {
         Change { line, envelope: envelope.clone(), header, text: None }
     }
 
+    /// Whether the change deletes a line that is not deleted yet.
     pub(crate) fn is_first_deletion(&self) -> bool {
         self.text.is_none() && self.header.revision() != DELETED
     }
 
-    /// The replacement for an edit. It lists the correction that carries it, which has this timestamp and header.
+    /// Builds the replacement for an edit. It lists the correction that carries it, which has `time` and
+    /// `header`.
     fn edited(&self, text: &str, time: Timestamp, header: &Header) -> (Envelope, Header) {
         let before = Fields(&self.header.links);
         let mut links =
@@ -157,7 +167,8 @@ impl Change {
         (Envelope { body, ..self.envelope.clone() }, Header { links, ..self.header.clone() })
     }
 
-    /// The replacements for the line, and for each correction that has one of its texts.
+    /// Builds the replacements for a deletion: one for the line, and one for each correction that contains an
+    /// edited text of the line.
     fn deleted(&self) -> Vec<(Envelope, Header)> {
         let links = with_revision(field(ORIGINAL, &self.line.id), DELETED);
         let line = Envelope { body: Body::text(DELETED_TEXT), ..self.envelope.clone() };
@@ -167,6 +178,8 @@ impl Change {
         versions
     }
 
+    /// Builds the replacement that removes the text from an earlier correction, given its item of
+    /// `corrections`.
     fn blank(&self, correction: &[u8]) -> Option<(Envelope, Header)> {
         let (time, rest) = correction.split_first_chunk()?;
         let (place, lead) = rest.split_last_chunk()?;
@@ -178,7 +191,7 @@ impl Change {
     }
 }
 
-/// The item of `corrections` for the correction with this timestamp and header.
+/// Encodes the item of `corrections` for the correction with this timestamp and header.
 pub(crate) fn correction_item(time: Timestamp, header: &Header) -> Vec<u8> {
     [&time.bits().to_be_bytes()[..], &header.place.encode(), &header.lead.to_be_bytes()].concat()
 }

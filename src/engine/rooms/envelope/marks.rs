@@ -1,6 +1,7 @@
-//! Marks: envelopes that matter for some seconds. They have no place, and no member remembers them.
+//! Marks: envelopes that matter only for a few seconds, such as typing indicators. They have no line number,
+//! and no member stores them.
 //!
-//! To 0.1 and 0.2 their kinds are unknown, so those forward them and show nothing.
+//! Versions 0.1 and 0.2 do not know these kinds, so they forward marks and show nothing.
 
 use libp2p::{
     Multiaddr, PeerId,
@@ -14,13 +15,15 @@ use crate::{
     net::scope::peer_of,
 };
 
-/// The author is typing.
+/// The kind of a mark which says that its author is typing.
 pub(crate) const TYPING: u32 = 7;
 
-/// The author asks for the members in `addrs`, each as `/p2p/PEER`: they announce themselves, or count as gone. Without any, it
-/// asks to be answered as a newcomer is.
+/// The kind of a mark that asks whether the members in `addrs`, each given as `/p2p/PEER`, are still online.
+/// They must announce themselves, or count as gone. Without any address, the mark asks the room to answer its
+/// author like a newcomer.
 pub(crate) const MISSING: u32 = 8;
 
+/// Encodes and signs a mark of the given `kind`. `peers` are the members that a [`MISSING`] mark asks about.
 pub(crate) fn seal(
     key: &Keypair,
     (room, nick, time): (&Room, &Nick, Timestamp),
@@ -41,7 +44,7 @@ pub(crate) fn seal(
 }
 
 impl Unverified {
-    /// The members that it asks for.
+    /// Returns the members that a [`MISSING`] mark asks about. The result is empty for other messages.
     pub(crate) fn missing(&self) -> Vec<PeerId> {
         let mut peers = Vec::new();
         if self.content.kind == MISSING {

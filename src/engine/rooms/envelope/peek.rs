@@ -1,4 +1,4 @@
-//! A look into a stored envelope that decodes neither its key nor its signature.
+//! A cheap first filter for text search: it scans a stored envelope without decoding its key or signature.
 
 use crate::base::{
     model::words::Words,
@@ -13,7 +13,7 @@ const TEXT: u64 = 7;
 const BYTES: u64 = 10;
 const LARGE: u64 = 14;
 
-/// Whether a line of the envelope may have the words. `false` is certain.
+/// Whether a line of the envelope may contain `words`. There can be false positives, but no false negatives.
 pub(crate) fn has_words(envelope: &[u8], words: &Words) -> bool {
     Fields(Fields(envelope).bytes(CONTENT))
         .any(|field| matches!(field, (TEXT | BYTES | LARGE, Value::Bytes(text)) if words.are_in(text)))
