@@ -1,11 +1,13 @@
-//! The members of a room, as far as this node knows them.
+//! Tracks the online members of a room, and schedules this node's announcements there.
+//! `service/membership/presence.rs` feeds it with events. It does no I/O and takes the time as an argument.
 //!
-//! A neighbour, which is a connected peer that is subscribed to the room, is a member from its subscription on; any
-//! other peer from its first message on. Members announce themselves when they join, when another member joins, and
-//! periodically, and they say goodbye when they leave. Pure.
+//! A *neighbour* is a connected peer that is subscribed to the room. It is a member from its subscription on,
+//! and any other peer from its first message on. Members announce themselves when they join, when another
+//! member joins, and periodically. They send a goodbye when they leave.
 //!
-//! Anybody can make up members. In a full table the peers of each network get equal shares for the members that they deliver, and
-//! there, a member that has spoken stays rather than a silent one, and an older member rather than a newcomer.
+//! Anybody can make up members. When the table is full, each IP network gets an equal share for the members
+//! whose messages its peers deliver. Within a share, silent members are evicted before those that have
+//! written, and newcomers before older members.
 
 mod suspicion;
 
@@ -35,55 +37,58 @@ use crate::{
 #[derive(Default)]
 pub struct Members {
     all: FlatMap<PeerId, Member>,
-    /// How many of them are neighbours.
+    /// Number of members that are neighbours.
     neighbours: usize,
-    /// How often a member got a new nickname.
+    /// Number of nickname changes so far. It orders the uses of a nickname, to tell who had it first.
     renamings: u32,
-    /// A member that had to make room, with its nickname.
+    /// The member that was evicted last, with its nickname, until [`Self::take_evicted`] is called.
     evicted: Option<(PeerId, Option<Nick>)>,
+    /// The members that may have failed.
     doubts: suspicion::Suspicions,
-    /// The names of the members that have left last, which they get back when they return.
+    /// The nicknames of the members that have left last. They get these names back when they return.
     departed: Vec<(PeerId, UsedNames)>,
 }
 
-/// What is known of a member.
+/// The state of one member.
 #[derive(Clone, Debug)]
 pub struct Member {
     /// Its last nickname; none before its first message.
     pub nick: Option<Nick>,
+    /// The nicknames that it has used.
     names: UsedNames,
     joined: Instant,
     /// When its last message arrived, or when it became a member.
     last_message: Instant,
     /// When its last chat message arrived.
     last_chat: Option<Instant>,
-    /// When its last typing mark that counted arrived.
+    /// When its last accepted typing mark arrived.
     typed: Option<Instant>,
-    /// The time of its last announcement, or 0 if it does not answer those that ask for it.
+    /// The time of its last announcement, or 0 if it does not answer questions about whether it is online.
     announced: Timestamp,
-    /// How far its clock was ahead of this node's then, in the bits of a timestamp. It wraps for one that is behind.
+    /// How far its clock was ahead of this node's at that announcement, in the units of [`Timestamp::bits`].
+    /// The value wraps around for a clock that is behind.
     skew: u64,
     /// The address of the peer that delivered its first message.
     from: Option<IpAddr>,
     /// Whether it is a neighbour. Then its subscription or its connection shows when it leaves.
     neighbour: bool,
-    /// It numbers no lines, as 0.1 and 0.2 do not.
+    /// Whether it runs version 0.1 or 0.2, which do not number their lines.
     is_older: bool,
-    /// The longer `--offline-after` of the member and of this node, if both have one.
+    /// The longer `--offline-after` of the member and of this node, if both have one and so use heartbeats.
     pulse: Option<OfflineAfter>,
 }
 
-/// What a message shows of its author.
+/// The information that a message gives about its author.
 #[derive(Clone, Copy, Debug)]
 pub struct Sign<'a> {
     pub nick: &'a Nick,
-    /// It is chat, and not an announcement.
+    /// Whether a user wrote the message, as opposed to an announcement.
     pub is_chat: bool,
     /// The address of the peer that delivered it.
     pub from: IpAddr,
 }
 
-/// What a message or subscription changed.
+/// The effect of a message or a subscription on the member list.
 #[derive(Debug, PartialEq, Eq)]
 pub enum MemberChange {
     /// A new member.
@@ -101,24 +106,24 @@ pub struct Announcer {
     due: Instant,
     /// When the last one was made.
     last: Option<Instant>,
-    /// The least time from the last announcement to an answer.
+    /// Minimum time from the last announcement to an answer to a new member.
     interval: Duration,
     /// The time from the next announcement to the one after it.
     repeat: Duration,
 }
 
 impl Members {
-    /// Whether a member has come so lately that this node may not have answered it.
+    /// Whether a member has joined so recently that this node may not have answered it yet.
     pub(crate) fn has_newcomer(&self, now: Instant) -> bool {
         self.all.values().any(|member| now < member.joined + limits::PRESENCE_INTERVAL)
     }
 
-    /// A neighbour subscribed to the room.
+    /// Records that a connected peer has subscribed to the room, which makes it a neighbour.
     pub fn subscribed(&mut self, peer: PeerId, now: Instant) -> MemberChange {
         self.entry(peer, now, |member| member.neighbour = true)
     }
 
-    /// A message of a member arrived.
+    /// Records a message from `peer`, and adds the peer as a member if it is new.
     pub fn heard(&mut self, peer: PeerId, sign: Sign<'_>, now: Instant) -> MemberChange {
         let Sign { nick, is_chat, from } = sign;
         let mut renamed = false;
@@ -140,11 +145,12 @@ impl Members {
         if is_known && renamed { MemberChange::Renamed } else { change }
     }
 
+    /// Records whether a member runs version 0.1 or 0.2.
     pub(super) fn set_older(&mut self, peer: &PeerId, is_older: bool) {
         self.all.get_mut(peer).into_iter().for_each(|member| member.is_older = is_older);
     }
 
-    /// Whether a member is of 0.1 or 0.2, or is too new to tell.
+    /// Whether any member runs version 0.1 or 0.2, or has joined too recently to know.
     pub(super) fn has_older(&self, now: Instant) -> bool {
         let is_new = |member: &Member| member.nick.is_none() && now < member.joined + limits::BATCH_UNSURE;
         self.all.values().any(|member| member.is_older || is_new(member))
@@ -155,14 +161,16 @@ impl Members {
         self.all.get(peer).is_some_and(|member| member.last_chat.is_some())
     }
 
-    /// Whether a typing mark counts: the last one is old enough. `None`: the peer is no member.
+    /// Applies the rate limit to a member's typing mark. Returns whether the mark is accepted, or `None` if
+    /// the peer is no member.
     pub(crate) fn on_typing(&mut self, peer: &PeerId, now: Instant) -> Option<bool> {
         let typed = &mut self.all.get_mut(peer)?.typed;
         typed.take_if(|last| now >= *last + limits::ROOM_TYPING_SHOWN);
         Some(typed.is_none() && typed.replace(now).is_none())
     }
 
-    /// Whether another member used a nickname before a peer did, or one that looks like it.
+    /// Whether another member used a nickname with this `look` before `peer` did. Nicknames that are easy to
+    /// confuse have the same look.
     pub(super) fn is_taken(&self, look: Look, peer: &PeerId) -> bool {
         let own = self.all.get(peer).and_then(|member| member.names.since(look));
         let mut others = self.all.iter().filter(|(other, _)| *other != peer);
@@ -171,7 +179,7 @@ impl Members {
         })
     }
 
-    /// The member that had to make room for the latest new one, with its nickname.
+    /// Returns, once, the member that was evicted for the latest new member, with its nickname.
     pub fn take_evicted(&mut self) -> Option<(PeerId, Option<Nick>)> {
         self.evicted.take()
     }
@@ -181,8 +189,8 @@ impl Members {
         self.forget(peer)
     }
 
-    /// A neighbour disconnected. It may still be in the room through other peers, so it stays a member until it
-    /// expires, or fails to answer a doubt.
+    /// Records that a neighbour has disconnected. It may still be in the room through other peers, so it
+    /// stays a member until it expires, or fails to answer a question about it.
     pub fn disconnected(&mut self, peer: &PeerId) {
         if let Some(member) = self.all.get_mut(peer) {
             self.neighbours -= usize::from(std::mem::take(&mut member.neighbour));
@@ -244,6 +252,8 @@ impl Members {
         self.all.is_empty()
     }
 
+    /// Applies `update` to a member, which is added first if it is new. In a full table, that evicts a
+    /// member.
     fn entry(&mut self, peer: PeerId, now: Instant, update: impl FnOnce(&mut Member)) -> MemberChange {
         if let Some(member) = self.all.get_mut(&peer) {
             let was_neighbour = member.neighbour;
@@ -281,7 +291,7 @@ impl Members {
         MemberChange::Joined
     }
 
-    /// Returns whether it was a member.
+    /// Removes a member but remembers its nicknames. Returns whether it was a member.
     fn forget(&mut self, peer: &PeerId) -> bool {
         let Some(member) = self.all.remove(peer) else { return false };
         self.neighbours -= usize::from(member.neighbour);
@@ -292,7 +302,8 @@ impl Members {
         true
     }
 
-    /// Evicts one member, perhaps the latest; a neighbour only if all members are neighbours.
+    /// Evicts one member, perhaps the one just added. A neighbour is evicted only if all members are
+    /// neighbours.
     fn evict(&mut self, now: Instant) -> Option<(PeerId, Option<Nick>)> {
         let has_distant = self.neighbours < self.all.len();
         let may_go = |member: &Member| !(member.neighbour && has_distant);
@@ -313,28 +324,31 @@ impl Members {
 }
 
 impl Announcer {
-    /// An announcer for a room joined at `now`: the first announcement is due at once.
+    /// Creates an announcer for a room joined at `now`. The first announcement is due at once.
     pub fn new(now: Instant) -> Self {
         Self { due: now, last: None, interval: limits::PRESENCE_INTERVAL, repeat: limits::PRESENCE_REPEAT }
     }
 
-    /// The next announcement may miss a member, so another one follows it soon.
+    /// Makes a second announcement follow soon after the next one, which may miss a member.
     pub(crate) fn repeat_once(&mut self) {
         self.repeat = limits::PRESENCE_DELAY;
     }
 
-    /// A new member joined: announce within `delay`, but never more often than [`limits::PRESENCE_INTERVAL`].
+    /// Schedules an answer to a new member within `delay`, but never more often than
+    /// [`limits::PRESENCE_INTERVAL`].
     pub fn answer(&mut self, now: Instant, delay: Duration) {
         let earliest = self.last.map_or(now, |last| last + self.interval);
         self.due = self.due.min((now + delay).max(earliest));
     }
 
-    /// Makes answers so many times rarer than usual. Each is work for all members, which are late already.
+    /// Sets the minimum time between answers to `times` the usual one. Each answer is work for all members,
+    /// which are overloaded already.
     pub(crate) fn slow_down(&mut self, times: u32) {
         self.interval = limits::PRESENCE_INTERVAL * times;
     }
 
-    /// A member asks whether this node is still there. `pause`: the least time since the last announcement.
+    /// Schedules an announcement as soon as `pause` has passed since the last one. It is used when a member
+    /// asks whether this node is still online.
     pub(crate) fn hurry(&mut self, now: Instant, pause: Duration) {
         self.due = self.due.min(self.last.map_or(now, |last| last + pause));
     }
@@ -344,24 +358,25 @@ impl Announcer {
         now >= self.due
     }
 
-    /// The announcement was sent.
+    /// Records that the announcement was sent, and schedules the next periodic one.
     pub fn done(&mut self, now: Instant) {
         self.last = Some(now);
         self.due = now + std::mem::replace(&mut self.repeat, limits::PRESENCE_REPEAT);
     }
 
-    /// The announcement could not be sent, as no peer is there yet: the next new member makes it due again.
+    /// Postpones an announcement that no peer could receive. The next new member makes it due again.
     pub fn postpone(&mut self, now: Instant) {
         self.due = now + limits::PRESENCE_REPEAT;
     }
 
-    /// When the next one is due.
+    /// Returns when the next announcement is due.
     pub fn due(&self) -> Instant {
         self.due
     }
 }
 
-/// The probability with which each of `members` answers a new member, so that about [`limits::PRESENCE_ANSWERS`] do.
+/// Returns the probability with which each of `members` answers a new member, so that about
+/// [`limits::PRESENCE_ANSWERS`] do.
 ///
 /// With a full table it is 0, since an unknown peer may only have been evicted. In a room of more than about 544
 /// members (`warren-bench sim`) each answer would otherwise look like a new member, which other members answer, without

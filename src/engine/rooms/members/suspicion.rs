@@ -1,13 +1,15 @@
-//! Members that may be gone without a goodbye. Pure.
+//! Detects members that have failed without a goodbye. It does no I/O and takes the time as an argument.
 //!
-//! Who loses a neighbour (in a large room: of its mesh) asks the room for it, and it is gone unless it answers with an announcement.
-//! So a quiet room has no traffic for this, and a member that asks for a live one achieves nothing. Members of 0.1 and 0.2 do not
-//! answer: only their own neighbours doubt them, and only in a small room.
+//! A node that loses a neighbour (in a large room: a neighbour in its gossip mesh) *suspects* that member,
+//! and sends the room a *question* about it. The member is removed unless it answers with an announcement. So
+//! a quiet room has no traffic for this, and a question about a live member achieves nothing. Members with
+//! 0.1 and 0.2 do not answer, so only their own neighbours suspect them, and only in a small room.
 //!
-//! A member with a [pulse](crate::engine::pulse) has less time, and is doubted even while it is connected.
+//! A member with a [pulse](crate::engine::pulse), which means that it sends heartbeats, has less time to
+//! answer, and can be suspected even while it is connected.
 //!
-//! A member that can send but not receive misses beats, and so asks the room for living neighbours. Each of those pings it in
-//! return, and doubts it if the ping gets no answer.
+//! A member that can send but not receive misses heartbeats, and so asks the room about neighbours that are
+//! alive. Each of those neighbours pings the member, and suspects it if the ping gets no answer.
 
 use std::time::{Duration, Instant};
 
@@ -20,63 +22,70 @@ use crate::{
     net::gossip::limits::DEAD_LINK,
 };
 
-/// How long the lines of a failed member do not bring it back. A node that receives nothing can go on sending until its
-/// connections time out.
+/// How long the lines of a failed member do not make it a member again. A node that receives nothing can keep
+/// sending until its connections time out.
 const FAILURE_MEMORY: Duration = DEAD_LINK;
 
-/// The most failed members that are remembered for that, which bounds the memory that made-up members can take.
+/// Maximum number of failed members that are remembered. It bounds the memory that made-up members can take.
 const FAILURES_REMEMBERED: usize = 32;
 
+/// The state of failure detection in one room.
 #[derive(Default)]
 pub(super) struct Suspicions {
     all: Vec<Suspicion>,
-    /// When a doubt last ended a membership.
+    /// When a suspected member was last removed.
     dropped: Option<Instant>,
-    /// That may have been because this node itself was cut off.
+    /// Whether members may have been removed only because this node itself was cut off.
     was_cut_off: bool,
-    /// The least time that members with a pulse get at present.
+    /// The current minimum `--offline-after` for members with a pulse. It grows while the room is overloaded.
     patience: Option<OfflineAfter>,
-    /// Questions that have turned out to be needless, since [`Members::take_needless_doubts`].
+    /// Number of suspicions that have proved false since [`Members::take_needless_doubts`].
     needless: u8,
-    /// Only neighbours with a pulse are ever in doubt.
+    /// The neighbours to ping. Only neighbours with a pulse are ever suspected.
     to_ping: Vec<PeerId>,
-    /// The author of the latest needless question, unless that was this node.
+    /// The author of the latest question about a member that proved alive, unless that was this node.
     needless_asker: Option<PeerId>,
-    /// The members with a pulse that have failed lately, each with the time of its failure. The oldest comes first.
+    /// The members with a pulse that have failed recently, each with the time of its failure, oldest first.
     failed: Vec<(PeerId, Instant)>,
 }
 
+/// One suspected member.
 struct Suspicion {
     peer: PeerId,
-    /// [`Member::announced`] when it began.
+    /// [`Member::announced`] when the suspicion began.
     announced: Timestamp,
+    /// When the member is removed unless it answers.
     end: Instant,
-    /// When this node asks for it. It does so twice, since the first question may find the room still in parts.
+    /// When this node next asks the room about the member. It asks twice, since the room may still be
+    /// partitioned at the first question.
     ask: Option<Instant>,
-    /// Somebody has asked for it, so the end is fixed.
+    /// Whether any node has asked about the member. The first question sets the deadline.
     is_asked: bool,
     /// The member that has asked first, unless that was this node.
     asker: Option<PeerId>,
 }
 
 impl Member {
+    /// Whether the member is expected to answer questions about it.
     fn answers(&self) -> bool {
         self.announced != Timestamp::default() || self.pulse.is_some()
     }
 
-    /// The connection of a neighbour without a pulse shows when it is gone.
+    /// Whether the member can be suspected. A neighbour without a pulse cannot: its connection shows when it
+    /// is gone.
     fn may_be_doubted(&self) -> bool {
         !self.neighbour || self.pulse.is_some()
     }
 
-    /// How long it has to answer.
+    /// Returns how long the member has to answer a question.
     fn wait(&self, patience: Option<OfflineAfter>) -> Duration {
         self.pulse.map_or(limits::MISSING_WAIT, |pulse| patience.unwrap_or(pulse).max(pulse).answer())
     }
 }
 
 impl Suspicion {
-    /// Whether the member has shown no sign since. This is looked at late, so that a message costs nothing more.
+    /// Whether the member has shown no sign of life since the suspicion began. This is checked lazily, so
+    /// that it adds no cost to each message.
     fn holds(&self, member: &Member) -> bool {
         let is_silent = member.answers() || member.last_message + limits::MISSING_WAIT <= self.end;
         member.may_be_doubted() && member.announced == self.announced && is_silent
@@ -84,19 +93,21 @@ impl Suspicion {
 }
 
 impl Members {
-    /// A member's announcement shows `time`, and this node's clock `own`. A small difference may be the time on the way.
+    /// Records the skew between a member's announced `time` and this node's time `own`. A small difference is
+    /// ignored, since it may be transit time.
     pub(crate) fn compare_clock(&mut self, peer: &PeerId, time: Timestamp, own: Timestamp) {
         let skew =
             if time.is_near(own, limits::MISSING_AGE) { 0 } else { time.bits().wrapping_sub(own.bits()) };
         self.all.get_mut(peer).into_iter().for_each(|member| member.skew = skew);
     }
 
-    /// What this node's clock showed when that of a member showed `time`.
+    /// Converts a time by a member's clock to this node's clock.
     pub(crate) fn own_time(&self, peer: &PeerId, time: Timestamp) -> Timestamp {
         Timestamp::from_bits(time.bits().wrapping_sub(self.all.get(peer).map_or(0, |member| member.skew)))
     }
 
-    /// A member has announced itself. `time`: none for one that does not answer.
+    /// Handles a member's announcement, which clears any suspicion of it. `time` is `None` for a member whose
+    /// version does not answer questions.
     pub(crate) fn announced(&mut self, peer: &PeerId, time: Option<Timestamp>, pulse: Option<OfflineAfter>) {
         if let Some(member) = self.all.get_mut(peer) {
             self.doubts.failed.retain(|(failed, _)| failed != peer);
@@ -106,13 +117,14 @@ impl Members {
                 .iter()
                 .find(|doubt| doubt.peer == *peer && doubt.is_asked && doubt.holds(member));
             let is_asked = answered.is_some();
-            // A member that receives nothing asks for all others. That is no sign of a strained room, so it counts once.
+            // A member that receives nothing asks about all others. That is no sign of an overloaded room, so
+            // its questions count only once.
             let asker = answered.and_then(|doubt| doubt.asker);
             let is_repeated = asker.is_some() && asker == self.doubts.needless_asker;
             if is_asked {
                 self.doubts.needless_asker = asker;
             }
-            // A newcomer just after a failure is most likely the member that was given up.
+            // A newcomer just after a failure is most likely the member that was removed.
             let is_back =
                 !member.answers() && self.doubts.dropped.is_some_and(|time| member.joined < time + DEAD_LINK);
             self.doubts.needless =
@@ -131,7 +143,8 @@ impl Members {
         self.all.get(peer).is_some_and(|member| member.pulse.is_some())
     }
 
-    /// A beat of a member has not come, or the answer to a ping. If all neighbours are in doubt, so are the members behind them.
+    /// Suspects a member whose heartbeat, or whose answer to a ping, has not arrived. If all neighbours are
+    /// then suspected, so are the members behind them.
     pub(crate) fn on_silent(&mut self, silent: &PeerId, now: Instant) {
         if !self.has_pulse(silent) {
             return;
@@ -144,34 +157,38 @@ impl Members {
         }
     }
 
-    /// A neighbour has answered this node itself.
+    /// Clears the suspicion of a neighbour that has answered this node directly.
     pub(crate) fn on_alive(&mut self, peer: &PeerId) {
         self.doubts.all.retain(|doubt| doubt.peer != *peer);
     }
 
-    /// A member has asked the room for this node, and so may be unable to receive. If it is a neighbour, a ping will show that.
+    /// Handles a member's question about this node. The asker may be unable to receive, so it is pinged if it
+    /// is a neighbour with a pulse.
     pub(crate) fn on_missed_by(&mut self, asker: &PeerId) {
         if self.is_neighbour(asker) && self.has_pulse(asker) && !self.doubts.to_ping.contains(asker) {
             self.doubts.to_ping.push(*asker);
         }
     }
 
-    /// Whether a peer has failed so recently that only an announcement brings it back. A line does not show that it receives.
+    /// Whether a peer has failed so recently that only an announcement makes it a member again. A line does
+    /// not prove that the peer can receive.
     pub(crate) fn has_just_failed(&self, peer: &PeerId, now: Instant) -> bool {
         self.doubts.failed.iter().any(|(failed, time)| failed == peer && now < *time + FAILURE_MEMORY)
             && self.member(peer).is_none()
     }
 
+    /// Returns the number of suspicions that have proved false since the last call.
     pub(crate) fn take_needless_doubts(&mut self) -> u8 {
         std::mem::take(&mut self.doubts.needless)
     }
 
-    /// The least time between two answers of this node to the room.
+    /// Returns the minimum time between two answers of this node to questions about it.
     pub(crate) fn answer_pause(&self) -> Duration {
         self.doubts.patience.map_or(limits::MISSING_ANSWER, |own| own.ping().min(limits::MISSING_ANSWER))
     }
 
-    /// More patience also extends the doubts that are running.
+    /// Sets the minimum `--offline-after` for members with a pulse. An increase also extends running
+    /// suspicions.
     pub(crate) fn set_patience(&mut self, patience: OfflineAfter) {
         let before = self.doubts.patience.replace(patience).unwrap_or(patience);
         self.doubts
@@ -180,21 +197,25 @@ impl Members {
             .for_each(|doubt| doubt.end += patience.answer().saturating_sub(before.answer()));
     }
 
-    /// The neighbours to ping since the last call: those for which the room was asked, since a ping may end the doubt sooner
-    /// than gossip, and those that have asked for this node.
+    /// Returns the neighbours to ping since the last call. These are the neighbours that have asked about
+    /// this node, and those that the room was asked about, since a ping may clear the suspicion sooner than
+    /// gossip.
     pub(crate) fn take_doubted_neighbours(&mut self) -> Vec<PeerId> {
         std::mem::take(&mut self.doubts.to_ping)
     }
 
-    /// A neighbour has [disconnected](Self::disconnected). Those that are no neighbours may have hung on it.
+    /// Suspects a neighbour that has [disconnected](Self::disconnected). In a small room, it also suspects
+    /// the members that are no neighbours, since they may have been reachable only through the lost one.
     ///
-    /// A connection outside of the mesh has most likely been pruned. If its member is dead, those of that member's mesh ask.
+    /// A connection outside the gossip mesh has most likely been pruned, so it counts only in a small room.
+    /// If its member is dead, the peers in that member's mesh ask about it.
     pub(crate) fn on_lost(&mut self, lost: &PeerId, was_in_mesh: bool, now: Instant) {
         let count = self.all.len();
         let doubts = &mut self.doubts;
         doubts.was_cut_off |=
             self.neighbours == 0 && doubts.dropped.is_some_and(|time| now < time + DEAD_LINK);
         doubts.all.retain(|doubt| doubt.peer != *lost);
+        // Scales the delay of the question by a random factor from 1 to 3.
         let fiftieths = fastrand::u32(50..150);
         let most = if was_in_mesh { limits::WATCHED_MEMBERS } else { limits::FEW_MEMBERS };
         for (peer, member) in self.all.iter().filter(|(_, member)| count <= most && !member.neighbour) {
@@ -207,11 +228,12 @@ impl Members {
         }
     }
 
-    /// The room was asked for a member. `question`: the author and the time of another member's question, which a later
-    /// announcement has answered.
+    /// Handles a question to the room about `peer`. `question` has the author and time of another member's
+    /// question, or is `None` for this node's own. A question older than the peer's last announcement is
+    /// ignored.
     pub(crate) fn on_asked(&mut self, peer: &PeerId, question: Option<(PeerId, Timestamp)>, now: Instant) {
         let (asker, time) = question.unzip();
-        // A neighbour's announcement may never have come this far. The one who asks has had it.
+        // A neighbour's announcement may never have reached this node, although the asker has received it.
         if let Some(member) = self.all.get_mut(peer).filter(|member| !member.answers() && !member.is_older) {
             member.pulse = self.doubts.patience;
         }
@@ -229,18 +251,20 @@ impl Members {
         }
     }
 
+    /// Returns when the next question or deadline is due.
     pub(crate) fn next_doubt(&self) -> Option<Instant> {
         self.doubts.all.iter().map(|doubt| doubt.ask.map_or(doubt.end, |ask| ask.min(doubt.end))).min()
     }
 
-    /// The members to ask for now. They come again until [`Self::on_asked`] has had them.
+    /// Returns the members to ask the room about now. They are returned again after a delay, until they are
+    /// passed to [`Self::on_asked`].
     pub(crate) fn take_missing(&mut self, now: Instant) -> Vec<PeerId> {
         let all = &self.all;
         let doubts = &mut self.doubts.all;
         let mut peers = Vec::new();
         doubts.retain(|doubt| all.get(&doubt.peer).is_some_and(|member| doubt.holds(member)));
         for doubt in doubts {
-            // A node that has stood still must read the answers first.
+            // If this node was stalled past the deadline, it must first read the answers that have queued up.
             if let Some(pulse) = all.get(&doubt.peer).and_then(|member| member.pulse)
                 && now > doubt.end + pulse.slack()
             {
@@ -254,7 +278,7 @@ impl Members {
         peers
     }
 
-    /// A member whose time to answer is over. To be called after [`Self::take_missing`].
+    /// Returns a member whose time to answer is over. Call it after [`Self::take_missing`].
     pub(crate) fn next_gone(&mut self, now: Instant) -> Option<PeerId> {
         let doubts = &mut self.doubts;
         let at = doubts.all.iter().position(|doubt| doubt.end <= now)?;
@@ -270,19 +294,20 @@ impl Members {
         Some(peer)
     }
 
-    /// Has this node ask all members to announce themselves, after its own next announcement.
+    /// Makes this node ask all members to announce themselves, after its own next announcement.
     pub(crate) fn set_cut_off(&mut self) {
         self.doubts.was_cut_off = true;
     }
 
-    /// Whether this node may have dropped members only because it was cut off itself. True once.
+    /// Whether this node may have removed members only because it was cut off itself. Resets the flag.
     pub(crate) fn take_cut_off(&mut self) -> bool {
         std::mem::take(&mut self.doubts.was_cut_off)
     }
 }
 
 impl Suspicions {
-    /// Begins a doubt at `since`, unless one is running.
+    /// Starts suspecting a member at `since`, unless it is suspected already, and returns the suspicion. If
+    /// `asks`, this node asks the room at `since`. Returns `None` if the member cannot be suspected.
     fn add(&mut self, peer: &PeerId, member: &Member, since: Instant, asks: bool) -> Option<&mut Suspicion> {
         self.all.retain(|doubt| doubt.peer != *peer || doubt.holds(member));
         if member.may_be_doubted() && self.all.iter().all(|doubt| doubt.peer != *peer) {
