@@ -1,13 +1,17 @@
-//! The ordering stage of a room: live, recovered and stored messages pass it, and leave in their authors' order. Pure.
+//! The ordering stage of a room. Live, fetched and stored messages pass through it, and leave for the room's
+//! log in their authors' order. It does no I/O and takes the time as an argument.
 //!
-//! A post whose number follows the previous one is appended to the log at once. Any other post is held, and neighbours are
-//! asked in a [`Round`]. There are two cases:
+//! A *post* is a validated envelope, which has any number of lines. An author numbers its lines from 0 after
+//! each start, and one such sequence is a *run*. A post whose number follows the previous one is appended to
+//! the log at once. Any other post is *held*, and neighbours are asked in a [`Round`]. There are two cases:
 //!
-//! - **A beginning**: the first post of an author or of a run, or one without a number. Nothing tells whether something came before
-//!   it, so it waits only until the neighbours have answered.
+//! - **A beginning**: the first post of an author or of a run, or a post without a number. Nothing shows
+//!   whether something came before it, so it waits only until the neighbours have answered.
 //! - **A hole**: numbers are missing. They are given up when no member of a private room has them, or after
-//!   [`limits::ORDER_PATIENCE`]. That is a gap, unless they were said before this node listened. Such numbers are waited for
-//!   only if a reader that resumes would miss them. [`Occasion::release`] decides both cases.
+//!   [`limits::ORDER_PATIENCE`]. That is reported as a *gap*, unless the lines were written before this node
+//!   listened. Such older lines are awaited only if a resuming reader would miss them.
+//!
+//! [`Occasion::release`] decides both cases.
 
 mod author_clock;
 mod listening;
@@ -47,12 +51,16 @@ use crate::{
     engine::api::start_point::LineInfo,
 };
 
+/// The ordering stage of one room.
 pub(crate) struct Order {
+    /// The state of each author, by [`sequence::key_of`].
     sequences: FlatMap<Author, Box<Sequence>>,
+    /// The record of which lines of each run have arrived.
     pub(crate) ledger: Ledger,
     pub(crate) listening: Listening,
-    /// This node has compared its history with a neighbour since it was last alone.
+    /// Whether this node has compared its history with a neighbour since it was last alone.
     is_settled: bool,
+    /// The request for missing lines that is in progress.
     round: Option<Round>,
     /// The earliest time of the next round.
     next_round: Instant,
@@ -60,20 +68,21 @@ pub(crate) struct Order {
     due: Option<Instant>,
     /// Bytes of the held posts.
     bytes: usize,
+    /// Released posts that the log has yet to take.
     ready: VecDeque<Appended>,
 }
 
-/// What to ask neighbours for.
+/// A request for missing lines, which the caller of [`Order::poll`] sends to `peers`.
 pub(crate) struct Question {
     pub(crate) peers: Vec<PeerId>,
-    /// The missing lines were said after this time.
+    /// The missing lines were written after this time.
     pub(crate) from: Timestamp,
-    /// Readers wait for the lines said after this time, so those are wanted even if the history has no room for them.
+    /// Readers wait for the lines written after this time, so those are wanted even if the history is full.
     pub(crate) needed: Timestamp,
 }
 
 impl Order {
-    /// For a room that is joined at `start`.
+    /// Creates the ordering stage of a room that is joined at `start`.
     pub(crate) fn new(start: Steady, now: Instant) -> Self {
         Order {
             sequences: FlatMap::default(),
@@ -88,7 +97,8 @@ impl Order {
         }
     }
 
-    /// Holds or releases a post. `is_new`: the post has not been here before, so it is appended even if it is late.
+    /// Holds or releases a post. If `is_new`, this node has not seen the post before, and appends it even if
+    /// it is late.
     ///
     /// A released post gets its offset at once. The log takes it from [`Self::next_appended`], for `Readers::deliver`.
     pub(crate) fn push(&mut self, post: Post, is_new: bool, now: Instant) {
@@ -122,6 +132,7 @@ impl Order {
         }
     }
 
+    /// Returns the next released post.
     pub(crate) fn next_appended(&mut self) -> Option<Appended> {
         let appended = self.ready.pop_front();
         if appended.is_none() {
@@ -130,7 +141,8 @@ impl Order {
         appended
     }
 
-    /// Notes what a post tells about the order of its author's runs. `goodbyes`: the ends of earlier runs that the post lists.
+    /// Records what a post shows about the order of its author's runs. `goodbyes` are the ends of earlier
+    /// runs that the post lists.
     pub(crate) fn note_runs(&mut self, post: &Post, goodbyes: &[Post]) {
         self.ledger.run_order.note_endings(post, goodbyes);
         if self.ledger.run_order.take_change() {
@@ -146,12 +158,12 @@ impl Order {
             Some(run) => run.end == End::Open || run.next < goodbye.place.number,
             // This node may have had all lines of the run.
             None if goodbye.said.at < self.ledger.floor(id, 0) => false,
-            // In a large room, the runs from before would push out those that matter.
+            // In a large room, old runs would push the runs that matter out of the ledger.
             None => self.ledger.len() < RUNS / 2 || self.needed(&LineInfo::first_of(goodbye)) < u32::MAX,
         }
     }
 
-    /// Gives a held post the message of a later version.
+    /// Replaces the message of a held post by `version`, if that is a later revision of the same line.
     pub(crate) fn replace(&mut self, version: &Post) {
         if let Some(sequence) = self.sequences.get_mut(&sequence::key_of(version)) {
             self.bytes -= sequence.bytes;
@@ -160,12 +172,13 @@ impl Order {
         }
     }
 
-    /// Bytes of the posts that are held.
+    /// Returns the bytes of the held posts.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Frees memory: gives up the first hole of the author with the most held bytes. Holes that are no gap go first.
+    /// Frees memory by giving up the first hole of the author with the most held bytes. Holes that would not
+    /// be reported as a gap are given up first.
     pub(crate) fn relieve(&mut self, now: Instant) {
         let (sequences, mut stage) = self.stage(now);
         if let Some(largest) =
@@ -176,7 +189,7 @@ impl Order {
         self.release(Occasion::None, now);
     }
 
-    /// Gives up all holes: this node leaves the room.
+    /// Gives up all holes, because this node leaves the room.
     pub(crate) fn end(&mut self, now: Instant) {
         self.ledger.is_ending = true;
         self.release(Occasion::Forced, now);
@@ -187,23 +200,24 @@ impl Order {
         self.is_settled
     }
 
-    /// Neighbours may have what this node has never heard of.
+    /// Records that neighbours may have messages that this node has never heard of.
     pub(crate) fn unsettle(&mut self) {
         self.is_settled = false;
     }
 
-    /// This node has all that a neighbour has of the time before `until`.
+    /// Records that this node has all of a neighbour's messages from before `until`.
     pub(crate) fn on_compared(&mut self, until: Timestamp, now: Instant) {
         self.is_settled |= until == Timestamp::END;
         self.release(Occasion::Compared(until), now);
     }
 
-    /// A neighbour has sent all the lines that it has up to a time, and has more.
+    /// Records that a neighbour has sent all its lines up to `until`, and has more.
     pub(crate) fn on_fetched(&mut self, until: Timestamp, now: Instant) {
         self.release(Occasion::Fetched(until), now);
     }
 
-    /// An exchange has succeeded. `is_fetching`: the exchange has brought something, or the neighbour still fetches from others.
+    /// Records a successful history exchange. `is_fetching` says that the exchange has brought something, or
+    /// that the neighbour is still fetching from others.
     pub(crate) fn on_exchanged(&mut self, is_fetching: bool, now: Instant) {
         if let Some(round) = &mut self.round {
             round.active = now;
@@ -211,8 +225,8 @@ impl Order {
         }
     }
 
-    /// A neighbour has nothing more to send, or cannot be asked. `began`: when the neighbour was last asked. `is_answer`:
-    /// the neighbour would have the messages if it could get them.
+    /// Records that a neighbour has nothing more to send, or cannot be asked. `began` is when it was last
+    /// asked. `is_answer` says that its answer is complete: it would have the messages if it could get them.
     pub(crate) fn on_answer(&mut self, peer: &PeerId, began: Instant, is_answer: bool, now: Instant) {
         if let Some(round) = self.round.as_mut().filter(|round| round.began <= began) {
             round.on_answer(peer, is_answer);
@@ -220,21 +234,21 @@ impl Order {
         }
     }
 
-    /// A neighbour is still fetching from others, so what it lacks now it may have in a moment.
+    /// Records that a neighbour is still fetching from others, so it may soon have what it lacks now.
     pub(crate) fn on_fetching(&mut self) {
         if let Some(round) = &mut self.round {
             round.is_early = true;
         }
     }
 
-    /// A neighbour has reported that [`Self::awaits_neighbour`] is true at its end.
+    /// Records that [`Self::awaits_neighbour`] is true at a neighbour.
     pub(crate) fn on_passed_on(&mut self) {
         if let Some(round) = &mut self.round {
             round.is_passed_on = true;
         }
     }
 
-    /// A neighbour has answered without its disk, so it may have the missing messages after all.
+    /// Records that a neighbour has answered without its disk, which may have the missing messages.
     pub(crate) fn on_disk_away(&mut self) {
         if let Some(round) = &mut self.round {
             round.has_partial_answer = true;
@@ -246,12 +260,13 @@ impl Order {
         self.sequences.values().any(|sequence| sequence.is_waiting() && is_neighbour(&sequence.author))
     }
 
-    /// When [`Self::poll`] has something to do.
+    /// Returns when [`Self::poll`] next has something to do.
     pub(crate) fn next_timeout(&self) -> Option<Instant> {
         self.due
     }
 
-    /// Ends the waits that are over, and begins a round if others remain.
+    /// Releases the posts whose wait is over. If others remain and a new round is due, begins that round and
+    /// returns the request to send.
     pub(crate) fn poll(&mut self, neighbours: &Neighbours, now: Instant) -> Option<Question> {
         // The ledger and the readers may have changed.
         self.release(Occasion::None, now);
@@ -275,13 +290,15 @@ impl Order {
         Some(question)
     }
 
-    /// Whether a live post of the same author shows that a recovered post is no older than a neighbour says.
+    /// Whether a live post of the same author shows that a fetched post is no older than the neighbour
+    /// claims.
     pub(crate) fn vouches_for(&self, post: &Post) -> bool {
         let live = self.sequences.get(&author_of(&post.author)).and_then(|sequence| sequence.live);
         live.is_some_and(|(time, at)| post.time >= time.back(post.said.age(at) + limits::CLOCK_SLACK))
     }
 
-    /// The number from which on the lines of a run would be missed, given its first line.
+    /// Returns the lowest line number of a run that this node or a reader would miss, or `u32::MAX` if there
+    /// is none. `first` describes the run's first line.
     pub(crate) fn needed(&self, first: &LineInfo) -> u32 {
         let author = first.end.author;
         let run = first.end.next.run;
@@ -293,20 +310,22 @@ impl Order {
         heard.unwrap_or(u32::MAX).min(self.listening.unread_from(first))
     }
 
+    /// Returns how far this node has come in an author's current run.
     pub(crate) fn progress(&self, author: &PeerId) -> Progress {
         self.sequences.get(&author_of(author)).map_or_else(Progress::default, |sequence| sequence.progress())
     }
 
-    /// The lines of an author's latest run that this node has.
+    /// Returns which lines of an author's latest run have arrived.
     pub(crate) fn arrived(&self, author: &PeerId) -> Option<&Spans> {
         self.sequences.get(&author_of(author)).map(|sequence| &sequence.arrived)
     }
 
-    /// What the clock of a post's author shows now, if gossip has brought any post of that author.
+    /// Estimates what the clock of a post's author shows now, if any post of that author has come by gossip.
     pub(crate) fn author_time(&self, post: &Post, now: Instant) -> Option<Timestamp> {
         self.sequences.get(&sequence::key_of(post))?.clock.read(now)
     }
 
+    /// Combines the needs of all waiting authors into one request. Returns `None` if no request is due.
     fn question(&self, neighbours: &Neighbours, now: Instant) -> Option<Question> {
         let mut question = Question { peers: Vec::new(), from: Timestamp::END, needed: Timestamp::END };
         let mut authors = Vec::new();
@@ -322,6 +341,7 @@ impl Order {
         (!authors.is_empty()).then_some(question)
     }
 
+    /// Borrows the sequences and their shared state separately.
     fn stage(&mut self, now: Instant) -> (&mut FlatMap<Author, Box<Sequence>>, Stage<'_>) {
         let Order { sequences, ledger, listening, ready, is_settled, .. } = self;
         let is_crowded = sequences.len() >= limits::ORDER_AUTHORS;
@@ -332,7 +352,7 @@ impl Order {
     fn release(&mut self, occasion: Occasion<'_>, now: Instant) {
         let (sequences, mut stage) = self.stage(now);
         let mut waiting: Vec<_> = sequences.values_mut().filter(|sequence| sequence.is_waiting()).collect();
-        // By time, so that a conversation reads as it went.
+        // Release in the order of timestamps, so that a conversation reads as it happened.
         while let Some(at) = (0..waiting.len()).min_by_key(|at| waiting[*at].first_time()) {
             if !occasion.release(waiting[at], &mut stage) {
                 waiting.swap_remove(at);
@@ -341,7 +361,8 @@ impl Order {
         self.bytes = self.sequences.values().map(|sequence| sequence.bytes).sum();
     }
 
-    /// Makes room for an author.
+    /// Evicts the author that has been idle longest, and releases its held posts. Authors without held posts
+    /// are evicted first.
     fn evict(&mut self, now: Instant) {
         let least =
             self.sequences.iter().min_by_key(|(_, sequence)| (sequence.is_waiting(), sequence.waits_since));

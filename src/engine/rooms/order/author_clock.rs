@@ -1,33 +1,37 @@
-//! What an author's clock shows, as far as its live messages tell. So the age of a message is known however wrong either clock is.
-//! Where in doubt, a message counts as younger. Pure.
+//! Estimates an author's clock from its live messages. The estimate gives the age of a message, however wrong
+//! either node's clock is. In doubt, a message counts as younger. This module takes the time as an argument.
 //!
-//! Gossip, too, brings old messages: those that waited while a connection was replaced. They come at once. Messages that go on
-//! being late are on a slow line, or their author's clock was set back; then they set the reading anew.
+//! Gossip can also deliver old messages, which were queued while a connection was replaced. Those arrive in
+//! one burst. If messages keep arriving late, the link is slow or the author's clock was set back, and the
+//! estimate is reset.
 
 use std::time::Instant;
 
 use crate::{base::model::Timestamp, engine::rooms::limits};
 
+/// The estimate of one author's clock.
 #[derive(Default)]
 pub(super) struct AuthorClock {
-    /// With when it was taken.
+    /// The estimated time, and the instant at which it applied.
     reading: Option<(Timestamp, Instant)>,
-    /// It rests on a timestamp without a count. One with a count may follow the faster clock of another member.
+    /// Whether the estimate rests on a timestamp whose logical counter is 0. A timestamp with a higher
+    /// counter may follow the faster clock of another member.
     is_exact: bool,
+    /// Since when the author's messages have been arriving late.
     late_since: Option<Instant>,
 }
 
 impl AuthorClock {
-    /// `None`: no message of the author has come by gossip.
+    /// Returns the author's estimated time, or `None` if no message of the author has come by gossip.
     pub(super) fn read(&self, now: Instant) -> Option<Timestamp> {
         self.reading.map(|(time, taken)| time.ahead(now - taken))
     }
 
-    /// Gossip has brought a message with this time.
+    /// Updates the estimate with the timestamp of a message that has come by gossip.
     pub(super) fn on_live(&mut self, time: Timestamp, now: Instant) {
         let (before, taken) = self.reading.unwrap_or((time, now));
         let expected = before.ahead(now - taken);
-        // The fastest message tells most, until the clock has drifted.
+        // The message with the least delay gives the best estimate, until the clock has drifted.
         let mut reading = expected.back((now - taken) / limits::AUTHOR_CLOCK_DECAY).max(time);
         let is_late = reading > time.ahead(limits::AUTHOR_CLOCK_DELAY);
         if is_late {

@@ -1,4 +1,5 @@
-//! One question to some neighbours for the messages that are missing. Pure.
+//! Tracks a *round*: one request to a few neighbours for missing messages, and their answers.
+//! [`Order`](super::Order) begins the rounds, and `waiting.rs` decides from their state when to stop waiting.
 
 use std::time::Instant;
 
@@ -6,44 +7,50 @@ use libp2p::PeerId;
 
 use crate::engine::rooms::limits;
 
-/// Whom this node can ask.
+/// The peers that this node can ask for missing messages.
 pub(crate) struct Neighbours {
     pub(crate) peers: Vec<PeerId>,
-    /// An exchange that this node has begun is under way.
+    /// Whether a history exchange that this node has begun is in progress.
     pub(crate) is_exchanging: bool,
-    /// All members that can have lines, but for this node. `None`: the room is public or has keepers, so they are not known.
+    /// All other members that can have the room's lines. `None` if they are unknown, because the room is
+    /// public or has keepers, which store its history without being members.
     pub(crate) holders: Option<Vec<PeerId>>,
 }
 
+/// A request for missing messages that is in progress.
 pub(super) struct Round {
     pub(super) began: Instant,
     /// When an exchange last succeeded.
     pub(super) active: Instant,
-    /// Messages still spread, so the next round may bring more.
+    /// Whether messages are still spreading, so that the next round may bring more.
     pub(super) has_hope: bool,
-    /// A neighbour has answered before it had all itself.
+    /// Whether a neighbour has answered while it was still fetching messages itself.
     pub(super) is_early: bool,
-    /// A neighbour waits for messages of an author that it can ask itself.
+    /// Whether a neighbour is waiting for messages of an author that it can ask directly.
     pub(super) is_passed_on: bool,
-    /// A neighbour has answered without its disk.
+    /// Whether a neighbour has answered without its disk.
     pub(super) has_partial_answer: bool,
     asked: Vec<PeerId>,
+    /// The asked neighbours that have neither answered nor failed yet.
     pending: Vec<PeerId>,
+    /// The asked neighbours that have given a complete answer.
     answered: Vec<PeerId>,
 }
 
-/// How far a round has come.
+/// The progress of a round.
 #[derive(Clone, Copy)]
 pub(super) struct State {
+    /// Whether no connected neighbour's answer is pending, or the round has timed out.
     pub(super) has_ended: bool,
-    /// It has lasted long enough for posts before which nothing is known to be missing.
+    /// Whether the round has lasted long enough to release posts before which nothing is known to be missing.
     pub(super) ends_beginnings: bool,
-    /// Every listed member and every neighbour has answered, and none without its disk.
+    /// Whether every listed member and every neighbour has answered, and none of them without its disk.
     pub(super) has_all_answers: bool,
 }
 
 impl Neighbours {
-    /// The authors of what is missing know best. The others are drawn at random.
+    /// Chooses the neighbours to ask. The `authors` of the missing messages come first, since they know best.
+    /// The others are chosen at random.
     pub(super) fn choose(&self, authors: &[PeerId]) -> Vec<PeerId> {
         let (before, behind) = self.peers.split_at(fastrand::usize(..=self.peers.len()));
         let mut chosen = Vec::new();
@@ -71,6 +78,7 @@ impl Round {
         }
     }
 
+    /// Stops waiting for a neighbour. `is_answer` says whether it has given a complete answer.
     pub(super) fn on_answer(&mut self, peer: &PeerId, is_answer: bool) {
         if self.pending.contains(peer) && is_answer {
             self.answered.push(*peer);
@@ -99,7 +107,8 @@ impl Round {
         self.answered.contains(peer)
     }
 
-    /// Whether the next round may bring lines of an author. Nodes that have asked the author must not keep each other waiting.
+    /// Whether the next round may bring lines of an author. Nodes that have asked the author directly must
+    /// not keep each other waiting.
     pub(super) fn has_hope_for(&self, author: &PeerId) -> bool {
         self.has_hope && !self.has_answer_of(author) || self.is_passed_on && !self.asked.contains(author)
     }

@@ -1,4 +1,10 @@
-//! The posts of one author in one room: how far they have been appended to the log, and which ones are held. Pure.
+//! The ordering state of one author in one room: how far its posts have been appended to the log, and which
+//! posts are held until earlier lines arrive. [`Order`](super::Order) has one [`Sequence`] for each author.
+//!
+//! A *post* is a validated envelope. A *run* is the sequence of lines that an author has numbered from 0
+//! since a start, and a [`Place`] is a run with a line number. A post without lines, such as an announcement
+//! or a goodbye, only shows how far its author has counted. A line is *heard* if it was written while this
+//! node listened, so that its absence is a loss.
 
 use std::{collections::VecDeque, time::Instant};
 
@@ -26,6 +32,7 @@ use crate::{
     net::gossip::limits::PUBLISH_PATIENCE,
 };
 
+/// The ordering state of one author.
 pub(super) struct Sequence {
     pub(super) author: PeerId,
     /// The timestamp of the author's latest live post, and when that post arrived.
@@ -33,17 +40,20 @@ pub(super) struct Sequence {
     pub(super) clock: AuthorClock,
     /// The lines of the author's latest run that have arrived, whether appended or not.
     pub(super) arrived: Spans,
-    /// The sequence counts the envelopes of an MQTT server of 0.2, and not lines.
+    /// Whether the sequence counts the envelopes of an MQTT server with version 0.2, instead of lines.
     is_series: bool,
-    /// The place of the next line to append. `None`: no post has been appended.
+    /// The place of the next line to append. `None` if no post has been appended.
     next: Option<Place>,
     /// The timestamp of the latest appended post.
     pub(super) latest: Timestamp,
+    /// The number of the line after the current run's latest gap, or 0.
     gap_end: u32,
-    /// A post of the current run was said while this node listened, so any later line that is missing is a loss.
+    /// Whether a post of the current run was written while this node listened, so that any later missing line
+    /// is a loss.
     is_heard: bool,
-    /// A post of the current run has even arrived live.
+    /// Whether a post of the current run had an origin other than [`Origin::Earlier`].
     was_live: bool,
+    /// Whether the latest appended post was a goodbye, which ends its run.
     has_ended: bool,
     /// The posts that wait, sorted by [`Held::rank`].
     held: VecDeque<Held>,
@@ -53,43 +63,51 @@ pub(super) struct Sequence {
     pub(super) waits_since: Instant,
 }
 
+/// A post that waits to be appended.
 pub(super) struct Held {
     pub(super) post: Post,
+    /// The post's place, or the position of its envelope if the sequence counts envelopes.
     place: Place,
+    /// How many numbers the post uses.
     count: u32,
-    /// For a post that was fetched during a round, this is the beginning of that round.
+    /// When the post arrived. For a post that was fetched during a round, it is the beginning of that round.
     arrived: Instant,
     held_since: Instant,
     /// The next number to append in the post's run, if any of the run has been appended. This field and the next four are
     /// valid only for the first held post.
     expected: Option<u32>,
-    /// The lines missing before the post were said while this node listened.
+    /// Whether the lines missing before the post were written while this node listened.
     is_heard: bool,
-    /// This node or a reader would miss the lines before the post.
+    /// Whether this node or a reader would miss the lines before the post.
     is_missed: bool,
     /// See [`Appended::unseen_until`].
     unseen_until: Option<Steady>,
-    /// The post has no lines, and some of the unseen ones may have been said while this node listened.
+    /// Whether the post has no lines, and some unseen lines before it may have been written while this node
+    /// listened.
     awaits_unseen: bool,
 }
 
-/// What the sequences of a room share.
+/// The state of [`Order`](super::Order) that all its sequences share, borrowed for one operation.
 pub(super) struct Stage<'a> {
     pub(super) ledger: &'a mut Ledger,
     pub(super) listening: &'a Listening,
+    /// Released posts that the log has yet to take.
     pub(super) ready: &'a mut VecDeque<Appended>,
     pub(super) now: Instant,
+    /// Whether this node has compared its history with a neighbour since it was last alone.
     pub(super) is_settled: bool,
-    /// An unknown author may only have been evicted.
+    /// Whether the table of authors is full, so that an unknown author may only have been evicted.
     pub(super) is_crowded: bool,
 }
 
-/// Tells the sequences of a room apart.
+/// Returns the key of the sequence that a post belongs to. An author's MQTT series from version 0.2 is a
+/// separate sequence, marked by the lowest bit.
 pub(super) fn key_of(post: &Post) -> Author {
     author_of(&post.author) | Author::from(series_of(post).is_some())
 }
 
-/// The MQTT server of 0.2 numbers its envelopes, and nothing else does there.
+/// Returns the place of an envelope from an MQTT server with version 0.2, or `None` for any other post. That
+/// version numbers only the envelopes of its MQTT server.
 fn series_of(post: &Post) -> Option<Place> {
     let content = &post.message.as_ref().filter(|_| post.place.run == 0)?.content;
     let position = content.data().filter(|_| content.is_of_series())?.position()?;
@@ -97,6 +115,7 @@ fn series_of(post: &Post) -> Option<Place> {
 }
 
 impl Stage<'_> {
+    /// Assigns a released post its offset, and queues it for the log.
     pub(super) fn give(&mut self, appended: Appended) {
         self.ready.push_back(self.ledger.assign_offset(appended));
     }
@@ -108,7 +127,8 @@ impl Held {
         self.missing() > 0 && self.is_missed
     }
 
-    /// Posts without lines come before the line that they announce, and the news of a crash behind all lines.
+    /// Returns the sort key of a held post: by run, then by number. A post without lines sorts before the
+    /// line that it announces, and the report of a crash after all lines of its run.
     fn rank(&self, ledger: &Ledger) -> ((u64, isize), u32, bool) {
         let Held { post, place, count, .. } = self;
         let run = if place.run == 0 { post.time.bits() } else { place.run };
@@ -116,6 +136,7 @@ impl Held {
         (ledger.run_order.rank((author_of(&post.author), run)), number, *count > 0)
     }
 
+    /// Returns the number of lines missing directly before the post.
     fn missing(&self) -> u32 {
         self.place.number.saturating_sub(self.expected.unwrap_or(0))
     }
@@ -149,7 +170,8 @@ impl Sequence {
         author_of(&self.author) | Author::from(self.is_series)
     }
 
-    /// Holds a post until [`Self::release`]. A post that comes after its successors is not held, and is returned if it has lines.
+    /// Holds a post until [`Self::release`]. A post whose successors are appended already is not held. It is
+    /// returned as late if it has lines.
     pub(super) fn hold(&mut self, mut post: Post, arrived: Instant, stage: &Stage<'_>) -> Option<Appended> {
         if post.origin == Origin::Gossip {
             self.live = Some((post.time, post.said.at));
@@ -165,7 +187,8 @@ impl Sequence {
         let (place, count) = series.map_or((post.place, post.lines), |place| (place, 1));
         let expected = self.expected(place, stage.ledger);
         if self.is_late(&post, place, expected) {
-            // Readers were told that the post would not come, or would take it for the last value of its subject.
+            // Readers were notified that the post would not come, or would mistake it for the latest value of
+            // its subject.
             let is_retained = post
                 .message
                 .as_ref()
@@ -191,7 +214,7 @@ impl Sequence {
         let rank = held.rank(stage.ledger);
         let at = self.held.partition_point(|other| other.rank(stage.ledger) < rank);
         let is_same = self.held.get(at).is_some_and(|other| other.rank(stage.ledger) == rank);
-        // A hole is being filled.
+        // A hole is being filled, so the wait starts again.
         if at == 0 && !is_same {
             self.waits_since = stage.now;
         }
@@ -205,6 +228,7 @@ impl Sequence {
         None
     }
 
+    /// Replaces the message of a held post by `version`, if that is a later revision of the same line.
     pub(super) fn replace(&mut self, version: &Post) {
         let line = |post: &Post| (post.time, post.place, post.lead, post.lines);
         let rank = |post: &Post| post.message.as_ref().map(|message| (message.revision(), message.id));
@@ -241,13 +265,14 @@ impl Sequence {
         true
     }
 
-    /// Puts a line that this node has just written before the posts of its earlier runs. Returns whether there is one.
+    /// Moves a line that this node has just written before the held posts of its earlier runs. Returns
+    /// whether there is such a line.
     pub(super) fn let_own_overtake(&mut self) -> bool {
         let own = self.held.iter().rposition(|held| held.post.is_own()).and_then(|at| self.held.remove(at));
         own.map(|own| self.held.push_front(own)).is_some()
     }
 
-    /// The time of the first post that waits.
+    /// Returns the timestamp of the first held post.
     pub(super) fn first_time(&self) -> Option<Timestamp> {
         self.held.front().map(|held| held.post.time)
     }
@@ -266,24 +291,28 @@ impl Sequence {
         self.next.is_none() && self.held.front().is_some_and(|held| held.post.is_earlier())
     }
 
-    /// Whether the hole before the first post was known at a time: that post or a later one was here by then.
+    /// Whether the hole before the first held post was known at `time`, because any held post had arrived by
+    /// then.
     pub(super) fn knew_hole_at(&self, time: Instant) -> bool {
         self.held.iter().any(|held| held.held_since <= time)
     }
 
-    /// The same for the beginning of a round. A post that the round has brought counts, too.
+    /// Like [`Self::knew_hole_at`], for the beginning of a round. A post that the round has fetched counts,
+    /// too.
     pub(super) fn was_waiting_at(&self, time: Instant) -> bool {
         self.held.iter().any(|held| held.arrived <= time)
     }
 
-    /// Whether numbers are missing before the first post. Any neighbour may have the last lines of a run that has crashed.
+    /// Whether lines are missing before the first held post. The end of a crashed run can be a hole too,
+    /// since any neighbour may have its last lines.
     pub(super) fn is_hole(&self, first: &Held) -> bool {
         first.missing() > 0 && (self.next.is_some() || first.is_missed)
             || first.post.is_cut && first.is_missed
             || first.awaits_unseen
     }
 
-    /// If neighbours are to be asked: from which time on, and whether that is for a gap.
+    /// Decides whether to ask the neighbours. If so, returns the time from which on lines are wanted, and
+    /// whether their absence would be a gap.
     pub(super) fn question(&self, is_settled: bool, now: Instant) -> Option<(Timestamp, bool)> {
         let first = self.held.front().filter(|_| now >= self.waits_since + limits::ORDER_TICK)?;
         let is_gap = first.is_gap();
@@ -306,7 +335,7 @@ impl Sequence {
         self.is_heard && self.next.is_some_and(|next| next.run == run || self.precedes(next.run, run, ledger))
     }
 
-    /// Whether the first line that waits was recovered, and is not later than a time.
+    /// Whether the first held post with lines was fetched from a history, and is not later than `until`.
     pub(super) fn has_fetched(&self, until: Timestamp) -> bool {
         self.held
             .iter()
@@ -318,21 +347,24 @@ impl Sequence {
         Progress { next: self.next.unwrap_or_default(), gap_end: self.gap_end }
     }
 
-    /// The order of runs has changed.
+    /// Sorts the held posts again, after the order of runs has changed.
     pub(super) fn sort(&mut self, ledger: &Ledger) {
         self.held.make_contiguous().sort_by_key(|held| held.rank(ledger));
     }
 
+    /// Whether the author's `run` came before its run `other`.
     fn precedes(&self, run: u64, other: u64, ledger: &Ledger) -> bool {
         let rank = |run| ledger.run_order.rank((self.key(), run));
         !self.is_series && run != 0 && run != other && rank(run) < rank(other)
     }
 
+    /// Returns the next number to append in the run of `place`, or `None` if none of that run was appended.
     fn expected(&self, place: Place, ledger: &Ledger) -> Option<u32> {
         let stored = ledger.get((self.key(), place.run)).map(|run| run.next).filter(|next| *next > 0);
         self.next.filter(|next| next.shares_run(place)).map(|next| next.number).max(stored)
     }
 
+    /// Recomputes the fields of [`Held`] that are valid only for the first held post.
     fn review_first(&mut self, Stage { ledger, listening, .. }: &Stage<'_>) {
         let Some(Held { post, place, arrived, .. }) = self.held.front() else { return };
         let first = LineInfo::first_of(post);
@@ -361,20 +393,21 @@ impl Sequence {
         }
     }
 
-    /// The latest time at which the lines before a post can have been said.
+    /// Returns the latest time at which the lines before a post can have been written.
     fn said_by(&self, post: &Post, ledger: &Ledger) -> Steady {
-        // A goodbye from an author's endings is dated as the first line of its run.
+        // A goodbye from an author's list of ended runs is dated like the first line of its run.
         let is_ending = post.is_goodbye && post.is_earlier();
         let ended_by = if is_ending { ledger.run_order.ended_by((self.key(), post.place.run)) } else { None };
         post.said.at.max(ended_by.unwrap_or(Steady::MIN))
     }
 
-    /// Until when the unknown lines before a post may have been said. `None`: nothing tells.
+    /// Returns until when the unknown lines before a post may have been written, or `None` without evidence.
     fn unseen_until(&self, post: &Post, ledger: &Ledger) -> Option<Steady> {
         match post.pause {
             Some(pause) => Some(post.said.at - pause),
             None if !post.is_live() => Some(self.said_by(post, ledger)),
-            // No neighbour had the previous line. Whoever connects at once has only joined in the middle of a stream.
+            // No neighbour had the previous line. A node that connects promptly has merely joined in the
+            // middle of a stream, so the time allowed for connecting is subtracted.
             None if post.lines > 0 && features::HISTORY.is_built => {
                 Some(post.said.at - millis(limits::ORDER_JOINING))
             }
@@ -382,6 +415,7 @@ impl Sequence {
         }
     }
 
+    /// Whether later posts than this one have been appended. Timestamps decide where numbers cannot.
     fn is_late(&self, post: &Post, place: Place, expected: Option<u32>) -> bool {
         match (expected, self.next) {
             (Some(expected), _) => place.number < expected && !post.is_cut,
@@ -392,22 +426,25 @@ impl Sequence {
         }
     }
 
-    /// Whether a post is of a run before the current one. If the order of the two is forgotten, a live line is of the later run.
+    /// Whether a post belongs to a run before the current one. If the order of the two runs is forgotten, a
+    /// live line counts as belonging to the later run.
     fn is_former(&self, Held { post, place, .. }: &Held, ledger: &Ledger) -> bool {
         let Some(next) = self.next else { return false };
         let is_forgotten = || ledger.run_order.precedes(self.key(), place.run, next.run).is_none();
         self.precedes(place.run, next.run, ledger) && !(post.is_live() && post.lines > 0 && is_forgotten())
     }
 
+    /// Whether the first held post can be appended without waiting for anything.
     fn follows(&self, first: &Held, stage: &Stage<'_>) -> bool {
         let &Stage { is_settled, is_crowded, .. } = stage;
         let is_next = first.missing() == 0;
         let is_ending = first.post.is_goodbye && first.post.is_earlier();
-        // A follower that has passed a part of the run would get a gap for the rest, so neighbours are asked first.
+        // A reader that has read a part of the run would get a gap for the rest, so neighbours are asked
+        // first.
         let lacks_tail = first.expected.is_some() && !is_next;
         match self.next {
             _ if is_ending && is_settled && !first.is_missed && !first.awaits_unseen && !lacks_tail => true,
-            // Neighbours may have lines that its author has forgotten.
+            // After a crash, neighbours may have lines that the author has forgotten.
             _ if first.post.is_cut => false,
             _ if first.expected.is_some() || self.is_former(first, stage.ledger) => is_next,
             _ if first.place.run == 0 => is_settled,
@@ -416,7 +453,8 @@ impl Sequence {
         }
     }
 
-    /// Moves the sequence past a released post. `None`: the author has used the post's numbers twice.
+    /// Moves the sequence past a released post. Returns `None` if the author has used the post's numbers
+    /// twice.
     fn advance(&mut self, held: Held, stage: &Stage<'_>) -> Option<Appended> {
         let is_late = self.is_former(&held, stage.ledger);
         let gap = if held.is_heard { held.missing() } else { 0 };
@@ -429,7 +467,7 @@ impl Sequence {
                 self.gap_end = 0;
                 self.was_live = false;
             }
-            // However wrong the author's clock is, the post was said while this node listened.
+            // However wrong the author's clock is, the post was written while this node listened.
             if self.was_live && post.is_earlier() && post.is_of_series() {
                 post.origin = Origin::Recovered;
             }

@@ -1,5 +1,8 @@
-//! Decides when a held post stops waiting for the lines before it. `Order` describes what has happened as an `Occasion`, and
-//! applies it to a `Sequence`, which holds the posts of one author. No other code gives up a hole. Pure.
+//! Decides when a held post (a validated envelope) stops waiting for the lines before it. `Order` describes
+//! what has happened as a `Trigger`, and applies it to a `Sequence`, which holds the posts of one author.
+//!
+//! No other code gives up a *hole*, which is a range of missing lines. A hole that a reader would miss is a
+//! *gap*, and is awaited much longer.
 
 use std::time::Instant;
 
@@ -9,7 +12,7 @@ use super::{
 };
 use crate::{base::model::Timestamp, engine::rooms::limits};
 
-/// What has happened that may end a wait.
+/// An event that may end the wait of a held post.
 #[derive(Clone, Copy)]
 pub(super) enum Occasion<'a> {
     /// Nothing has happened, so only posts that follow their predecessors are released.
@@ -20,6 +23,7 @@ pub(super) enum Occasion<'a> {
     Fetched(Timestamp),
     /// This node has nobody to ask.
     Alone,
+    /// Neighbours were asked in this round, which has reached this state.
     Asked(&'a Round, State),
     /// This node has written a line, which never waits. Its earlier lines are released first, unless lines that a reader would
     /// miss are absent before them.
@@ -29,12 +33,13 @@ pub(super) enum Occasion<'a> {
 }
 
 impl Occasion<'_> {
-    /// Releases the first post of a sequence, unless the post has to wait on. Returns whether it was released.
+    /// Releases the first post of a sequence, unless it has to keep waiting. Returns whether it was released.
     pub(super) fn release(self, sequence: &mut Sequence, stage: &mut Stage<'_>) -> bool {
         let now = stage.now;
         sequence.release(&|sequence, first| self.ends_wait(sequence, first, now), stage)
     }
 
+    /// Whether this event ends the wait of `first`, the first held post of `sequence`.
     fn ends_wait(self, sequence: &Sequence, first: &Held, now: Instant) -> bool {
         let is_hole = sequence.is_hole(first);
         let waited = now.saturating_duration_since(sequence.waits_since);
@@ -57,8 +62,8 @@ impl Occasion<'_> {
         }
     }
 
-    /// Whether lines that a reader would miss are given up. The answer of their author is no reason for that, since another
-    /// member may keep more than the author does.
+    /// Whether to give up lines that a reader would miss. Their author's answer alone is not enough, since
+    /// another member may keep more history than the author does.
     fn gives_up(self, sequence: &Sequence, now: Instant) -> bool {
         let has_waited_longest = now >= sequence.waits_since + limits::ORDER_PATIENCE_MOST;
         match self {
