@@ -1,9 +1,10 @@
-//! The chat lines of this node that no other member has yet. `service/sending/dispatch.rs` sends them, and
+//! Stores this node's chat lines until another member has them. `service/sending/dispatch.rs` sends them, and
 //! `service/sending/receipts.rs` finds out when they have arrived.
 //!
-//! A line is signed only when a member is there. So it has the room's latest key, which a device that was removed meanwhile
-//! lacks, and it is never too old for a history. Its envelope is stored before it leaves. After a crash the same envelope
-//! goes out again, and a member that has it already drops the copy.
+//! A line is signed only when a member is online. So it is encrypted with the room's latest key, which a
+//! device that was removed meanwhile lacks, and it is never too old for a history. Its envelope is stored
+//! before it is sent. After a crash the same envelope is sent again, and a member that already has it drops
+//! the copy.
 
 mod file;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -39,80 +40,88 @@ use crate::{
     net::gossip::message_id,
 };
 
+/// The unconfirmed chat lines of all rooms, and the file that stores them.
 pub(super) struct Outbox {
+    /// One queue of lines for each room.
     pub(super) trays: Vec<Tray>,
     pub(super) file: StateFile,
     contents: file::Contents,
-    /// Tells that an append has failed, so that the whole file has to be written.
+    /// Signals that an append has failed, so that the whole file has to be written.
     failures: (Sender<()>, Receiver<()>),
     /// The file is encrypted to this identity.
     key: Keypair,
-    /// The line that the publisher has.
+    /// The ID of the line that the publisher is sending.
     pub(super) current: Option<u64>,
-    /// Tells when the envelope of that line is stored.
+    /// Completes when the envelope of the current line is stored.
     pub(super) writing: Option<Written>,
-    /// When to look at a failing disk again. Until it works, unsigned lines that the file has stay: a restart would repeat them.
+    /// While the disk fails: when to check it again. Until it works, the unsigned lines in the file are held
+    /// back, since a restart would send them a second time.
     pub(super) held: Option<Instant>,
-    /// For [`limits::QUESTIONS`].
+    /// The state of the rate limit [`limits::QUESTIONS`].
     pub(super) questions: Option<Bucket>,
 }
 
-/// The room for which a line was typed. Its name alone may come to mean another room.
+/// The room for which a line was typed. The name alone is not enough, since it may later mean another room.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Destination {
     pub(super) room: Room,
     pub(super) is_private: bool,
-    /// Identifies a private room, unless the node had lost all of it but its name.
+    /// Identifies a private room. `None` if the node had lost everything about the room but its name.
     pub(super) meeting_point: Option<Room>,
 }
 
-/// The lines for one room.
+/// The queue of lines for one room.
 pub(super) struct Tray {
     pub(super) to: Destination,
-    /// The oldest first.
+    /// Oldest first.
     pub(super) lines: Vec<Line>,
-    /// Why they wait, as frontends were last told.
+    /// Why the lines wait, as last reported to the frontends.
     pub(super) reason: Option<&'static str>,
-    /// Since when a member has been there.
+    /// Since when a member has been reachable.
     pub(super) contact: Option<Instant>,
-    /// No line is signed before then.
+    /// No line is signed before this time.
     pub(super) pause: Option<Instant>,
     /// When to ask a neighbour which lines it has.
     pub(super) question: Option<Instant>,
-    /// Questions since the latest receipt.
+    /// Number of such questions since the latest receipt.
     pub(super) asked: u32,
 }
 
+/// A chat line in the outbox.
 pub(super) struct Line {
+    /// A random ID that identifies the line within the outbox.
     pub(super) id: u64,
-    /// The client that has typed it, unless that was before a restart.
+    /// The client that has typed the line, or `None` if it was typed before a restart.
     pub(super) client: Option<u32>,
+    /// When the line was typed, in milliseconds since 1970.
     pub(super) time_ms: u64,
     pub(super) content: Content,
     /// The line that it answers.
     pub(super) reply: Option<LineRef>,
     /// The line that it edits or deletes.
     pub(super) corrects: Option<LineRef>,
-    /// The envelope of that line, until this one has left.
+    /// The envelope of the line in `corrects`, until this line is sent.
     pub(super) corrected: Vec<u8>,
-    /// Its ID in the room, which an edit does not change.
+    /// The line's message ID in the room, which an edit does not change.
     message: Option<MessageId>,
-    /// Signed and encrypted. Empty: the line is not signed yet.
+    /// The signed and encrypted line. Empty if the line is not signed yet.
     envelope: Vec<u8>,
-    /// `None`: this run has not put the envelope into the history yet.
+    /// `None` if the envelope has not been put into the history since the node started.
     pub(super) sent: Option<Sent>,
-    /// Its part of the file, so that a write encrypts only what has changed. Empty: that is outdated.
+    /// The line's record in the file, cached so that a write encrypts only what has changed. Empty if
+    /// outdated.
     record: Vec<u8>,
-    /// This run has stored it without an envelope.
+    /// Whether the line has been stored without an envelope since the node started.
     is_stored: Arc<AtomicBool>,
 }
 
+/// When and under which number a line was sent.
 #[derive(Clone, Copy)]
 pub(super) struct Sent {
     pub(super) at: Instant,
     pub(super) place: Place,
     pub(super) time: Timestamp,
-    /// Complete exchanges that have brought no receipt.
+    /// Number of complete history exchanges that have brought no receipt.
     pub(super) misses: u32,
 }
 
@@ -135,7 +144,7 @@ impl Outbox {
         outbox
     }
 
-    /// Takes the lines of a file that could not be read at the start.
+    /// Merges in the lines of the file, if it was unreadable at the start and has become readable.
     pub(super) fn take_returned(&mut self) {
         if let Some(bytes) = self.file.take_returned() {
             bytes.into_iter().for_each(|bytes| self.read(&bytes));
@@ -143,7 +152,7 @@ impl Outbox {
         }
     }
 
-    /// Puts the lines of the file before those in memory.
+    /// Decodes the file, and puts its lines before those in memory.
     fn read(&mut self, bytes: &[u8]) {
         let recent = std::mem::take(&mut self.trays);
         let (lines, is_whole) = self.contents.decode(bytes, &self.key);
@@ -154,7 +163,7 @@ impl Outbox {
         }
     }
 
-    /// The tray for a room, which may be new.
+    /// Returns the tray for a room, and creates it if necessary.
     pub(super) fn tray(&mut self, to: Destination) -> &mut Tray {
         let at = self.trays.iter().position(|tray| tray.to.allows(&to)).unwrap_or(self.trays.len());
         match self.trays.get_mut(at) {
@@ -172,13 +181,14 @@ impl Outbox {
         &mut self.trays[at]
     }
 
-    /// The tray of a line, and its position there.
+    /// Returns the tray of the line with this ID, and the line's index in that tray.
     pub(super) fn find(&mut self, id: u64) -> Option<(&mut Tray, usize)> {
         self.trays
             .iter_mut()
             .find_map(|tray| tray.lines.iter().position(|line| line.id == id).map(|at| (tray, at)))
     }
 
+    /// Whether another line with this content fits into the outbox.
     pub(super) fn has_room(&self, content: &Content) -> bool {
         let mut count = 1;
         let mut bytes = content.size();
@@ -189,7 +199,7 @@ impl Outbox {
         count <= limits::LINES && bytes <= limits::BYTES
     }
 
-    /// Begins to write what has changed.
+    /// Starts writing the changes, by appending to the file if possible.
     pub(super) fn save(&mut self) {
         if !self.file.is_on_disk() {
             return;
@@ -201,34 +211,34 @@ impl Outbox {
         self.file.append(bytes);
         self.file.when_written(Box::new(move |failure| {
             if failure.is_some() {
-                // A full channel has the same news.
+                // If the channel is full, a failure is signalled already.
                 let _ = failures.try_send(());
             }
         }));
     }
 
-    /// Begins to write the whole file, so that no text stays there that the user has taken back.
+    /// Starts rewriting the whole file, which also erases any text that the user has withdrawn.
     pub(super) fn rewrite(&mut self) {
         if self.file.is_on_disk() {
             self.file.write(self.contents.encode(&mut self.trays, &self.key));
         }
     }
 
-    /// The same if the file has outdated records, or lacks an append.
+    /// Rewrites the file if it has outdated records, or if an append has failed.
     pub(super) fn compact(&mut self) {
         if self.failures.1.try_recv().is_ok() || self.contents.has_outdated {
             self.rewrite();
         }
     }
 
-    /// Waits until all is written. The file then has each line once, as 0.4 expects.
+    /// Waits until everything is written. The file then has each line once, as 0.4 expects.
     pub(super) async fn flush(&mut self) {
         self.file.flush().await;
         self.compact();
         self.file.flush().await;
     }
 
-    /// Answers a command when its change is stored. `needs_disk`: the command fails if the write does.
+    /// Answers a command once its change is stored. If `needs_disk`, a failed write makes the command fail.
     pub(super) fn answer_when_written(
         &self,
         done: Answer,
@@ -241,7 +251,7 @@ impl Outbox {
         }));
     }
 
-    /// Marks a line when the writes so far have succeeded.
+    /// Marks a line as stored once the pending writes have succeeded.
     pub(super) fn note_when_stored(&mut self, id: u64) {
         if let Some(is_stored) = self.find(id).map(|(tray, at)| tray.lines[at].is_stored.clone()) {
             self.file
@@ -256,7 +266,8 @@ impl Outbox {
         current.and_then(|id| self.find(id)).is_some_and(|(tray, at)| tray.lines[at].is_in_file())
     }
 
-    /// Whether the current line may leave in this envelope. If that is not stored yet, this begins to store it.
+    /// Whether the current line may be sent in this envelope. If the envelope is not stored yet, this starts
+    /// storing it.
     pub(super) fn has_stored(&mut self, envelope: &[u8]) -> bool {
         if let Some((tray, at)) = self.current.and_then(|id| self.find(id))
             && tray.lines[at].envelope != envelope
@@ -282,7 +293,7 @@ impl Outbox {
         if has_failed { self.rewrite() } else { self.writing = None }
     }
 
-    /// The current line, if there is one, has not left. It is signed again after a pause.
+    /// Cancels the sending of the current line, if there is one. The line is signed again after a pause.
     pub(super) fn take_back(&mut self, now: Instant) {
         self.writing = None;
         if let Some((tray, at)) = self.current.take().and_then(|id| self.find(id)) {
@@ -300,7 +311,7 @@ impl Outbox {
 }
 
 impl Destination {
-    /// Whether a line for this room may go to the room that has its name at present.
+    /// Whether a line for this destination may go to `present`, the room that currently has its name.
     pub(super) fn allows(&self, present: &Destination) -> bool {
         self.room == present.room
             && self.is_private == present.is_private
@@ -309,7 +320,7 @@ impl Destination {
 }
 
 impl Tray {
-    /// A line as frontends see it.
+    /// Returns the line at index `at` as frontends see it.
     pub(super) fn view(&self, at: usize) -> OutboxLine {
         let line = &self.lines[at];
         OutboxLine {
@@ -325,12 +336,14 @@ impl Tray {
         }
     }
 
+    /// Schedules a question for receipts shortly, if a member is reachable.
     pub(super) fn ask_soon(&mut self, now: Instant) {
         let soon = now + limits::FIRST_QUESTION;
         self.question = self.contact.map(|_| self.question.map_or(soon, |due| due.min(soon)));
     }
 
-    /// Notes whether a member is there. One that has just come gets the lines of an earlier contact before any new one.
+    /// Records whether a member is reachable. A member that has just appeared gets the lines that were sent
+    /// earlier before any new line.
     pub(super) fn set_contact(&mut self, has_contact: bool, now: Instant) {
         self.pause.take_if(|until| *until <= now);
         if has_contact != self.contact.is_some() {
@@ -365,16 +378,17 @@ impl Line {
         }
     }
 
+    /// Whether the file has the line, so that a restart would load it again.
     pub(super) fn is_in_file(&self) -> bool {
         self.client.is_none() || self.is_stored.load(Ordering::Relaxed)
     }
 
-    /// Whether it makes sense as a new line, if its envelope reaches nobody.
+    /// Whether the line still makes sense as a new line, if its envelope reaches nobody.
     pub(super) fn can_be_repeated(&self) -> bool {
         self.corrects.is_none() && self.content.text().0 != DELETED_TEXT
     }
 
-    /// Takes another version of the same line.
+    /// Replaces the line by another version of itself.
     pub(super) fn replace(&mut self, content: Content, envelope: &[u8]) {
         self.content = content;
         self.envelope = envelope.into();
@@ -385,7 +399,7 @@ impl Line {
         (!self.envelope.is_empty()).then_some(&self.envelope)
     }
 
-    /// With an empty one, the line is to be signed again.
+    /// Sets the signed envelope. An empty envelope means that the line has to be signed again.
     pub(super) fn set_envelope(&mut self, envelope: &[u8]) {
         self.envelope = envelope.into();
         self.sent = None;

@@ -1,8 +1,9 @@
-//! The file `outbox`. Pure.
+//! Encodes and decodes the file `outbox`, in which the [`Outbox`](super::Outbox) stores unconfirmed chat
+//! lines.
 //!
 //! ```text
 //! file   = "warren outbox 1\n", (length as a varint, record)*
-//! record = a protobuf message, sealed to the node's identity unless the build has no private rooms:
+//! record = a protobuf message, encrypted to the node's identity unless the build has no private rooms:
 //!          1 varints: ID, time typed in ms, 1 if the room is private, 1 if it is an action
 //!          2 room   3 meeting point   4 text   5 envelope   6 message ID
 //!          7 the line that it answers   8 the line that it corrects   9 the envelope of that line, while 5 is empty
@@ -27,20 +28,22 @@ use crate::{
 
 const FIRST_LINE: &[u8] = b"warren outbox 1\n";
 
+/// The tag of the field that lists removed lines.
 const GONE: u64 = 10;
 
-/// What the file has once all writes have ended.
+/// Tracks what the file will contain once all pending writes have completed.
 #[derive(Default)]
 pub(super) struct Contents {
+    /// The IDs of the lines in the file.
     ids: FlatSet<u64>,
-    /// The file's length. 0: the length is unknown, so nothing can be appended.
+    /// The file's length, or 0 if it is unknown. Nothing can be appended then.
     bytes: usize,
-    /// The file has earlier versions of lines, or lines that are gone.
+    /// Whether the file has earlier versions of lines, or lines that were removed.
     pub(super) has_outdated: bool,
 }
 
 impl Contents {
-    /// The whole file.
+    /// Encodes the whole file.
     pub(super) fn encode(&mut self, trays: &mut [Tray], key: &Keypair) -> Vec<u8> {
         seal_changed(trays, key);
         let mut bytes = FIRST_LINE.to_vec();
@@ -53,7 +56,8 @@ impl Contents {
         bytes
     }
 
-    /// The bytes to append. `None`: the whole file has to be written, as when half of it would be outdated.
+    /// Returns the bytes to append, or `None` if the whole file has to be written, as when half of it would
+    /// be outdated.
     pub(super) fn encode_changes(&mut self, trays: &mut [Tray], key: &Keypair) -> Option<Vec<u8>> {
         let (mut bytes, changed) = seal_changed(trays, key);
         let mut gone = std::mem::take(&mut self.ids);
@@ -77,7 +81,7 @@ impl Contents {
         (is_known && self.bytes <= 2 * needed).then_some(bytes)
     }
 
-    /// The lines that can be read, and whether they are all.
+    /// Decodes the file. Returns the readable lines, and whether the file was intact.
     pub(super) fn decode(&mut self, bytes: &[u8], key: &Keypair) -> (Vec<(Destination, Line)>, bool) {
         let mut rest = bytes.get(FIRST_LINE.len()..).unwrap_or_default();
         let mut is_whole = bytes.starts_with(FIRST_LINE);
@@ -95,13 +99,14 @@ impl Contents {
     }
 }
 
-/// Gives a record to each line that lacks one. Returns those records as the file has them, and their number.
+/// Encodes and encrypts each line that lacks a record. Returns the new records in the file's format, and
+/// their number.
 fn seal_changed(trays: &mut [Tray], key: &Keypair) -> (Vec<u8>, usize) {
     let mut bytes = Vec::new();
     let mut count = 0;
     for Tray { to, lines, .. } in trays {
         for line in lines.iter_mut().filter(|line| line.record.is_empty()) {
-            // Sealing fails only for a key that cannot be exported, and this one has a file.
+            // Encryption fails only for a key that cannot be exported, and this key is stored in a file.
             line.record = encode_line(to, line, key).unwrap_or_default();
             push(&mut bytes, &line.record);
             count += 1;
@@ -115,7 +120,8 @@ fn push(bytes: &mut Vec<u8>, record: &[u8]) {
     bytes.extend_from_slice(record);
 }
 
-/// `None`: the record is damaged.
+/// Applies one record to `lines`: it adds or replaces a line, or removes some. Returns `None` if the record
+/// is damaged.
 fn apply(record: &[u8], key: &Keypair, lines: &mut Vec<(Destination, Line)>) -> Option<()> {
     let opened = if features::PRIVATE.is_built { sealed::open(key, record)? } else { record.into() };
     let mut gone = Fields(&opened).bytes(GONE);
@@ -166,6 +172,7 @@ fn seal(record: Vec<u8>, key: &Keypair) -> Option<Vec<u8>> {
     }
 }
 
+/// Decodes a line from `opened`, the plaintext of `record`.
 fn decode_line(record: &[u8], opened: &[u8]) -> Option<(Destination, Line)> {
     let field = |tag| Fields(opened).bytes(tag);
     let [id, time_ms, is_private, kind] = varints(&mut field(1))?;
