@@ -1,9 +1,10 @@
 //! The replay filter: distinguishes new messages from repeated ones, in limited memory.
 //!
-//! gossipsub remembers message IDs only for some time ([`SEEN_TIME`](crate::net::gossip::limits::SEEN_TIME)). This filter catches later repetitions: an
-//! author's timestamps rise, so it keeps the latest ones of each author and a floor below them, like the sliding window
-//! of IPsec (RFC 4303, section 3.4.3), but with sparse numbers. Of an author that has to make room it keeps the latest
-//! timestamp: see `traces`. An author whose timestamps seem old can prove that they are not: see `echoes`.
+//! gossipsub remembers message IDs only for [`SEEN_TIME`](crate::net::gossip::limits::SEEN_TIME). This filter
+//! catches later repetitions. An author's timestamps rise, so the filter keeps each author's latest
+//! timestamps and a floor below them. That is like the sliding window of IPsec (RFC 4303, section 3.4.3), but
+//! with sparse numbers. Of an evicted author it keeps only the latest timestamp: see `traces`. An author
+//! whose timestamps seem old can prove that they are new: see `echoes`.
 
 mod echoes;
 mod traces;
@@ -34,34 +35,35 @@ pub enum Freshness {
 /// How a message arrived.
 #[derive(Clone, Copy, Debug)]
 pub struct Arrival {
-    /// The time of the room: see `super::clock`.
+    /// This node's estimate of the current time: see `super::clock`.
     pub now: Timestamp,
     /// The address of the peer that delivered it.
     pub from: IpAddr,
-    /// The author itself sent the message to this node. Then it is not a replay, however old it seems: so a node accepts
-    /// the messages of an author whose clock was wrong and has been corrected.
+    /// Whether the author itself sent the message to this node. Such a message is no replay, however old it
+    /// seems. So a node accepts the messages of an author whose clock was wrong and has been corrected.
     pub is_live: bool,
 }
 
-/// The filter, with the authors of recent messages.
+/// The replay filter for envelopes. It remembers the timestamps of recent authors.
 pub struct Replay {
     authors: HashMap<PeerId, Window>,
     /// See [`limits::AUTHORS`].
     most: usize,
-    /// Those that had to make room.
+    /// The latest timestamps of evicted authors.
     traces: Traces,
     /// The number of fresh messages so far. It shows which author has been silent longest.
     messages: u64,
-    /// From this time on, a new author causes a search for silent ones.
+    /// From this time on, a new author triggers a search for silent authors.
     sweep: Timestamp,
 }
 
-/// The filter of plain rooms, whose messages carry a sequence number instead of a time. Some programs count, others
-/// draw it at random, so this can only remember the latest [`limits::PLAIN_SEEN`]: an attacker that sends as many others can
-/// repeat a message.
+/// The replay filter for plain rooms, whose messages carry a sequence number instead of a time.
+///
+/// Some programs count that number up, and others draw it at random. So this filter can only remember the
+/// latest [`limits::PLAIN_SEEN`] messages, and an attacker that sends as many others can replay a message.
 #[derive(Default)]
 pub struct Seen {
-    /// The place of each message in the order of arrival, by author and number.
+    /// The index of each message in the order of arrival, by author and sequence number.
     known: Hashed,
     messages: u64,
 }
@@ -85,15 +87,15 @@ impl Seen {
 struct Window {
     /// The latest timestamps, in ascending order.
     seen: VecDeque<Timestamp>,
-    /// Everything up to this one is stale.
+    /// Timestamps up to this one are stale.
     floor: Timestamp,
-    /// Everything above this one is from before the author restarted, and stale.
+    /// Timestamps above this one are from before the author restarted with an earlier clock, and are stale.
     ceiling: Timestamp,
     /// [`Replay::messages`] at the author's last fresh message.
     last: u64,
-    /// The address of the peer that delivered its first message.
+    /// The address of the peer that delivered the author's first message.
     from: IpAddr,
-    /// A timestamp that the author has proven to be new, and the time of the room then.
+    /// A timestamp that the author has proven to be new, and this node's time at that moment.
     proof: Option<(Timestamp, Timestamp)>,
 }
 
@@ -104,7 +106,7 @@ impl Default for Replay {
 }
 
 impl Replay {
-    /// A filter that remembers `authors` with their latest timestamps, and `traces` more with one each.
+    /// Creates a filter with a window for up to `authors` authors, and a single timestamp for `traces` more.
     fn new(authors: usize, traces: usize) -> Self {
         let traces = Traces::new(traces);
         let sweep = Timestamp::default();
@@ -112,7 +114,7 @@ impl Replay {
     }
 
     /// Checks a message of `author` at `time`, and remembers it if it is fresh. The first message of an unknown author
-    /// is compared with the time of the room.
+    /// is compared with this node's time.
     ///
     /// To be called only for messages with a valid signature: otherwise a peer could make the messages of another
     /// author stale.
@@ -148,7 +150,8 @@ impl Replay {
         freshness
     }
 
-    /// As [`Self::check`], for a stale message that its author has proven to be new. The author's timestamps go on from there.
+    /// Like [`Self::check`], for a stale message that its author has proven to be new. The author's window
+    /// restarts at this timestamp.
     pub(crate) fn restart(&mut self, author: PeerId, time: Timestamp, arrival: Arrival) -> Freshness {
         self.evict(arrival.now);
         let mut seen =
@@ -175,7 +178,8 @@ impl Replay {
         self.authors.get(author).is_some_and(|window| window.seen.binary_search(&time).is_ok())
     }
 
-    /// The time up to which messages of an author are stale that is not in the table. `None`: so is this one.
+    /// Returns the floor of a new window for an author that has none, or `None` if the message at `time` is
+    /// stale.
     fn floor(&mut self, author: &PeerId, time: Timestamp, arrival: Arrival) -> Option<Timestamp> {
         let Arrival { now, is_live, .. } = arrival;
         if let Some(latest) = self.traces.latest(author) {
@@ -188,8 +192,9 @@ impl Replay {
         }
     }
 
-    /// Makes room for an author. Those make way that have been silent longest, of those that peers of one network
-    /// delivered: the network that delivered most. So do all that have been silent for [`limits::AUTHOR_SILENCE`].
+    /// Makes room for a new author. If the table is full, it finds the IP network whose peers have delivered
+    /// most authors, and evicts the longest-silent of those. It also evicts all authors that have been silent
+    /// for [`limits::AUTHOR_SILENCE`].
     fn evict(&mut self, now: Timestamp) {
         let is_full = self.authors.len() >= self.most;
         if !is_full && now < self.sweep {
@@ -201,7 +206,7 @@ impl Replay {
             |window: &Window| is_full && network.is_none_or(|network| network.contains(window.from));
         let last: Vec<u64> =
             self.authors.values().filter(|window| is_there(window)).map(|w| w.last).collect();
-        // Some at a time, so that a stream of new authors does not cause a search of the table for each of them.
+        // Evict several at once, so that a stream of new authors does not cause a search for each of them.
         let at = (self.most / 64).min(last.len().saturating_sub(1));
         let oldest = traces::nth_lowest(last, at);
         let traces = &mut self.traces;
@@ -218,7 +223,7 @@ impl Replay {
 }
 
 impl Window {
-    /// An empty window, in which everything above `floor` is fresh.
+    /// Creates an empty window, in which every timestamp above `floor` is fresh.
     fn above(floor: Timestamp, from: IpAddr) -> Self {
         Window {
             seen: VecDeque::new(),
@@ -230,7 +235,7 @@ impl Window {
         }
     }
 
-    /// The latest timestamp, or the floor if there is none.
+    /// Returns the latest timestamp, or the floor if there is none.
     fn latest(&self) -> Timestamp {
         self.seen.back().copied().unwrap_or(self.floor)
     }
@@ -249,6 +254,7 @@ impl Window {
         time > self.ceiling || time <= self.floor.back(limits::STALE_AFTER)
     }
 
+    /// Classifies a timestamp, and remembers it if it is fresh.
     fn check(&mut self, time: Timestamp) -> Freshness {
         if time <= self.floor || time > self.ceiling {
             return Freshness::Stale;

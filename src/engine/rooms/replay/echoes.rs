@@ -1,8 +1,10 @@
-//! How an author proves without a clock that it is live, to members that it is not connected to. Pure.
+//! A challenge and response by which an author proves that it is online, without relying on clocks. Members
+//! that are not connected to the author use it when the replay filter finds the author's messages stale.
 //!
-//! Announcements carry tokens of 8 bytes. A node that finds a message stale asks its author: its announcements have the end of
-//! the author's peer ID. The author answers in its next announcement, with the end of the ID of the one that asked. Nobody knew
-//! that ID before, so the answer is newer than the question. An answer asks nothing, so the exchange ends there.
+//! Announcements carry *tokens* of 8 bytes. To challenge an author, a node puts the end of the author's peer
+//! ID into its announcements. The author answers in its next announcement, with the end of the message ID of
+//! the announcement that challenged it. Nobody knew that ID before, so the answer is newer than the
+//! challenge. An answer is no challenge itself, so the exchange ends there.
 
 use std::time::Instant;
 
@@ -13,33 +15,36 @@ use crate::{
     engine::rooms::limits,
 };
 
+/// The last 8 bytes of a peer ID in a challenge, or of a message ID in an answer.
 type Token = [u8; 8];
 
-/// The open questions and answers of a node. It has none while no message is stale.
+/// A node's open challenges, and the answers that it owes. There are none while no message is stale.
 #[derive(Default)]
 pub(crate) struct Echoes {
-    /// The oldest first.
+    /// Oldest first.
     all: Vec<Echo>,
 }
 
-/// What announcements in one room carry.
+/// A challenge or an answer, which this node's announcements in one room carry.
 struct Echo {
     room: Room,
     token: Token,
     is_question: bool,
-    /// The tokens of the announcements that have asked. Each repeats the question, since a member on the way may drop one.
+    /// The concatenated tokens of the announcements that have carried the challenge. Each announcement
+    /// repeats it, since a member on the path may drop one.
     asked: Vec<u8>,
-    /// When answers cease to count. `None`: it was not sent yet.
+    /// When the entry expires. `None` if it was not sent yet.
     end: Option<Instant>,
 }
 
 impl Echoes {
-    /// A message of an author was stale.
+    /// Challenges an author, because one of its messages was stale.
     pub(crate) fn ask(&mut self, room: &Room, author: &PeerId, now: Instant) {
         self.add(room, token(&author.to_bytes()), true, now);
     }
 
-    /// A message of an author was fresh. An answer that was held back must not take the filter back behind it.
+    /// Cancels the challenges to an author, because one of its messages was fresh. Otherwise a delayed answer
+    /// could move the replay filter back before that message.
     pub(crate) fn settle(&mut self, room: &Room, author: &PeerId) {
         if !self.all.is_empty() {
             let author = token(&author.to_bytes());
@@ -47,7 +52,8 @@ impl Echoes {
         }
     }
 
-    /// Takes the `tokens` of the announcement `id`. Returns whether they ask the node `local`, which then owes an answer.
+    /// Handles the `tokens` of the announcement `id`. If they challenge this node, whose peer ID is `local`,
+    /// queues an answer and returns `true`.
     pub(crate) fn on_tokens(
         &mut self,
         room: &Room,
@@ -63,14 +69,14 @@ impl Echoes {
         is_asked
     }
 
-    /// Whether the `tokens` of an author answer an open question to it.
+    /// Whether the `tokens` of an author answer an open challenge to that author.
     pub(crate) fn is_answer(&self, author: &PeerId, tokens: &[u8], now: Instant) -> bool {
         let author = token(&author.to_bytes());
         let mut open = self.all.iter().filter(|echo| echo.token == author && echo.is_open(now));
         open.any(|echo| echo.asked.as_chunks().0.iter().any(|asked| has(tokens, asked)))
     }
 
-    /// The tokens for the next announcement in a room.
+    /// Returns the tokens for the next announcement in a room.
     pub(crate) fn encode(&self, room: &Room, now: Instant) -> Vec<u8> {
         let mut tokens = Vec::new();
         for echo in self.all.iter().filter(|echo| echo.room == *room && echo.is_open(now)) {
@@ -79,7 +85,8 @@ impl Echoes {
         tokens
     }
 
-    /// That announcement was sent, and has this ID.
+    /// Records that the announcement `id` was sent with the tokens from [`Self::encode`]. Answers are sent
+    /// only once, while challenges stay open.
     pub(crate) fn on_announced(&mut self, room: &Room, id: &MessageId, now: Instant) {
         self.all.retain_mut(|echo| {
             if echo.room == *room {

@@ -1,8 +1,9 @@
-//! What the replay filter keeps of authors that had to make room: the latest timestamp of each. Pure.
+//! Keeps a *trace* of each author that the replay filter has evicted: the author's latest timestamp.
 //!
-//! Anybody can make keys, and so fill any table. When this one is full, the oldest timestamps are dropped, and from then on
-//! an unknown author's messages up to those are stale: so nothing that was seen is fresh again. Timestamps in the future would
-//! turn that against honest authors, so they get at most half of the table.
+//! Anybody can make keys, and so fill any table. When this table is full, the oldest timestamps are dropped.
+//! From then on, an unknown author's messages up to those timestamps are stale, so nothing that was seen
+//! becomes fresh again. Timestamps in the future would turn that rule against honest authors, so they get at
+//! most half of the table.
 
 use std::{
     collections::BTreeMap,
@@ -14,20 +15,21 @@ use libp2p::PeerId;
 
 use crate::{base::model::Timestamp, engine::rooms::limits};
 
-/// Numbers by the salted hash of their keys, so that an entry is small whatever its key is.
+/// A map to numbers that stores only a salted hash of each key, so that an entry is small whatever its key
+/// is.
 #[derive(Default)]
 pub(super) struct Hashed {
     numbers: BTreeMap<u64, u64>,
     salt: RandomState,
 }
 
-/// The latest timestamps of authors.
+/// The latest timestamp of each evicted author.
 pub(super) struct Traces {
     latest: Hashed,
     most: usize,
     /// The latest timestamp that was dropped to make room.
     floor: Timestamp,
-    /// Timestamps more than [`limits::CLOCK_AHEAD`] in the future were dropped.
+    /// Whether timestamps more than [`limits::CLOCK_AHEAD`] in the future were dropped.
     has_dropped_far: bool,
 }
 
@@ -44,7 +46,7 @@ impl Hashed {
         self.numbers.len()
     }
 
-    /// Drops the lowest eighth of the numbers. Returns the greatest of them.
+    /// Drops the lowest eighth of the numbers, and returns the greatest dropped number.
     pub(super) fn drop_lowest(&mut self) -> u64 {
         let numbers: Vec<u64> = self.numbers.values().copied().collect();
         if numbers.is_empty() {
@@ -62,12 +64,12 @@ impl Traces {
         Traces { latest: Hashed::default(), most, floor: Timestamp::default(), has_dropped_far: false }
     }
 
-    /// The latest timestamp of an author, if it is known.
+    /// Returns the latest timestamp of an author, if it is known.
     pub(super) fn latest(&self, author: &PeerId) -> Option<Timestamp> {
         self.latest.get(author).map(Timestamp::from_bits)
     }
 
-    /// Keeps the latest timestamp of an author. `now`: the time of the room.
+    /// Stores the latest timestamp of an author. `now` is this node's time.
     pub(super) fn keep(&mut self, author: &PeerId, latest: Timestamp, now: Timestamp) {
         if self.latest.len() >= self.most && !self.drop_far(now) {
             self.floor = self.floor.max(Timestamp::from_bits(self.latest.drop_lowest()));
@@ -75,14 +77,14 @@ impl Traces {
         self.latest.insert(author, latest.bits());
     }
 
-    /// Messages up to this time are stale if their author is not known.
+    /// Returns the time up to which the messages of unknown authors are stale.
     pub(super) fn floor(&self, now: Timestamp) -> Timestamp {
         // What an attacker makes this node drop must not silence authors whose clocks are right.
         now.back(limits::STALE_AFTER).max(self.floor.min(now.back(limits::CLOCK_SLACK)))
     }
 
-    /// Whether a forwarded message above the floor is accepted from an author that is not known. One from the future is
-    /// refused if it could only be remembered at the expense of others.
+    /// Whether to accept a forwarded message above the floor from an unknown author. A message from the
+    /// future is refused if it could only be remembered at the expense of others.
     pub(super) fn admits(&mut self, time: Timestamp, now: Timestamp) -> bool {
         let is_ahead = |time: Timestamp, by: Duration| time > now.ahead(by);
         if !is_ahead(time, limits::CLOCK_SLACK) {
@@ -98,7 +100,7 @@ impl Traces {
         !(self.has_dropped_far && is_ahead(time, limits::CLOCK_AHEAD))
     }
 
-    /// Drops the timestamps of no honest clock. Returns whether there were any.
+    /// Drops the timestamps that are further ahead than any honest clock. Returns whether there were any.
     fn drop_far(&mut self, now: Timestamp) -> bool {
         let before = self.latest.len();
         let far = now.ahead(limits::CLOCK_AHEAD).bits();
@@ -109,7 +111,7 @@ impl Traces {
     }
 }
 
-/// The number that would be at `index` if all were sorted; 0 if there are too few.
+/// Returns the number that would be at `index` if all were sorted, or 0 if there are too few.
 pub(super) fn nth_lowest(mut numbers: Vec<u64>, index: usize) -> u64 {
     numbers.sort_unstable();
     numbers.get(index).copied().unwrap_or(0)
