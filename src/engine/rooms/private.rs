@@ -1,13 +1,17 @@
-//! Private rooms: a peer that forwards or keeps their messages cannot read them.
+//! Private rooms: a peer that forwards or stores their messages cannot read them.
 //!
-//! - An `epoch` has a random key. All else follows from it: the keys that encrypt, and the one that signs, whose public half is
-//!   the topic. So anybody can check that a `frame` comes from a member. Inside is the author's ordinary signed envelope, for the
-//!   topic of that epoch: no member can speak as another one, or repeat a message in another epoch.
-//! - Owners sign a `notice`: it has the key of the epoch, sealed to each member and to each open invitation, and the list of
-//!   both, which only members read.
+//! - An *epoch* is the period in which one random secret is in use. The encryption keys and a signing key are
+//!   derived from that secret, and the public half of the signing key is the gossip topic.
+//! - A *frame* is an encrypted message, signed with the epoch's key, so anybody can check that it comes from a
+//!   member. It contains the author's ordinary signed envelope for the topic of that epoch. So no member can
+//!   impersonate another, or replay a message in another epoch.
+//! - A *notice* is the room's state, signed by an owner. It has the epoch's secret, *sealed* (encrypted) to
+//!   each member and each open invitation, and the list of both, which only members can read.
 //! - An invitation has keys of its own. With them a newcomer opens the notice, and proves that it was invited.
-//! - The `lineage` says which key the owners have, since that changes when one of them is removed.
-//! - [`Access`] is what one node knows of one room, and [`PrivateRooms`] all of them.
+//! - The *lineage* determines the owners' shared key, which changes when an owner is removed.
+//! - A *keeper* stores a room's frames, but cannot read them.
+//!
+//! [`Access`] is one node's state of one room, and [`PrivateRooms`] manages all private rooms of a node.
 
 pub(crate) mod abridging;
 mod access;
@@ -46,7 +50,7 @@ pub(crate) use self::{
     stored::{is_damaged, left_rooms},
 };
 
-/// The private rooms in the file of a node that this one can read: for tests.
+/// Returns the private rooms in a node's file that the identity `own` can open. For tests.
 #[doc(hidden)]
 pub fn stored_rooms(file: &std::path::Path, own: &Identity) -> Vec<Access> {
     let bytes = crate::base::store::read(file, stored::FILE_BYTES).unwrap_or_default();

@@ -1,7 +1,10 @@
-//! Takes a frame apart for a [link](crate::net::gossip::link) to a peer that has proved to have the epoch's key. Pure.
+//! Splits a frame (an encrypted message) into parts, so that a gossip [link](crate::net::gossip::link) can
+//! omit what the other end already knows. This is done only for a peer that has proved to have the room's
+//! key.
 //!
-//! The parts are those of the envelope inside, so only the connection encrypts them. The receiver encrypts the envelope again
-//! with the frame's salt. That gives the same bytes, or else the frame's signature is invalid.
+//! The parts are those of the decrypted envelope, so only the connection encrypts them. The receiver encrypts
+//! the envelope again with the frame's salt. That restores the same bytes, or else the frame's signature is
+//! invalid.
 //!
 //! ```text
 //! rest = keep u8, number of zeros u8, salt, signature of the frame, zeros, rest of the envelope
@@ -22,7 +25,7 @@ use crate::{
     net::gossip::link::{Abridger, Parts, Proof},
 };
 
-/// The field of a frame's plaintext that has the envelope. A frame that also has an admission travels whole.
+/// The tag of the envelope in a frame's plaintext. A frame that also has an admission is sent whole.
 const ENVELOPE: u64 = 1;
 
 impl Abridger for Epoch {

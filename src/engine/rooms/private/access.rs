@@ -1,5 +1,9 @@
-//! What a node knows of one private room: it reads and writes there, changes the room as an owner, or keeps it unread. Pure,
-//! but for random keys.
+//! [`Access`]: one node's keys and state for one private room. A member reads and writes messages with it, an
+//! owner also changes the room, and a *keeper* verifies messages that it stores but cannot read.
+//!
+//! The state comes from a *notice*, which an owner has signed. A notice lists the members and invitations,
+//! and has the secret of the current *epoch*, encrypted to each of them. This module does no I/O, except for
+//! drawing random keys.
 
 mod amendment;
 mod forks;
@@ -44,55 +48,65 @@ use crate::{
     net::gossip::link::Abridger,
 };
 
-/// A private room.
+/// This node's keys and state for one private room.
 pub struct Access {
     id: RoomId,
+    /// The owners' public key, which has signed the notice.
     owner: Vec<u8>,
+    /// The chain of keys that the owners have had.
     pub(super) lineage: Lineage,
     revision: Revision,
-    /// As owners signed it, to hand it on.
+    /// The encoded notice as an owner signed it, to pass on to peers.
     notice: Arc<[u8]>,
-    /// Of the invitation that this node came by, until the room's state lists this node; a keeper's for ever.
+    /// The invitation with which this node joined. It is kept until the room lists this node, and by a keeper
+    /// for ever.
     ticket: Option<Ticket>,
-    /// Of a further invitation, which a later notice may know.
+    /// A further invitation, which may open a later notice.
     pub(super) spare: Option<Ticket>,
     pub(super) expiries: Expiries,
     keys: Keys,
 }
 
+/// The keys that this node has, depending on its role.
 enum Keys {
     Member(Box<MemberKeys>),
     Keeper(Box<KeeperKeys>),
 }
 
+/// The keys of a node that stores the room's messages without reading them.
 struct KeeperKeys {
     topic: Room,
-    /// Topics of earlier epochs, the latest first.
+    /// The topics of earlier epochs, latest first.
     past: Vec<Room>,
+    /// The signing key of the keeper's invitation.
     signer: Keypair,
 }
 
+/// The keys and the decrypted state of a member.
 struct MemberKeys {
     ring: KeyRing,
+    /// The decrypted content of the current notice.
     state: State,
-    /// The secret of the owners' key.
+    /// The secret of the owners' key, if this node is an owner.
     owner: Option<Zeroizing<keys::KeyBytes>>,
     /// The proof that this node was invited, until the state lists it.
     admission: Option<Admission>,
-    /// Peers that were invited, and are not listed yet.
+    /// Peers that have proved an invitation, and are not listed yet.
     newcomers: FlatMap<PeerId, Member>,
-    /// This node's own former notices first, the latest of them in front.
+    /// Notices that have lost against the current one, but have changes that it lacks. This node's own former
+    /// notices come first, latest first.
     forks: Vec<Fork>,
-    /// The state with the forks, if there are any. [`Access::review`] sets this and the next three.
+    /// The state merged with the forks, if there are any. [`Access::review`] sets this field and the next
+    /// three.
     merged: Option<State>,
     hold: Option<Hold>,
     names: FlatMap<PeerId, RosterName>,
-    /// The recovery code's X25519 key, as it was verified under the present owners' key, or empty. It outlasts a notice
-    /// without that key, such as one by an owner with 0.3.
+    /// The recovery code's X25519 key, as verified under the current owners' key, or empty. It is kept when a
+    /// notice lacks that key, as one by an owner with 0.3 does.
     code_seal: Vec<u8>,
 }
 
-/// What a frame has.
+/// The plaintext of a frame.
 #[derive(Clone, PartialEq, prost::Message)]
 struct Letter {
     #[prost(bytes = "vec", tag = "1")]
@@ -103,9 +117,9 @@ struct Letter {
 
 /// A message of a private room, decrypted.
 pub struct Opened {
-    /// The topic that the envelope has to name.
+    /// The topic that the envelope must name.
     pub topic: Room,
-    /// The time that it has to name.
+    /// The timestamp that the envelope must have.
     pub time: Timestamp,
     pub envelope: Vec<u8>,
     pub admission: Option<Admission>,
@@ -114,17 +128,17 @@ pub struct Opened {
 /// Where a message comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Source {
-    /// The topic of the room.
+    /// Gossip on the room's current topic.
     Topic,
-    /// The one that it had before.
+    /// Gossip on the topic that the room had before its key changed.
     FormerTopic,
-    /// What a neighbour remembers.
+    /// A neighbour's history.
     Neighbour,
-    /// What this node remembers: it was checked before.
+    /// This node's own history. The message was verified before.
     Memory,
 }
 
-/// What a notice has changed.
+/// The effect of a notice on a room.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Update {
     Nothing,
@@ -133,34 +147,35 @@ pub enum Update {
     Key,
 }
 
-/// Why a notice opens no room.
+/// Why a notice does not open a room.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Denied {
     #[error("no owner of the room has signed it")]
     Forged,
-    /// It has a box for neither this node nor its invitation.
+    /// The notice is encrypted neither to this node nor to its invitation.
     #[error("it is not for this node")]
     NotInvited,
     #[error(transparent)]
     Key(#[from] FrameError),
 }
 
-/// What an owner wants changed.
+/// A change that an owner makes to a room.
 #[derive(Clone, Debug)]
 pub enum Change {
+    /// Opens an invitation.
     Invite(Secret),
-    /// With the invitation that it came by.
+    /// Removes a member, and closes the invitation with which it joined.
     Remove(PeerId),
-    /// All open invitations, or all keepers.
+    /// Closes all open invitations of keepers if `keepers`, and otherwise all other open invitations.
     Revoke {
         keepers: bool,
     },
-    /// Lists newcomers, merges what owners did at the same time, and ends what has expired.
+    /// Lists newcomers, merges concurrent changes of other owners, and closes expired invitations.
     Tidy,
 }
 
 impl Access {
-    /// Founds a room, whose first owner is this node.
+    /// Creates a room, whose first owner is this node.
     pub fn found(name: &Room, own: &Identity, time: Timestamp) -> Result<Self, Denied> {
         let room = random()?;
         let member = Member {
@@ -177,14 +192,15 @@ impl Access {
         Access::open(&draft.issue()?, own, None)
     }
 
-    /// Opens the room of a notice. `ticket`: of the invitation, if there is one. The caller checks that the owner is the right one.
+    /// Opens a room from an encoded notice, with the `ticket` of this node's invitation if it has one. The
+    /// caller must check that the right owner has signed the notice.
     pub fn open(data: &[u8], own: &Identity, ticket: Option<Ticket>) -> Result<Self, Denied> {
         let mut access = Access::enter(&Notice::read(data).ok_or(Denied::Forged)?, data.into(), own, ticket)?;
         access.review();
         Ok(access)
     }
 
-    /// The same with a notice whose signature is checked. `data`: the notice, encoded.
+    /// Like [`Self::open`], for a notice whose signature is already verified. `data` is its encoding.
     fn enter(
         notice: &Notice,
         data: Arc<[u8]>,
@@ -260,7 +276,7 @@ impl Access {
         })
     }
 
-    /// The topic of the room now.
+    /// Returns the room's current gossip topic.
     pub fn topic(&self) -> &Room {
         match &self.keys {
             Keys::Member(keys) => keys.ring.present().topic(),
@@ -272,6 +288,7 @@ impl Access {
         &self.id
     }
 
+    /// Returns the owners' public key.
     pub fn owner(&self) -> &[u8] {
         &self.owner
     }
@@ -297,7 +314,7 @@ impl Access {
         self.member().is_some_and(|keys| keys.owner.is_some())
     }
 
-    /// Whether others keep the room.
+    /// Whether the room has a keeper, as far as this member knows.
     pub fn has_keeper(&self) -> bool {
         self.keepers().next().is_some()
     }
@@ -307,6 +324,7 @@ impl Access {
         invitations.filter(|invited| invited.is(Role::Keeper))
     }
 
+    /// Returns the member's keys, or `None` if this node is a keeper.
     fn member(&self) -> Option<&MemberKeys> {
         match &self.keys {
             Keys::Member(keys) => Some(keys),
@@ -314,9 +332,9 @@ impl Access {
         }
     }
 
-    /// A further invitation to the same room: it may make this node an owner, or open a later notice.
+    /// Adds a further invitation to the same room. It may make this node an owner, or open a later notice.
     pub fn add_ticket(&mut self, ticket: Ticket, own: &Identity) {
-        // A member has no use for a keeper's.
+        // A member has no use for a keeper's invitation.
         if ticket.is_keeper() && !self.is_keeper() {
             return;
         }
@@ -328,17 +346,18 @@ impl Access {
         }
     }
 
-    /// Opens a notice of this room by any invitation that this node has.
+    /// Opens a notice of this room with the best invitation that this node has.
     fn open_next(&self, notice: &Notice, data: &Arc<[u8]>, own: &Identity) -> Result<Access, Denied> {
         let enter = |ticket| Access::enter(notice, data.clone(), own, ticket);
         let usual = enter(self.ticket);
         let Some(spare) = self.spare else { return usual };
         match (usual, enter(Some(spare))) {
-            // It makes this node an owner, or a member of what it kept.
+            // The spare invitation makes this node an owner, or turns a keeper into a member.
             (Ok(usual), Ok(better)) if better.is_owner() && !usual.is_owner() || usual.is_keeper() => {
                 Ok(better)
             }
-            // An ephemeral member moves to an invitation that lasts longer, since no owner may be there when its own expires.
+            // An ephemeral member moves to an invitation that lasts longer, since no owner may be online when
+            // its own expires.
             (Ok(usual), Ok(better)) if usual.is_ephemeral() && better.own_expiry() > usual.own_expiry() => {
                 Ok(better)
             }
@@ -347,15 +366,16 @@ impl Access {
         }
     }
 
-    /// Takes over a notice of the same room if it is newer.
+    /// Applies a notice of the same room if it is newer.
     ///
     /// # Errors
-    /// [`Denied::NotInvited`]: this node is no longer a member. [`Denied::Forged`]: it is not of this room.
+    /// [`Denied::NotInvited`] if this node is no longer a member. [`Denied::Forged`] if no current owner of
+    /// this room has signed the notice.
     pub fn update(&mut self, data: &[u8], own: &Identity) -> Result<Update, Denied> {
         let notice = Notice::read(data).ok_or(Denied::Forged)?;
         let heads = self.lineage.heads();
         let is_successor = notice.owner != self.owner;
-        // In a dispute, this node stays with the head that it has.
+        // In a dispute between several owners' keys, this node stays with the key that it has.
         let is_followed = heads.contains(&&*notice.owner) && !(is_successor && heads.contains(&&*self.owner));
         if notice.room() != Some(self.id) || !is_followed {
             return Err(Denied::Forged);
@@ -369,7 +389,8 @@ impl Access {
         Ok(if is_same { Update::State } else { Update::Key })
     }
 
-    /// Keeps what the new notice may lack.
+    /// Replaces this state by that of a newer notice, but keeps the newcomers, keys and forks that it may
+    /// lack.
     fn replace(&mut self, mut new: Access) {
         let has_same_owner = new.owner == self.owner;
         match (&mut new.keys, &mut self.keys) {
@@ -385,7 +406,8 @@ impl Access {
                         new.newcomers.insert(*peer, newcomer.clone());
                     }
                 }
-                // A notice has only the latest epochs, and perhaps only one of two that owners began at once.
+                // A notice has only the latest epochs, and perhaps only one of two that owners began
+                // concurrently.
                 new.ring.inherit(&mut old.ring);
                 new.forks.push(Fork {
                     notice: self.notice.clone(),
@@ -413,38 +435,39 @@ impl Access {
         }
     }
 
-    /// The secrets of the earlier epochs that the notice lacks, for the file of private rooms.
+    /// Returns the secrets of the earlier epochs that the notice lacks, for the file of private rooms.
     pub(super) fn old_secrets(&self) -> Vec<u8> {
         self.member().map(|keys| keys.ring.encode_unlisted(&keys.state.past)).unwrap_or_default()
     }
 
-    /// Takes back the result of [`Self::old_secrets`].
+    /// Restores the secrets that [`Self::old_secrets`] has returned.
     pub(super) fn restore_secrets(&mut self, secrets: &[u8]) {
         if let Keys::Member(keys) = &mut self.keys {
             keys.ring.restore(secrets);
         }
     }
 
-    /// The key with which links abridge the frames of the present topic. A keeper has none.
+    /// Returns the abridger with which gossip links shorten the frames of the current topic. A keeper has
+    /// none.
     pub(crate) fn abridger(&self) -> Option<Arc<dyn Abridger>> {
         Some(Arc::new(Epoch::new(self.member()?.ring.present().secret()).ok()?))
     }
 
-    /// Encrypts an envelope for the present topic. `keep`: it is worth keeping.
+    /// Encrypts an envelope for the current topic. `keep` says whether keepers should store it.
     pub fn seal(&self, time: Timestamp, keep: bool, envelope: Vec<u8>) -> Result<Vec<u8>, FrameError> {
         let keys = self.member().ok_or(FrameError::Keeper)?;
         let letter = Letter { envelope, admission: keys.admission.clone() };
         keys.ring.present().seal(time, keep, &letter.encode_to_vec())
     }
 
-    /// The same without a proof that this node was invited: for tests.
+    /// Like [`Self::seal`], without the proof that this node was invited. For tests.
     #[doc(hidden)]
     pub fn seal_plainly(&self, time: Timestamp, envelope: Vec<u8>) -> Result<Vec<u8>, FrameError> {
         let keys = self.member().ok_or(FrameError::Keeper)?;
         keys.ring.present().seal(time, true, &Letter { envelope, admission: None }.encode_to_vec())
     }
 
-    /// Checks and decrypts a frame, also one of an earlier epoch.
+    /// Verifies and decrypts a frame of the current or an earlier epoch.
     pub fn read(&self, frame: Frame, source: Source) -> Result<Opened, FrameError> {
         let keys = self.member().ok_or(FrameError::Keeper)?;
         let is_present = keys.ring.present().is_key_of(&frame);
@@ -459,9 +482,9 @@ impl Access {
         Ok(Opened { topic: epoch.topic().clone(), time, envelope, admission })
     }
 
-    /// Checks that a member made a frame, which needs no key.
+    /// Verifies that a member made a frame, which needs no secret.
     pub fn check(&self, frame: Frame, source: Source) -> Result<Frame, FrameError> {
-        // Former members still have the keys of earlier topics.
+        // Former members still have the keys of earlier topics, so those do not count for live messages.
         let past = match &self.keys {
             Keys::Keeper(keys) if source != Source::Topic => &keys.past[..],
             _ => &[],
@@ -478,12 +501,12 @@ impl Access {
         known.into_iter().any(|member| member.is_owner && !member.is_removed)
     }
 
-    /// Later than all that a change can change, whatever this clock says.
+    /// Returns `time`, or a later time if that is needed to follow the current notice, as under a slow clock.
     fn after_revision(&self, time: Timestamp) -> Timestamp {
         time.max(next(Timestamp::from_bits(self.revision.time)))
     }
 
-    /// A new invitation, for [`Change::Invite`].
+    /// Creates the secret of a new invitation, for [`Change::Invite`].
     pub fn invitation(&self, role: Role, time: Timestamp) -> Result<Secret, Denied> {
         Ok(Secret::new(role, seconds(time), self.id, random()?, &self.owner))
     }
@@ -493,12 +516,13 @@ impl Access {
         self.member().is_some_and(|keys| keys.state.open_invitations().count() < PRIVATE_INVITATIONS)
     }
 
-    /// How this node and a peer show each other that they may have the room's messages.
+    /// Returns the proofs with which this node and a peer show each other that they may have the room's
+    /// messages.
     pub fn pass(&self, own: &PeerId, peer: &PeerId) -> Pass {
         self.pass_by(public_key(self.topic()), own, peer)
     }
 
-    /// The pass for the room's history and large values.
+    /// Returns the [pass](Self::pass) for the room's history and large values.
     ///
     /// The holders of an expired invitation can get the room's key until an owner changes it, also under a new peer ID. Until
     /// then the key alone proves nothing, and the peer also has to be a known member or a keeper.
@@ -525,12 +549,13 @@ impl Access {
         Pass::new(proof.unwrap_or_default(), accepts)
     }
 
-    /// What the proof of a pass signs.
+    /// Returns the bytes that the proof of a pass signs.
     fn passed(&self, from: &PeerId, to: &PeerId) -> Vec<u8> {
         [b"warren-pass:", self.topic().as_str().as_bytes(), &from.to_bytes(), &to.to_bytes()].concat()
     }
 }
 
+/// Returns the smallest timestamp after `time`.
 fn next(time: Timestamp) -> Timestamp {
     Timestamp::from_bits(time.bits().saturating_add(1))
 }
@@ -540,7 +565,7 @@ fn is_key(secret: &keys::KeyBytes, expected: &[u8]) -> bool {
     signer(*secret).and_then(|key| public(&key)).is_ok_and(|key| key == expected)
 }
 
-/// Seconds since 1970.
+/// Converts a timestamp to seconds since 1970.
 pub(super) fn seconds(time: Timestamp) -> u32 {
     Duration::from_millis(time.ms()).as_secs().try_into().unwrap_or(u32::MAX)
 }

@@ -1,4 +1,4 @@
-//! How a peer proves that it was invited. Pure.
+//! Creates and verifies [`Admission`]s, with which a newcomer proves that it was invited to a private room.
 
 use libp2p::PeerId;
 
@@ -14,16 +14,17 @@ use crate::base::model::{
     invitation::{secret::RoomId, terms::InvitationId},
 };
 
-/// A peer's proof that it was invited. It goes with each of its messages until an owner has listed it.
+/// A peer's proof that it was invited. It is sent with each of the peer's messages until an owner has listed
+/// the peer as a member.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Admission {
-    /// The beginning of the invitation's public key.
+    /// The invitation's number: the first four bytes of its public key.
     #[prost(fixed32, tag = "1")]
     pub(super) invitation: u32,
-    /// The key to which others seal for this peer.
+    /// The X25519 public key to which others encrypt for this peer.
     #[prost(bytes = "vec", tag = "2")]
     pub(super) seal: Vec<u8>,
-    /// By the invitation's key, over "warren-admission:", the room, that key and the peer ID.
+    /// A signature by the invitation's key, over "warren-admission:", the room, `seal` and the peer ID.
     #[prost(bytes = "vec", tag = "3")]
     pub(super) signature: Vec<u8>,
 }
@@ -40,6 +41,7 @@ impl Admission {
         Ok(Admission { invitation: number(&public(&invited.signer)?), seal, signature })
     }
 
+    /// Builds the roster entry for the admitted `peer`.
     pub(super) fn member(&self, peer: &PeerId, is_owner: bool, changed: u64) -> Member {
         let peer = peer.to_bytes();
         let seal = self.seal.clone();
@@ -47,7 +49,7 @@ impl Admission {
         Member { peer, seal, via, is_owner, changed, ..Member::default() }
     }
 
-    /// The invitation that this proof is of, if it is valid.
+    /// Verifies the proof, and returns the invitation that it was made with.
     pub(super) fn invitation<'a>(
         &self,
         room: &RoomId,
@@ -63,12 +65,13 @@ impl Admission {
         state.invitations.iter().find(is_it).filter(|_| is_sealable(&self.seal))
     }
 
+    /// Returns the bytes that the signature covers.
     pub(super) fn signed(room: &RoomId, seal: &[u8], peer: &PeerId) -> Vec<u8> {
         [b"warren-admission:", &room[..], seal, &peer.to_bytes()].concat()
     }
 }
 
-/// The ID under which a room lists the invitation with this secret.
+/// Returns the ID under which a room lists the invitation with this secret.
 pub(crate) fn invitation_id(secret: &Secret) -> Result<InvitationId, FrameError> {
     Ok(InvitationId(number(&public(&Party::new(&secret.seed)?.signer)?)))
 }

@@ -1,37 +1,39 @@
-//! The key of an epoch, sealed to those that may read: X25519, as in a sealed box. Each finds its own by a tag, and cannot see
-//! the recipients of the others. Pure.
+//! Encrypts one key to many recipients with X25519, as in a sealed box. A private room's notice distributes
+//! its secrets in this way. Each recipient finds its own *box* by a tag, and cannot see whom the others are
+//! for.
 
 use ring::aead::{Aad, LessSafeKey};
 use zeroize::Zeroizing;
 
 use super::keys::{Derivation, KeyBytes, cipher, nonce, public_x25519, shared};
 
-/// A public key to which something can be sealed.
+/// An X25519 public key to which a box can be encrypted.
 pub(super) type Recipient = [u8; 32];
 
+/// Bytes of the tag by which a recipient finds its box.
 const TAG_BYTES: usize = 8;
 
-/// Bytes of one box: its tag, the sealed key, and the proof that it is unchanged.
+/// Bytes of one box: its tag, the encrypted key, and the authentication tag.
 pub(super) const BOX_BYTES: usize = TAG_BYTES + 32 + 16;
 
-/// Whether anything can be sealed to a key.
+/// Whether a box can be encrypted to a key, which is impossible for a key of small order.
 pub(super) fn is_recipient(key: &Recipient) -> bool {
     shared(&[1; 32], key).is_some()
 }
 
-/// What a box has. Boxes with other contents have other keys, also for the same recipient.
+/// The kind of a box's content. Each kind uses other keys, even for the same recipient.
 #[derive(Clone, Copy)]
 pub(super) enum BoxContent {
     /// The secret of an epoch.
     Epoch,
-    /// The topic that a keeper keeps.
+    /// The topic, for a keeper, which stores the room's messages without reading them.
     Topic,
     /// The secret of the owners' key.
     Owner,
 }
 
-/// Seals a key to each recipient for which [`is_recipient`]. `sender`: a random secret that is used for nothing else; the
-/// public half goes with the boxes.
+/// Encrypts `secret` to each recipient that passes [`is_recipient`]. `sender` must be a random secret that is
+/// used for nothing else. Its public half has to be sent with the boxes.
 pub(super) fn seal(
     content: BoxContent,
     secret: &KeyBytes,
@@ -48,7 +50,7 @@ pub(super) fn seal(
     recipients.iter().filter_map(boxed).collect()
 }
 
-/// Finds and opens the box of a recipient. `None`: there is none for it.
+/// Finds and decrypts the box for the secret key `own`. Returns `None` if there is none.
 pub(super) fn open(
     content: BoxContent,
     boxes: &[[u8; BOX_BYTES]],
@@ -65,7 +67,7 @@ pub(super) fn open(
     })
 }
 
-/// The tag and the key of one box: of the shared secret and both public keys.
+/// Derives the tag and the key of one box from the shared secret and both public keys.
 fn derive(
     content: BoxContent,
     own: &KeyBytes,

@@ -1,4 +1,5 @@
-//! The key of a room for as long as no member is removed, and what follows from it.
+//! The keys of one *epoch* of a private room: the period until a removal changes the room's secret. That
+//! secret yields the gossip topic, and the keys that encrypt and sign *frames*, the room's messages.
 
 use std::fmt;
 
@@ -18,19 +19,22 @@ use crate::{
     net::gossip::link::Proof,
 };
 
-/// The key of an epoch. Any peer that has it reads and writes.
+/// The keys of an epoch. Any peer that has them can read and write.
 pub(super) struct Epoch {
     secret: Zeroizing<KeyBytes>,
     keys: Derivation,
     signer: Keypair,
     topic: Room,
-    /// What its frames have as `epoch`. A search compares each frame with that of each earlier key.
+    /// The value of the field `epoch` in this epoch's frames. It is cached, since a search compares each
+    /// frame with each earlier epoch.
     mark: u32,
 }
 
 impl Epoch {
+    /// Derives the keys of an epoch from its secret.
+    ///
     /// # Errors
-    /// None that a random secret gives.
+    /// None for a random secret.
     pub(super) fn new(secret: &KeyBytes) -> Result<Self, FrameError> {
         let keys = Derivation::new(b"warren-epoch", secret);
         let signer = keys.signer()?;
@@ -42,25 +46,26 @@ impl Epoch {
         &self.secret
     }
 
-    /// The name of the room on the wire: the public key that verifies its frames.
+    /// Returns the room's name on the wire: the public key that verifies its frames.
     pub(super) fn topic(&self) -> &Room {
         &self.topic
     }
 
-    /// Whether a frame says that it has this key.
+    /// Whether a frame claims to belong to this epoch.
     pub(super) fn is_key_of(&self, frame: &Frame) -> bool {
         frame.epoch() == self.mark
     }
 
-    /// Signs something else than a frame.
+    /// Signs arbitrary bytes with the epoch's key.
     pub(super) fn sign(&self, bytes: &[u8]) -> Result<Vec<u8>, FrameError> {
         Ok(self.signer.sign(bytes)?)
     }
 
-    /// Encrypts and signs a message. `time` is that of the envelope in it. `keep`: keepers keep it.
+    /// Encrypts and signs a message. `time` is the timestamp of the envelope in it, and `keep` says whether
+    /// keepers should store it.
     ///
     /// # Errors
-    /// It has more than [`limits::FRAME_MESSAGE_BYTES`], or the system has no random numbers.
+    /// The message has more than [`limits::FRAME_MESSAGE_BYTES`], or the system has no random numbers.
     pub(super) fn seal(&self, time: Timestamp, keep: bool, message: &[u8]) -> Result<Vec<u8>, FrameError> {
         let salt: [u8; SALT_BYTES] = random()?;
         let sealed = self.encrypt(time, &salt, message)?;
@@ -69,7 +74,8 @@ impl Epoch {
         Ok(seal.encode(&self.topic, signature))
     }
 
-    /// Pads and encrypts a message. With a salt that is not new, the result must stay here until its signature is verified.
+    /// Pads and encrypts a message. If the salt is not fresh, the result must not leave this node until the
+    /// frame's signature is verified.
     pub(super) fn encrypt(
         &self,
         time: Timestamp,
@@ -87,7 +93,8 @@ impl Epoch {
         encrypt(&self.keys.cipher(b"frame", &frame_info(time, salt))?, padded)
     }
 
-    /// Shows `verifier` that `prover` has this key. Connections authenticate both, so it is of no use to anybody else.
+    /// Returns the proof with which `prover` shows `verifier` that it has this key. Connections authenticate
+    /// both peers, so the proof is useless to anybody else.
     pub(super) fn link_proof(&self, prover: &PeerId, verifier: &PeerId) -> Result<Proof, FrameError> {
         Ok(*self.keys.bytes(&[b"link", &prover.to_bytes(), &verifier.to_bytes()])?)
     }
@@ -100,7 +107,7 @@ impl Epoch {
     /// Decrypts a verified frame.
     ///
     /// # Errors
-    /// A member made it wrong.
+    /// A member has built the frame incorrectly.
     pub(super) fn open(&self, frame: Frame) -> Result<Vec<u8>, FrameError> {
         let key = self.keys.cipher(b"frame", &frame_info(frame.time(), frame.salt()))?;
         let padded = decrypt(&key, frame.into_sealed())?;
@@ -109,7 +116,7 @@ impl Epoch {
         Ok(message.to_vec())
     }
 
-    /// Encrypts the state of the room. `sender` is used for nothing else.
+    /// Encrypts the room's state for a notice. `sender` must be unique to that notice.
     pub(super) fn seal_state(&self, sender: &[u8], state: Vec<u8>) -> Result<Vec<u8>, FrameError> {
         encrypt(&self.keys.cipher(b"state", sender)?, state)
     }
@@ -119,17 +126,17 @@ impl Epoch {
     }
 }
 
-/// The topic whose frames a public key verifies.
+/// Returns the topic whose frames a public key verifies.
 pub(super) fn topic_of(public: &[u8; 32]) -> Result<Room, FrameError> {
     base64::encode_url(public).parse().map_err(|_| FrameError::Key)
 }
 
-/// Each frame has a key of its own.
+/// Returns the input from which a frame's key is derived. Each frame has a key of its own.
 fn frame_info(time: Timestamp, salt: &[u8]) -> Vec<u8> {
     [&time.bits().to_be_bytes(), salt].concat()
 }
 
-/// Without the key.
+/// Leaves out the keys.
 impl fmt::Debug for Epoch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Epoch").field("topic", &self.topic).finish_non_exhaustive()

@@ -1,4 +1,6 @@
-//! Decides when a room's ephemeral invitations have expired at this node, so that no owner has to be online for it. Pure.
+//! Decides when a private room's ephemeral invitations have expired at this node, so that no owner has to be
+//! online for it. The holders of an *ephemeral* invitation are members only until it expires. This module
+//! does no I/O and takes the time as an argument.
 //!
 //! The system clock may be unset or wrong, and may step in either direction. An invitation therefore ends for good only when
 //! elapsed time or a confirmed clock shows that it is over. A clock that starts or jumps beyond the end merely suspends the
@@ -26,6 +28,7 @@ pub(crate) struct ClockReading {
     pub(crate) latest: Timestamp,
     /// Whether NTP or a neighbour agrees with the system clock.
     pub(crate) is_confirmed: bool,
+    /// Elapsed time, which nobody can set.
     pub(crate) steady: Steady,
 }
 
@@ -52,12 +55,13 @@ pub(super) struct StoredExpiry {
     is_final: bool,
 }
 
+/// The state of one ephemeral invitation.
 struct Tracked {
     invitation: u32,
     /// The invitation's end, in seconds since 1970.
     expires: u32,
     status: Status,
-    /// When the invitation's whole lifetime has passed since this run first saw it.
+    /// When the invitation's whole lifetime will have passed since this process first saw it.
     lifetime_end: Option<Steady>,
     /// When the invitation expires by the latest confirmed reading.
     confirmed_end: Option<Steady>,
@@ -68,7 +72,9 @@ struct Tracked {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Status {
     Valid,
+    /// An unconfirmed clock is past the end. The invitation becomes valid again if the clock is corrected.
     Suspended,
+    /// The invitation has expired for good.
     Ended,
 }
 
@@ -131,6 +137,7 @@ impl Tracked {
         Tracked { invitation, expires, status, lifetime_end: None, confirmed_end: None, expected_end: None }
     }
 
+    /// Updates the status from a reading of the clocks.
     fn update(&mut self, invited: &Invited, clock: ClockReading) {
         if invited.expires > self.expires {
             // An owner has signed a later end.
@@ -163,6 +170,7 @@ impl Tracked {
         self.expected_end = (self.status == Status::Valid).then_some(end_by_clock);
     }
 
+    /// Returns the time until the earliest deadline, or `None` if there is none or the invitation has ended.
     fn time_left(&self, now: Steady) -> Option<Duration> {
         if self.status == Status::Ended {
             return None;

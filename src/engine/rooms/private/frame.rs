@@ -1,4 +1,5 @@
-//! The frame: the part of a private room's message that any peer can see.
+//! The *frame*: the wire format of a private room's message. It wraps an encrypted envelope. Any peer can
+//! verify that a member has signed a frame, but only members can decrypt it.
 //!
 //! ```proto
 //! message Frame {
@@ -7,10 +8,10 @@
 //!   bytes   sealed    = 3;   // ChaCha20-Poly1305 of the length, the envelope, and zeros up to one of five sizes
 //!   bytes   signature = 4;   // Ed25519 by the epoch's key, over "warren-frame:", the topic and the fields before it
 //!   fixed32 epoch     = 5;   // the first 4 bytes of that key, so that members find the right one of several
-//!   bool    keep      = 6;   // it is worth keeping, unlike announcements
+//!   bool    keep      = 6;   // whether keepers should store it; false for announcements
 //! }
 //! ```
-//! As an envelope it has exactly one valid encoding. Pure.
+//! Like an envelope, a frame has exactly one valid encoding.
 
 use libp2p::identity::{PublicKey, SigningError, ed25519};
 use prost::Message as _;
@@ -23,11 +24,13 @@ use crate::{
     engine::rooms::{envelope::OpenError, limits, weak_key},
 };
 
+/// Bytes of a frame's random salt.
 pub(super) const SALT_BYTES: usize = 16;
 
+/// Bytes of an Ed25519 signature.
 pub(super) const SIGNATURE_BYTES: usize = 64;
 
-/// A frame. Each function says whether its signature must have been checked.
+/// A decoded frame. Its signature is not checked until [`Frame::verify`] is called.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Frame(Wire);
 
@@ -47,7 +50,7 @@ struct Wire {
     keep: bool,
 }
 
-/// What the signature covers besides the topic.
+/// The fields of a frame that the signature covers, besides the topic.
 pub(super) struct Seal<'a> {
     pub(super) time: Timestamp,
     pub(super) salt: &'a [u8],
@@ -56,13 +59,14 @@ pub(super) struct Seal<'a> {
 }
 
 impl Seal<'_> {
+    /// Returns the bytes that the signature covers.
     pub(super) fn signed(&self, topic: &Room) -> Vec<u8> {
         let Seal { time, salt, sealed, keep } = self;
         let topic = topic.as_str().as_bytes();
         [b"warren-frame:", topic, &time.bits().to_be_bytes(), salt, sealed, &[u8::from(*keep)]].concat()
     }
 
-    /// The frame with a signature.
+    /// Encodes the frame with its signature.
     pub(super) fn encode(self, topic: &Room, signature: Vec<u8>) -> Vec<u8> {
         let Seal { time, salt, sealed, keep } = self;
         let time = time.bits();
@@ -72,7 +76,7 @@ impl Seal<'_> {
     }
 }
 
-/// Why data is no frame of a room, or cannot be made one.
+/// Why data is not a valid frame of a room, or cannot be turned into one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
     #[error("it is no frame of a private room")]
@@ -111,7 +115,7 @@ impl From<FrameError> for OpenError {
 }
 
 impl Frame {
-    /// Decodes a frame that anybody may have made.
+    /// Decodes a frame without checking its signature.
     ///
     /// # Errors
     /// [`FrameError::Malformed`].
@@ -127,12 +131,12 @@ impl Frame {
         Ok(Frame(wire))
     }
 
-    /// Whether it says that it belongs to a topic.
+    /// Whether the frame claims to belong to a topic.
     pub fn is_for(&self, topic: &Room) -> bool {
         self.0.epoch == epoch_of(topic)
     }
 
-    /// Checks that a member made it for a topic, which needs no secret.
+    /// Verifies that a member has signed the frame for a topic, which needs no secret.
     ///
     /// # Errors
     /// [`FrameError::Forged`].
@@ -140,7 +144,7 @@ impl Frame {
         self.verify_by(&public_key(topic).ok_or(FrameError::Key)?, topic)
     }
 
-    /// The same with the key that the topic names, which is costly to decode.
+    /// Like [`Self::verify`], with the topic's key already decoded, since decoding it is costly.
     pub(super) fn verify_by(self, key: &PublicKey, topic: &Room) -> Result<Self, FrameError> {
         let Wire { salt, sealed, keep, .. } = &self.0;
         let signed = Seal { time: self.time(), salt, sealed, keep: *keep }.signed(topic);
@@ -150,7 +154,7 @@ impl Frame {
         Ok(self)
     }
 
-    /// Whether keepers keep it.
+    /// Whether keepers should store the frame.
     pub fn is_kept(&self) -> bool {
         self.0.keep
     }
@@ -176,17 +180,18 @@ impl Frame {
     }
 }
 
-/// The key that a topic names.
+/// Decodes the public key that a topic consists of.
 pub(super) fn public_key(topic: &Room) -> Option<PublicKey> {
     verifier(&base64::decode_url(topic.as_str())?)
 }
 
-/// The Ed25519 key with these bytes, unless it proves nothing.
+/// Decodes an Ed25519 public key. Returns `None` if it is invalid, or if anybody can sign for it.
 pub(super) fn verifier(bytes: &[u8]) -> Option<PublicKey> {
     let key = PublicKey::from(ed25519::PublicKey::try_from_bytes(bytes).ok()?);
     (!weak_key::is_weak(&key)).then_some(key)
 }
 
+/// Returns the value of the field `epoch` in a topic's frames: the first four bytes of the topic's key.
 pub(super) fn epoch_of(topic: &Room) -> u32 {
     let bytes = base64::decode_url(topic.as_str()).unwrap_or_default();
     bytes.first_chunk().map_or(0, |first| u32::from_be_bytes(*first))

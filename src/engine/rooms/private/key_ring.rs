@@ -1,12 +1,14 @@
-//! The keys with which a member reads a private room. An *epoch* is the period in which one key is in use. Pure.
+//! The keys with which a member reads a private room. An *epoch* is the period in which one key is in use.
 //!
-//! A notice lists only the latest epochs. The ring keeps older ones too, so that the history stays readable.
+//! The room's signed notice lists only the latest epochs. The key ring also keeps older ones, so that the
+//! history stays readable.
 
 use super::{epoch::Epoch, limits};
 
+/// The keys of the current epoch and of earlier ones.
 pub(super) struct KeyRing {
     present: Epoch,
-    /// The earlier epochs, the latest first.
+    /// The earlier epochs, latest first.
     past: Vec<Epoch>,
 }
 
@@ -15,12 +17,12 @@ impl KeyRing {
         KeyRing { present, past }
     }
 
-    /// The epoch in which members write now.
+    /// Returns the epoch in which members write now.
     pub(super) fn present(&self) -> &Epoch {
         &self.present
     }
 
-    /// All epochs, the present one first.
+    /// Returns all epochs, the current one first.
     pub(super) fn iter(&self) -> impl Iterator<Item = &Epoch> {
         [&self.present].into_iter().chain(&self.past)
     }
@@ -41,13 +43,13 @@ impl KeyRing {
         self.past.extend(unknown);
     }
 
-    /// Takes over the epochs of the ring that this one replaces.
+    /// Adds the epochs of the ring that this one replaces.
     pub(super) fn inherit(&mut self, old: &mut KeyRing) {
         self.keep(Epoch::new(old.present.secret()).into_iter().collect());
         self.keep(std::mem::take(&mut old.past));
     }
 
-    /// The concatenated secrets of the earlier epochs that are not `listed`, the latest first.
+    /// Returns the concatenated secrets of the earlier epochs that are not `listed`, latest first.
     pub(super) fn encode_unlisted(&self, listed: &[Vec<u8>]) -> Vec<u8> {
         let is_unlisted = |secret: &&[u8; 32]| !listed.iter().any(|listed| listed == *secret);
         self.past.iter().map(Epoch::secret).filter(is_unlisted).flatten().copied().collect()

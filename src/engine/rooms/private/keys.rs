@@ -1,4 +1,6 @@
-//! Keys that follow from secrets.
+//! Cryptographic building blocks of private rooms: key derivation with HKDF-SHA256, ChaCha20-Poly1305 with
+//! single-use keys, and the key pairs of members, invitations and recovery codes. Ed25519 keys sign, and
+//! others *seal* (encrypt) to X25519 keys.
 
 use hkdf::Hkdf;
 use libp2p::{PeerId, identity::Keypair};
@@ -16,20 +18,22 @@ use crate::base::{
     },
 };
 
+/// Bytes of a secret key.
 const KEY_BYTES: usize = 32;
 
-/// What other keys follow from, or an Ed25519 or X25519 secret.
+/// A secret from which other keys are derived, or an Ed25519 or X25519 secret key.
 pub(crate) type KeyBytes = [u8; KEY_BYTES];
 
 /// Derives keys from a secret.
 pub(crate) struct Derivation(Hkdf<Sha256>);
 
 impl Derivation {
-    /// `purpose`: keys for other purposes are others.
+    /// `purpose` separates domains: the same secret gives unrelated keys for different purposes.
     pub(crate) fn new(purpose: &[u8], secret: &[u8]) -> Self {
         Derivation(Hkdf::new(Some(purpose), secret))
     }
 
+    /// Derives a secret. `what` names its use, and `of` is further context.
     pub(crate) fn secret(&self, what: &[u8], of: &[u8]) -> Result<Zeroizing<KeyBytes>, FrameError> {
         self.bytes(&[what, of])
     }
@@ -43,7 +47,7 @@ impl Derivation {
         Ok(derived)
     }
 
-    /// A key that encrypts one message, so its nonce need not differ: see [`nonce`].
+    /// Derives a key that encrypts only one message, so its [`nonce`] can be constant.
     pub(crate) fn cipher(&self, what: &[u8], of: &[u8]) -> Result<LessSafeKey, FrameError> {
         cipher(&*self.secret(what, of)?)
     }
@@ -53,12 +57,12 @@ impl Derivation {
     }
 }
 
-/// The Ed25519 key pair of a secret.
+/// Returns the Ed25519 key pair of a secret.
 pub(crate) fn signer(secret: KeyBytes) -> Result<Keypair, FrameError> {
     Keypair::ed25519_from_bytes(secret).map_err(|_| FrameError::Key)
 }
 
-/// The 32 bytes of an Ed25519 public key.
+/// Returns the 32 bytes of an Ed25519 public key.
 pub(crate) fn public(key: &Keypair) -> Result<[u8; 32], FrameError> {
     public_ed25519(key).ok_or(FrameError::Key)
 }
@@ -67,7 +71,7 @@ pub(super) fn cipher(key: &KeyBytes) -> Result<LessSafeKey, FrameError> {
     Ok(LessSafeKey::new(UnboundKey::new(&CHACHA20_POLY1305, key).map_err(|_| FrameError::Key)?))
 }
 
-/// The nonce of a key that is used once.
+/// Returns the constant nonce for a key that is used only once.
 pub(crate) fn nonce() -> Nonce {
     Nonce::assume_unique_for_key([0; 12])
 }
@@ -78,32 +82,37 @@ pub(super) fn encrypt(key: &LessSafeKey, mut bytes: Vec<u8>) -> Result<Vec<u8>, 
     Ok(bytes)
 }
 
+/// Reverses [`encrypt`].
+///
 /// # Errors
-/// [`FrameError::Sealed`]: another key encrypted it.
+/// [`FrameError::Sealed`] if the bytes were changed, or encrypted with another key.
 pub(super) fn decrypt(key: &LessSafeKey, mut bytes: Vec<u8>) -> Result<Vec<u8>, FrameError> {
     let length = key.open_in_place(nonce(), Aad::empty(), &mut bytes).map_err(|_| FrameError::Sealed)?.len();
     bytes.truncate(length);
     Ok(bytes)
 }
 
+/// Returns random bytes from the system.
+///
 /// # Errors
 /// The system has no random numbers.
 pub(crate) fn random<const BYTES: usize>() -> Result<[u8; BYTES], FrameError> {
     crate::base::random::bytes().map_err(|_| FrameError::Random)
 }
 
-/// The X25519 public key of a secret.
+/// Returns the X25519 public key of a secret.
 pub(super) fn public_x25519(secret: &KeyBytes) -> [u8; 32] {
     PublicKey::from(&StaticSecret::from(*secret)).to_bytes()
 }
 
-/// What both owners of two X25519 keys know. `None`: a public key of small order gives the same for every secret key.
+/// Computes the X25519 shared secret. Returns `None` for a public key of small order, which gives the same
+/// result for every secret key.
 pub(super) fn shared(secret: &KeyBytes, public: &[u8; 32]) -> Option<Zeroizing<KeyBytes>> {
     let shared = StaticSecret::from(*secret).diffie_hellman(&PublicKey::from(*public));
     shared.was_contributory().then(|| shared.to_bytes().into())
 }
 
-/// The keys of an invitation, a keeper, or a member: one to sign, and one to which others seal.
+/// The keys of an invitation, a keeper, or a member: one to sign, and one to which others encrypt.
 pub(super) struct Party {
     pub(super) signer: Keypair,
     pub(super) seal: Zeroizing<KeyBytes>,
@@ -115,12 +124,13 @@ impl Party {
         Ok(Party { signer: keys.signer()?, seal: keys.secret(b"seal", &[])? })
     }
 
-    /// Those of a peer in one room. They need no file of their own.
+    /// Derives a member's keys for one room from its identity, so they need not be stored.
     pub(super) fn of_member(identity: &Identity, room: &RoomId) -> Result<Self, FrameError> {
         let secret = crate::base::identity::encode(&identity.key).ok_or(FrameError::Key)?;
         Self::new(&Zeroizing::new([b"member:", &room[..], &secret].concat()))
     }
 
+    /// Returns the X25519 public key to which others encrypt.
     pub(super) fn seal_key(&self) -> [u8; 32] {
         public_x25519(&self.seal)
     }
@@ -129,31 +139,33 @@ impl Party {
 /// The keys of a recovery code.
 pub(super) struct CodeKeys {
     pub(super) signer: Keypair,
-    /// The public half of that.
+    /// The public half of `signer`.
     pub(super) key: [u8; 32],
-    /// Opens notices, as the seed of an invitation does. The signer does not follow from it, so a node may store it.
+    /// The seed that opens notices, as the seed of an invitation does. `signer` cannot be derived from it, so
+    /// a node may store it.
     pub(super) reader: Seed,
-    /// The key to which others seal for that.
+    /// The X25519 public key of `reader`, to which notices are encrypted.
     pub(super) seal: [u8; 32],
 }
 
 impl CodeKeys {
-    /// The keys as 0.4 derives them, which say nothing about the room's first key.
+    /// Derives the keys as 0.4 does, without binding them to the room's first key.
     pub(super) fn new(code: &RecoveryCode) -> Result<Self, FrameError> {
         let keys = Derivation::new(b"warren-recovery", &Zeroizing::new([code.room, *code.seed].concat()));
         let (signer, reader): (_, Seed) = (keys.signer()?, *keys.bytes(&[b"read"])?);
         Ok(CodeKeys { key: public(&signer)?, signer, reader, seal: Party::new(&reader)?.seal_key() })
     }
 
-    /// The same keys with the reader for a room whose first key is `root`.
+    /// Binds `reader` to a room whose first owners' key is `root`. The signing key stays the same.
     pub(super) fn bind(self, root: &[u8]) -> Result<Self, FrameError> {
         let reader = bound_reader(&self.reader, root)?;
         Ok(CodeKeys { reader, seal: Party::new(&reader)?.seal_key(), ..self })
     }
 }
 
-/// The seed with which a code opens the notices of a room whose first key is `root`. A peer that claims another first key
-/// does not know the public key that follows, and so cannot make a notice that the code opens.
+/// Derives the seed with which a code opens the notices of a room whose first key is `root`. A peer that
+/// claims another first key does not know the resulting public key, and so cannot make a notice that the code
+/// opens.
 pub(super) fn bound_reader(reader: &Seed, root: &[u8]) -> Result<Seed, FrameError> {
     Ok(*Derivation::new(b"warren-root", reader).bytes(&[root])?)
 }
@@ -163,7 +175,7 @@ pub(super) fn is_seal_of(seed: &Seed, seal: &[u8]) -> bool {
     Party::new(seed).is_ok_and(|party| party.seal_key() == seal)
 }
 
-/// This node.
+/// This node's key pair and peer ID.
 pub struct Identity {
     pub key: Keypair,
     pub peer: PeerId,

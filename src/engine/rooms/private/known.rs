@@ -1,4 +1,7 @@
-//! What a node keeps of one private room.
+//! The record that a node keeps for each private room that it knows, in memory and in its file.
+//!
+//! A room is *open* if the node has a notice (the room's signed state) that admits it. It is *closed* while
+//! the node has only an invitation or a recovery code, and after the node was removed.
 
 use std::{sync::Arc, time::Instant};
 
@@ -16,50 +19,57 @@ use crate::{
     engine::api::roster::{Device, Roster},
 };
 
-/// In place of the date of an invitation: the secret is that of a recovery code.
+/// A value for the issue date of a secret, which marks the secret as that of a recovery code.
 const BY_CODE: u32 = 1;
 
-/// A private room under its local name.
+/// A private room that this node knows.
 pub(super) struct Known {
     pub(super) entrance: Entrance,
-    /// This node is in it now.
+    /// Whether this node is in the room now.
     pub(super) is_joined: bool,
-    /// This node, an owner, has tried to get rid of it: it has left it twice, or to another owner. The key stays, since
-    /// nothing could bring it back.
+    /// Whether this node, an owner, has tried to get rid of the room: it has left it twice, or left it to
+    /// another owner. The key is kept, since nothing could restore it.
     pub(super) is_given_up: bool,
-    /// The user has left the room, and has not joined it since. The key stays, so that the node can return.
+    /// Whether the user has left the room, and has not joined it since. The key is kept, so the node can
+    /// return.
     pub(super) is_left: bool,
-    /// A peer has proven that the key is the present one, since this node is there.
+    /// Whether a peer has confirmed that this node's key is current, since the node joined or was last alone.
     pub(super) is_confirmed: bool,
-    /// The same, but this node still waits for other peers, which may know a later key.
+    /// Set while a peer has proved the same key, but this node still waits for others that may know a later
+    /// one.
     pub(super) proven: Option<Proven>,
     pub(super) sightings: Sightings,
-    /// The invitation with which the user has chosen a side in a dispute over the code, until that side is reached.
+    /// The invitation with which the user has chosen a side in a dispute over the recovery code. It is kept
+    /// until a notice from that side arrives.
     pub(super) choice: Option<Secret>,
 }
 
 /// The wait for further answers after the first proof of a key.
 pub(super) struct Proven {
+    /// When the first proof arrived.
     pub(super) at: Instant,
     /// The peers that have answered. A further question to one of them is not awaited.
     pub(super) answered: Vec<PeerId>,
 }
 
+/// Whether this node has access to a room.
 pub(super) enum Entrance {
     Open(Box<Access>),
-    /// No notice has opened it yet, or this node is no longer a member.
+    /// No notice has opened the room yet, or this node is no longer a member.
     Closed(Lock),
 }
 
-/// A room that this node cannot read.
+/// The state of a room that this node cannot read.
 pub(super) struct Lock {
+    /// The invitation or recovery code that may open the room. Its issue date is 0 after a removal.
     pub(super) secret: Secret,
-    /// The latest notice that does not open it.
+    /// The revision of the latest notice that does not open the room.
     pub(super) refused: Revision,
-    /// What the file has for a room that this identity cannot open. Another identity may, so it is written back
-    /// unchanged until the user leaves the room or takes a new invitation under its name.
+    /// The file's record of a room that this identity cannot open. Another identity may be able to, so the
+    /// record is written back unchanged until the user leaves the room or accepts a new invitation under its
+    /// name.
     pub(super) unread: Option<Box<StoredRoom>>,
-    /// The room as this node could last read it. A merge or a recovery may take the node back in.
+    /// The room as this node could last read it. A merge or a recovery may admit the node again.
     pub(super) former: Option<Box<Access>>,
     /// The notice that has shut this node out. It is passed on, since its owner may have lost it before a member got it.
     pub(super) notice: Option<Arc<[u8]>>,
@@ -70,7 +80,7 @@ impl Lock {
         Lock { secret, refused, unread: None, former: None, notice: None }
     }
 
-    /// Of a room that a recovery code is to open.
+    /// Creates the state of a room that a recovery code is to open.
     pub(super) fn of_code(room: RoomId, code: &CodeKeys) -> Self {
         Lock::new(Secret::new(Role::Member, BY_CODE, room, code.reader, &code.key), Revision::default())
     }
@@ -79,7 +89,7 @@ impl Lock {
         self.secret.issued == BY_CODE
     }
 
-    /// Of a room of which nothing is known but its name.
+    /// Creates the state of a stored room of which this node can use nothing but the name.
     pub(super) fn lost(stored: StoredRoom) -> Self {
         let secret = Secret::new(Role::Member, 0, [0; 16], [0; 16], &[]);
         Lock {
@@ -95,18 +105,19 @@ impl Lock {
         self.secret.room == [0; 16]
     }
 
+    /// Whether a notice has refused this node, as opposed to none having arrived yet.
     pub(super) fn is_refused(&self) -> bool {
         self.refused != Revision::default()
     }
 
-    /// Why it is closed, for people.
+    /// Explains to the user why the room is closed.
     pub(super) fn why(&self, name: &Room) -> String {
-        // The invitation of a member that was listed is not kept.
         if self.is_lost() {
             return format!(
                 "'{name}' is a private room of another identity than this node has; use the node that has that identity.key, or restore the file"
             );
         }
+        // A listed member does not keep its invitation, so a removed member has no issue date.
         let why = match self.secret.issued {
             0 => format!("this node is not a member of the private room '{name}' any more"),
             BY_CODE => {
@@ -151,7 +162,7 @@ impl Known {
         }
     }
 
-    /// The same, or else the room as this node could last read it.
+    /// Returns the current access, or else the room as this node could last read it.
     pub(super) fn last_access(&self) -> Option<&Access> {
         match &self.entrance {
             Entrance::Open(access) => Some(access),
@@ -166,8 +177,9 @@ impl Known {
         }
     }
 
-    /// Notes an invitation as the user's choice, if the code is disputed and the invitation is from one side. An
-    /// invitation from before the dispute may stand in the configuration, and must decide nothing at the next start.
+    /// Records an invitation as the user's choice, if the recovery code is disputed and the invitation is
+    /// from one side. An invitation from before the dispute may still be in the configuration, and must not
+    /// decide anything at the next start.
     pub(super) fn choose(&mut self, secret: &Secret) {
         if let Some(Access { lineage, .. }) = self.last_access()
             && lineage.is_code_disputed()
@@ -202,7 +214,7 @@ impl Known {
         self.is_given_up |= gives_up;
     }
 
-    /// Whether only its name is left.
+    /// Whether this node can use nothing but the room's name.
     pub(super) fn is_lost(&self) -> bool {
         matches!(&self.entrance, Entrance::Closed(lock) if lock.is_lost())
     }
@@ -212,6 +224,7 @@ impl Known {
         self.access().is_some_and(|access| access.lists(peer))
     }
 
+    /// Starts the wait for further answers, because a peer has proved that it has the same key.
     pub(super) fn on_proven(&mut self, now: Instant) {
         self.proven.get_or_insert(Proven { at: now, answered: Vec::new() });
     }
@@ -221,7 +234,8 @@ impl Known {
         self.lists(peer) || self.sightings.has(peer)
     }
 
-    /// The last roster that this node could read. No notice lists an ephemeral node, so such a node adds itself.
+    /// Returns the last roster that this node could read. No notice lists an ephemeral node, so such a node
+    /// adds itself.
     pub(super) fn roster(&self, name: &Room, own: PeerId) -> Option<Roster> {
         let access = self.last_access()?;
         let mut roster = access.roster(name, &self.sightings)?;
@@ -238,7 +252,7 @@ impl Known {
         }
     }
 
-    /// The latest notice that this node has.
+    /// Returns the latest notice that this node has.
     pub(super) fn notice(&self) -> Option<&Arc<[u8]>> {
         match &self.entrance {
             Entrance::Open(access) => Some(access.notice()),
@@ -254,20 +268,22 @@ impl Known {
     }
 }
 
+/// One room in the file of private rooms.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct StoredRoom {
     #[prost(string, tag = "1")]
     pub(super) name: String,
     #[prost(bytes = "vec", tag = "2")]
     pub(super) notice: Vec<u8>,
+    /// This field and the next are the ticket of this node's invitation, if it has one.
     #[prost(uint32, tag = "3")]
     pub(super) role: u32,
     #[prost(bytes = "vec", tag = "4")]
     pub(super) seed: Vec<u8>,
-    /// Of a room that is closed: what may open it ...
+    /// For a closed room, the secret that may open it. Empty for an open room.
     #[prost(string, tag = "5")]
     pub(super) secret: String,
-    /// ... and the notice that does not.
+    /// For a closed room, this field and the next two are the revision of the notice that does not open it.
     #[prost(uint32, tag = "6")]
     pub(super) epoch: u32,
     #[prost(fixed64, tag = "7")]
@@ -281,7 +297,7 @@ pub(super) struct StoredRoom {
     pub(super) old_secrets: Vec<u8>,
     #[prost(bytes = "vec", tag = "11")]
     pub(super) lineage: Vec<u8>,
-    /// For each, the secret of its epoch and then its notice.
+    /// For each fork, the secret of its epoch followed by its notice.
     #[prost(bytes = "vec", repeated, tag = "12")]
     pub(super) forks: Vec<Vec<u8>>,
     #[prost(message, repeated, tag = "13")]

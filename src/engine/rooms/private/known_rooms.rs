@@ -1,4 +1,5 @@
-//! The table of the private rooms that a node knows, by their local names. Pure.
+//! The table of the private rooms that a node knows, by their local names.
+//! [`PrivateRooms`](super::PrivateRooms) owns it, and `stored.rs` encodes it for the file.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
@@ -35,7 +36,7 @@ impl KnownRooms {
         self.0.get_mut(name)
     }
 
-    /// The room with an ID, and its local name.
+    /// Returns the room with this ID, and its local name.
     pub(super) fn find_mut(&mut self, id: &RoomId) -> Option<(&Room, &mut Known)> {
         self.0.iter_mut().find(|(_, known)| known.id() == id)
     }
@@ -65,11 +66,12 @@ impl KnownRooms {
         self.0.iter_mut()
     }
 
-    /// The rooms that this node is in now.
+    /// Returns the rooms that this node is in now.
     pub(super) fn joined(&self) -> impl Iterator<Item = (&Room, &Known)> {
         self.iter().filter(|(_, known)| known.is_joined)
     }
 
+    /// Returns the names of the rooms that match a predicate.
     pub(super) fn names_of(&self, is_meant: &dyn Fn(&Known) -> bool) -> Vec<Room> {
         self.iter().filter(|(_, known)| is_meant(known)).map(|(name, _)| name.clone()).collect()
     }
@@ -78,7 +80,7 @@ impl KnownRooms {
         self.0.into_values().filter_map(Known::into_access).collect()
     }
 
-    /// A number that changes whenever [`Self::relations`] may.
+    /// Returns a hash that changes whenever the result of [`Self::relations`] may change.
     pub(super) fn relations_stamp(&self) -> u64 {
         let mut hasher = DefaultHasher::new();
         for (_, known) in self.joined() {
@@ -92,9 +94,9 @@ impl KnownRooms {
         hasher.finish()
     }
 
-    /// The secrets by which this node finds the members of its joined rooms: at most twice [`limits::RELATIONS`], plus the
-    /// boards. A *board* is the DHT slot that all members of a room write. Rooms take turns, so that a large room cannot use up
-    /// the limit.
+    /// Returns the secrets by which this node finds the members of its joined rooms in the DHT: at most twice
+    /// [`limits::RELATIONS`], plus the boards. A *board* is the DHT slot that all members of a room write.
+    /// Rooms take turns, so that a large room cannot use up the limit.
     pub(super) fn relations(&self, own: &Identity) -> Vec<(Room, Relation)> {
         let mut all = Vec::new();
         for (name, known) in self.joined() {

@@ -1,4 +1,4 @@
-//! Decides which key may sign the notices of a private room. docs/design/succession.md has the rules. Pure.
+//! Decides which key may sign the notices of a private room. `docs/design/succession.md` has the rules.
 //!
 //! A *lineage* is a chain of signed links that begins at the *root*, the first key of the owners. A *succession* hands the room
 //! to a new owners' key. A *code* link names a recovery code. A *recovery* is signed by that code, and names an owners' key
@@ -7,7 +7,7 @@
 //! ```proto
 //! message Lineage {
 //!   bytes  root        = 1;  // the first owners' key
-//!   repeated Link links = 2; // each behind the one that makes its signer known
+//!   repeated Link links = 2; // each after the link that introduces its signer
 //!   bytes  endorsement = 3;  // by the head, over "warren-lineage:", the room, the recovery number (4 bytes, big-endian),
 //!                            // the root and the present code's key
 //!   Link   rival       = 4;  // a second link from a code that `links` replaces with another code
@@ -34,11 +34,14 @@ use super::{
 };
 use crate::base::model::invitation::secret::{RoomId, Seed};
 
+// The values of `Link::kind`.
 const SUCCESSION: u32 = 1;
 const CODE: u32 = 2;
 const RECOVERY: u32 = 3;
 
-/// A lineage that was decoded from a peer's bytes is unchecked, and only for [`Lineage::absorb`] and
+/// The chain of signed links between a room's owners' keys and recovery codes.
+///
+/// A lineage that was decoded from a peer's bytes is unverified. Pass it only to [`Lineage::absorb`] and
 /// [`Lineage::adopt`].
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Lineage {
@@ -50,12 +53,14 @@ pub(super) struct Lineage {
     endorsement: Vec<u8>,
     #[prost(message, optional, tag = "4")]
     rival: Option<Link>,
-    /// How many of the first codes can no longer start a dispute at this node. The node knows at first hand which code
-    /// followed them: its user has typed that code, or has taken an invitation that vouches for it.
+    /// How many of the first codes can no longer start a dispute at this node. The node knows at first hand
+    /// which code followed them: its user has typed that code, or has accepted an invitation that vouches for
+    /// it.
     #[prost(uint32, tag = "5")]
     pub(super) settled: u32,
 }
 
+/// A succession, code or recovery. The module's documentation describes the fields.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Link {
     #[prost(uint32, tag = "1")]
@@ -83,12 +88,13 @@ impl Lineage {
         lineage.flatten().filter(|lineage| lineage.links.len() <= limits::LINKS).unwrap_or_default()
     }
 
-    /// The encoding, or nothing if a notice by `owner` says all that the lineage does.
+    /// Encodes the lineage. The result is empty if the lineage is only the key `owner`, which a notice names
+    /// anyway.
     pub(super) fn encode_under(&self, owner: &[u8]) -> Vec<u8> {
         if *self == Lineage::new(owner) { Vec::new() } else { self.encode_to_vec() }
     }
 
-    /// The keys whose notices count. The room is disputed unless there is exactly one.
+    /// Returns the keys whose notices are accepted. The room is disputed unless there is exactly one.
     pub(super) fn heads(&self) -> Vec<&[u8]> {
         let mut keys = self.live_keys();
         keys.retain(|key| self.of_kind(SUCCESSION).all(|link| link.from != *key));
@@ -96,25 +102,27 @@ impl Lineage {
         if self.free_successions() == 0 { Vec::new() } else { keys }
     }
 
-    /// How many successions can follow before the next recovery.
+    /// Returns how many more successions are possible before the next recovery.
     pub(super) fn free_successions(&self) -> usize {
         let live = self.live_keys();
         let taken = self.of_kind(SUCCESSION).filter(|link| live.contains(&&*link.from)).count();
         limits::SUCCESSIONS.saturating_sub(taken)
     }
 
-    /// The link that names the present recovery code.
+    /// Returns the link that names the current recovery code.
     pub(super) fn code(&self) -> Option<&Link> {
         self.of_kind(CODE).last()
     }
 
-    /// The X25519 key that the links give for the present code. Notices are sealed only to a [`Self::verified_seal`].
+    /// Returns the X25519 key that the links claim for the current code. Notices are encrypted only to a
+    /// [`Self::verified_seal`].
     pub(super) fn claimed_seal(&self) -> Option<&[u8]> {
         Some(&self.self_signed_seal().or(self.code())?.seal)
     }
 
-    /// The X25519 key of the present code, if the code or the owners' key `head` has signed it. A former owners' key is not
-    /// enough, since a removed owner can sign a link anew. `in_notices`: the keys that notices of `head` give for the code.
+    /// Returns the X25519 key of the current code, if the code or the owners' key `head` has signed it. A
+    /// former owners' key is not enough, since a removed owner can sign a link anew. `in_notices` are the
+    /// keys that notices of `head` give for the code.
     pub(super) fn verified_seal(&self, head: &[u8], in_notices: &[&[u8]]) -> Option<&[u8]> {
         let code = self.code()?;
         let seal = self.claimed_seal()?;
@@ -128,8 +136,9 @@ impl Lineage {
         self.self_signed_seal().is_none() && self.of_kind(CODE).next().is_some_and(is_foreign)
     }
 
-    /// The first key to which the present code is bound, given the code's unbound `reader`. It is later than the root if the
-    /// code's maker did not know the room's past. `None`: the code is of 0.4, or the links give a wrong key for it.
+    /// Returns the first key to which the current code is bound, given the code's unbound `reader`. That key
+    /// is later than the root if the code's maker did not know the room's past. Returns `None` if 0.4 has
+    /// made the code, or if the links give a wrong key for it.
     pub(super) fn bound_root(&self, reader: &Seed) -> Option<&Vec<u8>> {
         let seal = self.claimed_seal()?;
         self.keys().find(|key| bound_reader(reader, key).is_ok_and(|bound| is_seal_of(&bound, seal)))
@@ -145,31 +154,33 @@ impl Lineage {
         self.rival.as_ref().is_some_and(|rival| self.may_dispute(&rival.from))
     }
 
-    /// The keys that the room had before its code was replaced twice. An invitation that names one of them takes no side.
+    /// Returns the keys that the room had before its code was replaced twice. An invitation that names one of
+    /// them belongs to neither side of the dispute.
     pub(super) fn common_keys(&self) -> impl Iterator<Item = &Vec<u8>> {
         let replaced = self.rival.as_ref().map(|rival| &rival.from);
         let is_common = |link: &&Link| link.kind != CODE || Some(&link.from) != replaced;
         self.keys().take(1 + self.links.iter().take_while(is_common).count())
     }
 
-    /// From now on, the codes before the present one start no dispute at this node.
+    /// Keeps the codes before the current one from starting a dispute at this node.
     fn settle(&mut self) {
         self.settled = self.of_kind(CODE).skip(1).count() as u32;
     }
 
-    /// The lineage as it is sent to peers. A rival link that is known to be a thief's is left out, since it would only stop the
-    /// peers from writing.
+    /// Returns the lineage as it is sent to peers. A rival link that is known to be a thief's is left out,
+    /// since it would only stop the peers from writing.
     pub(super) fn shared(&self) -> Lineage {
         let rival = if self.is_code_disputed() { self.rival.clone() } else { None };
         Lineage { rival, settled: 0, ..self.clone() }
     }
 
-    /// The number of the recovery that counts, or 0.
+    /// Returns the number of the recovery that is in force, or 0 if there is none.
     pub(super) fn recovery_number(&self) -> u32 {
         self.recoveries().map(|link| link.number).max().unwrap_or(0)
     }
 
-    /// The number of the last recovery before a key, or 0. `None`: the key never was the owners'.
+    /// Returns the number of the last recovery before a key, or 0 if there is none. Returns `None` if the key
+    /// never was the owners'.
     pub(super) fn recovery_before(&self, key: &[u8]) -> Option<u32> {
         match self.last_recovery(key) {
             Some(link) => Some(link.number),
@@ -177,24 +188,24 @@ impl Lineage {
         }
     }
 
-    /// The last recovery from which successions lead to a key.
+    /// Returns the last recovery from which successions lead to a key.
     pub(super) fn last_recovery(&self, key: &[u8]) -> Option<&Link> {
         let earlier = self.of_kind(RECOVERY).filter(|link| self.descendants(vec![&link.to]).contains(&key));
         earlier.max_by_key(|link| link.number)
     }
 
-    /// The root, and all keys to which a link leads.
+    /// Returns the root, and all keys to which a link leads.
     pub(super) fn keys(&self) -> impl Iterator<Item = &Vec<u8>> {
         [&self.root].into_iter().chain(self.links.iter().map(|link| &link.to))
     }
 
-    /// The signatures by which two lineages are compared.
+    /// Returns the signatures by which two lineages are compared.
     pub(super) fn signatures(&self) -> impl Iterator<Item = &Vec<u8>> {
         let rival = self.rival.iter().filter(|rival| self.may_dispute(&rival.from));
         self.links.iter().chain(rival).map(|link| &link.signature).chain([&self.endorsement])
     }
 
-    /// Takes over the links of a peer's lineage that follow from the keys that this one has.
+    /// Verifies and adds the links of a peer's lineage that follow from the keys in this lineage.
     pub(super) fn absorb(&mut self, room: &RoomId, offered: &Lineage) {
         offered.links.iter().chain(&offered.rival).for_each(|link| self.add(room, link, false));
         let [head] = self.heads()[..] else { return };
@@ -205,8 +216,9 @@ impl Lineage {
         }
     }
 
-    /// Takes over an earlier root or a first code from a lineage that `head`, the only head, has endorsed. No key and no code
-    /// of this lineage is replaced. The endorsement does not cover the code's X25519 key, so the caller has to check that.
+    /// Adopts an earlier root or a first code from a lineage that `head`, the only head, has endorsed. No key
+    /// and no code of this lineage is replaced. The endorsement does not cover the code's X25519 key, so the
+    /// caller has to check that key.
     pub(super) fn adopt(&mut self, room: &RoomId, head: &[u8], offered: &Lineage) {
         let is_endorsed = |lineage: &Lineage| is_signed(head, &lineage.endorsed(room), &offered.endorsement);
         let has_first_code = self.code().is_none() && offered.code().is_some();
@@ -227,8 +239,8 @@ impl Lineage {
         }
     }
 
-    /// Takes over the codes of a peer's lineage, whoever has signed the first one, if they end at a code that the user has
-    /// typed and that has made a recovery. That recovery overrules all keys before it.
+    /// Adopts the codes of a peer's lineage, whoever has signed the first one, if they lead to a `code` that
+    /// the user has typed and that has made a recovery. That recovery overrules all keys before it.
     pub(super) fn add_typed_code(&mut self, room: &RoomId, code: &[u8], offered: &Lineage) {
         let mut whole = self.clone();
         offered.links.iter().for_each(|link| whole.add(room, link, true));
@@ -257,6 +269,7 @@ impl Lineage {
         )
     }
 
+    /// Adds a recovery, in which `code` makes `to` the owners' key.
     pub(super) fn recover(&mut self, room: &RoomId, code: &CodeKeys, to: &[u8]) -> Result<(), FrameError> {
         let number = self.recovery_number().saturating_add(1);
         let link = Link { kind: RECOVERY, to: to.into(), number, seal: code.seal.into(), ..Link::default() };
@@ -271,6 +284,7 @@ impl Lineage {
         }
     }
 
+    /// Signs a link with `from`, and adds it. Fails if the lineage does not accept the link.
     fn sign(&mut self, room: &RoomId, from: &Keypair, mut link: Link) -> Result<(), FrameError> {
         link.from = public(from)?.into();
         link.signature = from.sign(&link.signed(room))?;
@@ -278,7 +292,8 @@ impl Lineage {
         if self.links.contains(&link) { Ok(()) } else { Err(FrameError::Key) }
     }
 
-    /// Adds a link if its signer may make it. `is_endorsed`: an endorsement vouches for the first code.
+    /// Adds a link if its signer may make it. `is_endorsed` says that an endorsement vouches for the first
+    /// code.
     fn add(&mut self, room: &RoomId, link: &Link, is_endorsed: bool) {
         if self.links.contains(link) || link.to.len() != 32 || link.seal.len() > 32 {
             return;
@@ -319,18 +334,20 @@ impl Lineage {
         link.kind == CODE && replacements.any(|known| known.from == link.from && known.to != link.to)
     }
 
+    /// Whether a second replacement of `code` would start a dispute at this node.
     fn may_dispute(&self, code: &[u8]) -> bool {
         self.of_kind(CODE).skip(self.settled as usize).any(|link| link.to == code)
     }
 
-    /// The latest recovery in which the present code has signed its own X25519 key. Recoveries by 0.4 lack that key.
+    /// Returns the latest recovery in which the current code has signed its own X25519 key. Recoveries by 0.4
+    /// lack that key.
     fn self_signed_seal(&self) -> Option<&Link> {
         let code = &self.code()?.to;
         let signed = self.of_kind(RECOVERY).filter(|link| link.from == *code && !link.seal.is_empty());
         signed.max_by_key(|link| link.number)
     }
 
-    /// The owners' keys since the recovery that counts.
+    /// Returns the owners' keys since the recovery that is in force.
     fn live_keys(&self) -> Vec<&[u8]> {
         let number = self.recovery_number();
         let starts: Vec<_> =
@@ -338,7 +355,7 @@ impl Lineage {
         self.descendants(if starts.is_empty() { vec![&self.root] } else { starts })
     }
 
-    /// The given keys, and all keys to which successions lead from them.
+    /// Returns the given keys, and all keys to which successions lead from them.
     fn descendants<'a>(&'a self, mut keys: Vec<&'a [u8]>) -> Vec<&'a [u8]> {
         let mut at = 0;
         while let Some(key) = keys.get(at).copied() {
@@ -352,7 +369,7 @@ impl Lineage {
         keys
     }
 
-    /// The recoveries by the latest code that has made one.
+    /// Returns the recoveries by the latest code that has made one.
     fn recoveries(&self) -> impl Iterator<Item = &Link> {
         let code = self.of_kind(RECOVERY).last().map(|link| &link.from);
         self.of_kind(RECOVERY).filter(move |link| Some(&link.from) == code)
@@ -362,6 +379,7 @@ impl Lineage {
         self.links.iter().filter(move |link| link.kind == kind)
     }
 
+    /// Returns the bytes that an endorsement signs.
     fn endorsed(&self, room: &RoomId) -> Vec<u8> {
         let code = self.code().map_or(&[][..], |code| &code.to);
         [b"warren-lineage:", &room[..], &self.recovery_number().to_be_bytes(), &self.root, code].concat()
@@ -378,6 +396,7 @@ impl Link {
     }
 }
 
+/// Whether `signature` is a valid signature of `bytes` by the Ed25519 public key `key`.
 pub(super) fn is_signed(key: &[u8], bytes: &[u8], signature: &[u8]) -> bool {
     verifier(key).is_some_and(|key| key.verify(bytes, signature))
 }

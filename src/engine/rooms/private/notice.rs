@@ -1,13 +1,15 @@
-//! The state of a private room: signed by an owner, handed on by anybody, and read by members only.
+//! The *notice*: the state of a private room. An owner signs it, any peer can pass it on, and only members
+//! can read it. It has the secret of the current *epoch* in one encrypted *box* for each reader. A *keeper*,
+//! which stores messages without reading them, gets only the topic.
 //!
 //! ```proto
 //! message Notice {
 //!   bytes   room      = 1;  // 16 random bytes
-//!   uint32  epoch     = 2;  // of two notices the one with the later epoch counts, then the later one, then
+//!   uint32  epoch     = 2;  // of two notices, the one with the higher epoch wins, then the later time, then
 //!   fixed64 time      = 3;  // the greater `sender`
 //!   bytes   owner     = 4;  // the owners' Ed25519 public key
 //!   bytes   sender    = 5;  // an X25519 public key for this notice only
-//!   bytes   boxes     = 6;  // 56 bytes for each that may read, with the key of the epoch, or keep, with its topic
+//!   bytes   boxes     = 6;  // 56 bytes each: the epoch's secret for a reader, or its topic for a keeper
 //!   bytes   sealed    = 7;  // a State, ChaCha20-Poly1305
 //!   bytes   signature = 8;  // by the owners' key, over "warren-notice:" and the encoding without it
 //! }
@@ -23,7 +25,6 @@
 //!   bytes   lineage     = 9;  // the Lineage that leads to `owner`; owners before 0.5 leave it out
 //! }
 //! ```
-//! Pure.
 
 mod merging;
 
@@ -46,9 +47,10 @@ use crate::{
     engine::limits::PRIVATE_INVITATIONS,
 };
 
+/// The prefix of the signed bytes.
 const DOMAIN: &[u8] = b"warren-notice:";
 
-/// Dummy boxes are added until their number is a multiple of this: it says little of the number of members.
+/// Dummy boxes are added until their number is a multiple of this, to obscure the number of members.
 const BOXES: usize = 8;
 
 /// A notice whose signature was checked.
@@ -72,7 +74,7 @@ pub(super) struct Notice {
     signature: Vec<u8>,
 }
 
-/// Who may read a room, and its earlier keys.
+/// The decrypted part of a notice: who may read the room, and its earlier keys.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct State {
     #[prost(string, tag = "1")]
@@ -95,19 +97,20 @@ pub(super) struct State {
     pub(super) lineage: Vec<u8>,
 }
 
+/// The entry of one device in a notice.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Member {
     #[prost(bytes = "vec", tag = "1")]
     pub(super) peer: Vec<u8>,
-    /// The X25519 public key to which others seal.
+    /// The X25519 public key to which others encrypt.
     #[prost(bytes = "vec", tag = "2")]
     pub(super) seal: Vec<u8>,
-    /// The beginning of the signing key of the invitation that admitted it.
+    /// The [number](Invited::number) of the invitation that admitted the member.
     #[prost(fixed32, tag = "3")]
     pub(super) via: u32,
     #[prost(bool, tag = "4")]
     pub(super) is_owner: bool,
-    /// When an owner added or removed it.
+    /// The timestamp at which an owner added or removed the member.
     #[prost(fixed64, tag = "5")]
     pub(super) changed: u64,
     #[prost(bool, tag = "6")]
@@ -118,12 +121,12 @@ pub(super) struct Member {
     /// When an owner gave that name.
     #[prost(fixed64, tag = "8")]
     pub(super) named: u64,
-    /// The number of the latest recovery that has pardoned it.
+    /// The number of the latest recovery that has pardoned the member, which means undone its removal.
     #[prost(uint32, tag = "9")]
     pub(super) pardoned: u32,
 }
 
-/// An invitation that admits, or a keeper.
+/// The entry of one invitation in a notice. A keeper is listed only by its invitation.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Invited {
     /// Its Ed25519 public key.
@@ -132,32 +135,34 @@ pub(super) struct Invited {
     /// Its X25519 public key.
     #[prost(bytes = "vec", tag = "2")]
     pub(super) seal: Vec<u8>,
-    /// In seconds since 1970. 0: never.
+    /// When it expires, in seconds since 1970, or 0 for never.
     #[prost(fixed32, tag = "3")]
     pub(super) expires: u32,
     #[prost(uint32, tag = "4")]
     pub(super) role: u32,
-    /// As a member's.
+    /// The timestamp at which an owner opened or closed it.
     #[prost(fixed64, tag = "5")]
     pub(super) changed: u64,
-    /// It admits no more peers.
+    /// Whether it admits no more peers.
     #[prost(bool, tag = "6")]
     pub(super) is_closed: bool,
     /// The person or the one device that it is for, or empty.
     #[prost(string, tag = "7")]
     pub(super) name: String,
-    /// It admits one device. An owner before 0.5 drops this field and the next two.
+    /// Whether it admits only one device. An owner with a version before 0.5 drops this field and the next
+    /// two.
     #[prost(bool, tag = "8")]
     pub(super) is_once: bool,
-    /// The seconds for which it was made. 0: the default.
+    /// The lifetime that it was made with, in seconds, or 0 for the default.
     #[prost(uint32, tag = "9")]
     pub(super) lifetime: u32,
-    /// Its holders stay newcomers, so they cost no entry, no removal and no new key.
+    /// Whether its holders are never listed as members, so that they cost no entry, no removal and no new
+    /// key.
     #[prost(bool, tag = "10")]
     pub(super) is_ephemeral: bool,
 }
 
-/// Which notice is the newest.
+/// The version of a notice. Of two notices by the same owners' key, the one with the greater revision wins.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Revision {
     pub(super) epoch: u32,
@@ -165,18 +170,21 @@ pub struct Revision {
     pub(super) sender: Vec<u8>,
 }
 
-/// What an owner makes a notice of.
+/// The inputs from which an owner issues a notice.
 pub(super) struct Draft<'a> {
     pub(super) room: &'a RoomId,
     pub(super) epoch: u32,
     pub(super) time: Timestamp,
+    /// The secret of the epoch.
     pub(super) secret: &'a KeyBytes,
+    /// The secret of the owners' key.
     pub(super) owner: &'a KeyBytes,
     pub(super) state: State,
 }
 
 impl Notice {
-    /// Decodes a notice and checks its signature. `None`: no owner made it.
+    /// Decodes a notice, and checks its signature against the owners' key that it names. Returns `None` if it
+    /// is invalid.
     pub(super) fn read(data: &[u8]) -> Option<Self> {
         let notice = Notice::decode(data).ok().filter(|_| data.len() <= limits::NOTICE_BYTES)?;
         // Otherwise a peer that forwards it could make another one of it.
@@ -194,12 +202,13 @@ impl Notice {
         Revision { epoch: self.epoch, time: self.time, sender: self.sender.clone() }
     }
 
-    /// What the box of a party has: the secret of the epoch, or for a keeper its topic.
+    /// Decrypts the box for the secret key `party`. It has the epoch's secret, or for a keeper the topic.
     pub(super) fn open(&self, content: BoxContent, party: &KeyBytes) -> Option<KeyBytes> {
         open(content, &self.boxes, &self.sender, party)
     }
 
-    /// Without entries that a roster would not show, behind which a thief could hide a reader.
+    /// Decrypts the state. Malformed entries are dropped: a roster would not show them, so a thief could hide
+    /// a reader in them.
     pub(super) fn state(&self, epoch: &Epoch) -> Option<State> {
         let mut state = State::decode(&*epoch.open_state(&self.sender, &self.sealed).ok()?).ok()?;
         let is_valid = |seal: &[u8], name: &str| seal.len() == 32 && name.len() <= NICK_BYTES;
@@ -218,7 +227,7 @@ impl Notice {
 }
 
 impl Draft<'_> {
-    /// The notice, encoded and signed.
+    /// Encrypts, signs and encodes the notice.
     pub(super) fn issue(self) -> Result<Vec<u8>, FrameError> {
         let Draft { room, epoch: number, time, secret, owner, mut state } = self;
         let epoch = Epoch::new(secret)?;
@@ -238,7 +247,7 @@ impl Draft<'_> {
         while !all.len().is_multiple_of(BOXES) {
             all.push(random()?);
         }
-        // Their tags are random, and so is this order.
+        // The boxes begin with pseudorandom tags, so sorting puts them in a random order.
         all.sort_unstable();
         let owners = recipients(state.owners());
         state.boxes = boxes::seal(BoxContent::Owner, owner, &owner_sender, &owners).concat();
@@ -260,16 +269,17 @@ impl Draft<'_> {
 }
 
 impl State {
-    /// The secret of the owners' key, if a party is one.
+    /// Decrypts the secret of the owners' key, if the secret key `party` belongs to an owner.
     pub(super) fn owner_secret(&self, party: &KeyBytes) -> Option<KeyBytes> {
         open(BoxContent::Owner, &self.boxes, &self.sender, party)
     }
 
+    /// Returns the entry of a peer, even if the peer was removed.
     pub(super) fn member(&self, peer: &PeerId) -> Option<&Member> {
         self.entry(&peer.to_bytes())
     }
 
-    /// The same for the bytes of a peer ID.
+    /// Like [`Self::member`], for the bytes of a peer ID.
     pub(super) fn entry(&self, peer: &[u8]) -> Option<&Member> {
         self.members.iter().find(|member| member.peer == peer)
     }
@@ -278,17 +288,18 @@ impl State {
         self.members.iter_mut().find(|member| member.peer == peer)
     }
 
-    /// All members but those that were removed.
+    /// Returns all members that are not removed.
     pub(super) fn all_present(&self) -> impl Iterator<Item = &Member> {
         self.members.iter().filter(|member| !member.is_removed)
     }
 
-    /// The entry of a peer, unless it was removed.
+    /// Returns the entry of a peer, unless the peer was removed.
     pub(super) fn present(&self, peer: &PeerId) -> Option<&Member> {
         self.member(peer).filter(|member| !member.is_removed)
     }
 
-    /// The members that lack the name that their invitation gives, since an owner with 0.2 or 0.3 has listed them.
+    /// Returns the members that lack the name that their invitation gives, each with that name. An owner with
+    /// 0.2 or 0.3 has listed them.
     pub(super) fn unnamed(&self) -> impl Iterator<Item = (&Member, &String)> {
         self.all_present().filter(|member| member.name.is_empty()).filter_map(|member| {
             let invited = self.invitations.iter().find(|invited| invited.number() == member.via)?;
@@ -305,7 +316,8 @@ impl State {
         self.open_invitations().any(|invited| invited.is_ephemeral && invited.number() == number)
     }
 
-    /// The keys of all that may read.
+    /// Returns the X25519 keys of all readers: members, open invitations except keepers', and the recovery
+    /// code.
     pub(super) fn readers(&self) -> impl Iterator<Item = &Vec<u8>> {
         let members = self.all_present().map(|member| &member.seal);
         let invited = self.open_invitations().filter(|invited| !invited.is(Role::Keeper));
@@ -324,13 +336,13 @@ impl State {
         members.map(|member| &member.seal).chain(invited.map(|invited| &invited.seal))
     }
 
-    /// Whether all that may read or keep the room by this state still may by a later one.
+    /// Whether all readers and keepers of this state are still readers or keepers in `later`.
     pub(super) fn is_within(&self, later: &State) -> bool {
         self.readers().all(|key| later.readers().any(|other| other == key))
             && self.keepers().all(|key| later.keepers().any(|other| other == key))
     }
 
-    /// Whether both say the same, but for times.
+    /// Whether both states have the same entries and keys, ignoring timestamps.
     pub(super) fn is_like(&self, other: &State) -> bool {
         fn member(entry: &Member) -> impl PartialEq {
             (&entry.peer, &entry.seal, &entry.name, entry.is_owner, entry.is_removed)
@@ -349,7 +361,8 @@ impl State {
             && (&self.past, &self.code) == (&other.past, &other.code)
     }
 
-    /// Closes what has expired. `now`: in seconds since 1970. `changed`: the time of the change.
+    /// Closes the expired invitations. `now` is in seconds since 1970, and `changed` is the timestamp of the
+    /// change.
     pub(super) fn expire(&mut self, now: u32, changed: u64) {
         let has_expired = |invited: &&mut Invited| !invited.is_closed && invited.has_expired(now);
         for invited in self.invitations.iter_mut().filter(has_expired) {
@@ -357,6 +370,7 @@ impl State {
         }
     }
 
+    /// Adds or replaces a member's entry.
     pub(super) fn set_member(&mut self, new: Member) {
         match self.members.binary_search_by(|member| member.peer.cmp(&new.peer)) {
             Ok(at) => self.members[at] = new,
@@ -364,6 +378,7 @@ impl State {
         }
     }
 
+    /// Adds an invitation, or replaces an earlier entry for it.
     pub(super) fn set_invitation(&mut self, new: Invited) {
         match self.invitations.binary_search_by(|invited| invited.sign.cmp(&new.sign)) {
             Ok(at) if self.invitations[at].changed < new.changed => self.invitations[at] = new,
@@ -372,7 +387,8 @@ impl State {
         }
     }
 
-    /// Forgets closed invitations when they are old or too many, and removed members when they are too many.
+    /// Drops closed invitations that are not later than the timestamp `before` or are too many, and removed
+    /// members that are too many. The oldest entries go first.
     pub(super) fn forget(&mut self, before: u64) {
         loop {
             let removed = self.members.iter().filter(|member| member.is_removed).map(|member| member.changed);
@@ -392,7 +408,7 @@ impl State {
         }
     }
 
-    /// Earlier epochs, the latest first.
+    /// Returns the earlier epochs, latest first.
     pub(super) fn past(&self) -> Vec<Epoch> {
         let secrets = self.past.iter().take(limits::PRIVATE_EPOCHS);
         secrets.filter_map(|secret| Epoch::new(&secret.as_slice().try_into().ok()?).ok()).collect()
@@ -409,18 +425,18 @@ impl Invited {
         self.role == role as u32
     }
 
-    /// `now`: in seconds since 1970.
+    /// Whether the invitation has expired at `now`, in seconds since 1970.
     pub(super) fn has_expired(&self, now: u32) -> bool {
         self.expires != 0 && self.expires <= now
     }
 
-    /// A number to recognise an invitation by.
+    /// Returns the number that identifies the invitation: the first four bytes of its signing key.
     pub(super) fn number(&self) -> u32 {
         number(&self.sign)
     }
 }
 
-/// The beginning of a public key.
+/// Returns the first four bytes of a public key as a number.
 pub(super) fn number(key: &[u8]) -> u32 {
     key.first_chunk().map_or(0, |first| u32::from_be_bytes(*first))
 }

@@ -1,5 +1,5 @@
-//! A snapshot of who owns a private room. `Known::update` compares the snapshots before and after a notice, so that the user
-//! can be told what has changed. Pure.
+//! A snapshot of who owns a private room. `Known::update` compares the snapshots before and after it applies
+//! a notice (the room's signed state), so that the user can be notified of the changes.
 
 use libp2p::PeerId;
 
@@ -8,22 +8,23 @@ use super::{lineage::Lineage, notice::State};
 /// The owners of a room at one moment.
 pub(super) struct Ownership {
     owners: Vec<PeerId>,
-    /// The owners' key that the last recovery before the notice has made. `None`: there was no recovery.
+    /// The owners' key that the last recovery before the notice has made, or `None` if there was no recovery.
     recovery: Option<Vec<u8>>,
-    /// This node knows the room's recovery code link, or the room has no code. Otherwise the node may learn of old recoveries
-    /// later, and must not report them as new.
+    /// Whether this node knows the link of the room's recovery code, or the room has no code. Otherwise the
+    /// node may learn of old recoveries later, and must not report them as new.
     knows_code: bool,
-    /// A replaced code has named a second successor, and this node knows that to be a thief's.
+    /// Whether a replaced code has named a second successor, which this node knows to be a thief's.
     has_refused_rival: bool,
     is_code_disputed: bool,
 }
 
+/// A change in who controls a room, to be reported to the user.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum OwnershipChange {
     Owners {
         added: Vec<PeerId>,
         removed: Vec<PeerId>,
-        /// The recovery code has made the change. Both lists can be empty then.
+        /// Whether the recovery code has made the change. Both lists can be empty then.
         is_recovery: bool,
     },
     /// Somebody has used a replaced code. This node ignores that, but other members may stop writing.
@@ -33,7 +34,7 @@ pub(crate) enum OwnershipChange {
 }
 
 impl Ownership {
-    /// `signer`: the owners' key that has signed `state`.
+    /// Takes a snapshot. `signer` is the owners' key that has signed `state`.
     pub(super) fn new(state: &State, lineage: &Lineage, signer: &[u8]) -> Self {
         let owners = state.all_present().filter(|member| member.is_owner);
         Ownership {

@@ -1,5 +1,8 @@
-//! Bytes that only one peer can read: a one-time X25519 public key, then ChaCha20-Poly1305 with a key that HKDF derives from
-//! the shared secret and both public keys. The recipient's secret follows from its identity, and needs no file.
+//! Encrypts bytes so that only one peer can read them. Direct messages and the outbox use it.
+//!
+//! The result is a one-time X25519 public key, followed by ChaCha20-Poly1305 ciphertext. HKDF derives its key
+//! from the shared secret and both public keys. The recipient's secret is derived from its identity, so it
+//! need not be stored.
 
 use libp2p::identity::Keypair;
 use ring::aead::LessSafeKey;
@@ -7,13 +10,16 @@ use zeroize::Zeroizing;
 
 use super::keys::{Derivation, KeyBytes, decrypt, encrypt, public_x25519, shared};
 
-/// The key to which others seal. `None`: the identity cannot be exported.
+/// Returns the key to which others encrypt for this identity, or `None` if the identity cannot be exported.
 pub(crate) fn public_key(identity: &Keypair) -> Option<[u8; 32]> {
     Some(public_x25519(&*secret(identity)?))
 }
 
-/// The one-time secret follows from all three arguments: the same ones give the same result, and no key encrypts two texts.
-/// `None`: `recipient` is no valid key, or the identity cannot be exported.
+/// Encrypts `bytes` to `recipient`. Returns `None` if that is no valid key, or the identity cannot be
+/// exported.
+///
+/// The one-time secret is derived from all three arguments. So the same arguments give the same result, and
+/// no key encrypts two different plaintexts.
 pub(crate) fn seal(identity: &Keypair, recipient: &[u8], bytes: &[u8]) -> Option<Vec<u8>> {
     let secret = Derivation::new(b"warren-one-time", &*secret(identity)?).secret(recipient, bytes).ok()?;
     let sender = public_x25519(&secret);
@@ -21,7 +27,7 @@ pub(crate) fn seal(identity: &Keypair, recipient: &[u8], bytes: &[u8]) -> Option
     Some([&sender[..], &encrypt(&key, bytes.to_vec()).ok()?].concat())
 }
 
-/// `None`: it was changed, or sealed to another key.
+/// Decrypts the result of [`seal`]. Returns `None` if it was changed, or encrypted to another key.
 pub(crate) fn open(identity: &Keypair, sealed: &[u8]) -> Option<Vec<u8>> {
     let (sender, bytes) = sealed.split_first_chunk()?;
     let secret = secret(identity)?;

@@ -54,7 +54,7 @@ use crate::{
     net::protocols::{StreamEvent, Streams},
 };
 
-/// Interval between questions for a room that stays unconfirmed.
+/// Back-off for the questions about a room whose key stays unconfirmed.
 const RETRY: Backoff = Backoff { first: limits::NOTICE_RETRY, most: limits::NOTICE_RETRY_MOST };
 
 /// The keys and members of all private rooms that this node knows.
@@ -68,20 +68,20 @@ pub struct PrivateRooms {
     retry: Option<Instant>,
     /// The latest interval between two retries.
     pause: Duration,
-    /// This node, as an owner, has to update a notice: [`Self::poll`] sets a time for that.
+    /// Whether this node, as an owner, has to issue a new notice. [`Self::poll`] then sets `tidy`.
     is_untidy: bool,
-    /// Time at which this node updates its notices.
+    /// When this node issues its pending notices.
     tidy: Option<Instant>,
     /// When the next ephemeral invitation expires.
     next_expiry: Option<Instant>,
     events: VecDeque<(Room, PrivateEvent)>,
-    /// Changes of owners of which the user has not been told.
+    /// Changes of owners that have not been reported to the user yet.
     ownership_changes: VecDeque<(Room, OwnershipChange)>,
-    /// What the clock showed at the latest [`Self::poll`], in seconds since 1970.
+    /// The time of the latest [`Self::poll`], in seconds since 1970.
     seconds: u32,
 }
 
-/// What has happened to a room.
+/// A change in the state of a private room.
 #[derive(Debug, PartialEq, Eq)]
 pub enum PrivateEvent {
     /// This node can read the room from now on.
@@ -92,7 +92,7 @@ pub enum PrivateEvent {
     Changed,
     /// A peer has confirmed that the room's key is current, so this node may send.
     Confirmed,
-    /// This node is no longer a member, or its invitation does not count.
+    /// This node is no longer a member, or its invitation is invalid. The text explains that to the user.
     Closed(String),
 }
 
@@ -122,7 +122,7 @@ impl PrivateRooms {
         self.known(room).is_some()
     }
 
-    /// This node's access to a room, or `None` if the room is public or closed.
+    /// Returns this node's access to a room, or `None` if the room is public or this node is not admitted.
     pub fn get(&self, room: &Room) -> Option<&Access> {
         self.known(room)?.access()
     }
@@ -133,7 +133,8 @@ impl PrivateRooms {
         if features::PRIVATE.is_built { self.rooms.get(room) } else { None }
     }
 
-    /// The name of a room on the wire, or `None` if the room is closed.
+    /// Returns the name of a room on the wire, or `None` if the room is private and this node is not
+    /// admitted.
     pub fn topic(&self, room: &Room) -> Option<Room> {
         match self.known(room) {
             Some(known) => known.access().map(|access| access.topic().clone()),
@@ -141,7 +142,8 @@ impl PrivateRooms {
         }
     }
 
-    /// The name under which members find each other without the room's key, or `None` if the room is public.
+    /// Returns the name under which members find each other without the room's key, or `None` for a public
+    /// room.
     pub fn meeting_point(&self, room: &Room) -> Option<Room> {
         base64::encode_url(self.known(room)?.id()).parse().ok()
     }
@@ -152,7 +154,8 @@ impl PrivateRooms {
         Ok(access.read(Frame::read(data)?, source)?)
     }
 
-    /// Checks that a member made a message that this node cannot read. Returns its time, and whether to keep it.
+    /// Verifies that a member made a message, without decrypting it. Returns its time, and whether to store
+    /// it.
     pub fn check_kept(
         &self,
         room: &Room,
@@ -164,7 +167,7 @@ impl PrivateRooms {
         Ok((frame.time(), frame.is_kept()))
     }
 
-    /// The time that a message names, unverified.
+    /// Returns the timestamp that a message claims, without verifying it.
     pub fn time_of(&self, room: &Room, data: &[u8]) -> Option<Timestamp> {
         match self.has(room) {
             true => Some(Frame::read(data).ok()?.time()),
@@ -172,8 +175,8 @@ impl PrivateRooms {
         }
     }
 
-    /// For a keeper: the time of a message, and the peer to whose share of the history it counts. That peer is always this
-    /// node, since a keeper cannot read authors.
+    /// If this node is a keeper of the room, returns the time of a message, and the peer against whose quota
+    /// in the history it counts. That peer is always this node, since a keeper cannot see the authors.
     pub fn kept(&self, room: &Room, data: &[u8]) -> Option<(Timestamp, PeerId)> {
         self.get(room).filter(|access| access.is_keeper())?;
         Some((Frame::read(data).ok()?.time(), self.own.peer))
@@ -184,18 +187,19 @@ impl PrivateRooms {
         self.known(room).is_none_or(|known| known.is_confirmed) && self.hold(room).is_none()
     }
 
-    /// Why this node must not write in a room.
+    /// Returns why this node must not write in a room at present, if there is such a reason.
     pub(crate) fn hold(&self, room: &Room) -> Option<Hold> {
         self.get(room)?.hold()
     }
 
-    /// Whether a room has a new key of which [`Self::next_event`] has yet to tell.
+    /// Whether a room has a new key that [`Self::next_event`] has yet to report.
     pub(crate) fn is_changing_key(&self, room: &Room) -> bool {
         features::PRIVATE.is_built
             && self.events.iter().any(|(name, event)| name == room && *event == PrivateEvent::NewKey)
     }
 
-    /// Whether a peer may speak in a private room. If the peer is admitted but not listed, an owner schedules a new notice.
+    /// Whether a peer may send in a private room. If the peer is admitted but not listed, an owner schedules
+    /// a new notice.
     pub fn admits(
         &mut self,
         room: &Room,
@@ -211,12 +215,13 @@ impl PrivateRooms {
         is_admitted
     }
 
-    /// The last roster that this node could read. Only this node and connected keepers are marked as online.
+    /// Returns the last roster that this node could read. Only this node and connected keepers are marked as
+    /// online.
     pub(crate) fn roster(&self, name: &Room) -> Option<Roster> {
         Some(self.with_presence(self.known(name)?.roster(name, self.own.peer)?))
     }
 
-    /// The rosters of all rooms that this node can read, also of those that it is not in now.
+    /// Returns the rosters of all rooms that this node can read, including those that it is not in now.
     pub(crate) fn all_rosters(&self) -> Vec<Roster> {
         self.rooms
             .names_of(&|known| known.access().is_some())
@@ -234,7 +239,7 @@ impl PrivateRooms {
         roster
     }
 
-    /// Notes that an admitted device has sent a message.
+    /// Records that an admitted device has sent a message.
     pub(crate) fn on_heard(&mut self, name: &Room, peer: &PeerId, nick: &Nick) {
         if features::PRIVATE.is_built
             && let Some(known) = self.rooms.get_mut(name)
@@ -254,7 +259,7 @@ impl PrivateRooms {
         known.sightings.is_namesake(peer, nick, by_presence, &is_member)
     }
 
-    /// Notes what an admitted device announces of itself.
+    /// Records the version and the backlog that an admitted device has announced.
     pub(crate) fn on_announced(&mut self, name: &Room, peer: &PeerId, header: &envelope::Header) {
         if features::PRIVATE.is_built
             && let Some(known) = self.rooms.get_mut(name)
@@ -263,17 +268,17 @@ impl PrivateRooms {
         }
     }
 
-    /// The secrets by which this node meets the members of its rooms in the mainline DHT.
+    /// Returns the secrets by which this node finds the members of its rooms in the mainline DHT.
     pub(crate) fn relations(&self) -> Vec<(Room, Relation)> {
         self.rooms.relations(&self.own)
     }
 
-    /// A number that changes whenever [`Self::relations`] may.
+    /// Returns a hash that changes whenever the result of [`Self::relations`] may change.
     pub(crate) fn relations_stamp(&self) -> u64 {
         self.rooms.relations_stamp()
     }
 
-    /// Takes an invitation. Returns the name under which this node knows the room.
+    /// Accepts an invitation. Returns the name under which this node knows the room.
     pub(crate) fn redeem(&mut self, name: &Room, secret: &Secret, time: Timestamp) -> Result<Room, Refusal> {
         if !features::PRIVATE.is_built {
             return Err(Refusal::Private(InvitationError::NotBuilt.to_string()));
@@ -330,7 +335,7 @@ impl PrivateRooms {
         Ok(())
     }
 
-    /// Founds a room.
+    /// Creates a room, whose first owner is this node.
     pub(crate) fn found_room(&mut self, name: &Room, time: Timestamp) -> Result<(), Refusal> {
         if !features::PRIVATE.is_built {
             return Err(Refusal::Private(InvitationError::NotBuilt.to_string()));
@@ -354,13 +359,14 @@ impl PrivateRooms {
         Ok(())
     }
 
-    /// Why a room does not admit this node, for people. `None`: it does, or no member was reached yet.
+    /// Explains to the user why a room does not admit this node. Returns `None` if the room does admit it, or
+    /// if no member was reached yet.
     pub fn why_refused(&self, name: &Room) -> Option<String> {
         let Entrance::Closed(lock) = &self.known(name)?.entrance else { return None };
         lock.is_refused().then(|| lock.why(name))
     }
 
-    /// This node is in a room now.
+    /// Records that this node has joined a room, and asks the peers for the room's latest notice.
     pub fn on_joined(&mut self, name: &Room, now: Instant) {
         if !features::PRIVATE.is_built {
             return;
@@ -379,7 +385,7 @@ impl PrivateRooms {
         self.retry.get_or_insert(now + limits::NOTICE_RETRY);
     }
 
-    /// This node has left a room. It can come back without an invitation.
+    /// Records that this node has left a room. It can return without an invitation.
     pub fn on_left(&mut self, name: &Room) {
         if features::PRIVATE.is_built
             && let Some(known) = self.rooms.get_mut(name)
@@ -411,7 +417,8 @@ impl PrivateRooms {
         self.known(name).is_some_and(|known| known.is_given_up)
     }
 
-    /// The last neighbour in a room is gone. The key has to be confirmed again, since it may change while this node is alone.
+    /// Handles the loss of the last neighbour in a room. The key has to be confirmed again, since it may
+    /// change while this node is alone.
     pub fn on_alone(&mut self, name: &Room, now: Instant) {
         if !features::PRIVATE.is_built {
             return;
@@ -423,7 +430,7 @@ impl PrivateRooms {
         self.retry.get_or_insert(now + limits::NOTICE_RETRY);
     }
 
-    /// This machine has slept, or the program was stopped.
+    /// Has all keys confirmed again, after the machine has slept or the process was suspended.
     pub fn on_wake(&mut self, now: Instant) {
         if !features::PRIVATE.is_built {
             return;
@@ -457,7 +464,7 @@ impl PrivateRooms {
         self.questions.ask_all(name, but, |peer| known.lists(peer));
     }
 
-    /// Waits for the next event, which is for [`Self::on_event`].
+    /// Waits for the next event, which the caller passes to [`Self::on_event`].
     pub async fn next(&mut self) -> Incoming {
         let Self { exchanges, file, .. } = self;
         let stored = async {
@@ -467,23 +474,24 @@ impl PrivateRooms {
         features::next_if(|| features::PRIVATE.is_built, future::or(stored, exchanges.next())).await
     }
 
-    /// What has happened, and to which room.
+    /// Returns the next event, and the room that it is about.
     pub fn next_event(&mut self) -> Option<(Room, PrivateEvent)> {
         if features::PRIVATE.is_built && self.has_event() { self.events.pop_front() } else { None }
     }
 
-    /// The next change of a room's owners of which the user has not been told.
+    /// Returns the next change of a room's owners that has not been reported to the user.
     pub(crate) fn next_ownership_change(&mut self) -> Option<(Room, OwnershipChange)> {
         if features::PRIVATE.is_built { self.ownership_changes.pop_front() } else { None }
     }
 
+    /// Whether an event is ready. `Opened` is delayed while a client waits for the key file to be written.
     fn has_event(&self) -> bool {
         self.events
             .front()
             .is_some_and(|(_, event)| *event != PrivateEvent::Opened || !self.file.is_awaited())
     }
 
-    /// When [`Self::poll`] has something to do.
+    /// Returns when [`Self::poll`] next has something to do.
     pub fn next_timeout(&self, now: Instant) -> Option<Instant> {
         if !features::PRIVATE.is_built {
             return None;
@@ -496,7 +504,7 @@ impl PrivateRooms {
         [question, settled, self.retry, self.tidy, self.next_expiry].into_iter().flatten().min()
     }
 
-    /// Does what is due.
+    /// Runs the timers that are due, starts queued questions, confirms keys, and stores changes.
     pub fn poll(&mut self, time: Timestamp, now: Instant) {
         if !features::PRIVATE.is_built {
             return;
@@ -526,7 +534,7 @@ impl PrivateRooms {
         self.store();
     }
 
-    /// Decides whether a question that has ended is repeated.
+    /// Classifies how a question has ended, which decides whether it is repeated.
     fn end_question(&mut self, peer: &PeerId, name: &Room, answer: &io::Result<Message>, now: Instant) {
         let matters = |known: &Known| !known.is_confirmed || known.lists(peer);
         let outcome = match answer {
@@ -544,6 +552,7 @@ impl PrivateRooms {
         self.questions.on_end(peer, name, outcome);
     }
 
+    /// Repeats the failed questions, and the questions about rooms whose key is not confirmed.
     fn ask_again(&mut self, now: Instant) {
         let open = self.rooms.names_of(&|known| known.is_joined && !known.is_confirmed);
         self.questions.repeat_failed();
@@ -554,8 +563,8 @@ impl PrivateRooms {
         open.iter().for_each(|name| self.ask_all(name, None));
     }
 
-    /// Periodic upkeep. As an owner, this node lists newcomers and ends expired invitations. It also asks one peer for each
-    /// room's latest notice.
+    /// Runs the periodic upkeep. As an owner, this node lists newcomers and closes expired invitations. It
+    /// also asks one peer for each room's latest notice.
     pub fn tidy(&mut self, time: Timestamp) {
         if !features::PRIVATE.is_built {
             return;
@@ -564,6 +573,7 @@ impl PrivateRooms {
         self.rooms.names_of(&|known| known.is_joined).iter().for_each(|name| self.questions.ask_any(name));
     }
 
+    /// Issues a new notice in each room that this node owns and that has pending changes.
     fn amend_untidy(&mut self, time: Timestamp) {
         let is_untidy = |access: &Access| access.is_untidy(seconds(time)) && access.may_amend(&self.own.peer);
         // Wait for a confirmed key, since another owner may have updated the notice already. Forks and guests do not wait,
@@ -582,7 +592,8 @@ impl PrivateRooms {
         }
     }
 
-    /// Why the user may have private rooms that this node does not know, and what to do.
+    /// Explains to the user why there may be private rooms that this node does not know, and what to do about
+    /// it.
     pub(crate) fn doubt(&self) -> Option<&str> {
         if features::PRIVATE.is_built { self.file.doubt() } else { None }
     }
@@ -591,13 +602,13 @@ impl PrivateRooms {
         self.rooms.iter().map(|(name, _)| name).chain(self.file.truncated_room())
     }
 
-    /// Takes the rooms of a key file that has just become readable, in place of those with the same names or IDs. Returns
-    /// whether there was such a file. The node then has to join its private rooms again.
+    /// Loads the rooms of a key file that has just become readable, in place of those with the same names or
+    /// IDs. Returns whether there was such a file. The node then has to join its private rooms again.
     pub(crate) fn take_returned(&mut self) -> bool {
         features::PRIVATE.is_built && self.file.take_returned(&mut self.rooms, &self.own)
     }
 
-    /// Begins to write what has changed, and returns the file.
+    /// Starts writing the changes, and returns the file.
     pub(crate) fn store(&mut self) -> Option<&StateFile> {
         self.file.store(&self.rooms);
         features::PRIVATE.is_built.then_some(self.file.state_file())

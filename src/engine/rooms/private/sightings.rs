@@ -1,5 +1,5 @@
-//! What this node has observed of each device of a private room: its nickname, its release, and when it was last seen. The
-//! roster shows these facts beside those from the owners' notice. Pure.
+//! Records this node's *sightings* of each device of a private room: its nickname, its version, and when it
+//! was last seen. The roster shows these facts beside those that the owners have signed.
 
 use libp2p::PeerId;
 
@@ -12,9 +12,11 @@ use crate::{
     engine::api::roster::Device,
 };
 
+/// The sightings of the devices of one room.
 #[derive(Default)]
 pub(super) struct Sightings(FlatMap<PeerId, Sighting>);
 
+/// What this node has observed of one device, in the form in which it is stored.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Sighting {
     #[prost(bytes = "vec", tag = "1")]
@@ -30,7 +32,8 @@ pub(super) struct Sighting {
     /// The number of the device's invitation if the device is a keeper, or else 0.
     #[prost(fixed32, tag = "5")]
     keeper: u32,
-    /// The device ran 0.5 or later when it was last connected, and so honours the terms of invitations.
+    /// Whether the device ran 0.5 or later when it was last connected, and so honours the terms of
+    /// invitations.
     #[prost(bool, tag = "6")]
     knows_terms: bool,
     /// The version of warren that the device has announced last. It is empty for releases before 0.5.
@@ -39,17 +42,17 @@ pub(super) struct Sighting {
     /// See [`Device::backlog`].
     #[prost(uint64, tag = "8")]
     backlog: u64,
-    /// Another device had a nickname like this one first.
+    /// Whether another device had a similar nickname first.
     #[prost(bool, tag = "9")]
     is_namesake: bool,
 }
 
-/// What an exchange of notices reveals of the release that a peer runs.
+/// The version of a peer, as far as an exchange of notices reveals it.
 #[derive(Clone, Copy)]
 pub(super) struct Release {
-    /// The peer runs 0.2 or 0.3.
+    /// Whether the peer runs 0.2 or 0.3.
     pub(super) is_old: bool,
-    /// The peer runs 0.5 or later.
+    /// Whether the peer runs 0.5 or later.
     pub(super) knows_terms: bool,
 }
 
@@ -79,8 +82,8 @@ impl Sightings {
         self.0.get_or_insert(*peer, Sighting::default())
     }
 
-    /// Notes a message of a device, at a time in seconds since 1970. Returns whether that is to be stored soon: the device had no
-    /// nickname before, or has taken another one's.
+    /// Records a message of a device, at a time in seconds since 1970. Returns whether the change should be
+    /// stored soon, because the device had no nickname before, or has taken that of another device.
     pub(super) fn on_heard(&mut self, peer: &PeerId, nick: &Nick, seconds: u32) -> bool {
         let entry = self.of(peer);
         entry.seen = seconds;
@@ -95,8 +98,9 @@ impl Sightings {
         before.is_empty() || self.of(peer).is_namesake
     }
 
-    /// Whether a device has its nickname after another one that `is_member`. `by_presence` is the verdict from the order in which
-    /// members came online, which every restart changes. It stands unless the stored order contradicts it.
+    /// Whether a device took its nickname after another device that `is_member` had a similar one.
+    /// `by_presence` is the answer according to the order in which members came online, which every restart
+    /// changes. That answer is returned unless the stored order contradicts it.
     pub(super) fn is_namesake(
         &self,
         peer: &PeerId,
@@ -112,7 +116,7 @@ impl Sightings {
         by_presence != is_contradicted
     }
 
-    /// The devices whose nicknames look like this one.
+    /// Returns the devices whose nicknames look like `nick`.
     fn called(&self, nick: &Nick) -> impl Iterator<Item = (&PeerId, &Sighting)> {
         let wanted = look(nick.as_str());
         self.0.iter().filter(move |(_, sighting)| look(&sighting.nick) == wanted)
@@ -124,7 +128,8 @@ impl Sightings {
         entry.backlog = backlog;
     }
 
-    /// Notes an exchange of notices with a device. `keeper` is the number of a keeper's invitation, and 0 for a member.
+    /// Records an exchange of notices with a device. `keeper` is the number of a keeper's invitation, and 0
+    /// for a member.
     pub(super) fn on_exchange(&mut self, peer: &PeerId, keeper: u32, release: Release, seconds: u32) {
         let entry = self.of(peer);
         entry.keeper = keeper;
@@ -149,7 +154,7 @@ impl Sightings {
         self.0.get(peer).is_some_and(|sighting| sighting.knows_terms)
     }
 
-    /// The peers that keep the room by an invitation.
+    /// Returns the keepers that use the invitation with this number.
     pub(super) fn keepers(&self, invitation: u32) -> impl Iterator<Item = PeerId> {
         self.0.iter().filter(move |(_, sighting)| sighting.keeper == invitation).map(|(peer, _)| *peer)
     }

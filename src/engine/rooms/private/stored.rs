@@ -1,4 +1,5 @@
-//! The file with the private rooms of a node: `warren private rooms 1`, a line feed, and a protobuf.
+//! Encodes and decodes the file with the private rooms of a node: the line `warren private rooms 1`, followed
+//! by a protobuf message. `service/key_file.rs` reads and writes it.
 
 use prost::Message as _;
 
@@ -20,9 +21,10 @@ use crate::base::{
     },
 };
 
+/// The first line of the file.
 const MAGIC: &[u8] = b"warren private rooms 1\n";
 
-/// Bytes of the largest file.
+/// Maximum size of the file, in bytes.
 pub(super) const FILE_BYTES: u64 = (limits::PRIVATE_ROOMS
     * ((2 + limits::FORKS) * (limits::NOTICE_BYTES + 64)
         + limits::LINEAGE_BYTES
@@ -36,8 +38,8 @@ struct Stored {
     rooms: Vec<StoredRoom>,
 }
 
-/// The rooms in a file, and whether all of it was understood. Of a damaged one, the rooms before the damage are left, and
-/// perhaps the name of the next.
+/// Decodes the file. Returns its rooms, whether it was intact, and the name of a room whose record is
+/// damaged, if that name is still readable. Of a damaged file, the rooms before the damage are returned.
 pub(super) fn decode(bytes: &[u8], own: &Identity) -> (KnownRooms, bool, Option<Room>) {
     let mut stored = Stored::default();
     let mut rooms = KnownRooms::default();
@@ -60,12 +62,12 @@ pub(super) fn decode(bytes: &[u8], own: &Identity) -> (KnownRooms, bool, Option<
     (rooms, is_whole, cut)
 }
 
-/// Whether the structure of a file is broken. That needs no key.
+/// Whether the structure of a file is broken. The check needs no key.
 pub(crate) fn is_damaged(bytes: &[u8]) -> bool {
     bytes.strip_prefix(MAGIC).is_none_or(|mut bytes| Stored::default().merge(&mut bytes).is_err())
 }
 
-/// The rooms in a file that the user has left. That needs no key.
+/// Returns the rooms in a file that the user has left. That needs no key.
 pub(crate) fn left_rooms(bytes: &[u8]) -> Vec<Room> {
     let mut stored = Stored::default();
     // The rooms before any damage are still read.
@@ -73,7 +75,7 @@ pub(crate) fn left_rooms(bytes: &[u8]) -> Vec<Room> {
     stored.rooms.iter().filter(|room| room.is_left).filter_map(|room| room.name.parse().ok()).collect()
 }
 
-/// The name of a room of which the beginning is left, from its length on.
+/// Returns the room name in a truncated record. `bytes` begins with the record's length, which is a varint.
 fn name_at(bytes: &[u8]) -> Option<Room> {
     let mut bytes = &bytes[bytes.iter().position(|byte| *byte < 0x80)? + 1..];
     let mut room = StoredRoom::default();
@@ -82,6 +84,7 @@ fn name_at(bytes: &[u8]) -> Option<Room> {
     room.name.parse().ok()
 }
 
+/// Restores a room as open or closed. Returns `None` if this identity cannot use the record.
 fn entrance(room: &StoredRoom, own: &Identity) -> Option<Entrance> {
     if room.secret.is_empty() {
         return access(room, own).map(Entrance::Open);
@@ -94,6 +97,7 @@ fn entrance(room: &StoredRoom, own: &Identity) -> Option<Entrance> {
     }))
 }
 
+/// Opens the stored notice of a room, and restores its keys and forks.
 fn access(room: &StoredRoom, own: &Identity) -> Option<Box<Access>> {
     let seed = Seed::try_from(room.seed.as_slice()).ok();
     let role = Role::ALL.into_iter().find(|role| *role as u32 == room.role);
@@ -105,7 +109,7 @@ fn access(room: &StoredRoom, own: &Identity) -> Option<Box<Access>> {
     Some(Box::new(access))
 }
 
-/// What the file has for these rooms.
+/// Encodes the file.
 pub(super) fn encode(rooms: &KnownRooms) -> Vec<u8> {
     let stored = |(name, known): (&Room, &Known)| {
         let name = name.as_str().to_owned();

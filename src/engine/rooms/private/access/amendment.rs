@@ -1,4 +1,8 @@
-//! The next notice of a room, while an owner or the holder of the recovery code prepares it.
+//! Builds the next *notice* of a private room: its signed list of members and invitations, with its key. An
+//! owner or the holder of the recovery code starts an [`Amendment`], applies changes, and issues it.
+//!
+//! Removing an owner needs a *succession*, which replaces the owners' shared key. A *head* is an owners' key
+//! that has not been replaced. `docs/design/succession.md` has the rules.
 
 use libp2p::PeerId;
 use prost::Message as _;
@@ -29,9 +33,11 @@ use crate::{
     },
 };
 
-/// Times from here on are some 4,000 years ahead. Only a thief writes them, so that no later change can follow.
+/// Timestamps from this one on are about 4,000 years ahead. Only a thief writes them, in order to keep any
+/// later change from following.
 const FAR: u64 = 1 << 63;
 
+/// The next notice of a room, while it is being prepared.
 pub(crate) struct Amendment<'a> {
     access: &'a Access,
     keys: &'a MemberKeys,
@@ -40,9 +46,9 @@ pub(crate) struct Amendment<'a> {
     lineage: Lineage,
     /// The secret of the new owners' key, if the room gets one.
     successor: Option<Zeroizing<KeyBytes>>,
-    /// What the clock shows.
+    /// The current time by this node's clock.
     now: Timestamp,
-    /// Of the changes: later than all before.
+    /// The timestamp of the changes, which is later than all earlier changes.
     time: Timestamp,
 }
 
@@ -55,7 +61,8 @@ pub(in crate::engine::rooms::private) struct Issued {
 }
 
 impl Access {
-    /// Changes the room as an owner. `None`: there is nothing to change.
+    /// Applies a change as an owner, and returns the new notice. Returns `None` if there is nothing to
+    /// change.
     pub fn change(
         &self,
         change: &Change,
@@ -67,7 +74,7 @@ impl Access {
         Ok(amendment.sign()?.map(|issued| issued.notice))
     }
 
-    /// Begins a notice that merges the forks and lists the newcomers.
+    /// Starts an amendment, which already merges the forks and lists the newcomers.
     pub(in crate::engine::rooms::private) fn amend<'a>(
         &'a self,
         own: &'a Identity,
@@ -102,8 +109,8 @@ impl Access {
         Ok(amendment)
     }
 
-    /// A notice in which invitations that are dated in the future expire as if they were made at `time`. `None`: there are none,
-    /// or this node is no owner.
+    /// Returns a notice in which invitations that are dated in the future expire as if they were made at
+    /// `time`. Returns `None` if there are none, or this node is no owner.
     pub(in crate::engine::rooms::private) fn shorten_invitations(&self, time: Timestamp) -> Option<Vec<u8>> {
         let end = |invited: &Invited, made| {
             seconds(made).saturating_add(Lifetime::new(invited.lifetime.into()).unwrap_or_default().seconds())
@@ -122,7 +129,8 @@ impl Access {
         self.move_expiries(time, &|invited| (invited.number() == id.0).then_some(u32::MAX))
     }
 
-    /// Returns a notice that only gives invitations new ends, unless none of them is open.
+    /// Returns a notice that only changes when invitations expire, or `None` if `new_end` applies to no open
+    /// one.
     fn move_expiries(&self, time: Timestamp, new_end: &dyn Fn(&Invited) -> Option<u32>) -> Option<Vec<u8>> {
         let keys = self.member().filter(|keys| keys.hold.is_none())?;
         let owner = keys.owner.as_ref()?;
@@ -136,7 +144,7 @@ impl Access {
         Draft { room: &self.id, epoch, time, secret: keys.ring.present().secret(), owner, state }.issue().ok()
     }
 
-    /// The secrets of all heads, if this node is an owner under each.
+    /// Returns the secrets of all heads, if this node is an owner under each of them.
     pub(super) fn head_secrets(&self) -> Option<Vec<&KeyBytes>> {
         let keys = self.member()?;
         let secret_of = |head: &[u8]| match head == self.owner {
@@ -148,7 +156,7 @@ impl Access {
         heads.contains(&&*self.owner).then(|| heads.into_iter().map(secret_of).collect())?
     }
 
-    /// Whether other members would take a notice of this node.
+    /// Whether other members would accept a notice from this node.
     pub(crate) fn may_amend(&self, own: &PeerId) -> bool {
         self.head_secrets().is_some()
             && !self.lineage.is_code_disputed()
@@ -157,12 +165,12 @@ impl Access {
 }
 
 impl Amendment<'_> {
-    /// The seed for an invitation in this notice, which this node can derive again.
+    /// Returns the seed for an invitation in this notice. This node can derive the seed again later.
     pub(in crate::engine::rooms::private) fn invitation_seed(&self) -> Option<Seed> {
         seed(self.own, &self.access.id, self.time)
     }
 
-    /// `name`: for the holders of an invitation.
+    /// Applies a change. For an invitation, `name` is the roster name that its holders get.
     pub(crate) fn apply(&mut self, change: &Change, name: Option<&RosterName>) -> Result<(), Denied> {
         match change {
             Change::Invite(secret) => {
@@ -187,7 +195,7 @@ impl Amendment<'_> {
         Ok(())
     }
 
-    /// Has an invitation admit only one device.
+    /// Makes an invitation single-use or ephemeral, as `terms` say.
     pub(crate) fn set_terms(&mut self, id: InvitationId, terms: Terms) {
         for invited in self.state.invitations.iter_mut().filter(|invited| invited.number() == id.0) {
             invited.is_once |= terms.is_once;
@@ -199,7 +207,8 @@ impl Amendment<'_> {
         self.close(&|invited| invited.number() == id.0);
     }
 
-    /// Closes the invitation that the device came by, too, and those for its person, which it may have seen.
+    /// Removes a device, unless it is this node. It also closes the invitation with which the device joined,
+    /// and the invitations for the device's person, which the device may have seen.
     pub(crate) fn remove(&mut self, peer: &PeerId) {
         if let Some(holder) = self.keys.ephemeral(peer) {
             self.revoke(InvitationId(holder.via));
@@ -216,7 +225,8 @@ impl Amendment<'_> {
         });
     }
 
-    /// Names a device. If the name is only a person's, or is taken, the nickname or the end of the peer ID tells the device apart.
+    /// Names a device. If `name` has only a person or is taken, the nickname or the end of the peer ID
+    /// becomes the device's part of the name.
     pub(crate) fn name(&mut self, peer: &PeerId, name: &RosterName, nick: Option<Nick>) {
         let bytes = peer.to_bytes();
         let id = peer.to_base58();
@@ -258,7 +268,8 @@ impl Amendment<'_> {
         Ok(self.lineage.set_code(&self.access.id, &from, code)?)
     }
 
-    /// Makes this node an owner under a new key, pardons it and some other devices, and removes some.
+    /// Recovers the room with its code: makes this node an owner under a new key. This node and the
+    /// `pardoned` devices become members again if they were removed, and the `removed` devices are removed.
     pub(in crate::engine::rooms::private) fn recover(
         &mut self,
         code: &CodeKeys,
@@ -282,21 +293,23 @@ impl Amendment<'_> {
         Ok(())
     }
 
-    /// The roster after [`Self::recover`].
+    /// Returns the roster as it is after [`Self::recover`].
     pub(in crate::engine::rooms::private) fn roster(&self, room: &Room, seen: &Sightings) -> Roster {
         let recovery_key =
             self.lineage.claimed_seal().map(|key| RecoveryKey { key: key.into(), is_verified: true });
         Roster { recovery_key, ..self.access.roster_of(room, &self.state, &Default::default(), seen) }
     }
 
-    /// Signs, with a succession if an owner is removed or a dispute ends. `None`: there is nothing to change.
+    /// Signs the notice, with a succession if an owner is removed or a dispute between heads ends. Returns
+    /// `None` if there is nothing to change.
     pub(in crate::engine::rooms::private) fn issue(mut self) -> Result<Option<Issued>, Denied> {
         if self.successor.is_none() {
             let heads = self.access.head_secrets().ok_or(Denied::NotInvited)?;
             let removes_owner = self.state.members.iter().any(|member| self.needs_succession(member));
             if removes_owner || heads.len() > 1 {
                 let secrets = Zeroizing::new(heads.iter().map(|head| &head[..]).collect::<Vec<_>>().concat());
-                // Owners that end a dispute at the same time must not begin the next one.
+                // Owners that end a dispute concurrently derive the same key, so they do not start the next
+                // one.
                 let joint = Derivation::new(b"warren-heads", &secrets).secret(b"owner", &[])?;
                 let key =
                     self.change_owners_key(if removes_owner { Zeroizing::new(random()?) } else { joint })?;
@@ -308,7 +321,7 @@ impl Amendment<'_> {
         self.sign()
     }
 
-    /// Whether a removed member has the secrets of all heads, since no succession has shut it out.
+    /// Whether a removed member still has the secrets of all heads, because no succession has shut it out.
     fn needs_succession(&self, member: &Member) -> bool {
         let is_former_owner = |member: &Member| member.is_removed && member.is_owner;
         let is_shut_out = |state: &State| state.entry(&member.peer).is_some_and(is_former_owner);
@@ -318,7 +331,9 @@ impl Amendment<'_> {
             && !self.keys.forks.iter().any(|fork| is_rival(&fork.signer) && is_shut_out(&fork.state))
     }
 
-    /// Ends what the holders of the former key may have prepared. Returns the new public key.
+    /// Switches to a new owners' key, and returns its public half. It also undoes what the holders of the
+    /// former key may have planted: far-future timestamps, pardons, a recovery key, and invitations except
+    /// keepers'.
     fn change_owners_key(&mut self, secret: Zeroizing<KeyBytes>) -> Result<[u8; 32], FrameError> {
         let reset = |time: &mut u64| *time = if *time < FAR { *time } else { 0 };
         for member in &mut self.state.members {
@@ -334,6 +349,8 @@ impl Amendment<'_> {
         public(&signer(**self.successor.insert(secret))?)
     }
 
+    /// Signs the notice, with a new room key if anybody has lost access. Returns `None` if nothing has
+    /// changed.
     fn sign(self) -> Result<Option<Issued>, Denied> {
         let Amendment { access, keys, mut state, mut lineage, successor, now, time, .. } = self;
         let owner = successor.as_ref().or(keys.owner.as_ref()).ok_or(Denied::NotInvited)?;
@@ -349,7 +366,7 @@ impl Amendment<'_> {
         {
             return Ok(None);
         }
-        // A peer that has lost the right to read knows the present key.
+        // A peer that has lost its access still knows the current key.
         let needs_key =
             successor.is_some() || !keys.state.is_within(&state) || !keys.roster().is_within(&state);
         let secret = Zeroizing::new(if needs_key { random()? } else { *keys.ring.present().secret() });
@@ -357,7 +374,7 @@ impl Amendment<'_> {
             state.past.insert(0, keys.ring.present().secret().to_vec());
         }
         state.past.truncate(limits::PRIVATE_EPOCHS);
-        // Each owners' key counts anew, so that nobody can use up the numbers of its successor.
+        // Each owners' key counts epochs from 0, so that nobody can use up the numbers of its successor.
         let epoch = if successor.is_some() { 0 } else { access.revision.epoch };
         let epoch = epoch.checked_add(needs_key.into()).ok_or(FrameError::Key)?;
         lineage.endorse(&access.id, &signer(**owner)?);
@@ -376,7 +393,7 @@ impl Amendment<'_> {
         Ok(Some(Issued { notice, lineage, settled }))
     }
 
-    /// Lists a newcomer under the name that its invitation gives.
+    /// Lists a newcomer as a member, under the name that its invitation gives.
     fn list(&mut self, peer: &PeerId, newcomer: Member, nick: Option<Nick>) {
         let via = newcomer.via;
         let Some(invited) = self.state.open_invitations().find(|invited| invited.number() == via) else {
@@ -391,8 +408,9 @@ impl Amendment<'_> {
         self.close_used();
     }
 
-    /// Closes the invitations for one use that have admitted a device. Owners that were apart, or older ones, may have
-    /// listed several devices by one. The first stays, and so do owners, since only a user begins a succession.
+    /// Closes the single-use invitations that have admitted a device. Owners that were disconnected from each
+    /// other, or that run an older version, may have listed several devices for one invitation. The first
+    /// device stays, and so do owners, since only a user may start a succession.
     fn close_used(&mut self) {
         let single = self.state.invitations.iter().filter(|invited| invited.is_once);
         for via in single.map(Invited::number).collect::<Vec<_>>() {
@@ -410,12 +428,14 @@ impl Amendment<'_> {
         }
     }
 
-    /// An invitation for one device ends when it has named one.
+    /// Names a device that joined with the invitation `via`. If the invitation names one device, it is
+    /// closed.
     fn name_guest(&mut self, peer: &PeerId, via: u32, name: &RosterName, nick: Option<Nick>) {
         self.name(peer, name, nick);
         self.close(&|invited| invited.number() == via && name.device().is_some());
     }
 
+    /// Closes the open invitations that match a predicate.
     fn close(&mut self, is_meant: &dyn Fn(&Invited) -> bool) {
         for invited in
             self.state.invitations.iter_mut().filter(|invited| !invited.is_closed && is_meant(invited))

@@ -1,4 +1,9 @@
-//! Notices that have lost against the present one, and what this node must not do until an owner has merged them.
+//! Handles concurrent changes of a private room. Owners that cannot reach each other may sign conflicting
+//! *notices*, the signed states of the room. One notice wins, and the others are kept as *forks* until an
+//! owner merges them. Meanwhile a member may have to *hold* the room, which means that it does not write.
+//!
+//! The *lineage* is the chain of the owners' keys, and a *head* is a key that has not been replaced. A
+//! *rival* is a notice by another head. `docs/design/succession.md` has the rules.
 
 use std::sync::Arc;
 
@@ -19,39 +24,39 @@ use crate::{
     },
 };
 
-/// A notice with something that the present one lacks.
+/// A notice that has lost against the current one, but has something that the current one lacks.
 pub(super) struct Fork {
     pub(super) notice: Arc<[u8]>,
     /// The owners' key that has signed it.
     pub(super) signer: Vec<u8>,
-    /// The secret of that key, if this node is an owner there.
+    /// The secret of that key, if this node is an owner in the fork.
     pub(super) owner: Option<Zeroizing<KeyBytes>>,
     /// The secret of its epoch.
     pub(super) secret: Zeroizing<KeyBytes>,
     pub(super) state: State,
 }
 
-/// What a node knows of a room, encoded, as it is passed on and stored. Each part may be empty.
+/// A room's encoded notice, lineage and forks, as they are passed on and stored. Each part may be empty.
 #[derive(Clone, Copy, Default)]
 pub(in crate::engine::rooms::private) struct News<'a> {
     pub(in crate::engine::rooms::private) notice: &'a [u8],
     pub(in crate::engine::rooms::private) lineage: &'a [u8],
-    /// For each, the secret of its epoch and then its notice.
+    /// For each fork, the secret of its epoch followed by its notice.
     pub(in crate::engine::rooms::private) forks: &'a [Vec<u8>],
-    /// `None`: this node.
+    /// The sender. `None` means this node.
     pub(in crate::engine::rooms::private) from: Option<&'a PeerId>,
-    /// [`Lineage::settled`] after an amendment of this node. News of a peer have 0.
+    /// [`Lineage::settled`] after an amendment by this node. It is 0 if the sender is a peer.
     pub(in crate::engine::rooms::private) settled: u32,
 }
 
 /// Why a member does not write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Hold {
-    /// A device that a fork has removed can read.
+    /// A device that a fork has removed can still read the current notice.
     Removal,
     /// The owners' key has a successor, whose notice this node has yet to get.
     Succession,
-    /// It has two.
+    /// The owners' key has competing successors, or the lineage has no room for another succession.
     Dispute,
     /// A recovery code was replaced by two different codes.
     CodeDispute,
@@ -66,27 +71,29 @@ impl Access {
         !self.forks().is_empty()
     }
 
-    /// Whether a merge may yet bring the key of a frame. An old one may also have a key that notices no longer list.
+    /// Whether a merge may yet bring the unknown key of the frame in `data`. An old frame may instead have a
+    /// key that notices no longer list.
     pub(crate) fn may_be_of_fork(&self, data: &[u8], now: Timestamp) -> bool {
         let (Some(keys), Ok(frame)) = (self.member(), Frame::read(data)) else { return false };
         keys.ring.iter().all(|epoch| !frame.is_for(epoch.topic()))
             && (!keys.ring.may_lack_old_epochs() || frame.time() > now.back(limits::FORK_AGE))
     }
 
-    /// A notice that lost against the present one, for an owner.
+    /// Returns a fork under the current owners' key, to pass to an owner. Returns `None` if this node is an
+    /// owner.
     pub fn lost(&self) -> Option<&Arc<[u8]>> {
         let forks = &self.member().filter(|keys| keys.owner.is_none())?.forks;
         forks.iter().find(|fork| fork.signer == self.owner).map(|fork| &fork.notice)
     }
 
-    /// Takes over what a notice says that lost against the present one.
+    /// Adds a notice that has lost against the current one as a fork.
     pub fn merge_lost(&mut self, data: &[u8], own: &Identity) {
         if let Some(fork) = self.open_fork(data, None, own).filter(|fork| fork.signer == self.owner) {
             self.add_fork(fork);
         }
     }
 
-    /// Takes over what is new.
+    /// Applies whatever is new in a notice, its lineage and its forks.
     ///
     /// # Errors
     /// [`Denied::NotInvited`]: this node is no longer a member.
@@ -122,11 +129,12 @@ impl Access {
         })
     }
 
-    /// Takes over the first key and the code that the present notice vouches for. Returns whether the lineage reaches back
-    /// to the first key now.
+    /// Adopts the room's first key and recovery code, as far as the current notice vouches for them. Returns
+    /// whether the lineage then reaches back to the first key.
     ///
-    /// A notice has the lineage inside, where no peer can change or drop a link. Only if an older owner has written the
-    /// notice, or this node is a keeper, does the code come from the lineage that a peer has `offered`.
+    /// A notice contains the lineage, where no peer can change or drop a link. The code comes from the
+    /// lineage that a peer has `offered` only if an older version has written the notice, or this node is a
+    /// keeper.
     pub(in crate::engine::rooms::private) fn learn_past(&mut self, offered: &Lineage) -> bool {
         let (signed, seal) = match self.member() {
             Some(keys) => (Lineage::read(&keys.state.lineage), &keys.state.code[..]),
@@ -152,7 +160,7 @@ impl Access {
         root.is_empty() || self.lineage.recovery_before(root).is_some()
     }
 
-    /// Gives a room a checked lineage in place of the one that it has, and its stored forks.
+    /// Replaces the room's lineage by one that is already verified, and adds its stored forks.
     pub(in crate::engine::rooms::private) fn restore(
         &mut self,
         lineage: Lineage,
@@ -166,35 +174,36 @@ impl Access {
         self.take_forks(forks, true, own);
     }
 
-    /// For [`News::lineage`].
+    /// Encodes the lineage for [`News::lineage`].
     pub(in crate::engine::rooms::private) fn encode_lineage(&self) -> Vec<u8> {
         self.lineage.shared().encode_under(&self.owner)
     }
 
-    /// For [`News::forks`].
+    /// Encodes the forks for [`News::forks`].
     pub(in crate::engine::rooms::private) fn encode_forks(&self) -> Vec<Vec<u8>> {
         self.forks().iter().map(|fork| [&fork.secret[..], &fork.notice].concat()).collect()
     }
 
-    /// Two nodes with the same digest have no lineage and no fork to tell each other.
+    /// Returns a digest of the lineage and the forks. Two nodes with the same digest have neither to
+    /// exchange.
     pub(in crate::engine::rooms::private) fn digest(&self) -> Vec<u8> {
         let forks = self.forks().iter().map(|fork| &fork.state.sender);
         let mut digest = vec![0; limits::DIGEST_BYTES];
-        // Their order depends on the node.
+        // The hashes are combined by XOR, since the order of the parts differs between nodes.
         for part in self.lineage.signatures().chain(forks).chain([&self.owner]) {
             digest.iter_mut().zip(sha256(part)).for_each(|(sum, byte)| *sum ^= byte);
         }
         digest
     }
 
-    /// Merges the forks into the roster, and drops those that add nothing.
+    /// Recomputes the merged roster and the hold, and drops the forks that add nothing.
     pub(in crate::engine::rooms::private) fn review(&mut self) {
         let Keys::Member(keys) = &mut self.keys else { return };
         let heads = self.lineage.heads();
         let mut merged = keys.state.clone();
         let mut unseen_heads = heads.clone();
         keys.forks.retain(|fork| {
-            // No owner would take this fork: it is of the other side of a dispute over the code.
+            // No owner would accept this fork: it belongs to the other side of a dispute over the code.
             let Some(recovery) = self.lineage.recovery_before(&fork.signer) else { return false };
             let before = merged.clone();
             let is_rival = fork.signer != self.owner && unseen_heads.contains(&&*fork.signer);
@@ -243,7 +252,8 @@ impl Access {
         merged.is_like(keys.roster()) && rival.past.iter().all(|key| keys.ring.has(key))
     }
 
-    /// Anybody may bring a fork under the present owners' key, since no removed owner can have signed that.
+    /// Adds encoded forks. Any peer may send a fork under the current owners' key, since no removed owner can
+    /// have signed it. Other forks are accepted only from members.
     fn take_forks(&mut self, forks: &[Vec<u8>], is_from_member: bool, own: &Identity) {
         for (secret, notice) in forks.iter().take(limits::FORKS).filter_map(|fork| fork.split_first_chunk()) {
             if let Some(fork) = self.open_fork(notice, Some(*secret), own)
@@ -254,7 +264,8 @@ impl Access {
         }
     }
 
-    /// `None`: no owner of this room has made it, this node cannot read it, or has it already.
+    /// Verifies and decrypts a fork. Returns `None` if no owner of this room has signed it, or if this node
+    /// cannot read it or has it already.
     fn open_fork(&self, data: &[u8], secret: Option<KeyBytes>, own: &Identity) -> Option<Fork> {
         if self.forks().iter().any(|fork| *fork.notice == *data) {
             return None;
@@ -291,12 +302,13 @@ impl Access {
 }
 
 impl MemberKeys {
-    /// The present state, and what other owners changed at the same time.
+    /// Returns the current state, merged with the concurrent changes of other owners.
     pub(super) fn roster(&self) -> &State {
         self.merged.as_ref().unwrap_or(&self.state)
     }
 
-    /// A newcomer has the name that its invitation gives, until an owner lists it.
+    /// Rebuilds the table of roster names. Until an owner lists it, a newcomer has the name that its
+    /// invitation gives.
     pub(super) fn index_names(&mut self) {
         let roster = self.roster();
         let mut names = FlatMap::default();
@@ -325,13 +337,13 @@ impl MemberKeys {
         lineage.code().is_some() && (is_unsealed || is_unlisted())
     }
 
-    /// Whether the present notice is of the only head.
+    /// Whether the current notice is signed by the only head.
     pub(super) fn is_undisputed(&self) -> bool {
         matches!(self.hold, None | Some(Hold::Removal))
     }
 }
 
-/// Whether a member is removed, and can open the notice of a state all the same.
+/// Whether a member is removed, but can still open the notice that has `state`.
 fn is_exposed(member: &Member, state: &State) -> bool {
     member.is_removed
         && (state.entry(&member.peer).is_some_and(|listed| !listed.is_removed)

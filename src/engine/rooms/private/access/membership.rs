@@ -1,4 +1,8 @@
-//! Who belongs to a private room: the members that owners have listed, and newcomers that have shown an invitation.
+//! Decides who belongs to a private room: the members that an owner has *listed* in the room's signed notice,
+//! and *newcomers*, which have proved an invitation but are not listed yet.
+//!
+//! The holders of an *ephemeral* invitation are never listed. They stay newcomers until the invitation
+//! expires.
 
 use libp2p::PeerId;
 
@@ -14,7 +18,8 @@ use crate::{
 };
 
 impl Access {
-    /// Whether a peer may speak now: the state lists it, or it was invited.
+    /// Whether a peer may send messages now, because it is listed or was invited. A valid `admission` also
+    /// records the peer as a newcomer.
     pub fn admits(&mut self, peer: &PeerId, admission: Option<&Admission>, now: Timestamp) -> bool {
         let Keys::Member(keys) = &mut self.keys else { return false };
         let listed = keys.roster().present(peer);
@@ -38,7 +43,8 @@ impl Access {
         {
             // A listed member needs an invitation only to become an owner.
             if listed.is_none() || invited.is(Role::Owner) {
-                // Later than all that this notice says of the peer, and no later than what the next one will.
+                // This is later than all that this notice says of the peer, and no later than the next
+                // notice.
                 let changed = self.revision.time.saturating_add(1);
                 let newcomer = admission.member(peer, invited.is(Role::Owner), changed);
                 if keys.newcomers.len() >= limits::NEWCOMERS {
@@ -61,7 +67,8 @@ impl Access {
                 .is_some_and(|keys| keys.roster().open_invitations().any(|invited| invited.is_ephemeral))
     }
 
-    /// Checks which ephemeral invitations have expired, and forgets their holders. Returns those, too.
+    /// Checks which ephemeral invitations have expired, and forgets their holders. Returns the result of the
+    /// check, and those holders.
     pub(in crate::engine::rooms::private) fn review_expiries(
         &mut self,
         clock: ClockReading,
@@ -78,29 +85,29 @@ impl Access {
         (review, expired)
     }
 
-    /// The number of the invitation by which this node speaks, unless the node is listed.
+    /// Returns the number of the invitation with which this node sends, or `None` if the node is listed.
     pub(crate) fn own_invitation(&self) -> Option<u32> {
         Some(self.member()?.admission.as_ref()?.invitation)
     }
 
-    /// When the invitation by which this node speaks expires, in seconds since 1970.
+    /// Returns when the invitation with which this node sends expires, in seconds since 1970.
     pub(super) fn own_expiry(&self) -> Option<u32> {
         let own = self.own_invitation()?;
         Some(self.member()?.state.open_invitations().find(|invited| invited.number() == own)?.expires)
     }
 
-    /// Whether a proof names an invitation that makes an owner.
+    /// Whether an admission names an invitation that makes its holder an owner.
     pub(crate) fn is_for_owner(&self, admission: &Admission) -> bool {
         let mut invitations = self.member().into_iter().flat_map(|keys| &keys.roster().invitations);
         invitations.any(|invited| invited.number() == admission.invitation && invited.is(Role::Owner))
     }
 
-    /// Whether this node speaks by its invitation, and needs an owner to list it.
+    /// Whether this node sends with its invitation, and needs an owner to list it.
     pub(crate) fn awaits_listing(&self) -> bool {
         self.member().is_some_and(|keys| keys.admission.is_some() && keys.owner.is_none())
     }
 
-    /// Whether the invitation by which this node speaks has expired.
+    /// Whether the invitation with which this node sends has expired.
     pub(crate) fn has_invitation_expired(&self, now: Timestamp) -> bool {
         let Some(MemberKeys { admission: Some(admission), state, .. }) = self.member() else { return false };
         let mut own = state.invitations.iter().filter(|invited| invited.number() == admission.invitation);
@@ -108,7 +115,7 @@ impl Access {
         has_expired.unwrap_or_else(|| own.any(|invited| invited.has_expired(seconds(now))))
     }
 
-    /// Whether an invitation for `role` would make this node more than it is now.
+    /// Whether an invitation for `role` would give this node more access than it has.
     pub(in crate::engine::rooms::private) fn would_gain(&self, role: Role, now: Timestamp) -> bool {
         match role {
             Role::Owner => !self.is_owner(),
@@ -130,14 +137,14 @@ impl Access {
         open.any(|invited| invited.lifetime != 0 && invited.has_expired(now) && !invited.has_expired(before))
     }
 
-    /// How many members the state lists as present, and how many as removed.
+    /// Returns how many members the state lists as present, and how many as removed.
     pub(crate) fn entries(&self) -> (usize, usize) {
         let Some(MemberKeys { state, .. }) = self.member() else { return (0, 0) };
         let present = state.all_present().count();
         (present, state.members.len() - present)
     }
 
-    /// Whether this node owns a room that has open invitations, and no place for their holders.
+    /// Whether this node owns a room that has open invitations, but is too full to list their holders.
     pub(crate) fn invites_in_vain(&self) -> bool {
         self.member().filter(|keys| keys.owner.is_some()).is_some_and(|keys| {
             keys.is_full()
@@ -148,7 +155,7 @@ impl Access {
         })
     }
 
-    /// Whether a peer could speak at a time.
+    /// Whether a peer was allowed to send a message at `time`.
     pub fn admitted(&self, peer: &PeerId, admission: Option<&Admission>, time: Timestamp) -> bool {
         let Some(keys) = self.member() else { return false };
         let was_over = |invited: &Invited| {
@@ -166,7 +173,8 @@ impl Access {
         }
     }
 
-    /// Whether an owner has something to tidy up. `time`: in seconds since 1970.
+    /// Whether this node is an owner and should issue a new notice: to list or name members, close expired
+    /// invitations, merge forks, or add the recovery code. `time` is in seconds since 1970.
     pub fn is_untidy(&self, time: u32) -> bool {
         self.member().filter(|keys| keys.owner.is_some()).is_some_and(|keys| {
             keys.to_list().next().is_some()
@@ -177,12 +185,12 @@ impl Access {
         })
     }
 
-    /// Whether others than this node wait to be listed.
+    /// Whether any peer other than this node waits to be listed.
     pub(crate) fn has_guests(&self, own: &PeerId) -> bool {
         self.member().is_some_and(|keys| keys.to_list().any(|(peer, _)| peer != own))
     }
 
-    /// All members that owners have listed.
+    /// Returns all members that owners have listed.
     pub fn listed(&self) -> Vec<PeerId> {
         let listed = self.member().into_iter().flat_map(|keys| keys.roster().all_present());
         listed.filter_map(|member| PeerId::from_bytes(&member.peer).ok()).collect()
@@ -243,15 +251,15 @@ impl Access {
         gone
     }
 
-    /// Whether a peer has the rights of a member. An owner gives them to a newcomer at once, since it is about to list it.
-    /// Other members wait for that, unless the newcomer is ephemeral and so is never listed.
+    /// Whether a peer has the permissions of a member. An owner grants them to a newcomer at once, since it
+    /// is about to list it. Other members wait for the listing, unless the newcomer is ephemeral.
     pub(crate) fn grants(&self, peer: &PeerId) -> bool {
         self.member().filter(|keys| keys.is_undisputed()).is_some_and(|keys| {
             self.includes(peer) || keys.owner.is_some() && keys.newcomers.contains_key(peer)
         })
     }
 
-    /// The listed and the ephemeral peers that have the rights of a member.
+    /// Returns the listed and the ephemeral peers that have the permissions of a member.
     pub(crate) fn grantees(&self) -> Vec<PeerId> {
         let Some(keys) = self.member().filter(|keys| keys.is_undisputed()) else { return Vec::new() };
         let mut all = self.listed();
@@ -259,7 +267,8 @@ impl Access {
         all
     }
 
-    /// The peers that may speak and came by the same invitation as another one. `None`: that one may not.
+    /// Returns the other members and newcomers that joined with the same invitation as `peer`. Returns `None`
+    /// if `peer` is neither listed nor a newcomer.
     pub fn companions(&self, peer: &PeerId) -> Option<Vec<PeerId>> {
         let keys = self.member()?;
         let all: Vec<&Member> = keys.roster().all_present().chain(keys.newcomers.values()).collect();
@@ -273,25 +282,26 @@ impl Access {
 }
 
 impl MemberKeys {
-    /// The newcomers that wait for an owner to list them.
+    /// Returns the newcomers that wait for an owner to list them.
     pub(super) fn to_list(&self) -> impl Iterator<Item = (&PeerId, &Member)> {
         self.newcomers.iter().filter(|(_, new)| !self.roster().is_ephemeral(new.via))
     }
 
-    /// The entry of a newcomer that is never listed.
+    /// Returns the entry of a peer, if it is an ephemeral newcomer.
     pub(super) fn ephemeral(&self, peer: &PeerId) -> Option<&Member> {
         self.newcomers.get(peer).filter(|new| self.roster().is_ephemeral(new.via))
     }
 
-    /// Whether this node, as an owner, has given an invitation's one use to a newcomer. Other members cannot know whom an
-    /// owner will choose, and have to pass on the messages of all.
+    /// Whether this node, as an owner, has reserved a single-use invitation for a newcomer. Other members
+    /// cannot know whom an owner will choose, and have to forward the messages of all holders.
     fn is_promised(&self, invited: &Invited) -> bool {
         invited.is_once
             && self.owner.is_some()
             && self.newcomers.values().any(|new| new.via == invited.number())
     }
 
-    /// A removed member takes no place. Its entry stays all the same, so that no merge brings it back.
+    /// Whether the room has reached its limit of members. Removed members do not count. Their entries remain
+    /// only so that no merge brings them back.
     fn is_full(&self) -> bool {
         let unlisted = self.to_list().filter(|(peer, _)| self.state.present(peer).is_none());
         self.state.all_present().count() + unlisted.count() >= limits::PRIVATE_MEMBERS

@@ -1,5 +1,9 @@
-//! The secrets by which members and invited peers find each other. Only that of the board, which is a short cut, depends on
-//! the room's key: a newcomer has none yet, a member that slept has an old one, and a removed member knows the last one.
+//! Derives *relations*: the shared secrets by which members and invited peers find each other in the mainline
+//! DHT.
+//!
+//! Only the secret of the *board*, a DHT slot that all members write as a shortcut, depends on the room's
+//! key. The others must not: a newcomer has no key yet, a member that was offline has an old one, and a
+//! removed member knows the last one.
 
 use libp2p::PeerId;
 
@@ -16,13 +20,14 @@ use crate::{
     },
 };
 
-/// The seed of the invitation that a member adds to a room at a time. The member can derive it again, so it needs no file.
+/// Derives the seed of the invitation that this node adds to a room at the time `changed`. The node can
+/// derive the seed again, so it need not store it.
 pub(super) fn seed(own: &Identity, room: &RoomId, changed: Timestamp) -> Option<Seed> {
     let keys = keys::Derivation::new(b"warren-seed", &*Party::of_member(own, room).ok()?.seal);
     keys.secret(b"invitation", &changed.bits().to_be_bytes()).ok()?.first_chunk().copied()
 }
 
-/// The relation of an invitation, at either end.
+/// Derives the relation between the inviter and the holders of an invitation. Both ends get the same secret.
 pub(in crate::engine::rooms::private) fn of_invitation(seed: &Seed, with: With) -> Option<Relation> {
     Some(Relation {
         secret: *keys::Derivation::new(b"warren-invited", seed).secret(b"meet", &[]).ok()?,
@@ -31,8 +36,8 @@ pub(in crate::engine::rooms::private) fn of_invitation(seed: &Seed, with: With) 
 }
 
 impl Access {
-    /// Adds the relations with this node's inviter, with its latest guests, with the board, and with some members: owners
-    /// first, then those with the nearest keys, since nearness is mutual.
+    /// Appends the relations with this node's inviter, with its latest guests, with the board, and with some
+    /// members. Owners are chosen first, then the members with the nearest keys, since nearness is mutual.
     pub(in crate::engine::rooms::private) fn relations(&self, own: &Identity, all: &mut Vec<Relation>) {
         all.extend(self.ticket.iter().filter_map(|ticket| of_invitation(&ticket.seed, With::Host)));
         let (Some(member), Ok(party)) = (self.member(), Party::of_member(own, &self.id)) else { return };

@@ -1,4 +1,5 @@
-//! Answers questions about the members of a private room from its notice, and builds the roster that `warren members` prints.
+//! Builds the roster that `warren members` prints from a private room's notice, which is its state as an
+//! owner has signed it. Also looks up the names, owners and keepers in that notice.
 
 use libp2p::PeerId;
 
@@ -94,7 +95,7 @@ impl Access {
         }
     }
 
-    /// The recovery code's key, as the present notice states it.
+    /// Returns the recovery code's key, as the current notice states it.
     pub(crate) fn recovery_key(&self) -> Option<RecoveryKey> {
         let keys = self.member().filter(|keys| !keys.state.code.is_empty())?;
         Some(RecoveryKey { key: keys.state.code.clone(), is_verified: keys.state.code == keys.code_seal })
@@ -108,12 +109,12 @@ impl Access {
         self.lineage.code().is_some() && is_doubtful
     }
 
-    /// Who controls the room by the present notice. `None`: this node is a keeper.
+    /// Returns who controls the room according to the current notice, or `None` if this node is a keeper.
     pub(in crate::engine::rooms::private) fn ownership(&self) -> Option<Ownership> {
         Some(Ownership::new(&self.member()?.state, &self.lineage, &self.owner))
     }
 
-    /// Whether the roster has a peer, also as a newcomer or as removed.
+    /// Whether the roster has a peer, even as a newcomer or as removed.
     pub(crate) fn knows(&self, peer: &PeerId) -> bool {
         self.member()
             .is_some_and(|keys| keys.newcomers.contains_key(peer) || keys.roster().member(peer).is_some())

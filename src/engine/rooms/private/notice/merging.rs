@@ -1,12 +1,14 @@
-//! How the states of owners that were apart become one. Pure.
+//! Merges the states of a private room that owners have signed while they could not reach each other. The
+//! winning state absorbs each losing one, which is called a *fork*. `docs/design/succession.md` has the
+//! rules.
 
 use super::{Member, State};
 use crate::engine::rooms::private::limits;
 
 impl State {
-    /// Takes over what a fork under the same owners' key has changed.
+    /// Merges all changes of a fork that the same owners' key has signed.
     pub(in crate::engine::rooms::private) fn merge(&mut self, fork: &State) {
-        // Where an old entry is missing, its removal is forgotten.
+        // An old entry that this state lacks may have been removed and then forgotten, so it is not added.
         let forgotten = self.forgotten;
         for other in &fork.members {
             match self.entry_mut(&other.peer) {
@@ -21,7 +23,7 @@ impl State {
             }
         }
         self.merge_invitations(fork);
-        // One owner listed a peer by an invitation that another one had closed before.
+        // Drop members that one owner listed with an invitation that another owner had already closed.
         let closed = || self.invitations.iter().filter(|invited| invited.is_closed);
         self.members.retain(|member| {
             member.is_removed
@@ -29,12 +31,15 @@ impl State {
         });
     }
 
-    /// Takes over only the removals of a fork, which a thief may have made. `recovery`: the number of the last one before it.
+    /// Merges only the removals of a fork, since a thief may have made the fork. `recovery` is the number of
+    /// the last recovery before the fork.
     pub(in crate::engine::rooms::private) fn merge_removals(&mut self, fork: &State, recovery: u32) {
         let removed = || fork.members.iter().filter(|member| member.is_removed);
         let is_pardoned_owner = |removed: &&Member| {
             removed.is_owner && self.entry(&removed.peer).is_some_and(|member| member.pardoned > recovery)
         };
+        // If the fork removes an owner that was pardoned since, that removal and all later ones are the
+        // thief's.
         let theft = removed().filter(is_pardoned_owner).map(|owner| owner.changed).min();
         let forgotten = self.forgotten;
         for removed in removed().filter(|removed| theft.is_none_or(|theft| removed.changed < theft)) {
@@ -42,7 +47,7 @@ impl State {
                 Some(member) if member.pardoned <= recovery && removed.removes(member) => {
                     member.remove(removed.changed)
                 }
-                // It never had the present owners' key.
+                // This member never had the current owners' key.
                 None if removed.changed > forgotten => {
                     self.set_member(Member { is_owner: false, ..removed.clone() })
                 }
@@ -54,8 +59,8 @@ impl State {
         }
     }
 
-    /// Removes the members that a rival does not list with the same key, and the owners that are none there. This state may
-    /// be a thief's, so no entry of it counts as a later return.
+    /// Removes the members that a rival state does not list with the same key, and the owners that are no
+    /// owners there. This state may be a thief's, so none of its entries counts as a later return.
     pub(in crate::engine::rooms::private) fn intersect(&mut self, rival: &State) {
         for member in &mut self.members {
             let differs = |other: &Member| other.seal != member.seal || member.is_owner && !other.is_owner;
@@ -65,7 +70,8 @@ impl State {
         }
     }
 
-    /// Adds the keys of a fork to the earlier ones. `present`: the key of this state.
+    /// Adds a fork's `key` and its earlier keys to this state's earlier keys. `present` is this state's
+    /// current key.
     pub(in crate::engine::rooms::private) fn merge_keys(&mut self, present: &[u8], fork: &State, key: &[u8]) {
         let is_known = |key: &[u8]| key == present || self.past.iter().any(|known| known == key);
         let keys = [key].into_iter().chain(fork.past.iter().map(Vec::as_slice)).take(limits::FORK_EPOCHS);
@@ -79,6 +85,7 @@ impl State {
         self.past = past;
     }
 
+    /// Merges the invitations that both states have. Restrictions and closures on either side apply.
     fn merge_invitations(&mut self, fork: &State) {
         for invited in &mut self.invitations {
             let Some(other) = fork.invitations.iter().find(|other| other.sign == invited.sign) else {
@@ -97,7 +104,8 @@ impl State {
 }
 
 impl Member {
-    /// The removal is dated behind the entry, since owners with 0.2 or 0.3 take the later of the two.
+    /// Marks the member as removed. The removal is dated after the entry, since owners with 0.2 or 0.3 keep
+    /// the later of the two.
     pub(in crate::engine::rooms::private) fn remove(&mut self, time: u64) {
         if !self.is_removed {
             self.is_removed = true;
@@ -105,11 +113,13 @@ impl Member {
         }
     }
 
-    /// Whether this entry is a removal, and the other one is no later return by another invitation.
+    /// Whether this entry is a removal that overrides `other`, because `other` is no later return with
+    /// another invitation.
     fn removes(&self, other: &Member) -> bool {
         self.is_removed && !other.is_removed && (self.via == other.via || self.changed >= other.changed)
     }
 
+    /// Merges another entry for the same device into this one.
     fn merge(&mut self, other: &Member) {
         if other.removes(self) {
             self.remove(other.changed);
@@ -117,7 +127,8 @@ impl Member {
         } else if self.removes(other) {
             self.is_owner |= other.is_owner;
         } else if !self.is_removed && self.via == other.via {
-            // Two owners have listed it, and its invitation may have closed between the two.
+            // Two owners have listed the member, and its invitation may have closed in between. Keep the
+            // earlier time.
             self.changed = self.changed.min(other.changed);
         } else if self.changed < other.changed {
             let is_owner = other.is_owner || self.is_owner && self.is_removed == other.is_removed;

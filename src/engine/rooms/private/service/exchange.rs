@@ -14,8 +14,8 @@
 //!
 //! The digest covers lineage and forks. If the digests differ, each side sends its notice, lineage and forks.
 //!
-//! A responder that does not know the room learns nothing, and ends the stream. Any peer that knows the room's ID gets the
-//! notice, which only its recipients can open.
+//! A responder that does not know the room learns nothing, and closes the stream. Any peer that knows the
+//! room's ID gets the notice, which only its recipients can open.
 //!
 //! [`Exchanges`] does the I/O, [`Question`] and [`Reply`] build the messages, and `notices.rs` acts on those that arrive.
 
@@ -43,7 +43,7 @@ use crate::{
 
 pub const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/notice/1.0.0");
 
-/// Bytes of a message with two notices and a lineage.
+/// Maximum bytes of an answer or a push: enough for two notices and a lineage.
 const ANSWER_BYTES: usize = 2 * limits::NOTICE_BYTES + limits::LINEAGE_BYTES + 512;
 
 /// Rate at which one peer may send requests.
@@ -106,7 +106,7 @@ pub struct Message {
     /// Random bytes of a request, so that strangers cannot link the hashes of one room.
     #[prost(bytes = "vec", tag = "1")]
     salt: Vec<u8>,
-    /// The room, as [`hash`] names it.
+    /// The salted [`hash`] of the room's ID.
     #[prost(bytes = "vec", tag = "2")]
     room_hash: Vec<u8>,
     /// This field and the next two are the [`Revision`] of the sender's notice.
@@ -122,7 +122,7 @@ pub struct Message {
     /// A signature that shows that the sender has the room's present key, or is a keeper. See [`Access::pass`].
     #[prost(bytes = "vec", tag = "7")]
     pub(super) proof: Vec<u8>,
-    /// The caller has a fork. An owner with 0.2 or 0.3 then asks back, and gets the fork in `lost`.
+    /// Whether the caller has a fork. An owner with 0.2 or 0.3 then asks back, and gets the fork in `lost`.
     #[prost(bool, tag = "8")]
     has_lost: bool,
     /// One fork, in an answer to an owner with 0.2 or 0.3.
@@ -137,7 +137,7 @@ pub struct Message {
     /// Some of the sender's forks, if the digests differ and the receiver is a member.
     #[prost(bytes = "vec", repeated, tag = "12")]
     forks: Vec<Vec<u8>>,
-    /// As an owner, the sender honours the terms of invitations. Nodes before 0.5 do not.
+    /// Whether the sender, as an owner, honours the terms of invitations. Nodes before 0.5 do not.
     #[prost(bool, tag = "13")]
     knows_terms: bool,
 }
@@ -147,7 +147,7 @@ impl Message {
         Message { room_hash, epoch, time, sender, proof, knows_terms: true, ..Message::default() }
     }
 
-    /// The notice in this message with its lineage and forks, or `None` if the message has no notice.
+    /// Returns the notice in this message with its lineage and forks, or `None` if the message has no notice.
     pub(super) fn news<'a>(&'a self, from: &'a PeerId) -> Option<News<'a>> {
         let Message { notice, lineage, forks, .. } = self;
         (!notice.is_empty()).then_some(News { notice, lineage, forks, from: Some(from), settled: 0 })
@@ -182,12 +182,14 @@ impl Message {
     }
 }
 
-/// Names a room to peers that know its ID. Requests and answers differ in `role`, so that a stranger cannot echo the hash.
+/// Hashes a room's ID, so that only peers that know the ID recognise it. Requests and answers differ in
+/// `role`, so that a stranger cannot echo the hash.
 fn hash(role: &[u8], salt: &[u8], room: &RoomId) -> Vec<u8> {
     Sha256::new_with_prefix(role).chain_update(salt).chain_update(room).finalize().to_vec()
 }
 
-/// A random choice of forks for a member, together no larger than a notice may be. Later exchanges carry the others.
+/// Picks random forks to send to a member, together no larger than a notice may be. Later exchanges carry the
+/// others.
 fn forks_for(access: &Access, peer: &PeerId) -> Vec<Vec<u8>> {
     let mut forks = if access.lists(peer) { access.encode_forks() } else { Vec::new() };
     let mut bytes = 0;
@@ -200,7 +202,7 @@ fn forks_for(access: &Access, peer: &PeerId) -> Vec<Vec<u8>> {
 }
 
 impl Exchanges {
-    /// With `is_offered`, peers may open streams to this node.
+    /// Creates the protocol handler. Peers may open streams to this node only if `is_offered`.
     pub(super) fn new(streams: &Streams, is_offered: bool) -> Self {
         Exchanges {
             protocol: Protocol::new(streams, PROTOCOL, limits::NOTICE_EXCHANGES, is_offered),
@@ -272,7 +274,7 @@ impl Exchanges {
         self.protocol.serve(caller, respond, Exchanged::Nothing);
     }
 
-    /// Has [`Self::ask`] queue its questions from now on, and open no streams.
+    /// Makes [`Self::ask`] queue its questions from now on, instead of opening streams.
     #[cfg(test)]
     pub(super) fn hold_questions(&mut self) {
         self.held = Some(Vec::new());

@@ -1,11 +1,11 @@
-//! Exchanges of notices without streams, for tests in virtual time.
+//! Runs the exchanges of notices between two [`PrivateRooms`] without streams, for tests in virtual time.
 
 use std::{io, time::Instant};
 
 use super::PrivateRooms;
 
 impl PrivateRooms {
-    /// From now on [`Self::poll`] opens no streams: its questions wait for [`Self::exchange_with`].
+    /// Keeps [`Self::poll`] from opening streams. Its questions wait for [`Self::exchange_with`] instead.
     pub(super) fn stay_in_memory(&mut self) {
         self.exchanges.hold_questions();
     }

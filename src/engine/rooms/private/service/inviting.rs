@@ -1,5 +1,6 @@
-//! The methods that make invitations and end the expired ones. The *terms* of an invitation are its lifetime and whether it
-//! works only once.
+//! The methods of [`PrivateRooms`] that create invitations and close the expired ones. The *terms* of an
+//! invitation are its lifetime, whether it works only once, and whether it is *ephemeral*, which means that
+//! its holders are members only until it expires.
 
 use std::time::Instant;
 
@@ -26,7 +27,7 @@ use crate::{
 use libp2p::PeerId;
 
 impl PrivateRooms {
-    /// Makes an invitation for anybody, on the usual terms.
+    /// Creates an invitation for anybody, with the default terms.
     pub(crate) fn invite_to(&mut self, name: &Room, role: Role, time: Timestamp) -> Result<Secret, Refusal> {
         self.invite_on(name, role, None, Terms::default(), time)
     }
@@ -65,7 +66,7 @@ impl PrivateRooms {
         Ok(secret)
     }
 
-    /// Frees the places of a room's ephemeral members that are not online.
+    /// Forgets a room's ephemeral members that are not online.
     pub(crate) fn release(&mut self, name: &Room, is_online: &dyn Fn(&PeerId) -> bool) {
         if features::PRIVATE.is_built
             && let Some(Known { entrance: Entrance::Open(access), sightings, .. }) = self.rooms.get_mut(name)
@@ -104,7 +105,8 @@ impl PrivateRooms {
         resumed
     }
 
-    /// The other owners that this node has not seen with a release that honours the terms of invitations.
+    /// Returns the other owners that this node has not seen with a release that honours the terms of
+    /// invitations.
     pub(crate) fn owners_without_terms(&self, name: &Room) -> Vec<Device> {
         let (Some(known), Some(mut roster)) = (self.known(name), self.roster(name)) else {
             return Vec::new();
@@ -139,8 +141,9 @@ impl PrivateRooms {
         }
     }
 
-    /// Closes the invitations whose chosen lifetime has ended since the last poll. A lifetime may be a few seconds, so that
-    /// does not wait for [`Self::tidy`]. A sole owner has the latest notice, and does not wait for a member either.
+    /// Closes the invitations whose chosen lifetime has ended since the last poll. A lifetime may be a few
+    /// seconds, so this does not wait for [`Self::tidy`]. A sole owner has the latest notice, so it does not
+    /// wait for a member to confirm its key either.
     pub(super) fn end_lifetimes(&mut self, time: Timestamp) {
         let before = self.seconds;
         let now = seconds(time);

@@ -1,4 +1,5 @@
-//! The file with the keys of the private rooms: when it is written, and whether it was damaged. `stored.rs` has its format.
+//! Loads the file with the keys of the private rooms, decides when to write it, and tracks whether it was
+//! damaged. `stored.rs` has its format.
 
 use std::{fmt::Display, time::Instant};
 
@@ -16,19 +17,21 @@ use crate::{
     },
 };
 
+/// The file of private rooms, and its pending writes.
 #[derive(Default)]
 pub(super) struct KeyFile {
     file: StateFile,
-    /// The rooms have a change that has to be written at once.
+    /// Whether the rooms have a change that has to be written at once.
     is_unsaved: bool,
-    /// Devices were seen since the last write. Their last-seen times can wait.
+    /// Whether devices were seen since the last write. Their last-seen times can wait.
     has_activity: bool,
     /// Time from which that activity alone causes a write.
     activity_due: Option<Instant>,
     /// The result of the write for which a client waits.
     awaited: Option<Written>,
-    /// Why the file cannot be read, and what to do about its damage. See [`Self::doubt`].
+    /// Why the file cannot be read, for the user. See [`Self::doubt`].
     obstacle: Option<String>,
+    /// What the user should do about a damaged file.
     damage: Option<String>,
     /// The room within whose record the file was truncated.
     truncated: Option<Room>,
@@ -64,7 +67,8 @@ impl KeyFile {
         (KeyFile { file, obstacle, damage, truncated, ..KeyFile::default() }, rooms)
     }
 
-    /// Returns whether the file has just become readable. Its rooms then replace those with the same names or IDs.
+    /// Loads the file if it has just become readable, and returns whether it has. Its rooms replace those
+    /// with the same names or IDs.
     pub(super) fn take_returned(&mut self, all: &mut KnownRooms, own: &Identity) -> bool {
         let Some(bytes) = self.file.take_returned() else { return false };
         let (rooms, is_whole, truncated) =
@@ -85,7 +89,7 @@ impl KeyFile {
         &self.file
     }
 
-    /// A sentence for the user, if the file may have had rooms that could not be read.
+    /// Returns a warning for the user, if the file may have had rooms that could not be read.
     pub(super) fn doubt(&self) -> Option<&str> {
         self.obstacle.as_deref().or(self.damage.as_deref())
     }
@@ -98,12 +102,12 @@ impl KeyFile {
         self.is_unsaved
     }
 
-    /// Has the next [`Self::store`] write the file.
+    /// Makes the next [`Self::store`] write the file.
     pub(super) fn on_change(&mut self) {
         self.is_unsaved = true;
     }
 
-    /// Notes that a device was seen. That alone is written once in [`limits::SIGHTINGS_PACE`] at most.
+    /// Records that a device was seen. That alone causes at most one write per [`limits::SIGHTINGS_PACE`].
     pub(super) fn on_activity(&mut self) {
         self.has_activity = true;
     }
@@ -114,7 +118,7 @@ impl KeyFile {
             self.has_activity && *self.activity_due.get_or_insert(now + limits::SIGHTINGS_PACE) <= now;
     }
 
-    /// Begins a write if the rooms have changed.
+    /// Starts a write if the rooms have changed.
     pub(super) fn store(&mut self, rooms: &KnownRooms) {
         if features::PRIVATE.is_built && std::mem::take(&mut self.is_unsaved) {
             self.has_activity = false;
@@ -130,7 +134,7 @@ impl KeyFile {
         self.file.flush().await;
     }
 
-    /// Notes that a client waits for the writes that have begun.
+    /// Records that a client waits for the pending writes.
     pub(super) fn await_write(&mut self) {
         self.awaited = Some(self.file.written());
     }

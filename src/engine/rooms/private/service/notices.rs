@@ -1,4 +1,8 @@
-//! What a node does with the messages of an exchange: it answers, takes over newer notices, and confirms the room's key.
+//! Handles the messages of the protocol in `exchange.rs`: it answers requests, applies newer *notices* (the
+//! signed states of private rooms), and confirms each room's key.
+//!
+//! A key is *proven* once one peer has shown the same key. It is *confirmed*, so that this node may send,
+//! once the other peers have had time to report a later key.
 
 use std::{io, time::Instant};
 
@@ -46,7 +50,7 @@ impl PrivateRooms {
     /// Handles a peer's request. Returns `None` if this node is not in that room, or has no access to it.
     pub(super) fn on_request(&mut self, peer: &PeerId, request: &Message, now: Instant) -> Option<Reply> {
         let (name, known) = self.rooms.joined().find(|(_, known)| request.asks_for(known.id()))?;
-        // A member with another notice may have taken this node back in.
+        // A member with another notice may have admitted this node again.
         let is_shut_out = known.access().is_none() && known.notice().is_some();
         if is_shut_out && !request.proof.is_empty() && request.revision() != *known.revision() {
             self.questions.ask(peer, name);
@@ -63,7 +67,7 @@ impl PrivateRooms {
         Some(reply)
     }
 
-    /// A peer has handed on a notice.
+    /// Handles a notice that a peer has pushed.
     pub(super) fn on_push(&mut self, peer: &PeerId, id: &RoomId, push: &Message, now: Instant) {
         if let Some(name) = self.rooms.names_of(&|known| known.id() == id).first()
             && let Some(news) = push.news(peer)
@@ -72,7 +76,7 @@ impl PrivateRooms {
         }
     }
 
-    /// A question of this node has ended, with an answer or an error.
+    /// Handles the end of a question of this node, with its answer or error.
     pub(super) fn on_answer(
         &mut self,
         peer: &PeerId,
@@ -99,8 +103,8 @@ impl PrivateRooms {
         }
     }
 
-    /// Notes when a peer proves that it has the same key. That alone confirms nothing: the peer may have missed a removal,
-    /// too, or be the removed member.
+    /// Marks a room's key as proven if `proof` shows that the peer has the same key. That alone confirms
+    /// nothing: the peer may have missed a removal, too, or be the removed member.
     fn on_proof(&mut self, peer: &PeerId, name: &Room, proof: &[u8], now: Instant) {
         let Some(known) = self.rooms.get_mut(name).filter(|known| known.is_joined && !known.is_confirmed)
         else {
@@ -112,7 +116,7 @@ impl PrivateRooms {
         }
     }
 
-    /// Notes that a peer has proved in another protocol that it has the same key.
+    /// Records that a peer has proved in another protocol that it has the same key.
     pub(crate) fn on_other_proof(&mut self, name: &Room, now: Instant) {
         if let Some(known) = self.rooms.get_mut(name).filter(|known| known.is_joined && !known.is_confirmed) {
             known.on_proven(now);
@@ -124,7 +128,8 @@ impl PrivateRooms {
         features::PRIVATE.is_built && self.rooms.get(name).is_some_and(|known| !known.is_confirmed)
     }
 
-    /// Whether a key is proven and not yet confirmed. Then [`Self::poll`] needs [`Self::set_pending_peers`] first.
+    /// Whether any key is proven but not yet confirmed. If so, call [`Self::set_pending_peers`] before
+    /// [`Self::poll`].
     pub(crate) fn is_settling(&self) -> bool {
         features::PRIVATE.is_built && self.rooms.iter().any(|(_, known)| known.proven.is_some())
     }
@@ -141,7 +146,7 @@ impl PrivateRooms {
         holders
     }
 
-    /// Names the peers that cannot be asked yet, but may be soon.
+    /// Sets the peers that cannot be asked yet, but may be connected soon.
     pub(crate) fn set_pending_peers(&mut self, pending: Vec<PendingPeer>) {
         self.questions.pending = pending;
     }
@@ -160,7 +165,7 @@ impl PrivateRooms {
         }
     }
 
-    /// A peer has sent a notice.
+    /// Applies a notice that a peer has sent.
     fn on_notice(&mut self, peer: &PeerId, name: &Room, news: News<'_>, now: Instant) {
         let Some(event) = self.update(name, news) else { return };
         let Some(known) = self.rooms.get_mut(name) else { return };
@@ -191,7 +196,7 @@ impl PrivateRooms {
         self.rooms.get_mut(name)?.update(name, news, &self.own, report)
     }
 
-    /// Notes the sender of a request or an answer for the roster, if it is a member or a keeper.
+    /// Records the sender of a request or an answer as seen, if it is a member or a keeper.
     pub(super) fn on_seen(&mut self, name: &Room, peer: &PeerId, message: &Message) {
         let Some(known) = self.rooms.get_mut(name) else { return };
         let Some(access) = known.access() else { return };

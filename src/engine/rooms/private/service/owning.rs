@@ -1,4 +1,5 @@
-//! What owners do to a room, and the holder of its recovery code.
+//! The methods of [`PrivateRooms`] for owners, who change a room by issuing a new signed notice, and for the
+//! holder of the room's *recovery code*, a secret that makes any node an owner.
 
 use libp2p::PeerId;
 
@@ -23,6 +24,7 @@ use crate::{
     },
 };
 
+/// A function that applies changes to the next notice.
 type Edit<'a> = &'a mut dyn FnMut(&mut Amendment<'_>) -> Result<(), Denied>;
 
 impl PrivateRooms {
@@ -31,12 +33,13 @@ impl PrivateRooms {
         self.edit(name, time, &mut |amendment| amendment.apply(change, None))
     }
 
-    /// The same for several changes in one notice.
+    /// Like [`Self::amend`], for several changes in one notice.
     pub(crate) fn edit(&mut self, name: &Room, time: Timestamp, edit: Edit<'_>) -> Result<(), Refusal> {
         self.owned(name)?;
         self.issue(name, time, edit)
     }
 
+    /// Creates a room's first recovery code.
     pub(crate) fn make_code(&mut self, name: &Room, time: Timestamp) -> Result<RecoveryCode, Refusal> {
         let access = self.owned(name)?;
         if access.lineage.code().is_some() || access.recovery_key().is_some() {
@@ -49,7 +52,7 @@ impl PrivateRooms {
         Ok(code)
     }
 
-    /// How the recovery codes of the known rooms begin.
+    /// Returns how the recovery codes of the known rooms begin.
     pub(crate) fn code_heads(&self) -> Vec<Head> {
         self.rooms
             .iter()
@@ -58,7 +61,8 @@ impl PrivateRooms {
             .collect()
     }
 
-    /// Checks a code, or asks peers for its room if this node never could read that.
+    /// Checks a recovery code. If this node has never been able to read the code's room, it asks peers for
+    /// the room.
     pub(crate) fn open_by_code(&mut self, name: &Room, code: &RecoveryCode) -> Result<(), Refusal> {
         if let Some(other) =
             self.rooms.names_of(&|known| *known.id() == code.room).pop().filter(|other| other != name)
@@ -77,7 +81,8 @@ impl PrivateRooms {
         self.lock(name, Lock::of_code(code.room, &CodeKeys::new(code).map_err(|e| refusal(e.into()))?))
     }
 
-    /// Makes this node an owner. `devices`: those to remove, and those to pardon. Returns the next code, if it `renews_code`.
+    /// Makes this node an owner with the recovery code. `devices` has the devices to remove, and the removed
+    /// devices to admit again. If `renews_code`, it also replaces the code, and returns the new one.
     pub(crate) fn recover(
         &mut self,
         name: &Room,
@@ -98,7 +103,7 @@ impl PrivateRooms {
         Ok(next.map(|(code, _)| code))
     }
 
-    /// Whether a code is bound to the first key of its room. A code of 0.4 is not.
+    /// Whether a code is bound to the first key of its room. A code that 0.4 has made is not.
     pub(crate) fn is_code_bound(&self, name: &Room, code: &RecoveryCode) -> bool {
         let access = self.known(name).and_then(Known::last_access);
         access
@@ -106,7 +111,7 @@ impl PrivateRooms {
             .is_some_and(|(access, keys)| access.lineage.bound_root(&keys.reader).is_some())
     }
 
-    /// The roster that [`Self::recover`] would make.
+    /// Returns the roster that [`Self::recover`] would produce.
     pub(crate) fn roster_after_recovery(
         &self,
         name: &Room,
@@ -120,7 +125,7 @@ impl PrivateRooms {
         Ok(self.with_presence(amendment.roster(name, &known.sightings)))
     }
 
-    /// A room that this node can change.
+    /// Returns the access to a room, if this node may change the room as an owner.
     pub(crate) fn owned(&self, name: &Room) -> Result<&Access, Refusal> {
         if !features::PRIVATE.is_built {
             return Err(Refusal::NotPrivate(name.clone()));
@@ -139,7 +144,8 @@ impl PrivateRooms {
         self.get(name).is_some_and(|access| access.lineage.free_successions() > limits::SPARE_SUCCESSIONS)
     }
 
-    /// The keys of the room's present code. They are derived anew, so a recovery repairs a link with a wrong X25519 key.
+    /// Checks that `code` is the room's current code, and returns its keys. They are derived anew, so a
+    /// recovery repairs a link with a wrong X25519 key.
     fn check_code(&self, name: &Room, code: &RecoveryCode) -> Result<(&Access, CodeKeys), Refusal> {
         let access =
             self.known(name).and_then(Known::last_access).ok_or_else(|| Refusal::Closed(name.clone()))?;
@@ -164,6 +170,7 @@ impl PrivateRooms {
         Ok((known, access.amend(&self.own, time, &|peer| known.sightings.nick(peer)).map_err(refusal)?))
     }
 
+    /// Issues a notice with the changes of `edit`, applies it to the room, and offers it to the peers.
     fn issue(&mut self, name: &Room, time: Timestamp, edit: Edit<'_>) -> Result<(), Refusal> {
         let (_, mut amendment) = self.begin_amendment(name, time)?;
         edit(&mut amendment).map_err(refusal)?;

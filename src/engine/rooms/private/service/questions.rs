@@ -1,10 +1,12 @@
-//! Which peer is asked next for the notice of which room, and how long answers are awaited. Pure.
+//! Schedules the *questions* with which this node asks peers for the latest notice (the signed state) of a
+//! private room, and decides how long answers are awaited. It does no I/O and takes the time as an argument.
 //!
-//! Each question takes a stream. A peer serves only [`STREAMS_PER_PEER`] of them at once, and ends a connection on which
-//! streams are opened too fast. So each peer has a queue, which is worked off within both limits.
+//! Each question needs a stream. A peer serves only [`STREAMS_PER_PEER`] of them at once, and closes a
+//! connection on which streams are opened too fast. So each peer has a queue, which is processed within both
+//! limits.
 //!
-//! A peer that is busy ends a stream just as one does that does not know the room. So a question without an answer is
-//! repeated when the queue is empty, if that peer has answered another one meanwhile.
+//! A busy peer closes the stream, and so does a peer that does not know the room. So an unanswered question
+//! is repeated when the queue is empty, if that peer has answered another question meanwhile.
 
 use std::{
     collections::VecDeque,
@@ -27,14 +29,15 @@ use crate::{
     net::{connections::table::PendingPeer, limits::STREAMS_PER_PEER},
 };
 
-/// Of the questions to one peer.
+/// Rate limit for the questions to one peer.
 const PACE: Rate = Rate { burst: limits::NOTICE_OWN_BURST, interval: limits::NOTICE_OWN_PACE };
 
+/// The queued and running questions to all peers.
 #[derive(Default)]
 pub(super) struct Questions {
     /// The connected peers that speak the protocol, each with its questions.
     queues: FlatMap<PeerId, Queue>,
-    /// The peers that may be among them soon.
+    /// The peers that may be connected soon.
     pub(super) pending: Vec<PendingPeer>,
 }
 
@@ -42,7 +45,7 @@ pub(super) struct Questions {
 #[derive(Clone, Copy)]
 pub(super) enum Outcome {
     Answered,
-    /// The peer has ended the stream, and its answer would matter.
+    /// The peer has closed the stream, and its answer would matter.
     Missed,
     /// The peer was silent, or the stream broke.
     Failed,
@@ -54,20 +57,20 @@ pub(super) enum Outcome {
 #[derive(Default)]
 struct Queue {
     waiting: VecDeque<Room>,
-    /// How many at the front of `waiting` come before the questions to other peers.
+    /// Number of rooms at the front of `waiting` that take priority over the questions to other peers.
     urgent: usize,
     running: Vec<Room>,
-    /// Since the queue was last empty.
+    /// The rooms without an answer since the queue was last empty.
     missed: Vec<Room>,
-    /// In the same time.
+    /// Whether the peer has answered any question since the queue was last empty.
     has_answered: bool,
-    /// For [`Questions::repeat_failed`].
+    /// The rooms whose questions have failed, for [`Questions::repeat_failed`].
     failed: Vec<Room>,
     pace: Option<Bucket>,
 }
 
 impl Questions {
-    /// Returns whether the peer is new.
+    /// Adds a connected peer, and returns whether it is new.
     pub(super) fn on_peer(&mut self, peer: PeerId) -> bool {
         let is_new = !self.queues.contains_key(&peer);
         self.queues.get_or_insert(peer, Queue::default());
@@ -82,7 +85,7 @@ impl Questions {
         self.queues.remove(peer);
     }
 
-    /// Asks a peer after all that it is to be asked already.
+    /// Appends a question to a peer's queue.
     pub(super) fn ask(&mut self, peer: &PeerId, room: &Room) {
         if let Some(queue) = self.queues.get_mut(peer) {
             queue.push(room);
@@ -97,7 +100,7 @@ impl Questions {
         }
     }
 
-    /// Asks all peers but one, members first.
+    /// Asks all peers except `but`. The questions to members take priority.
     pub(super) fn ask_all(&mut self, room: &Room, but: Option<&PeerId>, is_member: impl Fn(&PeerId) -> bool) {
         for (peer, queue) in self.queues.iter_mut().filter(|(peer, _)| Some(*peer) != but) {
             queue.push(room);
@@ -115,7 +118,8 @@ impl Questions {
         }
     }
 
-    /// When the proven key of a room counts as current, if no peer answers until then.
+    /// Returns when a room's proven key counts as confirmed, if no further peer answers until then. Returns
+    /// `None` if no peer has proved the key.
     pub(super) fn settled(&self, room: &Room, known: &Known) -> Option<Instant> {
         let proven = known.proven.as_ref()?;
         let mut patience = Duration::ZERO;
@@ -132,12 +136,13 @@ impl Questions {
         Some(proven.at + patience.min(NOTICE_TIMEOUT))
     }
 
-    /// When [`Self::next`] has a question.
+    /// Returns when [`Self::next`] will have a question.
     pub(super) fn next_timeout(&self, now: Instant) -> Option<Instant> {
         self.queues.values().filter_map(|queue| queue.due(now)).min()
     }
 
-    /// The next question, which runs until [`Self::on_end`]. Peers that have failed come last, and equal ones in any order.
+    /// Returns the next question, which counts as running until [`Self::on_end`]. Peers that have failed come
+    /// last, and ties are broken at random.
     pub(super) fn next(&mut self, now: Instant) -> Option<(PeerId, Room)> {
         let due = self.queues.iter_mut().filter(|(_, queue)| queue.due(now) == Some(now));
         let (peer, queue) =
@@ -151,7 +156,7 @@ impl Questions {
 
     pub(super) fn on_end(&mut self, peer: &PeerId, room: &Room, outcome: Outcome) {
         let Some(queue) = self.queues.get_mut(peer) else { return };
-        // It may have been asked on an earlier connection.
+        // The question may have been asked on an earlier connection.
         let Some(at) = queue.running.iter().position(|other| other == room) else { return };
         let room = queue.running.remove(at);
         queue.missed.retain(|other| *other != room);
@@ -159,7 +164,7 @@ impl Questions {
         match outcome {
             Outcome::Answered => queue.has_answered = true,
             Outcome::Missed => queue.missed.push(room),
-            // A busy peer may have ended the stream before the question was written.
+            // A busy peer may have closed the stream before the question was written.
             Outcome::Failed => {
                 queue.missed.push(room.clone());
                 queue.failed.push(room);
@@ -187,7 +192,8 @@ impl Queue {
         }
     }
 
-    /// When the peer may be asked, `now` at the earliest. `None`: no question waits, or another one has to end first.
+    /// Returns when the peer may be asked, which is `now` at the earliest. Returns `None` if no question
+    /// waits, or if a running one has to end first.
     fn due(&self, now: Instant) -> Option<Instant> {
         let may_ask = !self.waiting.is_empty() && self.running.len() < STREAMS_PER_PEER;
         may_ask.then(|| PACE.next_token(self.pace, now))

@@ -1,5 +1,6 @@
-//! Applies a received notice to one private room, for `PrivateRooms::update`. The notice may change the room's members or key,
-//! open the room, or shut this node out. An open room has an `Access`, and a closed room has a `Lock`.
+//! Applies a received *notice*, the signed state of a private room, for `PrivateRooms::update`. The notice
+//! may change the room's members or key, open the room to this node, or shut this node out. An open room has
+//! an `Access`, and a closed room has a `Lock`.
 
 use super::PrivateEvent;
 use crate::{
@@ -38,8 +39,8 @@ impl Known {
         event
     }
 
-    /// Ends a dispute over the recovery code if `news` comes from the side whose invitation the user has taken. This node then
-    /// adopts the lineage that a newcomer with that invitation would get.
+    /// Ends a dispute over the recovery code if `news` comes from the side whose invitation the user has
+    /// accepted. This node then adopts the lineage that a newcomer with that invitation would get.
     fn follow_choice(&mut self, news: News<'_>, own: &Identity) -> Option<PrivateEvent> {
         let mut lock = Lock::new(self.choice.clone()?, Revision::default());
         let mut lineage = lock.open(news, own).ok()?.lineage;
@@ -53,6 +54,7 @@ impl Known {
         Some(PrivateEvent::Changed)
     }
 
+    /// Applies `news`, which may open or close the room.
     fn receive(&mut self, name: &Room, news: News<'_>, own: &Identity) -> Option<PrivateEvent> {
         match &mut self.entrance {
             Entrance::Open(access) => match access.receive(news, own) {
@@ -88,7 +90,7 @@ impl Known {
 }
 
 impl Lock {
-    /// The lock for a room whose new notice shuts this node out.
+    /// Creates the state of a room whose new notice shuts this node out.
     fn after(access: &Access, notice: &Notice) -> Self {
         let (role, seed) =
             access.ticket().map_or((Role::Member, [0; 16]), |ticket| (ticket.role, ticket.seed));
@@ -156,7 +158,8 @@ impl Lock {
         if is_whole { Ok(Box::new(access)) } else { Err(Denied::Forged) }
     }
 
-    /// Notes a genuine notice that the invitation does not open. Returns [`Denied::NotInvited`] if that is a new refusal.
+    /// Records a genuine notice that the invitation does not open. Returns [`Denied::NotInvited`] if that is
+    /// a new refusal.
     fn refuse(&mut self, notice: &Notice) -> Denied {
         let revision = notice.revision();
         let is_before_invitation = seconds(Timestamp::from_bits(revision.time)) < self.secret.issued;
@@ -168,15 +171,17 @@ impl Lock {
         Denied::NotInvited
     }
 
-    /// The first key that the holder of a recovery code trusts, and the ticket with which the code opens notices.
+    /// Returns the first key that the holder of a recovery code trusts, and the ticket with which the code
+    /// opens notices.
     fn trust_by_code<'a>(&self, offered: &'a Lineage) -> Result<(&'a Vec<u8>, Ticket), Denied> {
         let ticket = self.secret.ticket();
         if let Some(root) = offered.bound_root(&ticket.seed) {
             return Ok((root, Ticket { seed: bound_reader(&ticket.seed, root)?, ..ticket }));
         }
-        // A code of 0.4 names no first key. Its holder sees the roster before it acts, and writes nothing until then.
+        // A code from 0.4 names no first key. Its holder sees the roster before it acts, and writes nothing
+        // until then.
         let is_unbound = offered.claimed_seal().is_some_and(|seal| is_seal_of(&ticket.seed, seal));
-        // A replaced code is let through: it fails to open the notice, and the user is then told why.
+        // A replaced code is let through: it fails to open the notice, and the user then gets the reason.
         let is_replaced = offered.code().is_some_and(|code| !self.secret.is_of(&code.to));
         if is_unbound || is_replaced { Ok((&offered.root, ticket)) } else { Err(Denied::Forged) }
     }
