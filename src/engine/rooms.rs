@@ -1,6 +1,10 @@
-//! Rooms: the signed [`envelope`], the [`clock`] that orders messages, the [`replay`] filter, the [`members`],
-//! the [`history`] that members keep and compare, the stage that restores each author's order, [`private`] rooms
-//! and [`plain`] rooms. [`Rooms`] is all of them, over [`crate::net::gossip`].
+//! Rooms: named groups whose members all receive each other's messages over [`crate::net::gossip`].
+//!
+//! Each message travels in a signed [`envelope`], with a timestamp from its author's [`clock`]. A receiver
+//! drops repeated messages with the [`replay`] filter, restores each author's [`order`], and keeps a
+//! [`history`], from which neighbours fetch what they have missed. [`members`] tracks who is online.
+//! [`private`] rooms add encryption, and [`plain`] rooms use a format that other libp2p programs understand.
+//! [`Rooms`] combines these parts, and is driven by the node's event loop.
 
 mod abridging;
 mod authors;

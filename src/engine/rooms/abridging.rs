@@ -1,4 +1,7 @@
-//! Takes an envelope apart for a [link](crate::net::gossip::link), which then leaves out what the other end knows. Pure.
+//! Splits an envelope into parts, so that a gossip [link](crate::net::gossip::link) can omit the bytes that
+//! the other end already knows, and joins the parts again. `names` rarely change between an author's
+//! messages, `counters` change little, and `rest` is new each time. The numbers below are the protobuf tags
+//! of the [envelope](super::envelope).
 //!
 //! ```text
 //! content  = names (fields 1 to 4), stamp (5 and 6), said (7 to 12), numbers (13, and the start of 15), others
@@ -20,16 +23,18 @@ use crate::{
 /// Bytes of the fields `time` and `kind`.
 const STAMP_BYTES: usize = 11;
 
-/// Bytes of the field `place`, and of `series` up to its number. MQTT's properties, which follow, are a user's.
+/// Bytes of the field `place`, and of `series` up to its number. The MQTT properties that follow in `series`
+/// are user data, so they are not counters.
 const NUMBER_BYTES: usize = 24;
 
+/// The value of the field `kind` in a message with a subject.
 const KIND_DATA: u8 = 5;
 
 /// The abridger of a public room.
 pub(super) struct Envelopes;
 
 impl Abridger for Envelopes {
-    /// Anybody may read a public room.
+    /// Returns an empty proof, since anybody may read a public room.
     fn proof(&self, _: &PeerId, _: &PeerId) -> Option<Proof> {
         Some(Proof::default())
     }
@@ -59,13 +64,15 @@ impl Abridger for Envelopes {
     }
 }
 
-/// The time of the envelope with these parts.
+/// Returns the timestamp of the envelope that was split into `parts`.
 pub(super) fn time_of(parts: &Parts) -> Option<Timestamp> {
     Some(Timestamp::from_bits(u64::from_le_bytes(*parts.counters.get(1..)?.first_chunk()?)))
 }
 
-/// The number of zeros that hide the length of what the author has said. The signature does not count: its length varies by
-/// chance, and many messages would so show where in a step they lie.
+/// Returns the number of zero bytes that hide the length of the author's message.
+///
+/// The signature is not counted. Its length varies at random, so many messages together would reveal where
+/// within a padding step their length lies.
 pub(super) fn padding_of(parts: &Parts) -> Option<usize> {
     let is_data = *parts.counters.get(STAMP_BYTES - 1)? == KIND_DATA;
     let step = if is_data { limits::DATA_PADDING } else { limits::TEXT_PADDING };
@@ -74,7 +81,7 @@ pub(super) fn padding_of(parts: &Parts) -> Option<usize> {
     Some(length.max(1).next_multiple_of(step) - length)
 }
 
-/// Splits off the first fields while they have one of these tags, but `most` bytes at most.
+/// Splits the leading fields that have one of `tags` off `content`, but no more than `most` bytes.
 fn take_fields<'a>(content: &mut &'a [u8], tags: &[u64], most: usize) -> Option<&'a [u8]> {
     let mut fields = Fields(content);
     let mut length = 0;

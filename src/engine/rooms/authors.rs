@@ -1,7 +1,8 @@
-//! Whose messages this node accepts, and how many. Pure.
+//! Decides whose messages this node accepts, and at what rate. `service/moderation.rs` applies it to each
+//! incoming message. It does no I/O and takes the time as an argument.
 //!
-//! What it does not accept is ignored: not shown, not remembered, not forwarded. It is not rejected, since other members forward it
-//! in good faith.
+//! A message that is not accepted is ignored: it is not shown, stored or forwarded. It is not reported as
+//! invalid, since other members forward it in good faith.
 
 use std::time::{Duration, Instant};
 
@@ -15,18 +16,18 @@ use crate::base::{
     rate_limit::{self, Bucket, Rate, Tally},
 };
 
-/// What the operator says of authors, and how much they have sent lately.
+/// The deny list and the rate limit for authors, with each author's recent usage.
 #[derive(Debug, Default)]
 pub(super) struct Authors {
     denied: FlatSet<PeerId>,
-    /// `None`: each author may send as many messages as it likes.
+    /// The limit for each author. `None` means unlimited.
     rate: Option<Rate>,
     paces: AuthorRates,
-    /// Messages above the rate since the last report.
+    /// Number of messages above the rate since the last report.
     excess: Tally,
 }
 
-/// How much each author has sent lately. A full table forgets the author that has sent least.
+/// A token bucket for each author. When the table is full, it forgets the author that has sent least.
 #[derive(Debug, Default)]
 pub(super) struct AuthorRates(FlatMap<PeerId, Bucket>);
 
@@ -45,14 +46,18 @@ impl Authors {
         features::MODERATION.is_built && self.denied.contains(author)
     }
 
-    /// Whether the author of a new envelope may send its lines now: all of them, or none.
+    /// Charges the lines of a live envelope to its author, and returns whether they are within the rate.
+    /// Either all lines of an envelope are accepted, or none.
     pub(super) fn take(&mut self, author: &PeerId, lines: u32, now: Instant) -> bool {
         !features::MODERATION.is_built
             || self.rate.as_ref().is_none_or(|rate| self.paces.take(rate, author, lines, now))
     }
 
-    /// The same for one from before. `paces`: of the messages that came with it, the oldest first. What counts is when the authors say
-    /// that they sent them.
+    /// Like [`Self::take`], for an envelope from a neighbour's history. The rate applies to the envelope's
+    /// timestamp, not to its arrival.
+    ///
+    /// `paces` has the usage of the messages that were fetched with this one, which must be passed oldest
+    /// first. `begin` is a fixed instant that converts their timestamps to instants.
     pub(super) fn take_old(
         &self,
         author: &PeerId,
@@ -65,7 +70,7 @@ impl Authors {
             || self.rate.as_ref().is_none_or(|rate| paces.take(rate, author, lines, sent))
     }
 
-    /// Lines were above the rate. Returns how many were since the last report, if another one is due.
+    /// Counts lines that exceeded the rate. If a report is due, returns the count since the last report.
     pub(super) fn report(&mut self, lines: u32, now: Instant) -> Option<usize> {
         self.excess.add(lines as usize);
         self.excess.take(now, now + limits::AUTHOR_REPORT)
@@ -74,7 +79,8 @@ impl Authors {
 
 impl AuthorRates {
     fn take(&mut self, rate: &Rate, author: &PeerId, lines: u32, now: Instant) -> bool {
-        // A batch cannot be split, and may have more lines than the burst: its author owes all but one.
+        // A batch cannot be split, and may have more lines than the burst. So only one line has to fit now,
+        // and the others are charged as a debt.
         let owed = lines.min(limits::BATCH_LINES as u32).saturating_sub(1);
         let Some(bucket) = rate.take_many(self.0.get(author).copied(), lines - owed, now) else {
             return false;

@@ -1,6 +1,9 @@
-//! How this node's latest runs have ended. It tells the members, so that they notice if the last lines of one never reached them.
+//! Records how this node's latest runs have ended. The node sends these *endings* to the other members, so
+//! that they notice if the last lines of a run never reached them.
 //!
-//! Each start begins a new run, so not even a restored backup uses a number twice.
+//! A *run* is the sequence of lines that an author numbers from 0 in a room. Each start of the node begins a
+//! new run, so not even a restored backup uses a number twice. A run is *cut* if its author cannot know how
+//! many lines it had, as after a crash.
 //!
 //! ```text
 //! Header::endings = ending*                          the earliest run first
@@ -9,8 +12,8 @@
 //! ```
 //! The file is written at the first line of a run, and at its end.
 //!
-//! A restored node cannot know what it has said since its backup. It tells each room of an empty run that was cut, which members
-//! report as a gap of an unknown size.
+//! A restored node cannot know what it has sent since its backup. It reports an empty, cut run to each room,
+//! which members show as a gap of unknown size.
 
 use std::path::Path;
 
@@ -31,21 +34,22 @@ use crate::base::{
 
 const FIRST_LINE: &[u8] = b"warren runs 1\n";
 
-/// The flag of a run that may have had more lines.
+/// Flag: the run may have had more lines than recorded.
 const CUT: u64 = 1;
-/// Another clock has confirmed the time at which it began.
+/// Flag: another clock has confirmed the time at which the run began.
 const DATED: u64 = 2;
-/// It has not ended, unless the node has crashed.
+/// Flag: the run has not ended, unless the node has crashed.
 const OPEN: u64 = 4;
-/// The history on disk has each of its lines that was acknowledged.
+/// Flag: the history on disk has every acknowledged line of the run.
 const STORED: u64 = 8;
 
-/// Takes the place of the room in the entry that marks a restore. The entry's age is that of the restore.
+/// The value of `room` in the entry that marks a restore. The entry's age is the time since the restore.
 const RESTORED: u64 = 0;
 
+/// This node's latest runs in all rooms, and the file that stores them.
 pub(super) struct Endings {
     pub(super) file: StateFile,
-    /// The earliest first.
+    /// Earliest first.
     runs: Vec<Ending>,
 }
 
@@ -77,7 +81,8 @@ impl Endings {
         Endings { file, runs }
     }
 
-    /// A history that `is_cut` no longer tells how many lines a crashed run had. Only this start sees that, so the file notes it.
+    /// Handles the opening of the history on disk. If the history `is_cut`, it no longer shows how many
+    /// lines a crashed run had. Only this start can detect that, so the file records it.
     pub(super) fn on_history_opened(&mut self, is_cut: bool, now: Steady) {
         if is_cut {
             self.runs.iter_mut().for_each(|ending| ending.flags &= !STORED);
@@ -85,14 +90,14 @@ impl Endings {
         }
     }
 
-    /// The latest run in a room whose last lines may be lost, or 0.
+    /// Returns the ID of the latest run in a room whose last lines may be lost, or 0 if there is none.
     pub(super) fn latest_cut(&self, room: &Room) -> u64 {
         let room = key_of(room);
         let latest = self.runs.iter().rfind(|ending| ending.room == room && ending.flags & CUT != 0);
         latest.map_or(0, |ending| ending.run)
     }
 
-    /// The run that stands for this node's restore in a room, or 0.
+    /// Returns the ID of the empty run that represents this node's restore in a room, or 0 if there is none.
     pub(super) fn restore_run(&self, room: &Room) -> u64 {
         let first = self.runs.iter().find(|ending| ending.room == key_of(room));
         match (self.runs.first(), first) {
@@ -101,9 +106,11 @@ impl Endings {
         }
     }
 
-    /// This node joins a room, so a run that is open there has crashed. `stored`: what the disk has of a run.
+    /// Handles this node joining a room. Any run that is still open there has crashed, and is closed.
+    /// `stored` looks up what the history on disk has of a run.
     pub(super) fn on_joined<'a>(&mut self, room: &Room, stored: &dyn Fn(u64) -> Option<&'a Run>) {
-        // A disk that has the previous run with lines is the right one. If it lacks a run, that run had no acknowledged line.
+        // A disk that has the previous non-empty run is the right disk. If that disk lacks a run, the run had
+        // no acknowledged line.
         let mut has_previous = false;
         for ending in self.runs.iter_mut().filter(|ending| ending.room == key_of(room)) {
             let stored = stored(ending.run).filter(|_| features::HISTORY.is_built);
@@ -120,26 +127,29 @@ impl Endings {
         }
     }
 
-    /// This node joins a room, and its next run there will begin at `time` or later. After a restore, a cut run comes first.
+    /// Adds the empty, cut run that reports a recent restore, unless the room has runs already. Called when
+    /// this node joins the room, where its next run will begin at `time` or later.
     pub(super) fn tell_of_restore(&mut self, room: &Room, time: Timestamp, now: Steady) {
         let room = key_of(room);
         if let Some(&Ending { room: RESTORED, began, .. }) = self.runs.first()
             && now - began < millis(limits::RESTORE_NEWS)
             && self.runs.iter().all(|other| other.room != room)
         {
-            // Cursors use the ID just behind a cut run, so the next run must not have that one.
+            // Cursors use the ID just after a cut run, so the next run must not have that ID.
             let run = time.previous().previous().bits();
             self.add(Ending { room, run, lines: 0, flags: CUT, began }, now);
         }
     }
 
-    /// A post is the first line of a run. `is_stored`: its lines are acknowledged only when they are on the disk.
+    /// Records the beginning of a run, whose first line is `post`. `is_stored` says that the run's lines are
+    /// acknowledged only once they are on disk.
     pub(super) fn begin(&mut self, room: &Room, post: &Post, is_stored: bool) {
         let flags = OPEN + STORED * u64::from(is_stored) + DATED * u64::from(post.said.is_dated);
         let began = post.said.at;
         self.add(Ending { room: key_of(room), run: post.place.run, lines: 0, flags, began }, began);
     }
 
+    /// Adds a run and saves the file. At a limit, the earliest run of the room or of all rooms is dropped.
     fn add(&mut self, ending: Ending, now: Steady) {
         let room = ending.room;
         if let Some(earliest) = self.runs.iter().position(|other| other.room == room)
@@ -153,7 +163,7 @@ impl Endings {
         self.save(now);
     }
 
-    /// A run ends before a place.
+    /// Records the orderly end of a run. `place` has the run's ID and its next unused line number.
     pub(super) fn end(&mut self, place: Place, now: Steady) {
         if let Some(ending) = self.runs.iter_mut().find(|ending| ending.run == place.run) {
             ending.lines = place.number.into();
@@ -162,13 +172,14 @@ impl Endings {
         }
     }
 
-    /// A run that has crashed had lines up to a place, although the history lacked them.
+    /// Records that a crashed run had lines up to `place`, although the history lacked them.
     pub(super) fn extend(&mut self, place: Place) {
         if let Some(ending) = self.runs.iter_mut().find(|ending| ending.run == place.run) {
             ending.lines = ending.lines.max(place.number.into());
         }
     }
 
+    /// Encodes the ended runs of a room for `Header::endings`.
     pub(super) fn encode(&self, room: &Room, now: Steady) -> Vec<u8> {
         let room = key_of(room);
         let mut bytes = Vec::new();
@@ -191,7 +202,8 @@ impl Ending {
     }
 }
 
-/// A goodbye for each run that a post names as ended. It is dated as the run's first line.
+/// Decodes the `endings` that came with `post`, and returns a goodbye for each ended run. A goodbye is a
+/// post without lines that marks the end of a run. It is dated like the run's first line.
 pub(super) fn goodbyes(post: &Post, mut endings: &[u8]) -> Vec<Post> {
     let mut goodbyes = Vec::new();
     while let Some([run, lines, flags, age]) =
@@ -210,13 +222,14 @@ pub(super) fn goodbyes(post: &Post, mut endings: &[u8]) -> Vec<Post> {
     goodbyes
 }
 
-/// The file `runs` of a node that is restored from a backup.
+/// Returns the content of the file `runs` for a node that is restored from a backup.
 pub(crate) fn file_after_restore() -> Vec<u8> {
     let mut bytes = FIRST_LINE.to_vec();
     write_varints(&mut bytes, &Ending { room: RESTORED, run: 0, lines: 0, flags: 0, began: 0 }.words(0));
     bytes
 }
 
+/// Returns the first 8 bytes of the SHA-256 of a room's name.
 fn key_of(room: &Room) -> u64 {
     sha256(room.as_str().as_bytes()).first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes))
 }

@@ -1,4 +1,5 @@
-//! Which names of rooms are known to be private, and which to be public. This is kept apart from the keys, so that a name stays
+//! Remembers which room names are private and which are public, so that the node does not mistake a private
+//! room for the public one of the same name. The names are stored apart from the keys, so a name stays
 //! private when its key is lost, and in a build without private rooms.
 //!
 //! ```text
@@ -18,19 +19,22 @@ use crate::base::{
     text_input,
 };
 
+/// The first line of the file.
 pub(super) const HEADER: &str = "# warren room names 1\n";
 
-/// The names, and their file.
+/// The known room names, and the file that stores them.
 #[derive(Default)]
 pub(super) struct KnownNames {
-    /// Each with whether it is private; the oldest first.
+    /// Each name with whether it is private, oldest first.
     names: Vec<(Room, bool)>,
     pub(super) file: StateFile,
+    /// Whether the file has to be written.
     is_changed: bool,
 }
 
 impl KnownNames {
-    /// `keys`: the file of private rooms. `is_own`: this node has the identity that the files belong to, and may write them.
+    /// Loads the names from the file beside `keys`, which is the file of private rooms. The names are only
+    /// written if `is_own`, that is, if this node has the identity that the files belong to.
     pub(super) fn open(keys: Option<&Path>, is_own: bool, faults: &FaultList) -> Self {
         let path = keys.map(|keys| store::with_suffix(keys, ".names"));
         let (mut file, bytes) = StateFile::open_cache(path.as_deref(), limits::ROOM_NAMES_FILE_BYTES, faults);
@@ -46,7 +50,7 @@ impl KnownNames {
         KnownNames { names, file, is_changed }
     }
 
-    /// Adds the names of a file that could not be read at the start.
+    /// Merges in the names of the file, if it was unreadable at the start and has become readable.
     pub(super) fn take_returned(&mut self) {
         let Some(bytes) = self.file.take_returned() else { return };
         for (name, is_private) in parse(&text_input::decode(&bytes.unwrap_or_default())).0 {
@@ -57,16 +61,18 @@ impl KnownNames {
         self.is_changed = true;
     }
 
-    /// Whether a name is private. `None`: nothing is known of it.
+    /// Returns whether a name is private, or `None` if the name is unknown.
     pub(super) fn is_private(&self, room: &Room) -> Option<bool> {
         self.names.iter().find(|(name, _)| name == room).map(|(_, is_private)| *is_private)
     }
 
+    /// Returns the private names.
     pub(super) fn private(&self) -> impl Iterator<Item = &Room> + Clone {
         self.names.iter().filter(|(_, is_private)| *is_private).map(|(name, _)| name)
     }
 
-    /// The oldest public name makes way when there are many; a private one never does.
+    /// Records whether a name is private. At the limit, the oldest public name is evicted. Private names are
+    /// never evicted.
     pub(super) fn note(&mut self, room: &Room, is_private: bool) {
         if self.is_private(room) == Some(is_private) {
             return;
@@ -81,7 +87,7 @@ impl KnownNames {
         self.is_changed |= self.names.iter().any(|(_, is_private)| *is_private);
     }
 
-    /// Returns whether it was known.
+    /// Removes a name, and returns whether it was known.
     pub(super) fn forget(&mut self, room: &Room) -> bool {
         let at = self.names.iter().position(|(name, _)| name == room);
         at.is_some_and(|at| {
@@ -90,12 +96,12 @@ impl KnownNames {
         })
     }
 
-    /// Has the file written, even if it has no private name.
+    /// Makes the next [`Self::save`] write the file, even if no name is private.
     pub(super) fn set_changed(&mut self) {
         self.is_changed = true;
     }
 
-    /// Begins to write the file, if it has changed.
+    /// Starts writing the file, if the names have changed.
     pub(super) fn save(&mut self) {
         if std::mem::take(&mut self.is_changed) {
             let mut text = String::from(HEADER);
@@ -107,7 +113,8 @@ impl KnownNames {
     }
 }
 
-/// The names in a text, and whether all of it was understood. A line that is cut short would be another name.
+/// Parses the file. Returns each name with whether it is private, and whether the whole text was valid.
+/// A line without a newline is invalid, since a truncated name would be another name.
 pub(super) fn parse(text: &str) -> (Vec<(Room, bool)>, bool) {
     let mut names = Vec::new();
     let mut is_whole = text.starts_with(HEADER);

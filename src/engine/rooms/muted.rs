@@ -1,5 +1,5 @@
-//! The muted peers, whose messages no frontend shows, and the file that keeps them: one peer ID a line. Other members may want
-//! their messages, so these are remembered and forwarded like others.
+//! The list of muted peers, whose messages no frontend shows, and its file with one peer ID per line. Other
+//! members may want these messages, so the node still stores and forwards them.
 
 use std::path::Path;
 
@@ -19,7 +19,7 @@ use crate::base::{
     text_input,
 };
 
-/// A list of peers, and its file.
+/// The muted peers, and the file that stores them.
 #[derive(Default)]
 pub(super) struct Muted {
     peers: FlatSet<PeerId>,
@@ -27,7 +27,7 @@ pub(super) struct Muted {
 }
 
 impl Muted {
-    /// Begins with the list of an earlier run.
+    /// Loads the list from its file. Invalid lines are logged and skipped.
     pub(super) fn open(path: Option<&Path>, faults: &FaultList) -> Self {
         let Some(path) = path.filter(|_| features::MODERATION.is_built) else { return Muted::default() };
         let (file, bytes) = StateFile::open(Some(path), limits::MUTED_FILE_BYTES, faults);
@@ -42,7 +42,7 @@ impl Muted {
         Muted { peers, file }
     }
 
-    /// Adds the peers of a file that could not be read at the start.
+    /// Merges in the peers of the file, if it was unreadable at the start and has become readable.
     pub(super) fn take_returned(&mut self) {
         let Some(bytes) = self.file.take_returned() else { return };
         let (stored, damaged) = parse(&text_input::decode(&bytes.unwrap_or_default()));
@@ -50,7 +50,7 @@ impl Muted {
             self.file.set_damaged();
         }
         for peer in std::mem::replace(&mut self.peers, stored).iter() {
-            // Only a full list refuses, and the user was told that this change was not stored.
+            // This fails only if the list is full, and the user already knows that the change was not stored.
             let _ = self.insert(*peer);
         }
     }
@@ -59,11 +59,13 @@ impl Muted {
         features::MODERATION.is_built && self.peers.contains(peer)
     }
 
-    /// By peer ID.
+    /// Returns the muted peers, sorted by peer ID.
     pub(super) fn iter(&self) -> impl Iterator<Item = &PeerId> {
         self.peers.iter()
     }
 
+    /// Mutes a peer, and saves the list.
+    ///
     /// # Errors
     /// [`MuteError::Full`].
     pub(super) fn insert(&mut self, peer: PeerId) -> Result<(), MuteError> {
@@ -76,7 +78,7 @@ impl Muted {
         Ok(())
     }
 
-    /// Returns whether it was muted.
+    /// Unmutes a peer, and returns whether it was muted.
     pub(super) fn remove(&mut self, peer: &PeerId) -> bool {
         let was_muted = self.peers.remove(peer);
         if was_muted {
@@ -91,7 +93,8 @@ impl Muted {
     }
 }
 
-/// The peers in a text, and the numbers and beginnings of the lines that are none, or too many.
+/// Parses the file. Returns the peers, and the line number and beginning of each line that is no peer ID or
+/// exceeds the limit.
 pub(super) fn parse(text: &str) -> (FlatSet<PeerId>, Vec<(usize, String)>) {
     let mut peers = FlatSet::default();
     let mut damaged = Vec::new();

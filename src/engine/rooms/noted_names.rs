@@ -1,5 +1,9 @@
-//! Writes and reads the [`NameNotes`]. A note has the format of [`known_names`](super::known_names), with private names only.
-//! Every user can read the note beside a control socket, so that one has the SHA-256 of each name instead.
+//! Writes and reads the [`NameNotes`]: files outside the state directory that list a node's private room
+//! names. `pub` and `sub` read these *notes* when they cannot ask the node, and the node reads its own note
+//! when its state is lost.
+//!
+//! A note has the format of [`known_names`](super::known_names), with private names only. Every user can read
+//! the note beside a control socket, so that note has the SHA-256 of each name instead.
 
 use std::{
     fs, io,
@@ -20,18 +24,22 @@ use crate::{
     engine::settings::name_notes::NameNotes,
 };
 
-/// The private names in the notes of this node.
+/// The private room names that this node's notes list.
 pub(super) struct NotedNames {
+    /// The paths of the notes to write.
     notes: NameNotes,
-    /// Private names of which the state directory knows nothing: it is lost, not mounted, or an old backup.
+    /// Private names that a note lists but the state directory does not know, because the directory is lost,
+    /// not mounted, or an old backup.
     pub(super) lost: Vec<Room>,
-    /// The names at the latest write. `None`: there was none since the start.
+    /// The names of the latest write. `None` if there was no write since the start.
     written: Option<Vec<Room>>,
+    /// Runs the writes, so that a hanging disk does not block the node for long.
     errands: Arc<Errands>,
 }
 
 impl NotedNames {
-    /// `is_own`: this node owns its state, and may write the notes. `is_known`: whether that state knows a name.
+    /// Reads the notes. They are only written if `is_own`, that is, if this node owns its state directory.
+    /// `is_known` returns whether that directory knows a name.
     pub(super) fn open(notes: &NameNotes, is_own: bool, is_known: impl Fn(&Room) -> bool) -> Self {
         let mut lost = Vec::new();
         for (name, is_private) in notes
@@ -53,13 +61,13 @@ impl NotedNames {
         }
     }
 
-    /// Returns whether the name was among the lost ones.
+    /// Removes a name from [`Self::lost`], and returns whether it was there.
     pub(super) fn forget(&mut self, room: &Room) -> bool {
         self.lost.iter().position(|name| name == room).map(|at| self.lost.remove(at)).is_some()
     }
 
-    /// Writes the notes if the private names have changed. That is rare, and a command may rely on them at once, so it waits.
-    /// `is_complete`: no further name may be private.
+    /// Writes the notes if the private names have changed. It waits for the write, since changes are rare and
+    /// a command may rely on the notes at once. `is_complete` says that no other name can be private.
     pub(super) fn save<'a>(&mut self, private: impl Iterator<Item = &'a Room> + Clone, is_complete: bool) {
         let is_written = |written: &Vec<Room>| {
             written.strip_prefix(&self.lost[..]).is_some_and(|rest| rest.iter().eq(private.clone()))
@@ -76,6 +84,7 @@ impl NotedNames {
     }
 }
 
+/// Writes the note in the home directory and the note beside the control socket. Failures are logged.
 fn write_all(notes: &NameNotes, names: &[Room], is_complete: bool) {
     let warn = |path: &PathBuf, e: io::Error| {
         let path = path.display();
@@ -100,7 +109,8 @@ fn write_all(notes: &NameNotes, names: &[Room], is_complete: bool) {
     }
 }
 
-/// Whether a note, or a node's own file of names, calls a room private. `None`: it is whole, and does not have the name.
+/// Looks a room up in a note, or in a node's own file of names. Returns whether the room is private, or
+/// `None` if the file is intact and lacks the name.
 ///
 /// # Errors
 /// The file cannot be read, or the name may have been in a damaged part of it.
@@ -112,10 +122,12 @@ pub(crate) fn is_private(path: &Path, room: &Room) -> io::Result<Option<bool>> {
     }
 }
 
+/// Reads a file of names. See [`parse`] for the result.
 fn read(path: &Path) -> io::Result<(Vec<(Room, bool)>, bool)> {
     store::read(path, limits::ROOM_NAMES_FILE_BYTES).map(|bytes| parse(&text_input::decode(&bytes)))
 }
 
+/// Formats a note that lists `names` as private.
 fn text(names: impl Iterator<Item = String>) -> String {
     names.fold(HEADER.into(), |text, name| text + "private " + &name + "\n")
 }
@@ -124,7 +136,7 @@ fn digest(room: &Room) -> String {
     base64::encode_url(&sha256(room.as_str()))
 }
 
-/// Flash is not written for nothing.
+/// Writes a file. Skips the write if the content is unchanged, to spare the flash.
 fn write(path: &Path, text: &str) -> io::Result<()> {
     match store::read(path, limits::ROOM_NAMES_FILE_BYTES) {
         Ok(bytes) if bytes == text.as_bytes() => Ok(()),
@@ -132,7 +144,8 @@ fn write(path: &Path, text: &str) -> io::Result<()> {
     }
 }
 
-/// Makes a link, and removes those beside it whose state directories are gone.
+/// Creates a symbolic link at `path`, and removes the links in the same directory whose state directories
+/// are gone.
 fn link(target: &Path, path: &Path) -> io::Result<()> {
     let dir = path.parent().unwrap_or(path);
     files::make_private_dir(dir)?;
@@ -140,7 +153,7 @@ fn link(target: &Path, path: &Path) -> io::Result<()> {
         if other == path
             || fs::read_link(&other).is_ok_and(|target| !target.parent().is_some_and(store::exists))
         {
-            // Another node may have been faster.
+            // Another node may have removed it first.
             let _ = fs::remove_file(other);
         }
     }

@@ -1,4 +1,5 @@
-//! Plain rooms: bare text under libp2p's pubsub policy *StrictSign*, for programs that know no envelopes.
+//! Signs and verifies the messages of plain rooms: bare text under libp2p's pubsub policy *StrictSign*, for
+//! programs that do not know warren's envelopes.
 //!
 //! A message has its author, a sequence number that rises, and a signature over `libp2p-pubsub:` and the encoded message
 //! without signature and key. Source: libp2p/specs, pubsub/README.md.
@@ -11,16 +12,18 @@ use libp2p::{
 use super::{envelope::OpenError, weak_key};
 use crate::net::gossip::RawMessage;
 
+/// The prefix of the signed bytes.
 const PREFIX: &[u8] = b"libp2p-pubsub:";
 
-/// Signs messages, or checks their signatures.
+/// Signs this node's messages in plain rooms.
 pub struct Signer {
     key: Keypair,
     /// This node's peer ID, which contains its public key unless that is long.
     author: Vec<u8>,
     /// The public key, if the peer ID does not contain it.
     public: Vec<u8>,
-    /// The last sequence number. Some programs drop a lower one than the author's latest, so it follows the clock.
+    /// The last sequence number. It follows the clock, because some programs drop a message whose number is
+    /// lower than its author's latest.
     seqno: u64,
 }
 
@@ -33,7 +36,7 @@ impl Signer {
         Signer { key: key.clone(), author, public: if is_contained { Vec::new() } else { encoded }, seqno: 0 }
     }
 
-    /// Passes the signed message to `publish`. `clock_ms`: milliseconds since 1970.
+    /// Signs a message and passes it to `publish`. `clock_ms` is the time in milliseconds since 1970.
     ///
     /// # Errors
     /// The key cannot sign.
@@ -44,7 +47,7 @@ impl Signer {
         clock_ms: u64,
         publish: impl FnOnce(&RawMessage<'_>) -> T,
     ) -> Result<T, SigningError> {
-        // Nanoseconds, as libp2p's own implementation has them.
+        // Nanoseconds, as in libp2p's own implementation.
         self.seqno = clock_ms.saturating_mul(1_000_000).max(self.seqno + 1);
         let seqno = self.seqno.to_be_bytes();
         let unsigned = RawMessage {
@@ -59,15 +62,15 @@ impl Signer {
     }
 }
 
-/// The author and the sequence number.
+/// Verifies a message's signature, and returns its author and sequence number.
 ///
 /// # Errors
-/// [`OpenError::Forged`] without a valid signature, [`OpenError::WeakKey`] if that proves nothing.
+/// [`OpenError::Forged`] without a valid signature, [`OpenError::WeakKey`] if anybody can sign for the key.
 pub fn verify(message: &RawMessage<'_>) -> Result<(PeerId, u64), OpenError> {
     let read = || {
         let author = PeerId::from_bytes(message.from).ok()?;
         let seqno = u64::from_be_bytes(message.seqno.try_into().ok()?);
-        // A peer ID that contains a key has it behind two bytes that say so.
+        // A peer ID that contains its key has the key after a multihash prefix of two bytes.
         let key = if message.key.is_empty() { message.from.get(2..)? } else { message.key };
         let key = crate::base::identity::decode_public(key).filter(|key| key.to_peer_id() == author)?;
         Some((key, author, seqno))

@@ -1,15 +1,17 @@
-//! A series: data whose envelopes are numbered, so that a receiver can restore their order, and of which one envelope may have
-//! many values, so that they share its signature. Pure.
+//! Encodes series and batches. In a *series*, which the MQTT server sends, envelopes are numbered so that a
+//! receiver can restore their order. A *batch* is one envelope with several values, which share its
+//! signature.
 //!
 //! ```text
 //! Data::series = id u32, number u32, qos u8, properties      (big-endian; the last two are those of a single value)
 //! record       = qos u8, three lengths u16, subject, properties, bytes
 //! ```
-//! A single value is ordinary data under its subject, and a retained or large one is always single. Several values are records in the bytes
-//! of the subject [`BATCH`]. A node that knows no series forwards, remembers and shows both as any data.
+//! A single value is ordinary data under its own subject. Retained and large values are always single.
+//! Several values are encoded as records in the payload of the subject [`BATCH`]. A node that does not know
+//! series forwards, stores and shows both forms like any other data.
 //!
-//! Lines of other frontends than MQTT share an envelope without being numbered. Then `Data::series` is one byte: 0 for values, which
-//! 0.2 unpacks, too, and 1 for texts, whose records have no subject.
+//! Messages from frontends other than MQTT form batches without a position. `Data::series` is then one byte:
+//! 0 for values, which version 0.2 also unpacks, and 1 for texts, whose records have no subject.
 
 use crate::base::model::{Content, Data, limits};
 
@@ -19,49 +21,50 @@ pub const BATCH: &str = "$batch";
 /// Bytes of [`Data::series`] without properties.
 pub const HEADER_BYTES: usize = 9;
 
-/// From here on, the two numbers of a position stand for none. Such a header only carries the properties of a single value.
-/// Nodes before 0.5 take it for a position, and drop repeated ones, so its lower bits are random.
+/// Values of `id` and `number`, read as one `u64`, from this one up mean "no position". Such a header only
+/// carries the properties of a single value. Nodes before 0.5 read it as a position and drop repeated ones,
+/// so its lower bits are random.
 const UNNUMBERED: u64 = u64::MAX << 31;
 
-/// The place of an envelope in its series.
+/// The position of an envelope in its series.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Position {
-    /// Random, and new at each start of the author.
+    /// The ID of the series. It is random, and new at each start of the author.
     pub series: u32,
-    /// From 0 on; it wraps around.
+    /// Counts the envelopes from 0, and wraps around.
     pub number: u32,
 }
 
-/// One value.
+/// One value of an envelope, borrowed from the envelope.
 #[derive(Clone, Copy, Default)]
 pub struct Value<'a> {
     /// Not validated.
     pub subject: &'a str,
     /// MQTT's quality of service. Not validated.
     pub qos: u8,
-    /// As MQTT 5 encodes them, without their length. Not validated.
+    /// The MQTT 5 properties in their wire encoding, without the length prefix. Not validated.
     pub properties: &'a [u8],
     pub bytes: &'a [u8],
 }
 
-/// The values of an envelope, up to the first malformed one.
+/// An iterator over the values of an envelope. It stops at the first malformed record.
 pub struct Values<'a> {
     single: Option<Value<'a>>,
     records: &'a [u8],
 }
 
 impl<'a> Value<'a> {
-    /// Bytes of its record.
+    /// Returns the length of the value's record in bytes.
     pub fn size(&self) -> usize {
         7 + self.subject.len() + self.properties.len() + self.bytes.len()
     }
 
-    /// The [`Data::series`] that gives a single value its quality of service and its properties, but no position.
+    /// Returns a [`Data::series`] with the value's quality of service and properties, but no position.
     pub(crate) fn unnumbered_series(&self) -> Vec<u8> {
         [&fastrand::u64(UNNUMBERED..).to_be_bytes()[..], &[self.qos], self.properties].concat()
     }
 
-    /// Appends its record. It must fit into an envelope.
+    /// Appends the value's record to `records`. The value must fit into an envelope.
     pub fn write(&self, records: &mut Vec<u8>) {
         let parts = [self.subject.as_bytes(), self.properties, self.bytes];
         let [[a, b], [c, d], [e, f]] = parts.map(|part| (part.len() as u16).to_be_bytes());
@@ -69,7 +72,7 @@ impl<'a> Value<'a> {
         parts.iter().for_each(|part| records.extend_from_slice(part));
     }
 
-    /// The first record, and the rest.
+    /// Decodes the first record, and returns it with the remaining bytes.
     #[inline(always)]
     fn read(records: &'a [u8]) -> Option<(Self, &'a [u8])> {
         let (&[qos, a, b, c, d, e, f], rest) = records.split_first_chunk()?;
@@ -91,7 +94,8 @@ impl<'a> Iterator for Values<'a> {
 }
 
 impl Content {
-    /// The envelope for the first of some lines, at most `most`, and how many it has. `None`: the first one has to go alone.
+    /// Packs up to `most` of the first `lines` into a batch, and returns it with the number of lines packed.
+    /// Returns `None` if the first line has to be sent alone.
     pub(crate) fn batch_of(lines: &mut dyn Iterator<Item = &Content>, most: usize) -> Option<(Self, usize)> {
         let mut values = Vec::new();
         let mut size = 0;
@@ -121,29 +125,30 @@ impl Content {
         Some((Content::Data(Data { subject, bytes, is_retained: false, series }), count))
     }
 
-    /// Its records, if it has several lines.
+    /// Returns the data with the records, if the content is a batch.
     pub(crate) fn batch(&self) -> Option<&Data> {
         self.data().filter(|data| data.is_batch())
     }
 
-    /// Whether it is for people: a text, an action, or a batch of texts.
+    /// Whether the content is for people: a text, an action, or a batch of texts.
     pub(crate) fn is_chat(&self) -> bool {
         self.data().is_none_or(|data| data.series == [1] && data.is_batch())
     }
 
-    /// Whether it is chat or an attachment, which last equally long.
+    /// Whether the content is chat or an attachment. The history keeps both equally long.
     pub(crate) fn is_conversation(&self) -> bool {
         self.is_chat() || self.attachment().is_some()
     }
 
-    /// How many numbers it takes.
+    /// Returns how many line numbers the content uses: one for each record of a batch, and otherwise one.
     pub(crate) fn lines(&self) -> u32 {
         self.batch().map_or(1, |data| data.values().count().max(1) as u32)
     }
 }
 
 impl Data {
-    /// The envelope for some records. `None`: there are none, or a single one has no valid subject.
+    /// Builds the data of one envelope from encoded records. Returns `None` if there is no record, or if the
+    /// only record has an invalid subject.
     pub fn of_records(position: Position, records: &[u8], is_retained: bool) -> Option<Self> {
         let value = match Value::read(records)? {
             (single, []) => single,
@@ -155,18 +160,18 @@ impl Data {
         Some(Data { subject: value.subject.parse().ok()?, bytes: value.bytes.to_vec(), is_retained, series })
     }
 
-    /// `None`: it is not of a series.
+    /// Returns the position in the series, or `None` if the data is not part of a series.
     pub fn position(&self) -> Option<Position> {
         let both = u64::from_be_bytes(*self.series.first_chunk()?);
         (both < UNNUMBERED).then_some(Position { series: (both >> 32) as u32, number: both as u32 })
     }
 
-    /// Whether its bytes are records.
+    /// Whether the payload consists of records.
     pub fn is_batch(&self) -> bool {
         !self.series.is_empty() && !self.is_retained && self.subject.as_str() == BATCH && !self.is_large()
     }
 
-    /// Data that is not of a series is one value with QoS 1.
+    /// Returns the values. Data that is not part of a series is one value with QoS 1.
     pub fn values(&self) -> Values<'_> {
         if self.is_batch() {
             return Values { single: None, records: &self.bytes };

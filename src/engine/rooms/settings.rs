@@ -1,4 +1,4 @@
-//! What the operator sets for the rooms of a node.
+//! The settings of a node's rooms. `engine/node/settings.rs` derives them from the node's configuration.
 
 use std::path::Path;
 
@@ -12,43 +12,46 @@ use crate::{
     engine::settings::name_notes::NameNotes,
 };
 
+/// The settings from which [`Rooms`](super::Rooms) is created.
 pub(crate) struct Settings<'a> {
-    /// Send bare text instead of envelopes.
+    /// Whether to send bare text instead of envelopes.
     pub(crate) plain: bool,
+    /// The maximum age and size of the history.
     pub(crate) keep: Keep,
-    /// Where the history is written. `None`: it is in memory only.
+    /// The directory of the history. `None` keeps the history in memory only.
     pub(crate) history_dir: Option<&'a Path>,
+    /// The settings of the history on disk.
     pub(crate) disk: crate::base::model::DiskKeep,
-    /// Notes where the history's disk is mounted.
+    /// The file that records where the history's disk is mounted.
     pub(crate) disk_file: Option<std::path::PathBuf>,
-    /// The upper bound of the clock.
+    /// The file with the upper bound of this node's timestamps.
     pub(crate) clock_file: Option<&'a Path>,
-    /// How this node's runs have ended.
+    /// The file that records how this node's runs of numbered lines have ended.
     pub(crate) runs_file: Option<std::path::PathBuf>,
     pub(crate) outbox_file: Option<std::path::PathBuf>,
     pub(crate) muted_file: Option<&'a Path>,
-    /// The private rooms of this user. A node reads it even if another node owns it.
+    /// The file of this user's private rooms. A node reads it even if another node owns it.
     pub(crate) private_file: Option<&'a Path>,
-    /// Where the names of those rooms are noted for commands.
+    /// The files that list the names of the private rooms for commands such as `pub` and `sub`.
     pub(crate) name_notes: NameNotes,
-    /// This node has the identity that the files belong to, and may write them.
+    /// Whether this node has the identity that the files belong to, and so may write them.
     pub(crate) owns_files: bool,
-    /// The file of the key, if that is meant to be in the state directory.
+    /// The file of the node's key, if the key is meant to be in the state directory.
     pub(crate) state_key: Option<&'a Path>,
     /// Authors whose messages are ignored.
     pub(crate) deny: &'a [PeerId],
-    /// Messages a second that are accepted from each author.
+    /// Maximum number of messages per second that are accepted from each author.
     pub(crate) author_rate: Option<u32>,
     pub(crate) offline_after: Option<OfflineAfter>,
-    /// Typing marks are sent and shown.
+    /// Whether typing indicators are sent and shown.
     pub(crate) has_typing: bool,
-    /// No person reads the events, so warnings go to the log, too.
+    /// Whether warnings also go to the log, because no person reads the events.
     pub(crate) logs_problems: bool,
-    /// No public room is ever joined.
+    /// Whether the node refuses to join any public room.
     pub(crate) forbids_public: bool,
-    /// No public room of this name is ever joined.
+    /// A name that is never joined as a public room.
     pub(crate) never_public: Option<&'a Room>,
-    /// The room whose MQTT broker this node is.
+    /// The room for which this node is an MQTT broker.
     pub(crate) mqtt_room: Option<&'a Room>,
     /// Texts to send to the first room as soon as another member is there.
     pub(crate) publish: &'a [String],
@@ -59,7 +62,7 @@ pub(crate) struct Settings<'a> {
 
 #[cfg(test)]
 impl Settings<'_> {
-    /// Of a node without files or restrictions.
+    /// Returns the settings of a node without files or restrictions.
     pub(crate) fn in_memory(keep_bytes: usize) -> Self {
         Settings {
             plain: false,

@@ -1,7 +1,8 @@
-//! Signatures of messages, which are most of the work that a message costs a node.
+//! Signs messages and verifies their signatures, which is most of the CPU time that a message costs.
 //!
-//! They are those of libp2p's keys. For secp256k1, the default type of key, libp2p uses the crate k256. This module
-//! calls libsecp256k1 instead, which is faster, makes the same signatures (RFC 6979) and refuses the same ones.
+//! The signatures are those of libp2p's keys. For secp256k1, the default key type, libp2p uses the crate
+//! k256. This module calls libsecp256k1 instead, which is faster, makes the same signatures (RFC 6979) and
+//! rejects the same ones.
 
 use std::sync::LazyLock;
 
@@ -20,7 +21,7 @@ static CONTEXT: LazyLock<Secp256k1<All>> = LazyLock::new(|| {
     context
 });
 
-/// The same result as [`Keypair::sign`].
+/// Signs `bytes`, with the same result as [`Keypair::sign`].
 pub(super) fn sign(key: &Keypair, bytes: &[u8]) -> Result<Vec<u8>, SigningError> {
     let Some(mut secret) = secp256k1_secret(key) else { return key.sign(bytes) };
     let signature = CONTEXT.sign_ecdsa(digest(bytes), &secret);
@@ -28,7 +29,7 @@ pub(super) fn sign(key: &Keypair, bytes: &[u8]) -> Result<Vec<u8>, SigningError>
     Ok(signature.serialize_der().to_vec())
 }
 
-/// The same result as [`PublicKey::verify`].
+/// Verifies a signature, with the same result as [`PublicKey::verify`].
 pub(super) fn verify(key: &PublicKey, bytes: &[u8], signature: &[u8]) -> bool {
     let Ok(key) = key.clone().try_into_secp256k1() else { return key.verify(bytes, signature) };
     secp256k1::PublicKey::from_byte_array_uncompressed(key.to_bytes_uncompressed())
@@ -36,7 +37,7 @@ pub(super) fn verify(key: &PublicKey, bytes: &[u8], signature: &[u8]) -> bool {
         .is_ok()
 }
 
-/// `None` for a key of another type.
+/// Returns the secret of a secp256k1 key, or `None` for a key of another type.
 fn secp256k1_secret(key: &Keypair) -> Option<SecretKey> {
     let bytes = Zeroizing::new(key.clone().try_into_secp256k1().ok()?.secret().to_bytes());
     SecretKey::from_byte_array(*bytes).ok()

@@ -1,4 +1,5 @@
-//! Ed25519 keys of small order, for which anybody can sign: one signature is valid for every eighth text at least.
+//! Detects Ed25519 keys of small order, so that their messages can be ignored. Anybody can sign for such a
+//! key: one signature is valid for at least every eighth message.
 //!
 //! libp2p accepts them in all their encodings. ed25519-dalek's `is_weak` needs the decompressed point, which libp2p does
 //! not hand out, and decompressing it again would cost a tenth of the time of each verification.
@@ -23,6 +24,7 @@ const POINTS: [[u8; 32]; 7] = [
     sparse(0xee, 0xff, 0x7f),
 ];
 
+/// Returns 32 bytes that are all `between`, except for the first and the last.
 const fn sparse(first: u8, between: u8, last: u8) -> [u8; 32] {
     let mut bytes = [between; 32];
     bytes[0] = first;
