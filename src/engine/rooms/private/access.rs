@@ -167,9 +167,7 @@ pub enum Change {
     /// Removes a member, and closes the invitation with which it joined.
     Remove(PeerId),
     /// Closes all open invitations of keepers if `keepers`, and otherwise all other open invitations.
-    Revoke {
-        keepers: bool,
-    },
+    Revoke { keepers: bool },
     /// Lists newcomers, merges concurrent changes of other owners, and closes expired invitations.
     Tidy,
 }
@@ -212,7 +210,9 @@ impl Access {
         let revision = notice.revision();
         let lineage = Lineage::new(&notice.owner);
         let invited = ticket.as_ref().map(|ticket| Party::new(&ticket.seed)).transpose()?;
-        if let Some(keeper) = invited.as_ref().filter(|_| ticket.is_some_and(|ticket| ticket.is_keeper())) {
+        if let Some(keeper) = &invited
+            && ticket.is_some_and(|ticket| ticket.is_keeper())
+        {
             let topic = notice.open(BoxContent::Topic, &keeper.seal).ok_or(Denied::NotInvited)?;
             let topic = topic_of(&topic)?;
             let signer = keeper.signer.clone();
@@ -241,15 +241,14 @@ impl Access {
         let mut admission = None;
         let listed = state.present(&own.peer);
         let is_new = listed.is_none_or(|listed| owner.is_some() && !listed.is_owner);
-        if let Some(invited) = invited.filter(|_| is_new) {
+        if is_new && let Some(invited) = invited {
             let proof = Admission::new(&id, &invited, &member, &own.peer)?;
             if owner.is_some() {
                 newcomers.insert(own.peer, proof.member(&own.peer, true, revision.time));
             }
             admission = Some(proof);
         }
-        let ticket = ticket.filter(|_| admission.is_some());
-        let (forks, merged, hold, names, code_seal) = Default::default();
+        let ticket = if admission.is_some() { ticket } else { None };
         let keys = MemberKeys {
             ring: KeyRing::new(epoch, state.past()),
             state,

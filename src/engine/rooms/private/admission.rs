@@ -62,7 +62,8 @@ impl Admission {
                 && !invited.is(Role::Keeper)
                 && is_signed(&invited.sign, &signed, &self.signature)
         };
-        state.invitations.iter().find(is_it).filter(|_| is_sealable(&self.seal))
+        let invited = state.invitations.iter().find(is_it)?;
+        is_sealable(&self.seal).then_some(invited)
     }
 
     /// Returns the bytes that the signature covers.

@@ -117,10 +117,10 @@ impl Expiries {
         self.0.retain(|tracked| state.is_ephemeral(tracked.invitation));
         for invited in state.open_invitations().filter(|invited| invited.is_ephemeral) {
             let known = self.0.iter().position(|tracked| tracked.invitation == invited.number());
-            let index = known.unwrap_or_else(|| {
+            let index = known.unwrap_or(self.0.len());
+            if known.is_none() {
                 self.0.push(Tracked::new(invited.number(), invited.expires, Status::Valid));
-                self.0.len() - 1
-            });
+            }
             let tracked = &mut self.0[index];
             let before = tracked.status;
             tracked.update(invited, clock);

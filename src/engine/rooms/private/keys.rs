@@ -152,7 +152,8 @@ impl CodeKeys {
     /// Derives the keys as 0.4 does, without binding them to the room's first key.
     pub(super) fn new(code: &RecoveryCode) -> Result<Self, FrameError> {
         let keys = Derivation::new(b"warren-recovery", &Zeroizing::new([code.room, *code.seed].concat()));
-        let (signer, reader): (_, Seed) = (keys.signer()?, *keys.bytes(&[b"read"])?);
+        let signer = keys.signer()?;
+        let reader: Seed = *keys.bytes(&[b"read"])?;
         Ok(CodeKeys { key: public(&signer)?, signer, reader, seal: Party::new(&reader)?.seal_key() })
     }
 

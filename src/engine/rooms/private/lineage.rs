@@ -84,8 +84,10 @@ impl Lineage {
 
     /// Decodes a lineage without checking a signature. Malformed or oversized data gives an empty lineage.
     pub(super) fn read(data: &[u8]) -> Self {
-        let lineage = (data.len() <= limits::LINEAGE_BYTES).then(|| Lineage::decode(data).ok());
-        lineage.flatten().filter(|lineage| lineage.links.len() <= limits::LINKS).unwrap_or_default()
+        if data.len() > limits::LINEAGE_BYTES {
+            return Lineage::default();
+        }
+        Lineage::decode(data).ok().filter(|lineage| lineage.links.len() <= limits::LINKS).unwrap_or_default()
     }
 
     /// Encodes the lineage. The result is empty if the lineage is only the key `owner`, which a notice names
@@ -207,7 +209,9 @@ impl Lineage {
 
     /// Verifies and adds the links of a peer's lineage that follow from the keys in this lineage.
     pub(super) fn absorb(&mut self, room: &RoomId, offered: &Lineage) {
-        offered.links.iter().chain(&offered.rival).for_each(|link| self.add(room, link, false));
+        for link in offered.links.iter().chain(&offered.rival) {
+            self.add(room, link, false);
+        }
         let [head] = self.heads()[..] else { return };
         if offered.endorsement != self.endorsement
             && is_signed(head, &self.endorsed(room), &offered.endorsement)
@@ -228,7 +232,9 @@ impl Lineage {
         let root = offered.root.clone();
         let endorsement = offered.endorsement.clone();
         let mut whole = Lineage { root, links: Vec::new(), endorsement, ..self.clone() };
-        offered.links.iter().chain(&self.links).for_each(|link| whole.add(room, link, true));
+        for link in offered.links.iter().chain(&self.links) {
+            whole.add(room, link, true);
+        }
         let keeps_all = whole.recovery_before(&self.root).is_some()
             && (has_first_code || whole.of_kind(CODE).eq(self.of_kind(CODE)));
         if keeps_all && is_endorsed(&whole) && whole.heads().contains(&head) {
@@ -243,7 +249,9 @@ impl Lineage {
     /// the user has typed and that has made a recovery. That recovery overrules all keys before it.
     pub(super) fn add_typed_code(&mut self, room: &RoomId, code: &[u8], offered: &Lineage) {
         let mut whole = self.clone();
-        offered.links.iter().for_each(|link| whole.add(room, link, true));
+        for link in &offered.links {
+            whole.add(room, link, true);
+        }
         if whole.recoveries().any(|link| link.from == code) {
             whole.absorb(room, offered);
             *self = whole;

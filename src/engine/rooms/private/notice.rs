@@ -186,8 +186,11 @@ impl Notice {
     /// Decodes a notice, and checks its signature against the owners' key that it names. Returns `None` if it
     /// is invalid.
     pub(super) fn read(data: &[u8]) -> Option<Self> {
-        let notice = Notice::decode(data).ok().filter(|_| data.len() <= limits::NOTICE_BYTES)?;
-        // Otherwise a peer that forwards it could make another one of it.
+        if data.len() > limits::NOTICE_BYTES {
+            return None;
+        }
+        let notice = Notice::decode(data).ok()?;
+        // Only one encoding is valid. Otherwise a peer that forwards the notice could make variants of it.
         let is_valid = notice.encode_to_vec() == data && notice.boxes.len().is_multiple_of(BOX_BYTES);
         let unsigned = Notice { signature: Vec::new(), ..notice.clone() };
         let signed = [DOMAIN, &unsigned.encode_to_vec()].concat();
@@ -395,11 +398,12 @@ impl State {
             let closed =
                 self.invitations.iter().filter(|invited| invited.is_closed).map(|invited| invited.changed);
             let has_many_members = removed.clone().count() > limits::PRIVATE_REMOVED;
-            let oldest = match has_many_members {
-                true => removed.min(),
-                false => closed
+            let oldest = if has_many_members {
+                removed.min()
+            } else {
+                closed
                     .min()
-                    .filter(|oldest| *oldest <= before || self.invitations.len() > PRIVATE_INVITATIONS),
+                    .filter(|oldest| *oldest <= before || self.invitations.len() > PRIVATE_INVITATIONS)
             };
             let Some(oldest) = oldest else { return };
             self.forgotten = self.forgotten.max(oldest);

@@ -169,9 +169,10 @@ impl PrivateRooms {
 
     /// Returns the timestamp that a message claims, without verifying it.
     pub fn time_of(&self, room: &Room, data: &[u8]) -> Option<Timestamp> {
-        match self.has(room) {
-            true => Some(Frame::read(data).ok()?.time()),
-            false => Some(envelope::read(data).ok()?.time()),
+        if self.has(room) {
+            Some(Frame::read(data).ok()?.time())
+        } else {
+            Some(envelope::read(data).ok()?.time())
         }
     }
 
@@ -211,7 +212,9 @@ impl PrivateRooms {
             return false;
         };
         let is_admitted = access.admits(peer, admission, time);
-        self.is_untidy |= is_admitted && !access.includes(peer) && access.is_owner();
+        if is_admitted && !access.includes(peer) && access.is_owner() {
+            self.is_untidy = true;
+        }
         is_admitted
     }
 
@@ -310,7 +313,10 @@ impl PrivateRooms {
                 // The texts are compared, since the stored secret has no lifetime.
                 Entrance::Closed(lock) if lock.secret.to_string() == secret.to_string() => return Ok(name),
                 Entrance::Closed(_) if is_expired => return Err(Refusal::Expired(name)),
-                Entrance::Closed(lock) => (lock.secret, lock.refused) = (secret.clone(), Revision::default()),
+                Entrance::Closed(lock) => {
+                    lock.secret = secret.clone();
+                    lock.refused = Revision::default();
+                }
             }
             self.file.on_change();
             self.ask_all(&name, None);
@@ -435,7 +441,9 @@ impl PrivateRooms {
         if !features::PRIVATE.is_built {
             return;
         }
-        self.rooms.names_of(&|known| known.is_joined).iter().for_each(|name| self.on_alone(name, now));
+        for name in &self.rooms.names_of(&|known| known.is_joined) {
+            self.on_alone(name, now);
+        }
     }
 
     /// Asks a new peer that speaks the notice protocol about all joined rooms.
@@ -445,7 +453,9 @@ impl PrivateRooms {
         }
         if self.questions.on_peer(peer) {
             self.pause = Duration::ZERO;
-            self.rooms.joined().for_each(|(name, _)| self.questions.ask(&peer, name));
+            for (name, _) in self.rooms.joined() {
+                self.questions.ask(&peer, name);
+            }
         }
     }
 
@@ -499,7 +509,7 @@ impl PrivateRooms {
         if self.file.is_unsaved() || self.is_untidy || self.has_event() {
             return Some(now);
         }
-        let question = self.questions.next_timeout(now).filter(|_| self.exchanges.has_room());
+        let question = if self.exchanges.has_room() { self.questions.next_timeout(now) } else { None };
         let settled = self.rooms.iter().filter_map(|(name, known)| self.questions.settled(name, known)).min();
         [question, settled, self.retry, self.tidy, self.next_expiry].into_iter().flatten().min()
     }
@@ -560,7 +570,9 @@ impl PrivateRooms {
             self.pause = RETRY.after(self.pause);
             self.retry = Some(now + self.pause);
         }
-        open.iter().for_each(|name| self.ask_all(name, None));
+        for name in &open {
+            self.ask_all(name, None);
+        }
     }
 
     /// Runs the periodic upkeep. As an owner, this node lists newcomers and closes expired invitations. It
@@ -570,7 +582,9 @@ impl PrivateRooms {
             return;
         }
         self.amend_untidy(time);
-        self.rooms.names_of(&|known| known.is_joined).iter().for_each(|name| self.questions.ask_any(name));
+        for name in &self.rooms.names_of(&|known| known.is_joined) {
+            self.questions.ask_any(name);
+        }
     }
 
     /// Issues a new notice in each room that this node owns and that has pending changes.

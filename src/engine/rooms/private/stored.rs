@@ -44,7 +44,9 @@ pub(super) fn decode(bytes: &[u8], own: &Identity) -> (KnownRooms, bool, Option<
     let mut stored = Stored::default();
     let mut rooms = KnownRooms::default();
     let mut is_whole = bytes.strip_prefix(MAGIC).is_some_and(|mut bytes| stored.merge(&mut bytes).is_ok());
-    let cut = bytes.get(MAGIC.len() + stored.encoded_len() + 1..).filter(|_| !is_whole).and_then(name_at);
+    // The damaged record follows the decoded ones, after one byte with its tag.
+    let cut =
+        if is_whole { None } else { bytes.get(MAGIC.len() + stored.encoded_len() + 1..).and_then(name_at) };
     for room in stored.rooms {
         let Ok(name) = room.name.parse::<Room>() else {
             is_whole = false;
@@ -129,7 +131,9 @@ pub(super) fn encode(rooms: &KnownRooms) -> Vec<u8> {
         match &known.entrance {
             Entrance::Closed(Lock { unread: Some(unread), .. }) => room = StoredRoom::clone(unread),
             Entrance::Closed(lock) => {
-                Revision { epoch: room.epoch, time: room.time, sender: room.sender } = lock.refused.clone();
+                room.epoch = lock.refused.epoch;
+                room.time = lock.refused.time;
+                room.sender = lock.refused.sender.clone();
                 room.refused = lock.notice.as_deref().unwrap_or_default().into();
                 room.secret = lock.secret.to_string();
             }

@@ -102,8 +102,11 @@ impl Access {
         for (peer, newcomer) in keys.to_list() {
             amendment.list(peer, Member { changed: listed.bits(), ..newcomer.clone() }, nick_of(peer));
         }
-        // A guest that is no owner is not among its own newcomers. It makes a notice only when it recovers the room.
-        if let Some(proof) = keys.admission.as_ref().filter(|_| keys.owner.is_none()) {
+        // A guest that is no owner is not among its own newcomers. It issues a notice only to recover the
+        // room.
+        if let Some(proof) = &keys.admission
+            && keys.owner.is_none()
+        {
             amendment.list(&own.peer, proof.member(&own.peer, false, listed.bits()), nick_of(&own.peer));
         }
         Ok(amendment)
@@ -147,13 +150,19 @@ impl Access {
     /// Returns the secrets of all heads, if this node is an owner under each of them.
     pub(super) fn head_secrets(&self) -> Option<Vec<&KeyBytes>> {
         let keys = self.member()?;
-        let secret_of = |head: &[u8]| match head == self.owner {
-            true => keys.owner.as_deref(),
-            false => keys.forks.iter().find(|fork| fork.signer == head)?.owner.as_deref(),
+        let secret_of = |head: &[u8]| {
+            if head == self.owner {
+                keys.owner.as_deref()
+            } else {
+                keys.forks.iter().find(|fork| fork.signer == head)?.owner.as_deref()
+            }
         };
         let mut heads = self.lineage.heads();
         heads.sort_unstable();
-        heads.contains(&&*self.owner).then(|| heads.into_iter().map(secret_of).collect())?
+        if !heads.contains(&&*self.owner) {
+            return None;
+        }
+        heads.into_iter().map(secret_of).collect()
     }
 
     /// Whether other members would accept a notice from this node.
@@ -213,9 +222,10 @@ impl Amendment<'_> {
         if let Some(holder) = self.keys.ephemeral(peer) {
             self.revoke(InvitationId(holder.via));
         }
-        let Some(member) = self.state.entry_mut(&peer.to_bytes()).filter(|_| *peer != self.own.peer) else {
+        if *peer == self.own.peer {
             return;
-        };
+        }
+        let Some(member) = self.state.entry_mut(&peer.to_bytes()) else { return };
         member.remove(self.time.bits());
         let via = member.via;
         let name = member.name.parse::<RosterName>();
@@ -289,7 +299,9 @@ impl Amendment<'_> {
                 member.pardoned = self.lineage.recovery_number();
             }
         }
-        removed.iter().for_each(|peer| self.remove(peer));
+        for peer in removed {
+            self.remove(peer);
+        }
         Ok(())
     }
 
@@ -337,7 +349,8 @@ impl Amendment<'_> {
     fn change_owners_key(&mut self, secret: Zeroizing<KeyBytes>) -> Result<[u8; 32], FrameError> {
         let reset = |time: &mut u64| *time = if *time < FAR { *time } else { 0 };
         for member in &mut self.state.members {
-            [&mut member.changed, &mut member.named].into_iter().for_each(reset);
+            reset(&mut member.changed);
+            reset(&mut member.named);
             member.pardoned = member.pardoned.min(self.lineage.recovery_number());
         }
         reset(&mut self.state.forgotten);

@@ -191,7 +191,9 @@ impl Access {
         let mut digest = vec![0; limits::DIGEST_BYTES];
         // The hashes are combined by XOR, since the order of the parts differs between nodes.
         for part in self.lineage.signatures().chain(forks).chain([&self.owner]) {
-            digest.iter_mut().zip(sha256(part)).for_each(|(sum, byte)| *sum ^= byte);
+            for (sum, byte) in digest.iter_mut().zip(sha256(part)) {
+                *sum ^= byte;
+            }
         }
         digest
     }
@@ -208,9 +210,10 @@ impl Access {
             let before = merged.clone();
             let is_rival = fork.signer != self.owner && unseen_heads.contains(&&*fork.signer);
             unseen_heads.retain(|head| *head != fork.signer);
-            match fork.signer == self.owner {
-                true => merged.merge(&fork.state),
-                false => merged.merge_removals(&fork.state, recovery),
+            if fork.signer == self.owner {
+                merged.merge(&fork.state);
+            } else {
+                merged.merge_removals(&fork.state, recovery);
             }
             if is_rival {
                 merged.intersect(&fork.state);
@@ -231,8 +234,9 @@ impl Access {
         keys.newcomers.retain(|_, new| merged.open_invitations().any(|invited| invited.number() == new.via));
         keys.merged = (!keys.forks.is_empty()).then_some(merged);
         keys.index_names();
-        if let Some(Ok(head)) =
-            keys.owner.as_ref().filter(|_| keys.is_undisputed()).map(|owner| signer(**owner))
+        if let Some(owner) = &keys.owner
+            && keys.is_undisputed()
+            && let Ok(head) = signer(**owner)
         {
             self.lineage.endorse(&self.id, &head);
         }

@@ -41,7 +41,9 @@ impl Access {
     pub(in crate::engine::rooms::private) fn relations(&self, own: &Identity, all: &mut Vec<Relation>) {
         all.extend(self.ticket.iter().filter_map(|ticket| of_invitation(&ticket.seed, With::Host)));
         let (Some(member), Ok(party)) = (self.member(), Party::of_member(own, &self.id)) else { return };
-        let mut invitations: Vec<_> = member.state.open_invitations().filter(|_| self.is_owner()).collect();
+        let mut invitations: Vec<_> =
+            if self.is_owner() { member.state.open_invitations().collect() } else { Vec::new() };
+        // The inverted time sorts the latest invitation first.
         invitations.sort_by_key(|invited| !invited.changed);
         let seeds = invitations.into_iter().filter_map(|invited| {
             let seed = seed(own, &self.id, Timestamp::from_bits(invited.changed))?;

@@ -45,7 +45,9 @@ impl Access {
     pub(in crate::engine::rooms::private) fn roster(&self, room: &Room, seen: &Sightings) -> Option<Roster> {
         let keys = self.member()?;
         let mut roster = self.roster_of(room, keys.roster(), &keys.newcomers, seen);
-        roster.devices.iter_mut().for_each(|device| device.name = self.name_of(&device.peer).cloned());
+        for device in &mut roster.devices {
+            device.name = self.name_of(&device.peer).cloned();
+        }
         Some(roster)
     }
 

@@ -75,10 +75,12 @@ impl State {
     pub(in crate::engine::rooms::private) fn merge_keys(&mut self, present: &[u8], fork: &State, key: &[u8]) {
         let is_known = |key: &[u8]| key == present || self.past.iter().any(|known| known == key);
         let keys = [key].into_iter().chain(fork.past.iter().map(Vec::as_slice)).take(limits::FORK_EPOCHS);
-        // A full list has dropped the oldest keys, which are those behind a common one.
-        let count = match self.past.len() < limits::PRIVATE_EPOCHS {
-            true => limits::FORK_EPOCHS,
-            false => keys.clone().position(is_known).unwrap_or(0),
+        // A full list has dropped its oldest keys. The fork's keys after a common key are those, and stay
+        // dropped.
+        let count = if self.past.len() < limits::PRIVATE_EPOCHS {
+            limits::FORK_EPOCHS
+        } else {
+            keys.clone().position(is_known).unwrap_or(0)
         };
         let mut past: Vec<_> = keys.take(count).filter(|key| !is_known(key)).map(Vec::from).collect();
         past.append(&mut self.past);

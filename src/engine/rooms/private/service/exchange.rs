@@ -261,9 +261,10 @@ impl Exchanges {
         let respond = async move {
             let exchange = async {
                 frame::write(&mut stream, &answer).await?;
-                match expects_push {
-                    true => frame::read(&mut stream, ANSWER_BYTES).await.map(Some),
-                    false => stream.close().await.map(|()| None),
+                if expects_push {
+                    frame::read(&mut stream, ANSWER_BYTES).await.map(Some)
+                } else {
+                    stream.close().await.map(|()| None)
                 }
             };
             match io_timeout(limits::NOTICE_TIMEOUT, exchange).await {

@@ -58,7 +58,9 @@ impl PrivateRooms {
             if features::MAINLINE.is_built {
                 secret.seed = amendment.invitation_seed().unwrap_or(secret.seed);
             }
-            own_name.iter().for_each(|name| amendment.name(&own, name, None));
+            if let Some(name) = &own_name {
+                amendment.name(&own, name, None);
+            }
             amendment.apply(&Change::Invite(secret.clone()), guest)?;
             amendment.set_terms(invitation_id(&secret)?, terms);
             Ok(())

@@ -40,11 +40,12 @@ pub(super) struct KeyFile {
 impl KeyFile {
     /// Reads the file. A damaged file is rewritten with the rooms that could be read.
     pub(super) fn open(settings: &Settings<'_>, own: &Identity) -> (Self, KnownRooms) {
-        // A node with another identity cannot open the rooms of this user, but must not take them for public ones.
-        let Some(path) = settings.private_file.filter(|_| features::PRIVATE.is_built && !settings.plain)
-        else {
+        if !features::PRIVATE.is_built || settings.plain {
             return Default::default();
-        };
+        }
+        let Some(path) = settings.private_file else { return Default::default() };
+        // Even a node with another identity reads the file. It cannot open this user's rooms, but must not
+        // mistake them for public ones.
         let (mut file, bytes) = StateFile::open(Some(path), stored::FILE_BYTES, &settings.faults);
         let obstacle = file.obstacle();
         if !settings.owns_files {
@@ -114,8 +115,10 @@ impl KeyFile {
 
     pub(super) fn poll(&mut self, now: Instant) {
         debug_assert!(self.has_activity || self.activity_due.is_none(), "a write clears the deadline");
-        self.is_unsaved |=
-            self.has_activity && *self.activity_due.get_or_insert(now + limits::SIGHTINGS_PACE) <= now;
+        if self.has_activity {
+            let due = *self.activity_due.get_or_insert(now + limits::SIGHTINGS_PACE);
+            self.is_unsaved |= due <= now;
+        }
     }
 
     /// Starts a write if the rooms have changed.

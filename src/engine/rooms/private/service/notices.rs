@@ -172,7 +172,9 @@ impl PrivateRooms {
         match event {
             // The notice is recent enough for the invitation, but another peer may know a later notice.
             PrivateEvent::Opened => known.on_proven(now),
-            PrivateEvent::Closed(_) => drop(self.retry.get_or_insert(now + limits::NOTICE_RETRY)),
+            PrivateEvent::Closed(_) => {
+                self.retry.get_or_insert(now + limits::NOTICE_RETRY);
+            }
             _ => {}
         }
         // The sender has this notice, but may still need a proof of the new key, or this node's forks.

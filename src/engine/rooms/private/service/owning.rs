@@ -119,8 +119,8 @@ impl PrivateRooms {
         devices: [&[PeerId]; 2],
         time: Timestamp,
     ) -> Result<Roster, Refusal> {
-        let ((_, keys), (known, mut amendment)) =
-            (self.check_code(name, code)?, self.begin_amendment(name, time)?);
+        let (_, keys) = self.check_code(name, code)?;
+        let (known, mut amendment) = self.begin_amendment(name, time)?;
         amendment.recover(&keys, devices).map_err(refusal)?;
         Ok(self.with_presence(amendment.roster(name, &known.sightings)))
     }

@@ -114,7 +114,9 @@ impl Questions {
 
     pub(super) fn repeat_failed(&mut self) {
         for queue in self.queues.values_mut() {
-            mem::take(&mut queue.failed).iter().for_each(|room| queue.push(room));
+            for room in &mem::take(&mut queue.failed) {
+                queue.push(room);
+            }
         }
     }
 

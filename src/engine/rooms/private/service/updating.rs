@@ -116,7 +116,9 @@ impl Lock {
                     return self.former.take().ok_or(Denied::Forged);
                 }
                 (Err(_), Some(notice)) if !is_invited => {
-                    Lock { secret: self.secret, refused: self.refused, .. } = Lock::after(former, notice);
+                    let closed = Lock::after(former, notice);
+                    self.secret = closed.secret;
+                    self.refused = closed.refused;
                     self.notice = Some(news.notice.into());
                     return Err(Denied::NotInvited);
                 }
