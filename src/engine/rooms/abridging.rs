@@ -54,8 +54,11 @@ impl Abridger for Envelopes {
     fn join(&self, parts: &Parts) -> Option<Vec<u8>> {
         let (stamp, numbers) = parts.counters.split_at_checked(STAMP_BYTES)?;
         let (&[high, low, length], mut rest) = parts.rest.split_first_chunk()?;
-        // Without a signature, a few bytes could stand for a hundred times as many.
-        let signature = take(&mut rest, length.into()).filter(|_| length >= limits::LEAST_SIGNATURE_BYTES)?;
+        // Without a signature, a few bytes could expand to a hundred times as many.
+        if length < limits::LEAST_SIGNATURE_BYTES {
+            return None;
+        }
+        let signature = take(&mut rest, length.into())?;
         let said = take(&mut rest, u16::from_be_bytes([high, low]).into())?;
         let mut data = Vec::new();
         write_bytes(&mut data, 1, &[&parts.names, stamp, said, numbers, rest].concat());

@@ -196,8 +196,10 @@ impl Clock {
     /// Returns the upper bound to persist before the first timestamp after a start, or `None` if the
     /// persisted bound holds until then.
     pub fn begin(&mut self, wall: SystemTime, now: Instant) -> Option<Bound> {
-        (!self.is_unsure())
-            .then(|| self.upper_bound.begin(self.latest, self.time(wall, now), self.lead(wall)))
+        if self.is_unsure() {
+            return None;
+        }
+        Some(self.upper_bound.begin(self.latest, self.time(wall, now), self.lead(wall)))
     }
 
     /// Returns the upper bound to persist now, if it has to change. Call it whenever the clock may have

@@ -53,11 +53,16 @@ pub(super) struct Endings {
     runs: Vec<Ending>,
 }
 
+/// The record of one run.
 struct Ending {
+    /// The hash of the room's name, see [`key_of`].
     room: u64,
+    /// The run's ID, which is the timestamp of its beginning.
     run: u64,
+    /// Number of lines that the run is known to have had.
     lines: u64,
     flags: u64,
+    /// When the first line was written.
     began: Steady,
 }
 
@@ -85,7 +90,9 @@ impl Endings {
     /// lines a crashed run had. Only this start can detect that, so the file records it.
     pub(super) fn on_history_opened(&mut self, is_cut: bool, now: Steady) {
         if is_cut {
-            self.runs.iter_mut().for_each(|ending| ending.flags &= !STORED);
+            for ending in &mut self.runs {
+                ending.flags &= !STORED;
+            }
             self.save(now);
         }
     }
@@ -113,7 +120,7 @@ impl Endings {
         // no acknowledged line.
         let mut has_previous = false;
         for ending in self.runs.iter_mut().filter(|ending| ending.room == key_of(room)) {
-            let stored = stored(ending.run).filter(|_| features::HISTORY.is_built);
+            let stored = if features::HISTORY.is_built { stored(ending.run) } else { None };
             ending.began = stored.map_or(ending.began, |run| run.began.min(ending.began));
             if ending.flags & OPEN != 0 {
                 let is_known = ending.flags & STORED != 0 && (stored.is_some() || has_previous);
@@ -167,7 +174,7 @@ impl Endings {
     pub(super) fn end(&mut self, place: Place, now: Steady) {
         if let Some(ending) = self.runs.iter_mut().find(|ending| ending.run == place.run) {
             ending.lines = place.number.into();
-            ending.flags = ending.flags & DATED;
+            ending.flags &= DATED;
             self.save(now);
         }
     }
@@ -191,7 +198,9 @@ impl Endings {
 
     fn save(&mut self, now: Steady) {
         let mut bytes = FIRST_LINE.to_vec();
-        self.runs.iter().for_each(|ending| write_varints(&mut bytes, &ending.words(now)));
+        for ending in &self.runs {
+            write_varints(&mut bytes, &ending.words(now));
+        }
         self.file.write(bytes);
     }
 }
@@ -206,8 +215,8 @@ impl Ending {
 /// post without lines that marks the end of a run. It is dated like the run's first line.
 pub(super) fn goodbyes(post: &Post, mut endings: &[u8]) -> Vec<Post> {
     let mut goodbyes = Vec::new();
-    while let Some([run, lines, flags, age]) =
-        varints(&mut endings).filter(|_| goodbyes.len() <= limits::ENDINGS)
+    while goodbyes.len() <= limits::ENDINGS
+        && let Some([run, lines, flags, age]) = varints(&mut endings)
     {
         let began = Timestamp::from_bits(run);
         let is_dated = flags & DATED != 0 && post.said.is_dated;

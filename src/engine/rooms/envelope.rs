@@ -453,10 +453,10 @@ impl Unverified {
     /// # Errors
     /// [`OpenError::Malformed`].
     pub fn of_room(self, topic: &Room, room: &Room) -> Result<Self, OpenError> {
-        match self.room == *topic {
-            true => Ok(Unverified { room: room.clone(), ..self }),
-            false => Err(OpenError::Malformed("it belongs to another room")),
+        if self.room != *topic {
+            return Err(OpenError::Malformed("it belongs to another room"));
         }
+        Ok(Unverified { room: room.clone(), ..self })
     }
 
     /// Whether the message is retained: members keep it until a later value of its subject replaces it.

@@ -84,16 +84,17 @@ impl KnownNames {
             self.names.remove(at);
         }
         self.names.push((room.clone(), is_private));
-        self.is_changed |= self.names.iter().any(|(_, is_private)| *is_private);
+        if self.names.iter().any(|(_, is_private)| *is_private) {
+            self.is_changed = true;
+        }
     }
 
     /// Removes a name, and returns whether it was known.
     pub(super) fn forget(&mut self, room: &Room) -> bool {
-        let at = self.names.iter().position(|(name, _)| name == room);
-        at.is_some_and(|at| {
-            self.is_changed |= self.names.remove(at).1;
-            true
-        })
+        let Some(at) = self.names.iter().position(|(name, _)| name == room) else { return false };
+        let (_, was_private) = self.names.remove(at);
+        self.is_changed |= was_private;
+        true
     }
 
     /// Makes the next [`Self::save`] write the file, even if no name is private.

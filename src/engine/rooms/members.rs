@@ -130,7 +130,9 @@ impl Members {
         let order = self.renamings;
         let change = self.entry(peer, now, |member| {
             member.last_message = now;
-            member.last_chat = if is_chat { Some(now) } else { member.last_chat };
+            if is_chat {
+                member.last_chat = Some(now);
+            }
             member.from = member.from.or(Some(from));
             renamed = member.nick.as_ref() != Some(nick);
             if renamed {
@@ -147,7 +149,9 @@ impl Members {
 
     /// Records whether a member runs version 0.1 or 0.2.
     pub(super) fn set_older(&mut self, peer: &PeerId, is_older: bool) {
-        self.all.get_mut(peer).into_iter().for_each(|member| member.is_older = is_older);
+        if let Some(member) = self.all.get_mut(peer) {
+            member.is_older = is_older;
+        }
     }
 
     /// Whether any member runs version 0.1 or 0.2, or has joined too recently to know.
@@ -165,8 +169,11 @@ impl Members {
     /// the peer is no member.
     pub(crate) fn on_typing(&mut self, peer: &PeerId, now: Instant) -> Option<bool> {
         let typed = &mut self.all.get_mut(peer)?.typed;
-        typed.take_if(|last| now >= *last + limits::ROOM_TYPING_SHOWN);
-        Some(typed.is_none() && typed.replace(now).is_none())
+        if typed.is_some_and(|last| now < last + limits::ROOM_TYPING_SHOWN) {
+            return Some(false);
+        }
+        *typed = Some(now);
+        Some(true)
     }
 
     /// Whether another member used a nickname with this `look` before `peer` did. Nicknames that are easy to
@@ -192,8 +199,11 @@ impl Members {
     /// Records that a neighbour has disconnected. It may still be in the room through other peers, so it
     /// stays a member until it expires, or fails to answer a question about it.
     pub fn disconnected(&mut self, peer: &PeerId) {
-        if let Some(member) = self.all.get_mut(peer) {
-            self.neighbours -= usize::from(std::mem::take(&mut member.neighbour));
+        if let Some(member) = self.all.get_mut(peer)
+            && member.neighbour
+        {
+            member.neighbour = false;
+            self.neighbours -= 1;
         }
     }
 
@@ -261,14 +271,12 @@ impl Members {
             self.neighbours += usize::from(member.neighbour && !was_neighbour);
             return MemberChange::None;
         }
-        let joined = now;
-        let last_message = now;
         let earlier = self.departed.iter().position(|(other, _)| *other == peer);
         let mut member = Member {
             nick: None,
             names: earlier.map(|at| self.departed.remove(at).1).unwrap_or_default(),
-            joined,
-            last_message,
+            joined: now,
+            last_message: now,
             last_chat: None,
             typed: None,
             announced: Timestamp::default(),

@@ -29,7 +29,10 @@ pub(super) struct Muted {
 impl Muted {
     /// Loads the list from its file. Invalid lines are logged and skipped.
     pub(super) fn open(path: Option<&Path>, faults: &FaultList) -> Self {
-        let Some(path) = path.filter(|_| features::MODERATION.is_built) else { return Muted::default() };
+        if !features::MODERATION.is_built {
+            return Muted::default();
+        }
+        let Some(path) = path else { return Muted::default() };
         let (file, bytes) = StateFile::open(Some(path), limits::MUTED_FILE_BYTES, faults);
         let (peers, damaged) = parse(&text_input::decode(&bytes.unwrap_or_default()));
         for (number, line) in damaged {
@@ -101,10 +104,13 @@ pub(super) fn parse(text: &str) -> (FlatSet<PeerId>, Vec<(usize, String)>) {
     for (number, line) in text_input::entries(text) {
         let line = text_input::without_comment(line);
         // The time to decode base58 grows with the square of the length.
-        let peer = Some(line).filter(|line| line.len() <= PEER_ID_CHARS).and_then(|line| line.parse().ok());
-        match peer.filter(|_| peers.len() < MUTED) {
-            Some(peer) => _ = peers.insert(peer),
-            None => damaged.push((number, line.chars().take(PEER_ID_CHARS).collect())),
+        let peer = if line.len() <= PEER_ID_CHARS { line.parse().ok() } else { None };
+        if let Some(peer) = peer
+            && peers.len() < MUTED
+        {
+            peers.insert(peer);
+        } else {
+            damaged.push((number, line.chars().take(PEER_ID_CHARS).collect()));
         }
     }
     (peers, damaged)

@@ -63,7 +63,9 @@ impl NotedNames {
 
     /// Removes a name from [`Self::lost`], and returns whether it was there.
     pub(super) fn forget(&mut self, room: &Room) -> bool {
-        self.lost.iter().position(|name| name == room).map(|at| self.lost.remove(at)).is_some()
+        let Some(at) = self.lost.iter().position(|name| name == room) else { return false };
+        self.lost.remove(at);
+        true
     }
 
     /// Writes the notes if the private names have changed. It waits for the write, since changes are rare and
@@ -98,14 +100,20 @@ fn write_all(notes: &NameNotes, names: &[Room], is_complete: bool) {
             Some(target) => link(target, path),
             None => write(path, &text(names.iter().map(Room::to_string))),
         };
-        result.unwrap_or_else(|e| warn(path, e));
+        if let Err(e) = result {
+            warn(path, e);
+        }
     }
-    if let Some(path) = notes.beside_socket.as_ref().filter(|_| features::CONTROL.is_built) {
-        // A reader takes a note with a line that it does not know for one that lacks names.
+    if features::CONTROL.is_built
+        && let Some(path) = &notes.beside_socket
+    {
+        // A reader treats a note with an unknown line as incomplete.
         let text = text(names.iter().map(digest)) + if is_complete { "" } else { "incomplete\n" };
         let result =
             write(path, &text).and_then(|()| fs::set_permissions(path, fs::Permissions::from_mode(0o644)));
-        result.unwrap_or_else(|e| warn(path, e));
+        if let Err(e) = result {
+            warn(path, e);
+        }
     }
 }
 
@@ -115,7 +123,8 @@ fn write_all(notes: &NameNotes, names: &[Room], is_complete: bool) {
 /// # Errors
 /// The file cannot be read, or the name may have been in a damaged part of it.
 pub(crate) fn is_private(path: &Path, room: &Room) -> io::Result<Option<bool>> {
-    let ((names, is_whole), digest) = (read(path)?, digest(room));
+    let (names, is_whole) = read(path)?;
+    let digest = digest(room);
     match names.iter().find(|(name, _)| name == room || name.as_str() == digest) {
         None if !is_whole => Err(io::Error::other("it is incomplete")),
         found => Ok(found.map(|(_, is_private)| *is_private)),

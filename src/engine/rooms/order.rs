@@ -112,19 +112,33 @@ impl Order {
             }
             self.sequences.insert(key, Box::new(Sequence::new(post.author, now)));
         }
-        // What an answer brings needs no further question.
-        let arrived = self.round.as_ref().filter(|_| !post.is_live()).map_or(now, |round| round.began);
-        let (is_own, (sequences, mut stage)) = (post.is_own(), self.stage(now));
+        // A post that was fetched during a round counts as part of that round, and needs no further one.
+        let arrived = match &self.round {
+            Some(round) if !post.is_live() => round.began,
+            _ => now,
+        };
+        let is_own = post.is_own();
+        let (sequences, mut stage) = self.stage(now);
         let Some(sequence) = sequences.get_mut(&key) else { return };
         if features::MQTT.is_built && post.origin == Origin::Gossip {
             sequence.clock.on_live(post.time, now);
         }
         let before = sequence.bytes;
-        if let Some(late) = sequence.hold(post, arrived, &stage).filter(|_| is_new) {
+        if let Some(late) = sequence.hold(post, arrived, &stage)
+            && is_new
+        {
             stage.give(late);
         }
         let occasion = if is_own { Occasion::Written } else { Occasion::None };
-        while occasion.release(sequence, &mut stage) || is_own && sequence.let_own_overtake() {}
+        loop {
+            if occasion.release(sequence, &mut stage) {
+                continue;
+            }
+            // A line that this node has just written never waits, so it overtakes the posts that still do.
+            if !is_own || !sequence.let_own_overtake() {
+                break;
+            }
+        }
         let after = sequence.bytes;
         self.bytes = self.bytes + after - before;
         if after > 0 {
@@ -146,7 +160,9 @@ impl Order {
     pub(crate) fn note_runs(&mut self, post: &Post, goodbyes: &[Post]) {
         self.ledger.run_order.note_endings(post, goodbyes);
         if self.ledger.run_order.take_change() {
-            self.sequences.values_mut().for_each(|sequence| sequence.sort(&self.ledger));
+            for sequence in self.sequences.values_mut() {
+                sequence.sort(&self.ledger);
+            }
         }
     }
 
@@ -277,7 +293,9 @@ impl Order {
             let state = round.state(neighbours, now);
             self.is_settled |= state.has_ended && !round.is_early || state.ends_beginnings;
             self.release(Occasion::Asked(&round, state), now);
-            self.round = Some(round).filter(|_| !state.has_ended && self.bytes > 0);
+            if !state.has_ended && self.bytes > 0 {
+                self.round = Some(round);
+            }
         }
         let tick = if neighbours.peers.is_empty() { limits::ORDER_PACE } else { limits::ORDER_TICK };
         self.due = (self.bytes > 0).then_some(now + tick);

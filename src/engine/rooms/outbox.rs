@@ -127,7 +127,9 @@ pub(super) struct Sent {
 
 impl Outbox {
     pub(super) fn open(path: Option<&Path>, key: &Keypair, faults: &FaultList) -> Self {
-        path.into_iter().for_each(files::remove_leftovers);
+        if let Some(path) = path {
+            files::remove_leftovers(path);
+        }
         let (file, bytes) = StateFile::open(path, limits::FILE_BYTES, faults);
         let mut outbox = Outbox {
             trays: Vec::new(),
@@ -140,14 +142,18 @@ impl Outbox {
             held: None,
             questions: None,
         };
-        bytes.into_iter().for_each(|bytes| outbox.read(&bytes));
+        if let Some(bytes) = bytes {
+            outbox.read(&bytes);
+        }
         outbox
     }
 
     /// Merges in the lines of the file, if it was unreadable at the start and has become readable.
     pub(super) fn take_returned(&mut self) {
         if let Some(bytes) = self.file.take_returned() {
-            bytes.into_iter().for_each(|bytes| self.read(&bytes));
+            if let Some(bytes) = bytes {
+                self.read(&bytes);
+            }
             self.rewrite();
         }
     }
@@ -156,8 +162,12 @@ impl Outbox {
     fn read(&mut self, bytes: &[u8]) {
         let recent = std::mem::take(&mut self.trays);
         let (lines, is_whole) = self.contents.decode(bytes, &self.key);
-        lines.into_iter().for_each(|(to, line)| self.tray(to).lines.push(line));
-        recent.into_iter().for_each(|tray| self.tray(tray.to).lines.extend(tray.lines));
+        for (to, line) in lines {
+            self.tray(to).lines.push(line);
+        }
+        for tray in recent {
+            self.tray(tray.to).lines.extend(tray.lines);
+        }
         if !is_whole {
             self.file.set_damaged();
         }
@@ -193,8 +203,8 @@ impl Outbox {
         let mut count = 1;
         let mut bytes = content.size();
         for line in self.trays.iter().flat_map(|tray| &tray.lines) {
-            count = count + 1;
-            bytes = bytes + line.content.size() + line.corrected.len();
+            count += 1;
+            bytes += line.content.size() + line.corrected.len();
         }
         count <= limits::LINES && bytes <= limits::BYTES
     }
@@ -246,8 +256,11 @@ impl Outbox {
         answer: Sender<Result<Answer, Refusal>>,
     ) {
         self.file.when_written(Box::new(move |failure| {
-            let failure = failure.filter(|_| needs_disk);
-            reply(&answer, failure.map_or(Ok(done), |why| Err(Refusal::NotStored(why.into()))));
+            let result = match failure {
+                Some(why) if needs_disk => Err(Refusal::NotStored(why.into())),
+                _ => Ok(done),
+            };
+            reply(&answer, result);
         }));
     }
 
@@ -262,8 +275,10 @@ impl Outbox {
     /// Updates [`Self::held`]. Returns whether the current line has to be taken back.
     pub(super) fn review_disk(&mut self, now: Instant) -> bool {
         self.held = (!self.trays.is_empty() && self.file.is_failing()).then_some(now + limits::RETRY);
-        let current = self.current.filter(|_| self.held.is_some());
-        current.and_then(|id| self.find(id)).is_some_and(|(tray, at)| tray.lines[at].is_in_file())
+        if self.held.is_none() {
+            return false;
+        }
+        self.current.and_then(|id| self.find(id)).is_some_and(|(tray, at)| tray.lines[at].is_in_file())
     }
 
     /// Whether the current line may be sent in this envelope. If the envelope is not stored yet, this starts
@@ -339,7 +354,8 @@ impl Tray {
     /// Schedules a question for receipts shortly, if a member is reachable.
     pub(super) fn ask_soon(&mut self, now: Instant) {
         let soon = now + limits::FIRST_QUESTION;
-        self.question = self.contact.map(|_| self.question.map_or(soon, |due| due.min(soon)));
+        let due = self.question.map_or(soon, |due| due.min(soon));
+        self.question = self.contact.is_some().then_some(due);
     }
 
     /// Records whether a member is reachable. A member that has just appeared gets the lines that were sent
@@ -358,22 +374,18 @@ impl Tray {
 
 impl Line {
     pub(super) fn new(client: Option<u32>, time_ms: u64, content: Content) -> Self {
-        let [corrected, envelope, record] = Default::default();
-        let id = fastrand::u64(..);
-        let message = None;
-        let sent = None;
         Line {
-            id,
+            id: fastrand::u64(..),
             client,
             time_ms,
             content,
             reply: None,
             corrects: None,
-            corrected,
-            message,
-            envelope,
-            sent,
-            record,
+            corrected: Vec::new(),
+            message: None,
+            envelope: Vec::new(),
+            sent: None,
+            record: Vec::new(),
             is_stored: Arc::default(),
         }
     }

@@ -79,10 +79,10 @@ pub fn verify(message: &RawMessage<'_>) -> Result<(PeerId, u64), OpenError> {
     if weak_key::is_weak(&key) {
         return Err(OpenError::WeakKey);
     }
-    match super::signature::verify(&key, &signed_bytes(message), message.signature) {
-        true => Ok((author, seqno)),
-        false => Err(OpenError::Forged),
+    if !super::signature::verify(&key, &signed_bytes(message), message.signature) {
+        return Err(OpenError::Forged);
     }
+    Ok((author, seqno))
 }
 
 fn signed_bytes(message: &RawMessage<'_>) -> Vec<u8> {

@@ -186,9 +186,10 @@ impl Replay {
             return (is_live || time > latest).then_some(latest);
         }
         let floor = self.traces.floor(now);
-        match time > floor {
-            true => (is_live || self.traces.admits(time, now)).then_some(floor),
-            false => is_live.then(|| time.back(limits::STALE_AFTER)),
+        if time > floor {
+            (is_live || self.traces.admits(time, now)).then_some(floor)
+        } else {
+            is_live.then(|| time.back(limits::STALE_AFTER))
         }
     }
 

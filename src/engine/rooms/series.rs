@@ -69,7 +69,9 @@ impl<'a> Value<'a> {
         let parts = [self.subject.as_bytes(), self.properties, self.bytes];
         let [[a, b], [c, d], [e, f]] = parts.map(|part| (part.len() as u16).to_be_bytes());
         records.extend_from_slice(&[self.qos, a, b, c, d, e, f]);
-        parts.iter().for_each(|part| records.extend_from_slice(part));
+        for part in parts {
+            records.extend_from_slice(part);
+        }
     }
 
     /// Decodes the first record, and returns it with the remaining bytes.
@@ -99,7 +101,7 @@ impl Content {
     pub(crate) fn batch_of(lines: &mut dyn Iterator<Item = &Content>, most: usize) -> Option<(Self, usize)> {
         let mut values = Vec::new();
         let mut size = 0;
-        let mut kind = None;
+        let mut has_texts = None;
         for line in lines {
             let (subject, value) = match line {
                 Content::Text(text) => ("", text.as_bytes()),
@@ -111,16 +113,24 @@ impl Content {
             let value = Value { subject, qos: 1, properties: &[], bytes: value };
             let is_text = subject.is_empty();
             let fits = BATCH.len() + size + value.size() < limits::TEXT_BYTES;
-            if values.len() == most || !fits || *kind.get_or_insert(is_text) != is_text {
+            // A batch has only texts or only values, and its first line decides which.
+            let is_same_kind = has_texts.is_none_or(|has_texts| has_texts == is_text);
+            if values.len() == most || !fits || !is_same_kind {
                 break;
             }
+            has_texts = Some(is_text);
             size += value.size();
             values.push(value);
         }
-        let mut bytes = Vec::with_capacity(size);
         let count = values.len();
-        values.iter().for_each(|value| value.write(&mut bytes));
-        let series = vec![kind.filter(|_| count > 1)?.into()];
+        if count < 2 {
+            return None;
+        }
+        let mut bytes = Vec::with_capacity(size);
+        for value in &values {
+            value.write(&mut bytes);
+        }
+        let series = vec![has_texts?.into()];
         let subject = BATCH.parse().ok()?;
         Some((Content::Data(Data { subject, bytes, is_retained: false, series }), count))
     }

@@ -43,7 +43,8 @@ impl PersistentClock {
     /// Loads the file, and continues from the latest timestamp that may have been issued before this start.
     pub(crate) fn from_settings(settings: &Settings<'_>) -> Self {
         // Messages of plain rooms have no timestamp.
-        let (file, persisted) = load(settings.clock_file.filter(|_| !settings.plain), &settings.faults);
+        let path = if settings.plain { None } else { settings.clock_file };
+        let (file, persisted) = load(path, &settings.faults);
         let wall = SystemTime::now();
         let now = Instant::now();
         // This uses the system's random numbers, because `fastrand` is seeded from the time since boot.
@@ -246,7 +247,10 @@ impl PersistentClock {
     /// Writes a bound. A write to flash may take a second, so only an urgent write is awaited, with a
     /// timeout.
     fn persist(&mut self, Renewal { bound, is_urgent }: Renewal) {
-        self.passed = Some(self.time()).filter(|time| time.is_plausible()).unwrap_or(self.passed);
+        let time = self.time();
+        if time.is_plausible() {
+            self.passed = time;
+        }
         let bound = Bound { passed: self.passed, ..bound };
         #[cfg(test)]
         self.written.replace(bound);

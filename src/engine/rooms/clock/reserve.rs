@@ -120,25 +120,30 @@ impl UpperBound {
         // once for each possible lead until the next allowed write.
         let is_broken = old.lead.is_some_and(|old| lead.is_none_or(|new| new.most > old.most));
         let is_urgent = is_broken || latest >= old.until;
-        (is_broken || is_due && self.is_allowed(now))
-            .then(|| Renewal { bound: self.begin(latest, time, lead), is_urgent })
+        if is_broken || is_due && self.is_allowed(now) {
+            Some(Renewal { bound: self.begin(latest, time, lead), is_urgent })
+        } else {
+            None
+        }
     }
 
     /// Returns the bound to persist at a clean shutdown, after which only goodbyes are sent. Returns `None`
     /// if the persisted bound is close enough.
     pub(super) fn end(&mut self, latest: Timestamp) -> Option<Bound> {
         let until = latest.ahead(limits::CLOCK_COUNT);
-        (until.ahead(limits::CLOCK_STEP) < self.persisted.until).then(|| {
-            self.persisted = Bound { until, ..Bound::default() };
-            self.persisted
-        })
+        if until.ahead(limits::CLOCK_STEP) >= self.persisted.until {
+            return None;
+        }
+        self.persisted = Bound { until, ..Bound::default() };
+        Some(self.persisted)
     }
 
     fn next_bound(&self, latest: Timestamp, time: Timestamp) -> Timestamp {
-        match self.is_counting(latest) {
-            // So the clock of a machine that reboots again and again hardly advances.
-            true => latest.ahead(limits::CLOCK_COUNT).max(time.ahead(limits::CLOCK_RESERVE)),
-            false => latest.ahead(limits::CLOCK_RESERVE),
+        if self.is_counting(latest) {
+            // A small reserve keeps the clock of a machine that reboots again and again from racing ahead.
+            latest.ahead(limits::CLOCK_COUNT).max(time.ahead(limits::CLOCK_RESERVE))
+        } else {
+            latest.ahead(limits::CLOCK_RESERVE)
         }
     }
 

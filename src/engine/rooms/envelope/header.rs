@@ -52,8 +52,10 @@ impl Header {
     /// Decodes [`Self::taken`] into milliseconds since 1970.
     pub(super) fn decode_taken(&self) -> Option<Arc<[u64]>> {
         let mut bytes = &self.taken[..];
-        (features::LEAVES.is_built && !bytes.is_empty())
-            .then(|| std::iter::from_fn(|| Some(varint(&mut bytes)?.min(Timestamp::END.ms()))).collect())
+        if !features::LEAVES.is_built || bytes.is_empty() {
+            return None;
+        }
+        Some(std::iter::from_fn(|| Some(varint(&mut bytes)?.min(Timestamp::END.ms()))).collect())
     }
 
     /// Returns the time to show for an envelope with the timestamp `time`: the timestamp minus the lead.
@@ -64,7 +66,8 @@ impl Header {
     /// Returns [`Self::shown`], or the timestamp if the author did not know the time. The author's permission
     /// to write is checked for this time.
     pub(crate) fn written(&self, time: Timestamp) -> Timestamp {
-        Some(self.shown(time)).filter(|shown| shown.is_plausible()).unwrap_or(time)
+        let shown = self.shown(time);
+        if shown.is_plausible() { shown } else { time }
     }
 }
 

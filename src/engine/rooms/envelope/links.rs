@@ -64,8 +64,10 @@ type Seal<'a, E> = &'a dyn Fn(&Envelope, &Header) -> Result<Vec<u8>, E>;
 impl Header {
     /// Returns the line's revision, which is 0 for its first version. Only a numbered line can have another.
     pub(crate) fn revision(&self) -> u8 {
-        let number = Fields(&self.links).number(REVISION).filter(|_| self.place.run != 0);
-        number.and_then(|number| number.try_into().ok()).unwrap_or(0)
+        if self.place.run == 0 {
+            return 0;
+        }
+        Fields(&self.links).number(REVISION).and_then(|number| number.try_into().ok()).unwrap_or(0)
     }
 
     /// Returns the replacements that a correction carries. They are not validated.
@@ -82,17 +84,18 @@ impl Header {
     }
 
     pub(crate) fn decode_links(&self) -> Option<Box<Links>> {
+        if self.links.is_empty() {
+            return None;
+        }
         let fields = Fields(&self.links);
         let revision = self.revision();
-        (!self.links.is_empty()).then(|| {
-            Box::new(Links {
-                reply: LineRef::decode(fields.bytes(REPLY)),
-                quote: None,
-                corrects: LineRef::decode(fields.bytes(CORRECTS)),
-                revision,
-                original: fields.bytes(ORIGINAL).try_into().ok().filter(|_| revision > 0),
-            })
-        })
+        Some(Box::new(Links {
+            reply: LineRef::decode(fields.bytes(REPLY)),
+            quote: None,
+            corrects: LineRef::decode(fields.bytes(CORRECTS)),
+            revision,
+            original: if revision > 0 { fields.bytes(ORIGINAL).try_into().ok() } else { None },
+        }))
     }
 }
 

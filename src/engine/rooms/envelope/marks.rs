@@ -48,10 +48,11 @@ impl Unverified {
     pub(crate) fn missing(&self) -> Vec<PeerId> {
         let mut peers = Vec::new();
         if self.content.kind == MISSING {
-            addresses(self.content.addrs.clone())
-                .iter()
-                .filter_map(peer_of)
-                .for_each(|peer| peers.push(peer));
+            for addr in &addresses(self.content.addrs.clone()) {
+                if let Some(peer) = peer_of(addr) {
+                    peers.push(peer);
+                }
+            }
         }
         peers
     }

@@ -98,7 +98,9 @@ impl Members {
     pub(crate) fn compare_clock(&mut self, peer: &PeerId, time: Timestamp, own: Timestamp) {
         let skew =
             if time.is_near(own, limits::MISSING_AGE) { 0 } else { time.bits().wrapping_sub(own.bits()) };
-        self.all.get_mut(peer).into_iter().for_each(|member| member.skew = skew);
+        if let Some(member) = self.all.get_mut(peer) {
+            member.skew = skew;
+        }
     }
 
     /// Converts a time by a member's clock to this node's clock.
@@ -127,12 +129,16 @@ impl Members {
             // A newcomer just after a failure is most likely the member that was removed.
             let is_back =
                 !member.answers() && self.doubts.dropped.is_some_and(|time| member.joined < time + DEAD_LINK);
-            self.doubts.needless =
-                self.doubts.needless.saturating_add((is_asked && !is_repeated || is_back).into());
-            // While late answers keep coming in a strained room, the other members' answers may be behind them.
+            if is_asked && !is_repeated || is_back {
+                self.doubts.needless = self.doubts.needless.saturating_add(1);
+            }
+            // While late answers keep arriving in an overloaded room, other members' answers may still
+            // follow.
             if is_asked && member.pulse.is_some() && self.doubts.patience > member.pulse {
                 let end = member.last_message + member.wait(self.doubts.patience);
-                self.doubts.all.iter_mut().for_each(|doubt| doubt.end = doubt.end.max(end));
+                for doubt in &mut self.doubts.all {
+                    doubt.end = doubt.end.max(end);
+                }
             }
             member.announced = time.unwrap_or_default();
             member.pulse = pulse;
@@ -191,10 +197,10 @@ impl Members {
     /// suspicions.
     pub(crate) fn set_patience(&mut self, patience: OfflineAfter) {
         let before = self.doubts.patience.replace(patience).unwrap_or(patience);
-        self.doubts
-            .all
-            .iter_mut()
-            .for_each(|doubt| doubt.end += patience.answer().saturating_sub(before.answer()));
+        let extension = patience.answer().saturating_sub(before.answer());
+        for doubt in &mut self.doubts.all {
+            doubt.end += extension;
+        }
     }
 
     /// Returns the neighbours to ping since the last call. These are the neighbours that have asked about
@@ -241,11 +247,14 @@ impl Members {
         let Some(member) = self.all.get(peer).filter(is_open) else { return };
         let wait = member.wait(self.doubts.patience);
         let Some(doubt) = self.doubts.add(peer, member, now, false) else { return };
-        if !std::mem::replace(&mut doubt.is_asked, true) {
+        if !doubt.is_asked {
+            doubt.is_asked = true;
             doubt.asker = asker;
             doubt.end = now + wait;
             doubt.ask = time.is_none().then_some(now + wait / 2);
-            self.doubts.to_ping.extend(member.neighbour.then_some(*peer));
+            if member.neighbour {
+                self.doubts.to_ping.push(*peer);
+            }
         } else if time.is_none() {
             doubt.ask = None;
         }

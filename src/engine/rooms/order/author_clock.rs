@@ -42,7 +42,8 @@ impl AuthorClock {
         if is_doubted {
             reading = time;
         }
-        if time != Timestamp::from_ms(time.ms()) {
+        let has_counter = time != Timestamp::from_ms(time.ms());
+        if has_counter {
             reading = reading.min(expected);
         } else if is_doubted || !is_late {
             self.is_exact = true;

@@ -95,7 +95,9 @@ impl Listening {
 
     /// Returns the lowest line number of a run that a reader would miss, or `u32::MAX` if there is none.
     pub(super) fn unread_from(&self, first: &LineInfo) -> u32 {
-        let readers = self.readers.iter().filter(|_| first.said.at > self.forgotten);
-        readers.filter_map(|reader| reader.first_unread(first)).fold(u32::MAX, u32::min)
+        if first.said.at <= self.forgotten {
+            return u32::MAX;
+        }
+        self.readers.iter().filter_map(|reader| reader.first_unread(first)).fold(u32::MAX, u32::min)
     }
 }

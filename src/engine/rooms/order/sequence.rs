@@ -109,8 +109,11 @@ pub(super) fn key_of(post: &Post) -> Author {
 /// Returns the place of an envelope from an MQTT server with version 0.2, or `None` for any other post. That
 /// version numbers only the envelopes of its MQTT server.
 fn series_of(post: &Post) -> Option<Place> {
-    let content = &post.message.as_ref().filter(|_| post.place.run == 0)?.content;
-    let position = content.data().filter(|_| content.is_of_series())?.position()?;
+    let content = &post.message.as_ref()?.content;
+    if post.place.run != 0 || !content.is_of_series() {
+        return None;
+    }
+    let position = content.data()?.position()?;
     Some(Place { run: u64::from(position.series) + 1, number: position.number })
 }
 
@@ -218,12 +221,11 @@ impl Sequence {
         if at == 0 && !is_same {
             self.waits_since = stage.now;
         }
-        match self.held.get_mut(at).filter(|_| is_same) {
-            Some(same) => same.post.is_goodbye |= held.post.is_goodbye,
-            None => {
-                self.bytes += held.bytes();
-                self.held.insert(at, held);
-            }
+        if is_same && let Some(same) = self.held.get_mut(at) {
+            same.post.is_goodbye |= held.post.is_goodbye;
+        } else {
+            self.bytes += held.bytes();
+            self.held.insert(at, held);
         }
         None
     }
@@ -252,7 +254,10 @@ impl Sequence {
         self.review_first(stage);
         let is_released =
             self.held.front().is_some_and(|held| self.follows(held, stage) || is_over(self, held));
-        let Some(held) = self.held.pop_front_if(|_| is_released) else { return false };
+        if !is_released {
+            return false;
+        }
+        let Some(held) = self.held.pop_front() else { return false };
         self.bytes -= held.bytes();
         if self.held.is_empty() {
             debug_assert_eq!(self.bytes, 0, "only held posts are counted");
@@ -268,8 +273,10 @@ impl Sequence {
     /// Moves a line that this node has just written before the held posts of its earlier runs. Returns
     /// whether there is such a line.
     pub(super) fn let_own_overtake(&mut self) -> bool {
-        let own = self.held.iter().rposition(|held| held.post.is_own()).and_then(|at| self.held.remove(at));
-        own.map(|own| self.held.push_front(own)).is_some()
+        let Some(at) = self.held.iter().rposition(|held| held.post.is_own()) else { return false };
+        let Some(own) = self.held.remove(at) else { return false };
+        self.held.push_front(own);
+        true
     }
 
     /// Returns the timestamp of the first held post.
@@ -314,7 +321,10 @@ impl Sequence {
     /// Decides whether to ask the neighbours. If so, returns the time from which on lines are wanted, and
     /// whether their absence would be a gap.
     pub(super) fn question(&self, is_settled: bool, now: Instant) -> Option<(Timestamp, bool)> {
-        let first = self.held.front().filter(|_| now >= self.waits_since + limits::ORDER_TICK)?;
+        let first = self.held.front()?;
+        if now < self.waits_since + limits::ORDER_TICK {
+            return None;
+        }
         let is_gap = first.is_gap();
         // An announcement can wait for the comparison with a new neighbour, which comes anyway.
         let is_urgent = is_gap
@@ -369,10 +379,9 @@ impl Sequence {
         let Some(Held { post, place, arrived, .. }) = self.held.front() else { return };
         let first = LineInfo::first_of(post);
         let expected = self.expected(*place, ledger);
-        // The ledger also counts the posts that wait, so it tells only of runs that this sequence does not follow.
-        let run = ledger
-            .get((self.key(), place.run))
-            .filter(|_| !self.next.is_some_and(|next| next.shares_run(*place)));
+        // The ledger also counts the held posts, so it is consulted only for runs other than the current one.
+        let is_current_run = self.next.is_some_and(|next| next.shares_run(*place));
+        let run = if is_current_run { None } else { ledger.get((self.key(), place.run)) };
         // An announcement or an ending may be the first news of lines that their author wrote while it was cut off.
         let may_have_continued = post.lines == 0
             && self.unseen_until(post, ledger).is_some_and(|until| listening.overlaps(&post.author, until));
@@ -459,8 +468,13 @@ impl Sequence {
         let is_late = self.is_former(&held, stage.ledger);
         let gap = if held.is_heard { held.missing() } else { 0 };
         let Held { mut post, mut place, count, expected, is_heard, unseen_until, .. } = held;
-        if place.number < expected.unwrap_or(0) {
-            place.number = expected.filter(|_| post.is_cut)?;
+        if let Some(expected) = expected
+            && place.number < expected
+        {
+            if !post.is_cut {
+                return None;
+            }
+            place.number = expected;
         }
         if !is_late {
             if !self.next.unwrap_or_default().shares_run(place) {

@@ -64,7 +64,10 @@ impl Contents {
         let mut new = 0;
         let mut needed = 0;
         for line in trays.iter().flat_map(|tray| &tray.lines) {
-            new += usize::from(!gone.remove(&line.id));
+            let was_in_file = gone.remove(&line.id);
+            if !was_in_file {
+                new += 1;
+            }
             needed += line.record.len();
             self.ids.insert(line.id);
         }
@@ -72,7 +75,9 @@ impl Contents {
         if !gone.is_empty() {
             let mut ids = Vec::new();
             let mut record = Vec::new();
-            gone.iter().for_each(|id| write_varint(&mut ids, *id));
+            for id in gone.iter() {
+                write_varint(&mut ids, *id);
+            }
             write_bytes(&mut record, GONE, &ids);
             push(&mut bytes, &seal(record, key)?);
         }
@@ -92,7 +97,9 @@ impl Contents {
                 return (lines, false);
             };
             let before = lines.len();
-            is_whole &= apply(record, key, &mut lines).is_some();
+            if apply(record, key, &mut lines).is_none() {
+                is_whole = false;
+            }
             self.has_outdated |= lines.len() <= before;
         }
         (lines, is_whole)
@@ -160,7 +167,9 @@ fn encode_line(to: &Destination, line: &Line, key: &Keypair) -> Option<Vec<u8>> 
         &corrects,
         corrected,
     ];
-    (1..).zip(fields).for_each(|(tag, field)| write_bytes(&mut record, tag, field));
+    for (tag, field) in (1..).zip(fields) {
+        write_bytes(&mut record, tag, field);
+    }
     seal(record, key)
 }
 

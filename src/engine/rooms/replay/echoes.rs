@@ -88,13 +88,11 @@ impl Echoes {
     /// Records that the announcement `id` was sent with the tokens from [`Self::encode`]. Answers are sent
     /// only once, while challenges stay open.
     pub(crate) fn on_announced(&mut self, room: &Room, id: &MessageId, now: Instant) {
-        self.all.retain_mut(|echo| {
-            if echo.room == *room {
-                echo.asked.extend_from_slice(&token(id));
-                echo.end.get_or_insert(if echo.is_question { now + limits::ECHO_WAIT } else { now });
-            }
-            echo.is_open(now)
-        });
+        for echo in self.all.iter_mut().filter(|echo| echo.room == *room) {
+            echo.asked.extend_from_slice(&token(id));
+            echo.end.get_or_insert(if echo.is_question { now + limits::ECHO_WAIT } else { now });
+        }
+        self.all.retain(|echo| echo.is_open(now));
     }
 
     fn add(&mut self, room: &Room, token: Token, is_question: bool, now: Instant) {
