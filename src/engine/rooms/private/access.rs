@@ -206,9 +206,6 @@ impl Access {
         ticket: Option<Ticket>,
     ) -> Result<Self, Denied> {
         let id = notice.room().ok_or(Denied::Forged)?;
-        let owner_key = notice.owner.clone();
-        let revision = notice.revision();
-        let lineage = Lineage::new(&notice.owner);
         let invited = ticket.as_ref().map(|ticket| Party::new(&ticket.seed)).transpose()?;
         if let Some(keeper) = &invited
             && ticket.is_some_and(|ticket| ticket.is_keeper())
@@ -217,17 +214,7 @@ impl Access {
             let topic = topic_of(&topic)?;
             let signer = keeper.signer.clone();
             let keys = Keys::Keeper(Box::new(KeeperKeys { topic, past: Vec::new(), signer }));
-            return Ok(Access {
-                id,
-                lineage,
-                owner: owner_key,
-                revision,
-                notice: data,
-                ticket,
-                spare: None,
-                expiries: Expiries::default(),
-                keys,
-            });
+            return Ok(Access::new(id, notice, data, ticket, keys));
         }
         let member = Party::of_member(own, &id)?;
         let by_invitation = || notice.open(BoxContent::Epoch, &invited.as_ref()?.seal);
@@ -244,7 +231,7 @@ impl Access {
         if is_new && let Some(invited) = invited {
             let proof = Admission::new(&id, &invited, &member, &own.peer)?;
             if owner.is_some() {
-                newcomers.insert(own.peer, proof.member(&own.peer, true, revision.time));
+                newcomers.insert(own.peer, proof.member(&own.peer, true, notice.revision().time));
             }
             admission = Some(proof);
         }
@@ -255,24 +242,27 @@ impl Access {
             owner,
             admission,
             newcomers,
-            forks,
-            merged,
-            hold,
-            names,
-            code_seal,
+            forks: Vec::new(),
+            merged: None,
+            hold: None,
+            names: FlatMap::default(),
+            code_seal: Vec::new(),
         };
-        let keys = Keys::Member(Box::new(keys));
-        Ok(Access {
+        Ok(Access::new(id, notice, data, ticket, Keys::Member(Box::new(keys))))
+    }
+
+    fn new(id: RoomId, notice: &Notice, data: Arc<[u8]>, ticket: Option<Ticket>, keys: Keys) -> Self {
+        Access {
             id,
-            lineage,
-            owner: owner_key,
-            revision,
+            lineage: Lineage::new(&notice.owner),
+            owner: notice.owner.clone(),
+            revision: notice.revision(),
             notice: data,
             ticket,
             spare: None,
             expiries: Expiries::default(),
             keys,
-        })
+        }
     }
 
     /// Returns the room's current gossip topic.

@@ -419,6 +419,13 @@ impl State {
     }
 }
 
+impl Member {
+    /// Decodes the member's peer ID.
+    pub(super) fn peer_id(&self) -> Option<PeerId> {
+        PeerId::from_bytes(&self.peer).ok()
+    }
+}
+
 impl Invited {
     pub(super) fn close(&mut self, time: u64) {
         self.is_closed = true;

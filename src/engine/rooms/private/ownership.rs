@@ -38,7 +38,7 @@ impl Ownership {
     pub(super) fn new(state: &State, lineage: &Lineage, signer: &[u8]) -> Self {
         let owners = state.all_present().filter(|member| member.is_owner);
         Ownership {
-            owners: owners.filter_map(|owner| PeerId::from_bytes(&owner.peer).ok()).collect(),
+            owners: owners.filter_map(|owner| owner.peer_id()).collect(),
             recovery: lineage.last_recovery(signer).map(|link| link.to.clone()),
             knows_code: lineage.code().is_some() || state.code.is_empty(),
             has_refused_rival: lineage.has_rival() && !lineage.is_code_disputed(),

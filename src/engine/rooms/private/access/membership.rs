@@ -192,14 +192,17 @@ impl Access {
 
     /// Returns all members that owners have listed.
     pub fn listed(&self) -> Vec<PeerId> {
-        let listed = self.member().into_iter().flat_map(|keys| keys.roster().all_present());
-        listed.filter_map(|member| PeerId::from_bytes(&member.peer).ok()).collect()
+        self.listed_entries().filter_map(Member::peer_id).collect()
     }
 
     /// Returns the listed owners.
     pub(crate) fn owners(&self) -> impl Iterator<Item = PeerId> {
-        let listed = self.member().into_iter().flat_map(|keys| keys.roster().all_present());
-        listed.filter(|member| member.is_owner).filter_map(|member| PeerId::from_bytes(&member.peer).ok())
+        self.listed_entries().filter(|member| member.is_owner).filter_map(Member::peer_id)
+    }
+
+    /// Returns the entries of the listed members that are not removed. A keeper knows none.
+    fn listed_entries(&self) -> impl Iterator<Item = &Member> {
+        self.member().into_iter().flat_map(|keys| keys.roster().all_present())
     }
 
     /// Whether a peer is listed.
@@ -277,7 +280,7 @@ impl Access {
         let came = all.iter().filter(|member| {
             member.via == via && via != 0 && keys.ephemeral(peer).is_none() && member.peer != bytes
         });
-        Some(came.filter_map(|member| PeerId::from_bytes(&member.peer).ok()).collect())
+        Some(came.filter_map(|member| member.peer_id()).collect())
     }
 }
 
