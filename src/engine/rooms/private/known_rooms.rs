@@ -10,6 +10,7 @@ use super::{
 };
 use crate::{
     base::{
+        features,
         flat::FlatMap,
         model::{
             Room,
@@ -32,8 +33,11 @@ impl KnownRooms {
         self.0.get(name)
     }
 
+    /// Looks up a room to change it. In a build without private rooms this is always `None`, so the compiler
+    /// drops the callers' code.
+    #[inline(always)]
     pub(super) fn get_mut(&mut self, name: &Room) -> Option<&mut Known> {
-        self.0.get_mut(name)
+        if features::PRIVATE.is_built { self.0.get_mut(name) } else { None }
     }
 
     /// Returns the room with this ID, and its local name.

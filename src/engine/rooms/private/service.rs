@@ -244,14 +244,15 @@ impl PrivateRooms {
 
     /// Records that an admitted device has sent a message.
     pub(crate) fn on_heard(&mut self, name: &Room, peer: &PeerId, nick: &Nick) {
-        if features::PRIVATE.is_built
-            && let Some(known) = self.rooms.get_mut(name)
-        {
-            match known.sightings.on_heard(peer, nick, self.seconds) {
-                _ if *peer == self.own.peer => {}
-                true => self.file.on_change(),
-                false => self.file.on_activity(),
-            }
+        let Some(known) = self.rooms.get_mut(name) else { return };
+        let is_urgent = known.sightings.on_heard(peer, nick, self.seconds);
+        if *peer == self.own.peer {
+            return;
+        }
+        if is_urgent {
+            self.file.on_change();
+        } else {
+            self.file.on_activity();
         }
     }
 
@@ -264,9 +265,7 @@ impl PrivateRooms {
 
     /// Records the version and the backlog that an admitted device has announced.
     pub(crate) fn on_announced(&mut self, name: &Room, peer: &PeerId, header: &envelope::Header) {
-        if features::PRIVATE.is_built
-            && let Some(known) = self.rooms.get_mut(name)
-        {
+        if let Some(known) = self.rooms.get_mut(name) {
             known.sightings.on_announced(peer, &header.release, header.backlog);
         }
     }
@@ -374,9 +373,6 @@ impl PrivateRooms {
 
     /// Records that this node has joined a room, and asks the peers for the room's latest notice.
     pub fn on_joined(&mut self, name: &Room, now: Instant) {
-        if !features::PRIVATE.is_built {
-            return;
-        }
         let Some(known) = self.rooms.get_mut(name) else { return };
         known.is_joined = true;
         if known.is_given_up || known.is_left {
@@ -393,9 +389,7 @@ impl PrivateRooms {
 
     /// Records that this node has left a room. It can return without an invitation.
     pub fn on_left(&mut self, name: &Room) {
-        if features::PRIVATE.is_built
-            && let Some(known) = self.rooms.get_mut(name)
-        {
+        if let Some(known) = self.rooms.get_mut(name) {
             known.on_left();
         }
     }
@@ -403,9 +397,6 @@ impl PrivateRooms {
     /// Handles the user's command to leave a room. A room that refuses this node, or that was left before, may be forgotten.
     /// Returns whether the room was forgotten.
     pub fn forget(&mut self, name: &Room, was_joined: bool) -> bool {
-        if !features::PRIVATE.is_built {
-            return false;
-        }
         let Some(known) = self.rooms.get_mut(name) else { return false };
         let is_forgotten = known.may_forget(was_joined);
         if is_forgotten {
@@ -426,9 +417,6 @@ impl PrivateRooms {
     /// Handles the loss of the last neighbour in a room. The key has to be confirmed again, since it may
     /// change while this node is alone.
     pub fn on_alone(&mut self, name: &Room, now: Instant) {
-        if !features::PRIVATE.is_built {
-            return;
-        }
         let Some(known) = self.rooms.get_mut(name).filter(|known| known.is_joined) else { return };
         known.is_confirmed = false;
         known.proven = None;

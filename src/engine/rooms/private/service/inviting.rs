@@ -70,10 +70,10 @@ impl PrivateRooms {
 
     /// Forgets a room's ephemeral members that are not online.
     pub(crate) fn release(&mut self, name: &Room, is_online: &dyn Fn(&PeerId) -> bool) {
-        if features::PRIVATE.is_built
-            && let Some(Known { entrance: Entrance::Open(access), sightings, .. }) = self.rooms.get_mut(name)
-        {
-            access.release(is_online).iter().for_each(|peer| sightings.forget(peer));
+        if let Some(Known { entrance: Entrance::Open(access), sightings, .. }) = self.rooms.get_mut(name) {
+            for peer in &access.release(is_online) {
+                sightings.forget(peer);
+            }
         }
     }
 

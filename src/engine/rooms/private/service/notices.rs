@@ -125,7 +125,7 @@ impl PrivateRooms {
 
     /// Returns whether an owner may have changed the key of a room without this node's knowledge.
     pub(crate) fn is_unconfirmed(&self, name: &Room) -> bool {
-        features::PRIVATE.is_built && self.rooms.get(name).is_some_and(|known| !known.is_confirmed)
+        self.known(name).is_some_and(|known| !known.is_confirmed)
     }
 
     /// Whether any key is proven but not yet confirmed. If so, call [`Self::set_pending_peers`] before
