@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// Files with the user's data that a node never deletes.
-const LASTING: [&str; 9] = [
+const PERMANENT_FILES: [&str; 9] = [
     "contacts",
     "hub",
     "leaves",
@@ -49,7 +49,7 @@ pub(crate) struct Contents {
     pub(crate) has_history: bool,
     /// Whether the backup includes files that were received from peers.
     pub(crate) has_received: bool,
-    /// The [`LASTING`] files that the backup includes.
+    /// The [`PERMANENT_FILES`] files that the backup includes.
     pub(crate) lasting: Vec<&'static str>,
     /// The names of damaged files, including the copies that the node has set aside.
     pub(crate) damaged: Vec<String>,
@@ -73,12 +73,12 @@ impl Contents {
         let name = text.rsplit('/').next().unwrap_or_default();
         let is_received = text.starts_with("state/files/");
         // A file cannot be checked for damage if only its beginning is buffered, or if its format is newer.
-        let is_judged = bytes.len() < limits::SUMMARIZED_BYTES && !store::is_later(&bytes);
-        if !is_received && (names::tells_of_loss(name) || is_judged && is_damaged(path, &bytes)) {
+        let can_check = bytes.len() < limits::SUMMARIZED_BYTES && !store::is_later(&bytes);
+        if !is_received && (names::indicates_data_loss(name) || can_check && is_damaged(path, &bytes)) {
             self.on_damage(name);
         }
         if !is_received
-            && let Some(file) = LASTING.into_iter().find(|file| *file == name)
+            && let Some(file) = PERMANENT_FILES.into_iter().find(|file| *file == name)
             && !self.lasting.contains(&file)
         {
             self.lasting.push(file);
@@ -98,7 +98,7 @@ impl Contents {
             }
             b"state/private-rooms.names" | b"state/remembered" => self.add_rooms(&text_input::decode(&bytes)),
             _ if is_received => self.has_received = true,
-            _ => self.has_history |= names::is_of_history(name),
+            _ => self.has_history |= names::belongs_to_history(name),
         }
     }
 

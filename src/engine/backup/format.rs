@@ -43,13 +43,13 @@ pub(crate) fn is_backup_file(file: &File) -> bool {
 /// Writes a backup, and builds its summary on the way.
 pub(super) struct Writer<'a> {
     output: &'a mut dyn Write,
-    sum: Sum,
+    summary: RunningSummary,
 }
 
 /// Reads and verifies a backup, and builds its summary on the way.
 pub(super) struct Reader<'a> {
     input: &'a mut dyn BufRead,
-    sum: Sum,
+    summary: RunningSummary,
 }
 
 /// The header of an entry whose path has been validated.
@@ -60,15 +60,15 @@ pub(super) struct Item {
 
 /// The hash and the summary of the bytes that have been read or written so far.
 #[derive(Default)]
-struct Sum {
+struct RunningSummary {
     hash: Sha256,
     contents: Contents,
 }
 
 impl<'a> Writer<'a> {
     pub(super) fn new(output: &'a mut dyn Write, time_ms: u64) -> Result<Self> {
-        let mut writer = Writer { output, sum: Sum::default() };
-        writer.sum.contents.time_ms = time_ms;
+        let mut writer = Writer { output, summary: RunningSummary::default() };
+        writer.summary.contents.time_ms = time_ms;
         writer.write(FIRST_LINE)?;
         writer.write(&time_ms.to_be_bytes())?;
         Ok(writer)
@@ -96,33 +96,33 @@ impl<'a> Writer<'a> {
                 }
                 _ => format!("cannot read '{}': {e}", printable(path)),
             })?;
-            self.sum.contents.on_piece(piece);
+            self.summary.contents.on_piece(piece);
             self.write(piece)
         })?;
-        self.sum.contents.on_file(path);
+        self.summary.contents.on_file(path);
         Ok(())
     }
 
     pub(super) fn contents(&mut self) -> &mut Contents {
-        &mut self.sum.contents
+        &mut self.summary.contents
     }
 
     /// Writes the end marker and the hash, and returns the summary.
     pub(super) fn finish(mut self) -> Result<Contents> {
         self.write(&Head { entry: Entry::Present(Traits::default()), size: 0, path: Vec::new() }.encode())?;
-        self.write(&self.sum.hash.clone().finalize())?;
-        Ok(self.sum.contents)
+        self.write(&self.summary.hash.clone().finalize())?;
+        Ok(self.summary.contents)
     }
 
     fn write(&mut self, bytes: &[u8]) -> Result<()> {
-        self.sum.add(bytes);
+        self.summary.add(bytes);
         self.output.write_all(bytes).map_err(|e| format!("cannot write the backup: {e}"))
     }
 }
 
 impl<'a> Reader<'a> {
     pub(super) fn new(input: &'a mut dyn BufRead) -> Result<Self> {
-        let mut reader = Reader { input, sum: Sum::default() };
+        let mut reader = Reader { input, summary: RunningSummary::default() };
         let mut line = [0; FIRST_LINE.len()];
         let mut time = [0; 8];
         reader.read(&mut line)?;
@@ -136,7 +136,7 @@ impl<'a> Reader<'a> {
             ));
         }
         reader.read(&mut time)?;
-        reader.sum.contents.time_ms = u64::from_be_bytes(time);
+        reader.summary.contents.time_ms = u64::from_be_bytes(time);
         Ok(reader)
     }
 
@@ -146,7 +146,7 @@ impl<'a> Reader<'a> {
         let head = Head::read(self.input)
             .and_then(|head| head.ok_or(io::ErrorKind::UnexpectedEof.into()))
             .map_err(unreadable)?;
-        self.sum.add(&head.encode());
+        self.summary.add(&head.encode());
         match head.entry {
             _ if head.path.is_empty() => Ok(None),
             Entry::Present(traits)
@@ -163,29 +163,29 @@ impl<'a> Reader<'a> {
     pub(super) fn copy(&mut self, item: &Item, take: &mut dyn FnMut(&[u8]) -> Result<()>) -> Result<()> {
         in_pieces(item.head.size, &mut |piece| {
             self.read(piece)?;
-            self.sum.contents.on_piece(piece);
+            self.summary.contents.on_piece(piece);
             take(piece)
         })?;
-        self.sum.contents.on_file(&item.head.path);
+        self.summary.contents.on_file(&item.head.path);
         Ok(())
     }
 
     /// Verifies the hash, and returns the summary. Nothing that was read can be trusted until this has
     /// succeeded.
     pub(super) fn finish(mut self) -> Result<Contents> {
-        let expected: [u8; 32] = self.sum.hash.clone().finalize().into();
+        let expected: [u8; 32] = self.summary.hash.clone().finalize().into();
         let mut hash = [0; 32];
         self.read(&mut hash)?;
         let has_ended = self.input.fill_buf().map_err(unreadable)?.is_empty();
-        if hash != expected || !has_ended || self.sum.contents.peer.is_none() {
+        if hash != expected || !has_ended || self.summary.contents.peer.is_none() {
             return Err(unreadable(io::ErrorKind::InvalidData.into()));
         }
-        Ok(self.sum.contents)
+        Ok(self.summary.contents)
     }
 
     fn read(&mut self, bytes: &mut [u8]) -> Result<()> {
         self.input.read_exact(bytes).map_err(unreadable)?;
-        self.sum.add(bytes);
+        self.summary.add(bytes);
         Ok(())
     }
 }
@@ -202,7 +202,7 @@ impl Item {
     }
 }
 
-impl Sum {
+impl RunningSummary {
     fn add(&mut self, bytes: &[u8]) {
         self.hash.update(bytes);
         self.contents.bytes += bytes.len() as u64;
@@ -215,7 +215,7 @@ fn is_valid(path: &[u8]) -> bool {
     let mut parts = text.split('/');
     let is_known = match (parts.next(), parts.next()) {
         (Some(names::STATE), Some(name)) => !names::is_foreign(name) && !names::is_transient(name),
-        (Some(names::HISTORY), Some(name)) => names::is_of_history(name),
+        (Some(names::HISTORY), Some(name)) => names::belongs_to_history(name),
         _ => false,
     };
     // One more level is allowed for the name of a received folder, whose contents may have the full depth.

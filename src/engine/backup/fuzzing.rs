@@ -8,7 +8,7 @@ use std::{
 
 use super::{
     format::{Reader, Writer},
-    places::Places,
+    places::ExternalPaths,
 };
 use crate::{
     base::{files::traits::Traits, hash::sha256, identity},
@@ -39,10 +39,10 @@ pub(crate) fn samples() -> Vec<Vec<u8>> {
 
 /// The files `identity.key` and `places`.
 pub(crate) fn key_or_places(input: &[u8]) -> bool {
-    let places = with_file("places", input, |dir| Places::read(&Kept::in_dir(dir)));
+    let places = with_file("places", input, |dir| ExternalPaths::read(&Kept::in_dir(dir)));
     round_trip(input, &|bytes| {
         Some(identity::encode(&identity::decode(bytes, Path::new("key")).ok()?)?.to_vec())
-    }) || places != Places::default()
+    }) || places != ExternalPaths::default()
 }
 
 pub(crate) fn keys_and_places() -> Vec<Vec<u8>> {

@@ -25,7 +25,7 @@ pub(super) const STATE_ENTRIES: usize = 512;
 
 /// Maximum number of attempts to open the state files while the node replaces none of them. An attempt takes
 /// a millisecond.
-pub(super) const LISTINGS: usize = 100;
+pub(super) const SNAPSHOT_ATTEMPTS: usize = 100;
 
 /// Time after which a write is sure to give a file a different modification time: two ticks of the slowest
 /// kernel.

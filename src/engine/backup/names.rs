@@ -36,7 +36,7 @@ pub(super) fn is_transient(name: &str) -> bool {
 
 /// Whether an entry belongs to a history, whose directory may also contain other files. Versions 0.2 and 0.3
 /// wrote `NNNNNNNN.log`.
-pub(super) fn is_of_history(name: &str) -> bool {
+pub(super) fn belongs_to_history(name: &str) -> bool {
     let is_number = |stem: &str| stem.len() >= 8 && stem.bytes().all(|byte| byte.is_ascii_digit());
     [DATABASE, WAL, "history.db-journal", MQTT_JOURNAL, "bodies"].contains(&name)
         || name.strip_suffix(".log").is_some_and(is_number)
@@ -44,7 +44,7 @@ pub(super) fn is_of_history(name: &str) -> bool {
 
 /// Whether this is the name of a damaged file that a node has set aside, and that held user data rather than
 /// a cache.
-pub(super) fn tells_of_loss(name: &str) -> bool {
+pub(super) fn indicates_data_loss(name: &str) -> bool {
     let caches = ["clock", "peers", "peers.mainline", RUNS, "web-token"];
     name.split_once(".damaged").is_some_and(|(file, _)| !caches.contains(&file))
 }

@@ -29,7 +29,7 @@ const FIRST_LINE: &[u8] = b"warren places 1\n";
 
 /// The contents of the file `places`. A path is `None` if it is with the node's other files.
 #[derive(Default, PartialEq)]
-pub(super) struct Places {
+pub(super) struct ExternalPaths {
     pub(super) key: Option<PathBuf>,
     pub(super) history: Option<PathBuf>,
 }
@@ -45,10 +45,11 @@ pub(crate) fn note(
     faults: &FaultList,
 ) -> Option<StateFile> {
     let (IdentitySource::File(key) | IdentitySource::State(key)) = identity else { return None };
-    let outside = |path: &Path| path::absolute(path).ok().filter(|path| !is_history_among(kept, path));
+    let outside =
+        |path: &Path| path::absolute(path).ok().filter(|path| !is_history_among_state_files(kept, path));
     let has_usual_key = *key == kept.named(names::KEY) || store::with_suffix(key, ".peers") == kept.peers;
-    let old = Places::read(kept);
-    let new = Places {
+    let old = ExternalPaths::read(kept);
+    let new = ExternalPaths {
         key: if has_usual_key { None } else { path::absolute(key).ok() },
         history: history.map_or(old.history.clone(), outside),
     };
@@ -62,25 +63,27 @@ pub(crate) fn note(
     Some(file)
 }
 
-/// Like [`is_among`], but compares only the absolute paths if the history's disk does not respond.
-fn is_history_among(kept: &Kept, history: &Path) -> bool {
+/// Like [`is_among_state_files`], but compares only the absolute paths if the history's disk does not respond.
+fn is_history_among_state_files(kept: &Kept, history: &Path) -> bool {
     let owned_kept = kept.clone();
     let owned_history = history.to_owned();
-    errands::within(DISK_PATIENCE, move || is_among(&owned_kept, &owned_history)).unwrap_or_else(|| {
-        let (dir, prefix) = directory(kept);
-        let rest = path::absolute(dir).ok().and_then(|dir| history.strip_prefix(dir).ok());
-        rest.is_some_and(|rest| rest.as_os_str().as_bytes().starts_with(prefix))
-    })
+    errands::within(DISK_PATIENCE, move || is_among_state_files(&owned_kept, &owned_history)).unwrap_or_else(
+        || {
+            let (dir, prefix) = directory(kept);
+            let rest = path::absolute(dir).ok().and_then(|dir| history.strip_prefix(dir).ok());
+            rest.is_some_and(|rest| rest.as_os_str().as_bytes().starts_with(prefix))
+        },
+    )
 }
 
-impl Places {
+impl ExternalPaths {
     /// Reads the file `places`. A missing or invalid file counts as empty.
     pub(super) fn read(kept: &Kept) -> Self {
         let bytes = store::read(&kept.named(names::PLACES), limits::PLACES_FILE_BYTES).unwrap_or_default();
         let mut paths = bytes.strip_prefix(FIRST_LINE).unwrap_or_default().split(|byte| *byte == 0);
         let mut next =
             || paths.next().filter(|path| !path.is_empty()).map(|path| OsStr::from_bytes(path).into());
-        Places { key: next(), history: next() }
+        ExternalPaths { key: next(), history: next() }
     }
 }
 
@@ -93,14 +96,14 @@ pub(super) fn directory(kept: &Kept) -> (&Path, &[u8]) {
 
 /// Whether a path is one of the node's files or below one, so that a backup of those includes it. The path
 /// need not exist yet.
-pub(super) fn is_among(kept: &Kept, path: &Path) -> bool {
+pub(super) fn is_among_state_files(kept: &Kept, path: &Path) -> bool {
     let (dir, prefix) = directory(kept);
-    below(dir, path).is_some_and(|rest| rest.starts_with(prefix))
+    relative_path(dir, path).is_some_and(|rest| rest.starts_with(prefix))
 }
 
 /// Returns `path` relative to the existing directory `dir`, or `None` if it is outside. Either may reach the
 /// directory through symbolic links.
-pub(super) fn below(dir: &Path, path: &Path) -> Option<Vec<u8>> {
+pub(super) fn relative_path(dir: &Path, path: &Path) -> Option<Vec<u8>> {
     let dir = dir.canonicalize().ok()?;
     let path = path::absolute(path).ok()?;
     let top = path.ancestors().find(|top| top.canonicalize().is_ok_and(|top| top == dir))?;

@@ -18,7 +18,7 @@ use super::{
     Contents, Result,
     format::Reader,
     names,
-    places::{self, Places},
+    places::{self, ExternalPaths},
     shown,
     stage::Stage,
 };
@@ -55,13 +55,15 @@ pub(crate) fn restore(input: &mut dyn BufRead, to: &Destination) -> Result<(Cont
     // Received files and a history can stay.
     let mut state = Stage::new(&to.dir, |name, path| path.is_file() || names::is_transient(name))?;
     let mut locks = Vec::new();
-    for key in [Some(to.dir.join(names::KEY)), Places::read(&Kept::in_dir(&to.dir)).key].iter().flatten() {
+    for key in
+        [Some(to.dir.join(names::KEY)), ExternalPaths::read(&Kept::in_dir(&to.dir)).key].iter().flatten()
+    {
         locks.push(store::lock(key, Duration::ZERO).map_err(|_| in_use(&to.dir))?);
     }
     state.check(to.may_replace)?;
     let mut history = None;
     // The path of the history's destination within the state directory, if it is inside.
-    let inside = to.history.as_ref().and_then(|history| places::below(&to.dir, history));
+    let inside = to.history.as_ref().and_then(|history| places::relative_path(&to.dir, history));
     while let Some(item) = reader.next_item()? {
         match (&inside, &to.history) {
             _ if !item.is_outside() => state.add(b"", &item, &mut reader)?,
@@ -72,7 +74,7 @@ pub(crate) fn restore(input: &mut dyn BufRead, to: &Destination) -> Result<(Cont
                     Some(stage) => stage,
                     None => {
                         locks.push(lock_database(dir)?);
-                        history.insert(Stage::new(dir, |name, _| names::is_of_history(name))?)
+                        history.insert(Stage::new(dir, |name, _| names::belongs_to_history(name))?)
                     }
                 };
                 stage.add(b"", &item, &mut reader)?;
@@ -88,9 +90,9 @@ pub(crate) fn restore(input: &mut dyn BufRead, to: &Destination) -> Result<(Cont
         stage.check(to.may_replace)?;
         stage.sync()?;
     }
-    let mut replaced = Vec::from_iter(state.make_way()?);
+    let mut replaced = Vec::from_iter(state.move_conflicts_aside()?);
     if let Some(mut history) = history {
-        replaced.extend(history.make_way()?);
+        replaced.extend(history.move_conflicts_aside()?);
         history.install()?;
     }
     state.install()?;

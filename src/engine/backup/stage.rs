@@ -61,7 +61,7 @@ impl Stage {
         let open = || {
             files::make_private_dir(path)?;
             let dir = File::open(path)?;
-            let folder = enter(&dir, RESTORE_STAGE.as_bytes())?;
+            let folder = open_or_create_dir(&dir, RESTORE_STAGE.as_bytes())?;
             if rustix::fs::flock(&folder, FlockOperation::NonBlockingLockExclusive) == Err(Errno::WOULDBLOCK)
             {
                 return Err(io::Error::other("another restore is under way there"));
@@ -95,7 +95,7 @@ impl Stage {
     /// Fails if existing files conflict with the restore and may not be replaced, or if the staging folder
     /// has too many entries.
     pub(super) fn check(&self, may_replace: bool) -> Result<()> {
-        match self.in_the_way()?.first() {
+        match self.conflicts()?.first() {
             Some(name) if !may_replace => Err(format!(
                 "'{}' exists already; choose another directory, or give --replace, which moves the present files aside",
                 shown(&self.path.join(OsStr::from_bytes(name)))
@@ -111,8 +111,8 @@ impl Stage {
 
     /// Moves the conflicting entries into a new folder, and returns its path. If an interrupted restore has
     /// left such a folder unfinished, that folder is used.
-    pub(super) fn make_way(&mut self) -> Result<Option<PathBuf>> {
-        let old = self.in_the_way()?;
+    pub(super) fn move_conflicts_aside(&mut self) -> Result<Option<PathBuf>> {
+        let old = self.conflicts()?;
         let part = format!("{}.part", names::REPLACED);
         self.is_unfinished = true;
         if old.is_empty() && !store::exists(&self.path.join(&part)) {
@@ -121,10 +121,10 @@ impl Stage {
         let mut numbered =
             (1..u32::MAX).map(|number| self.path.join(format!("{}-{number}", names::REPLACED)));
         let aside = numbered.find(|path| !store::exists(path)).unwrap_or_default();
-        let moved = enter(&self.dir, part.as_bytes()).and_then(|folder| {
+        let moved = open_or_create_dir(&self.dir, part.as_bytes()).and_then(|folder| {
             durable::sync(&self.dir)?;
             for name in &old {
-                transfer(name, &self.dir, &folder)?;
+                move_entry(name, &self.dir, &folder)?;
             }
             durable::rename(&self.path.join(&part), &aside)
         });
@@ -135,7 +135,7 @@ impl Stage {
     /// Moves the staged entries into the destination directory, the key last.
     pub(super) fn install(mut self) -> Result<()> {
         for name in list(&self.path.join(RESTORE_STAGE), &|_, _| true)?.iter().rev() {
-            transfer(name, &self.folder, &self.dir).map_err(|e| cannot("move files to", &self.path, e))?;
+            move_entry(name, &self.folder, &self.dir).map_err(|e| cannot("move files to", &self.path, e))?;
         }
         self.is_unfinished = false;
         self.is_new = false;
@@ -148,10 +148,10 @@ impl Stage {
         let mut folder = self.folder.try_clone()?;
         let name = parents.next_back().unwrap_or_default();
         for parent in parents {
-            folder = enter(&folder, parent)?;
+            folder = open_or_create_dir(&folder, parent)?;
         }
         if kind == Kind::Folder {
-            return enter(&folder, name);
+            return open_or_create_dir(&folder, name);
         }
         if name == names::WAL.as_bytes() {
             // A backup may contain the log twice. Usually this is the first copy, and there is nothing to
@@ -163,12 +163,12 @@ impl Stage {
             // Some file systems do not store modes.
             let _ = rustix::fs::fchmod(&file, Mode::RWXU);
         }
-        adopt(&folder, file)
+        inherit_owner(&folder, file)
     }
 
     /// Returns the names of the entries in the destination directory that the restore replaces or makes
     /// obsolete.
-    fn in_the_way(&self) -> Result<Vec<Vec<u8>>> {
+    fn conflicts(&self) -> Result<Vec<Vec<u8>>> {
         let stage = self.path.join(RESTORE_STAGE);
         list(&self.path, &|name, path| {
             let is_restored = path.file_name().is_some_and(|name| store::exists(&stage.join(name)));
@@ -218,16 +218,16 @@ fn clear(folder: &File) -> io::Result<()> {
 }
 
 /// Opens a folder, and creates it first if it is missing.
-fn enter(parent: &File, name: &[u8]) -> io::Result<File> {
+fn open_or_create_dir(parent: &File, name: &[u8]) -> io::Result<File> {
     match rustix::fs::mkdirat(parent, name, Mode::RWXU) {
-        Ok(()) => adopt(parent, open_in(parent, name, OFlags::DIRECTORY)?),
+        Ok(()) => inherit_owner(parent, open_in(parent, name, OFlags::DIRECTORY)?),
         Err(Errno::EXIST) => Ok(open_in(parent, name, OFlags::DIRECTORY)?),
         Err(e) => Err(e.into()),
     }
 }
 
 /// Gives a new file the owner of its folder.
-fn adopt(folder: &File, file: File) -> io::Result<File> {
+fn inherit_owner(folder: &File, file: File) -> io::Result<File> {
     let owner = folder.metadata()?;
     // Only root may change the owner, and not on every file system.
     let _ = fchown(&file, Some(owner.uid()), Some(owner.gid()));
@@ -235,7 +235,7 @@ fn adopt(folder: &File, file: File) -> io::Result<File> {
 }
 
 /// Moves an entry to another directory, and syncs the entry and both directories. [`durable`] explains why.
-fn transfer(name: &[u8], from: &File, to: &File) -> io::Result<()> {
+fn move_entry(name: &[u8], from: &File, to: &File) -> io::Result<()> {
     rustix::fs::renameat(from, name, to, name)?;
     // A symbolic link cannot be opened, so only the directories are synced then.
     let entry = open_in(to, name, OFlags::RDONLY);

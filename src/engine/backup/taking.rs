@@ -23,7 +23,7 @@ use super::{
     Contents, Result, cannot,
     format::{Writer, is_backup_file},
     limits, names,
-    places::{self, Places},
+    places::{self, ExternalPaths},
     shown,
 };
 use crate::{
@@ -64,7 +64,7 @@ pub(crate) struct Source {
 
 /// Writes a backup, and returns its summary. After a failure, the output lacks a valid end.
 pub(crate) fn take(source: &Source, output: &mut dyn Write) -> Result<Contents> {
-    let noted = Places::read(&source.kept);
+    let noted = ExternalPaths::read(&source.kept);
     let key = source.key.clone().or(noted.key).unwrap_or_else(|| source.kept.named(names::KEY));
     if matches!(key.try_exists(), Ok(false)) {
         let [debian, openwrt] = SERVICE_STATE_DIRS;
@@ -75,7 +75,7 @@ pub(crate) fn take(source: &Source, output: &mut dyn Write) -> Result<Contents> 
     }
     let identity = identity::load(&key).map_err(|e| e.to_string())?;
     let encoded = identity::encode(&identity).unwrap_or_default();
-    let mut taking = Taking {
+    let mut job = BackupJob {
         source,
         key,
         identity,
@@ -83,20 +83,20 @@ pub(crate) fn take(source: &Source, output: &mut dyn Write) -> Result<Contents> 
     };
     if let Some(dir) = source.history.clone().or(noted.history)
         && source.with_history
-        && !places::is_among(&source.kept, &dir)
+        && !places::is_among_state_files(&source.kept, &dir)
     {
         fs::read_dir(&dir)
             .map_err(|e| cannot("read the history", &dir, e) + "; give --history or --no-history")?;
-        taking.history(&dir, names::HISTORY.as_bytes())?;
+        job.add_history(&dir, names::HISTORY.as_bytes())?;
     }
-    taking.state()?;
+    job.add_state()?;
     let path = join(names::STATE.as_bytes(), names::KEY.as_bytes());
-    taking.writer.add(&path, Traits::default(), encoded.len() as u64, &mut &encoded[..])?;
-    taking.writer.finish()
+    job.writer.add(&path, Traits::default(), encoded.len() as u64, &mut &encoded[..])?;
+    job.writer.finish()
 }
 
 /// A backup in progress. In its methods, `to` is the path that an entry gets in the backup.
-struct Taking<'a> {
+struct BackupJob<'a> {
     source: &'a Source,
     key: PathBuf,
     identity: Keypair,
@@ -108,15 +108,15 @@ struct Snapshot {
     path: PathBuf,
     /// `None` for a folder.
     file: Option<File>,
-    about: Metadata,
+    metadata: Metadata,
 }
 
-impl Taking<'_> {
+impl BackupJob<'_> {
     /// Adds the state directory, except for the key.
-    fn state(&mut self) -> Result<()> {
+    fn add_state(&mut self) -> Result<()> {
         let (dir, prefix) = places::directory(&self.source.kept);
         if prefix.is_empty() {
-            self.history(dir, names::STATE.as_bytes())?;
+            self.add_history(dir, names::STATE.as_bytes())?;
         }
         for is_folder in [true, false] {
             for (to, snapshot) in self.open_state(is_folder)? {
@@ -142,7 +142,7 @@ impl Taking<'_> {
                 _ => Ok(()),
             })
         };
-        for _ in 0..limits::LISTINGS {
+        for _ in 0..limits::SNAPSHOT_ATTEMPTS {
             let mut all = Vec::new();
             let mut is_same = true;
             list(&mut |path, name| {
@@ -163,7 +163,7 @@ impl Taking<'_> {
                     && now.is_file()
                 {
                     let mut taken = all.iter().filter(|(_, then)| then.path == path);
-                    is_same &= taken.next().is_some_and(|(_, then)| then.about.ino() == now.ino())
+                    is_same &= taken.next().is_some_and(|(_, then)| then.metadata.ino() == now.ino())
                         && taken.next().is_none();
                 }
                 Ok(())
@@ -180,12 +180,12 @@ impl Taking<'_> {
         match name {
             "" | names::KEY => false,
             names::RECEIVED => self.source.with_received,
-            _ => !names::is_foreign(name) && !names::is_transient(name) && !names::is_of_history(name),
+            _ => !names::is_foreign(name) && !names::is_transient(name) && !names::belongs_to_history(name),
         }
     }
 
     /// Adds a file, or a folder with its contents. The writer limits the depth of the recursion.
-    fn add(&mut self, Snapshot { path, file, about }: &Snapshot, to: &[u8]) -> Result<()> {
+    fn add(&mut self, Snapshot { path, file, metadata }: &Snapshot, to: &[u8]) -> Result<()> {
         if let Some(mut file) = file.as_ref() {
             // This also skips the backup that is being written, which has its first line by now.
             if is_backup_file(file) {
@@ -195,35 +195,35 @@ impl Taking<'_> {
                 return Ok(());
             }
             if !to.starts_with(b"state/files/")
-                && let Some(name) = self.damage(file, about, to)
+                && let Some(name) = self.find_damage(file, metadata, to)
             {
                 self.writer.contents().on_damage(name);
             }
-            return self.writer.add(to, Traits::of(about), about.len(), &mut file);
+            return self.writer.add(to, Traits::of(metadata), metadata.len(), &mut file);
         }
         let is_received = to.split(|byte| *byte == b'/').nth(1) == Some(names::RECEIVED.as_bytes());
         let is_history = !is_received && store::exists(&path.join(names::DATABASE));
         if is_history && !self.source.with_history {
             return Ok(());
         }
-        self.writer.add(to, Traits::of(about), 0, &mut io::empty())?;
+        self.writer.add(to, Traits::of(metadata), 0, &mut io::empty())?;
         if is_history {
-            self.history(path, to)?;
+            self.add_history(path, to)?;
         }
         // The files of unfinished transfers begin with `.warren-`.
         self.add_entries(path, to, &|name| {
-            !(name.starts_with(".warren-") || is_history && names::is_of_history(name))
+            !(name.starts_with(".warren-") || is_history && names::belongs_to_history(name))
         })
     }
 
     /// Checks a file, and returns the name under which to report it if it is damaged.
-    fn damage(&self, file: &File, about: &Metadata, to: &[u8]) -> Option<&'static str> {
+    fn find_damage(&self, file: &File, metadata: &Metadata, to: &[u8]) -> Option<&'static str> {
         if features::HAS_LARGE && to.ends_with(b".body") {
             return (!blobs::is_sound(file)).then_some("bodies");
         }
         let own = to.rsplit(|byte| *byte == b'/').next()?;
         let (name, is_whole) = self.source.checks.iter().find(|(name, _)| name.as_bytes() == own)?;
-        let mut bytes = vec![0; about.len().min(limits::CHECKED_BYTES) as usize];
+        let mut bytes = vec![0; metadata.len().min(limits::CHECKED_BYTES) as usize];
         file.read_exact_at(&mut bytes, 0).ok()?;
         (!store::is_later(&bytes) && !is_whole(&self.identity, &bytes)).then_some(name)
     }
@@ -240,23 +240,23 @@ impl Taking<'_> {
     }
 
     /// Adds the entries of a directory that belong to a history.
-    fn history(&mut self, dir: &Path, to: &[u8]) -> Result<()> {
+    fn add_history(&mut self, dir: &Path, to: &[u8]) -> Result<()> {
         if !self.source.with_history {
             return Ok(());
         }
         if let Some(journal) = Snapshot::of(&dir.join(names::MQTT_JOURNAL), true)? {
             self.add(&journal, &join(to, names::MQTT_JOURNAL.as_bytes()))?;
         }
-        self.database(&dir.join(names::DATABASE), to)?;
+        self.add_database(&dir.join(names::DATABASE), to)?;
         each_entry(dir, &mut |_, name| {
             let name = printable(name);
-            if name.split_once(".damaged").is_some_and(|(file, _)| names::is_of_history(file)) {
+            if name.split_once(".damaged").is_some_and(|(file, _)| names::belongs_to_history(file)) {
                 self.writer.contents().on_damage(&name);
             }
             Ok(())
         })?;
         let taken = [names::MQTT_JOURNAL, names::DATABASE, names::WAL];
-        self.add_entries(dir, to, &|name| names::is_of_history(name) && !taken.contains(&name))
+        self.add_entries(dir, to, &|name| names::belongs_to_history(name) && !taken.contains(&name))
     }
 
     /// Adds the history's database and its write-ahead log.
@@ -264,7 +264,7 @@ impl Taking<'_> {
     /// A node locks other processes out of SQLite, so the two files are copied directly. While the log is
     /// locked, the node writes only to the log, and every prefix of the log is a valid state of the database.
     /// The node ignores the lock when the log gets too large, and then the backup fails.
-    fn database(&mut self, path: &Path, to: &[u8]) -> Result<()> {
+    fn add_database(&mut self, path: &Path, to: &[u8]) -> Result<()> {
         // If the database is a symbolic link, SQLite keeps the log beside the link's target.
         let wal_path = store::with_suffix(&path.canonicalize().unwrap_or_else(|_| path.into()), "-wal");
         let wal = Snapshot::of(&wal_path, false)?.and_then(|wal| wal.file);
@@ -273,35 +273,35 @@ impl Taking<'_> {
         }
         let Some(main) = Snapshot::of(path, true)? else { return Ok(()) };
         // Wait until any further write would change the modification time, which is compared below.
-        thread::sleep(if main.about.mtime_nsec() == 0 { limits::COARSE_TICK } else { limits::FINE_TICK });
+        thread::sleep(if main.metadata.mtime_nsec() == 0 { limits::COARSE_TICK } else { limits::FINE_TICK });
         self.add(&main, &join(to, names::DATABASE.as_bytes()))?;
         let to = join(to, names::WAL.as_bytes());
         // Once the whole log is in the main file, the next write restarts the log. That happens at most once
         // under the lock, so one retry is enough.
         let has_wal = match &wal {
-            Some(wal) => self.wal(wal, &wal_path, &to)? || self.wal(wal, &wal_path, &to)?,
+            Some(wal) => self.add_wal(wal, &wal_path, &to)? || self.add_wal(wal, &wal_path, &to)?,
             None => true,
         };
         let is_sound = || database::is_sound(path);
         // A restart of the log can make one check fail, so the check is repeated.
-        if main.about.len() == 0 || !(is_sound() || is_sound()) {
+        if main.metadata.len() == 0 || !(is_sound() || is_sound()) {
             self.writer.contents().on_damage(names::DATABASE);
         }
-        let stamp = |about: &Metadata| (about.ino(), about.len(), Traits::of(about));
-        let is_unchanged = has_wal && path.metadata().is_ok_and(|now| stamp(&now) == stamp(&main.about));
+        let stamp = |metadata: &Metadata| (metadata.ino(), metadata.len(), Traits::of(metadata));
+        let is_unchanged = has_wal && path.metadata().is_ok_and(|now| stamp(&now) == stamp(&main.metadata));
         if is_unchanged { Ok(()) } else { Err(too_busy(path)) }
     }
 
     /// Adds the write-ahead log. Returns `false` if the log was restarted during the copy.
-    fn wal(&mut self, mut wal: &File, path: &Path, to: &[u8]) -> Result<bool> {
+    fn add_wal(&mut self, mut wal: &File, path: &Path, to: &[u8]) -> Result<bool> {
         let header = |wal: &File| {
             let mut header = [0; WAL_HEADER_BYTES];
             wal.read_at(&mut header, 0).map(|_| header).map_err(|e| cannot("read", path, e))
         };
         let before = header(wal)?;
-        let about = wal.rewind().and_then(|()| wal.metadata()).map_err(|e| cannot("read", path, e))?;
+        let metadata = wal.rewind().and_then(|()| wal.metadata()).map_err(|e| cannot("read", path, e))?;
         // The node may truncate the log's unused end, so the copy is padded with zeros.
-        self.writer.add(to, Traits::of(&about), about.len(), &mut wal.chain(io::repeat(0)))?;
+        self.writer.add(to, Traits::of(&metadata), metadata.len(), &mut wal.chain(io::repeat(0)))?;
         Ok(header(wal)? == before)
     }
 }
@@ -314,20 +314,20 @@ impl Snapshot {
     /// lead root to the files of other users.
     fn of(path: &Path, is_state: bool) -> Result<Option<Self>> {
         let open = || {
-            let mut about = path.symlink_metadata()?;
-            if about.is_symlink() {
-                let is_trusted = |target: &Metadata| is_state && [0, target.uid()].contains(&about.uid());
+            let mut metadata = path.symlink_metadata()?;
+            if metadata.is_symlink() {
+                let is_trusted = |target: &Metadata| is_state && [0, target.uid()].contains(&metadata.uid());
                 match path.metadata().ok().filter(is_trusted) {
-                    Some(target) => about = target,
+                    Some(target) => metadata = target,
                     None => logs::warn!("the link '{}' is not in the backup", shown(path)),
                 }
             }
-            if !about.is_file() {
-                return Ok(about.is_dir().then(|| Snapshot { path: path.into(), file: None, about }));
+            if !metadata.is_file() {
+                return Ok(metadata.is_dir().then(|| Snapshot { path: path.into(), file: None, metadata }));
             }
             let file = files::open(path)?;
-            let about = if is_state { store::between_appends(&file) } else { file.metadata() }?;
-            io::Result::Ok(Some(Snapshot { path: path.into(), file: Some(file), about }))
+            let metadata = if is_state { store::between_appends(&file) } else { file.metadata() }?;
+            io::Result::Ok(Some(Snapshot { path: path.into(), file: Some(file), metadata }))
         };
         match open() {
             Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),
