@@ -33,13 +33,13 @@ use smol::future;
 
 pub(crate) use self::disk::is_sound;
 use self::{
-    cache::{Cache, Draft, Life, Rank, Search},
+    cache::{Cache, Draft, Expiry, Rank, Search},
     disk::{Folder, Survey},
     fetching::Call,
     losses::Losses,
-    offering::{Confirmation, Told},
+    offering::{Confirmation, KeeperOffers},
     receipts::Receipt,
-    storing::Held,
+    storing::PendingBody,
     surveys::Surveys,
 };
 use crate::{
@@ -96,10 +96,10 @@ pub(crate) struct Blobs {
     /// Peers that have failed to answer properly, each with the time until which it is not asked again.
     shunned: Vec<(PeerId, Instant)>,
     /// Bodies that clients want to publish, and that wait for space in the budget.
-    held: Vec<Held>,
+    pending: Vec<PendingBody>,
     confirmations: Vec<Confirmation>,
     /// What has been offered to each keeper in each room.
-    told: Vec<Told>,
+    keepers: Vec<KeeperOffers>,
     /// Counts the changes of entries, so that keepers are offered only what is new to them.
     serial: u32,
     losses: Losses,
@@ -121,7 +121,7 @@ pub(crate) struct Event(Box<StreamEvent<Outcome>>);
 /// The result of a background task.
 enum Outcome {
     /// A peer has sent its hello (the room is `None`), or its question about the room that its hello named.
-    Heard(Caller, Stream, Option<Room>, Vec<u8>),
+    Received(Caller, Stream, Option<Room>, Vec<u8>),
     /// This node has served a body. The result is whether the peer has all of it.
     Served(Room, BodyId, io::Result<bool>),
     /// A peer has answered a question of this node.
@@ -174,9 +174,9 @@ impl Blobs {
             streams: streams.clone(),
             called: Vec::new(),
             shunned: Vec::new(),
-            held: Vec::new(),
+            pending: Vec::new(),
             confirmations: Vec::new(),
-            told: Vec::new(),
+            keepers: Vec::new(),
             serial: 1,
             losses: Losses::default(),
             faults: faults.clone(),
@@ -230,10 +230,10 @@ impl Blobs {
     pub(crate) fn on_event(&mut self, Event(event): Event, view: &View<'_>) {
         match *event {
             StreamEvent::Inbound(caller, stream) => return self.listen(caller, *stream, None),
-            StreamEvent::Done(Outcome::Heard(caller, stream, None, hello)) => {
+            StreamEvent::Done(Outcome::Received(caller, stream, None, hello)) => {
                 return self.on_hello(caller, stream, &hello, view);
             }
-            StreamEvent::Done(Outcome::Heard(caller, stream, Some(room), question)) => {
+            StreamEvent::Done(Outcome::Received(caller, stream, Some(room), question)) => {
                 self.on_question(caller, stream, room, &question, view);
             }
             StreamEvent::Done(Outcome::Served(room, id, result)) => {
@@ -263,7 +263,7 @@ impl Blobs {
     /// Handles a message in a room that refers to a body.
     pub(crate) fn on_reference(&mut self, reference: Reference, view: &View<'_>) {
         let Reference { room, body, author, claim, own, is_young } = reference;
-        let at = self.cache.enter(&room, body, author_of(&author), view.now);
+        let at = self.cache.find_or_insert(&room, body, author_of(&author), view.now);
         let entry = &mut self.cache.entries[at];
         if entry.source.is_none() {
             // An author's attachments count as a separate share, so that a stream of other values from that
@@ -275,14 +275,14 @@ impl Blobs {
         entry.add_referrer((author_of(&author), claim.time));
         let outlasts =
             |other: Claim| (other.is_attachment, other.arrived) > (claim.is_attachment, claim.arrived);
-        if !matches!(entry.life, Life::Claimed(other) if outlasts(other)) {
-            entry.life = Life::Claimed(claim);
+        if !matches!(entry.expiry, Expiry::Claimed(other) if outlasts(other)) {
+            entry.expiry = Expiry::Claimed(claim);
         }
         if is_young {
-            entry.said = Some(view.now);
+            entry.published_at = Some(view.now);
         }
         if claim.subject == 0 {
-            entry.floor = entry.floor.max(Rank::Passing);
+            entry.base_rank = entry.base_rank.max(Rank::Transient);
         } else if view.rooms.is_current(&room, &claim) {
             entry.claims.retain(|other| other.subject != claim.subject);
             entry.claims.truncate(limits::BODY_CLAIMS - 1);
@@ -296,7 +296,7 @@ impl Blobs {
         self.serial += 1;
         entry.serial = self.serial;
         if view.rooms.membership().keeps_bodies(&room) {
-            entry.look_for(view.now);
+            entry.start_search(view.now);
         }
         self.due = Some(view.now);
     }
@@ -305,8 +305,8 @@ impl Blobs {
     pub(crate) fn on_replaced(&mut self, room: &Room, line: Referrer, now: Instant) {
         for entry in self.cache.entries.iter_mut().filter(|entry| entry.room == *room) {
             if entry.remove_referrer(line) {
-                entry.life = Life::Over;
-                entry.floor = Rank::Spare;
+                entry.expiry = Expiry::Immediate;
+                entry.base_rank = Rank::Spare;
                 entry.search.due = None;
                 entry.answer(&Err(Refusal::NoBody(entry.id.size)));
                 self.due = Some(now);
@@ -317,14 +317,14 @@ impl Blobs {
     /// Handles a new neighbour in a room. The peer may have a body that was not found so far, or be a keeper
     /// that has restarted and needs its offers again.
     pub(crate) fn on_subscribed(&mut self, peer: &PeerId, topic: TopicId, view: &View<'_>) {
-        self.told.retain(|told| told.keeper != *peer);
+        self.keepers.retain(|offers| offers.keeper != *peer);
         self.shunned.retain(|(other, _)| other != peer);
         for entry in &mut self.cache.entries {
             if view.rooms.membership().subscription(&entry.room) == Some(topic) {
                 self.due = Some(view.now);
-                let is_missed = entry.search.round > 0 && (entry.is_precious() || entry.is_young(view));
+                let is_missed = entry.search.round > 0 && (entry.is_important() || entry.is_young(view));
                 if is_missed && view.rooms.membership().keeps_bodies(&entry.room) {
-                    entry.look_for(view.now);
+                    entry.start_search(view.now);
                 }
             }
         }
@@ -333,8 +333,8 @@ impl Blobs {
     /// Expires the bodies of a room that the node has left.
     pub(crate) fn on_left(&mut self, room: &Room, now: Instant) {
         for entry in self.cache.entries.iter_mut().filter(|entry| entry.room == *room) {
-            entry.life = Life::Over;
-            entry.floor = Rank::Spare;
+            entry.expiry = Expiry::Immediate;
+            entry.base_rank = Rank::Spare;
             entry.search.due = None;
             entry.answer(&Err(Refusal::NotInRoom(room.clone())));
             self.due = Some(now);
@@ -350,15 +350,15 @@ impl Blobs {
     /// Runs the searches, offers, writes and clean-up that are due.
     pub(crate) fn poll(&mut self, view: &View<'_>) {
         let now = view.now;
-        let is_back = self.surveys.follow_history(view.rooms.log().has_failed(), now);
-        if !is_back && self.due.is_none_or(|due| now < due) {
+        let has_recovered = self.surveys.follow_history(view.rooms.log().has_failed(), now);
+        if !has_recovered && self.due.is_none_or(|due| now < due) {
             return;
         }
         self.due = None;
         self.shunned.retain(|(_, until)| now < *until);
         self.poll_budget(view);
         self.tidy(view);
-        self.poll_held(view);
+        self.poll_pending(view);
         self.poll_searches(view);
         self.poll_offers(view);
         self.poll_retry(now);
@@ -377,7 +377,7 @@ impl Blobs {
 
 impl cache::Entry {
     /// Starts searching for a peer that has the body, unless the body is complete or a peer is being asked.
-    fn look_for(&mut self, now: Instant) {
+    fn start_search(&mut self, now: Instant) {
         if !self.is_whole() && !self.search.is_asking {
             self.search =
                 Search { due: Some(now), is_reported: self.search.is_reported, ..Search::default() };

@@ -8,7 +8,7 @@ use std::{io, time::Instant};
 
 use super::{
     Blobs, Outcome, View,
-    cache::{Entry, Full, Need, Rank},
+    cache::{Entry, Need, NoSpace, Rank},
     disk::Survey,
     limits,
 };
@@ -47,7 +47,7 @@ impl Blobs {
         let Ok(Survey { space, files }) = survey else { return self.surveys.on_ended(None, false, now) };
         let has_listed = files.is_some();
         if let Some(files) = files {
-            folder.enter(files, &mut self.cache, now);
+            folder.add_to_cache(files, &mut self.cache, now);
         }
         self.surveys.on_ended(Some((space, self.cache.stored())), has_listed, now);
         for at in 0..self.cache.entries.len() {
@@ -74,40 +74,41 @@ impl Blobs {
             self.wake_at(due);
         }
         let stored = self.cache.stored();
-        let room = match self.retry {
+        let space = match self.retry {
             Some(_) => stored + self.memory_allowed as u64,
-            None => self.surveys.room().max(stored),
+            None => self.surveys.usable_bytes().max(stored),
         };
         // Even without disk space, the largest value must be able to pass through memory.
         let largest = self.largest() as u64;
-        let room = room.max(largest);
+        let space = space.max(largest);
         let wanted = view.rooms.log().disk_bytes().unwrap_or(limits::BODY_DISK_BYTES as u64);
-        let budget = room.max(limits::BODY_SHARE as u64 * largest).min(wanted);
+        let budget = space.max(limits::BODY_SHARE as u64 * largest).min(wanted);
         self.cache.budget = budget.min(limits::BODY_DISK_BYTES_MOST as u64) as usize;
-        self.cache.withheld = (self.cache.budget as u64).saturating_sub(room) as usize;
+        self.cache.withheld = (self.cache.budget as u64).saturating_sub(space) as usize;
     }
 
     /// Returns the indices of the bodies to evict so that the one at `new` fits in memory. This is needed
     /// only while the disk fails, because the disk budget then does not limit the memory.
-    pub(super) fn victims_in_memory(&self, new: usize, need: Need) -> Result<Vec<usize>, Full> {
+    pub(super) fn victims_in_memory(&self, new: usize, need: Need) -> Result<Vec<usize>, NoSpace> {
         if self.may_write || self.folder.is_none() {
             return Ok(Vec::new());
         }
         let entries = &self.cache.entries;
-        let is_retained = matches!(need, Need::Publishing(1..)) || entries[new].rank() == Rank::Current;
-        let may_go = |entry: &Entry| {
-            entry.takes_room()
+        let is_retained = matches!(need, Need::Publishing(1..)) || entries[new].rank() == Rank::Retained;
+        let is_evictable = |entry: &Entry| {
+            entry.uses_space()
                 && !entry.has_file
                 && !entry.is_pinned()
-                && (is_retained || entry.rank() < Rank::Current)
+                && (is_retained || entry.rank() < Rank::Retained)
         };
         let mut victims = Vec::new();
         let mut used = self.cache.memory();
         while used + entries[new].id.size > self.memory_allowed {
-            let loose = (0..entries.len()).filter(|at| may_go(&entries[*at]) && !victims.contains(at));
-            let first = loose.min_by_key(|at| (entries[*at].rank(), entries[*at].recency()));
-            let at =
-                first.ok_or(Full { most: self.memory_allowed.saturating_sub(used), will_pass: false })?;
+            let evictable =
+                (0..entries.len()).filter(|at| is_evictable(&entries[*at]) && !victims.contains(at));
+            let first = evictable.min_by_key(|at| (entries[*at].rank(), entries[*at].recency()));
+            let at = first
+                .ok_or(NoSpace { most: self.memory_allowed.saturating_sub(used), is_temporary: false })?;
             used -= entries[at].id.size;
             victims.push(at);
         }

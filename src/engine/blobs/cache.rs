@@ -37,9 +37,9 @@ pub(super) enum Rank {
     /// The value was replaced, or is not published yet.
     Spare,
     /// The value is not retained.
-    Passing,
+    Transient,
     /// The value is the current retained value of its subject.
-    Current,
+    Retained,
 }
 
 /// A body that the node knows of, whether it has the bytes or not.
@@ -52,17 +52,17 @@ pub(super) struct Entry {
     pub(super) source: Option<PeerId>,
     /// The timestamp of the latest message that refers to the body.
     pub(super) time: Timestamp,
-    pub(super) life: Life,
+    pub(super) expiry: Expiry,
     /// When a freshly sent reference last arrived, as opposed to one from the history.
-    pub(super) said: Option<Instant>,
+    pub(super) published_at: Option<Instant>,
     /// Whether the answer to a client waits until the body is on disk.
-    pub(super) is_owed: bool,
+    pub(super) is_write_awaited: bool,
     /// Whether this node has queued the value for absent members, none of which has fetched that queue yet.
     pub(super) is_queued: bool,
     /// The retained values that have this body, for as long as they are current.
     pub(super) claims: Vec<Claim>,
     /// The rank that applies while `claims` is empty. A keeper takes it from the members' offers.
-    pub(super) floor: Rank,
+    pub(super) base_rank: Rank,
     /// The messages that refer to the body. A full list may be incomplete, so nothing is ever removed from
     /// it.
     referrers: Vec<Referrer>,
@@ -92,10 +92,10 @@ pub(super) struct Entry {
 
 /// Determines when a body expires, unless a current retained value has it.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Life {
+pub(super) enum Expiry {
     /// The body can go at once: it was never published, its messages were replaced, or the node has left its
     /// room.
-    Over,
+    Immediate,
     /// A client published or read the body at this time, and the message that refers to it may still be on
     /// its way.
     Awaited(Instant),
@@ -139,7 +139,7 @@ pub(super) struct Search {
     /// The number of peers that have been tried in this round.
     pub(super) asked: usize,
     /// Whether one of those peers is fetching the body itself.
-    pub(super) is_near: bool,
+    pub(super) is_neighbour_fetching: bool,
     /// Whether the failure to get the body has been counted as a loss.
     pub(super) is_reported: bool,
 }
@@ -158,11 +158,11 @@ pub(super) enum Need {
 
 /// The error for a body that does not fit in the budget.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Full {
+pub(super) struct NoSpace {
     /// The number of bytes that are free, or can be freed now.
     pub(super) most: usize,
     /// Whether the body will fit once some bodies that are in use can be evicted.
-    pub(super) will_pass: bool,
+    pub(super) is_temporary: bool,
 }
 
 impl Draft {
@@ -174,19 +174,19 @@ impl Draft {
 
 impl Rank {
     pub(super) fn of(byte: u8) -> Option<Self> {
-        [Rank::Spare, Rank::Passing, Rank::Current].get(usize::from(byte)).copied()
+        [Rank::Spare, Rank::Transient, Rank::Retained].get(usize::from(byte)).copied()
     }
 }
 
 impl Entry {
     pub(super) fn rank(&self) -> Rank {
-        if self.claims.is_empty() { self.floor } else { Rank::Current }
+        if self.claims.is_empty() { self.base_rank } else { Rank::Retained }
     }
 
     /// Returns a key that sorts older bodies first. Arrival decides, and the authors' timestamps only break
     /// ties.
     pub(super) fn recency(&self) -> (Steady, Timestamp) {
-        (if let Life::Claimed(claim) = self.life { claim.arrived } else { Steady::MIN }, self.time)
+        (if let Expiry::Claimed(claim) = self.expiry { claim.arrived } else { Steady::MIN }, self.time)
     }
 
     /// Returns a substitute for a reference that this node cannot read or no longer has.
@@ -216,19 +216,19 @@ impl Entry {
 
     /// Keeps the body from expiring for a while, because a client knows of a reference to it.
     pub(super) fn await_reference(&mut self, now: Instant) {
-        if matches!(self.life, Life::Over | Life::Awaited(_)) {
-            self.life = Life::Awaited(now);
+        if matches!(self.expiry, Expiry::Immediate | Expiry::Awaited(_)) {
+            self.expiry = Expiry::Awaited(now);
         }
     }
 
     pub(super) fn is_worth_writing(&self) -> bool {
-        self.rank() > Rank::Spare || self.is_owed || matches!(self.life, Life::Awaited(_))
+        self.rank() > Rank::Spare || self.is_write_awaited || matches!(self.expiry, Expiry::Awaited(_))
     }
 
     /// Whether the body is retained, an attachment or large, and so matters more than, say, one of a camera's
     /// snapshots.
-    pub(super) fn is_precious(&self) -> bool {
-        self.rank() == Rank::Current || self.author & 1 == 1 || self.id.size >= limits::BODY_PRECIOUS_BYTES
+    pub(super) fn is_important(&self) -> bool {
+        self.rank() == Rank::Retained || self.author & 1 == 1 || self.id.size >= limits::BODY_PRECIOUS_BYTES
     }
 
     pub(super) fn is_whole(&self) -> bool {
@@ -241,7 +241,7 @@ impl Entry {
     }
 
     /// Whether the node has any of the body, which then counts against the budget in full.
-    pub(super) fn takes_room(&self) -> bool {
+    pub(super) fn uses_space(&self) -> bool {
         !matches!(self.state, State::Absent)
     }
 
@@ -259,11 +259,11 @@ impl Entry {
 
     /// Whether the body must not be evicted at the moment. `is_serving` is whether neighbours are fetching
     /// any body, and so may want this one next.
-    fn is_spared(&self, is_serving: bool, now: Instant) -> bool {
+    fn is_protected(&self, is_serving: bool, now: Instant) -> bool {
         let is_wanted = self.is_served() || is_serving && self.unshared.is_some();
         let time = if is_wanted { limits::BODY_SPARED } else { limits::BODY_FRESH };
         let since = self.read.map_or(self.since, |read| read.max(self.since));
-        self.is_pinned() || self.is_whole() && self.life != Life::Over && now < since + time
+        self.is_pinned() || self.is_whole() && self.expiry != Expiry::Immediate && now < since + time
     }
 }
 
@@ -275,7 +275,7 @@ impl Cache {
 
     /// Returns the total size of the bodies in memory.
     pub(super) fn memory(&self) -> usize {
-        let is_in_memory = |entry: &&Entry| entry.memory.is_some() || entry.takes_room() && !entry.has_file;
+        let is_in_memory = |entry: &&Entry| entry.memory.is_some() || entry.uses_space() && !entry.has_file;
         self.entries.iter().filter(is_in_memory).map(|entry| entry.id.size).sum()
     }
 
@@ -285,19 +285,19 @@ impl Cache {
 
     /// Returns the index of a body's entry, which is created if it is missing. That may change the indices of
     /// other entries.
-    pub(super) fn enter(&mut self, room: &Room, id: BodyId, author: Author, now: Instant) -> usize {
+    pub(super) fn find_or_insert(&mut self, room: &Room, id: BodyId, author: Author, now: Instant) -> usize {
         if let Some(at) = self.find(room, id) {
             return at;
         }
-        for rank in [Rank::Passing, Rank::Current] {
-            if self.entries.len() < self.places() {
+        for rank in [Rank::Transient, Rank::Retained] {
+            if self.entries.len() < self.max_entries() {
                 break;
             }
             // Entries without data are dropped in batches, because each removal moves the other entries.
-            let mut left = self.places() / 4;
+            let mut left = self.max_entries() / 4;
             self.entries.retain(|entry| {
                 let is_dropped =
-                    left > 0 && entry.rank() <= rank && !entry.takes_room() && !entry.is_pinned();
+                    left > 0 && entry.rank() <= rank && !entry.uses_space() && !entry.is_pinned();
                 if is_dropped {
                     left -= 1;
                 }
@@ -310,13 +310,13 @@ impl Cache {
             author,
             source: None,
             time: Timestamp::default(),
-            life: Life::Over,
-            said: None,
-            is_owed: false,
+            expiry: Expiry::Immediate,
+            published_at: None,
+            is_write_awaited: false,
             is_queued: false,
             claims: Vec::new(),
             referrers: Vec::new(),
-            floor: Rank::Spare,
+            base_rank: Rank::Spare,
             state: State::Absent,
             memory: None,
             has_file: false,
@@ -333,10 +333,10 @@ impl Cache {
     }
 
     /// Returns the indices of the bodies to evict so that the one at `new` fits.
-    pub(super) fn victims(&self, new: usize, need: Need, now: Instant) -> Result<Vec<usize>, Full> {
+    pub(super) fn victims(&self, new: usize, need: Need, now: Instant) -> Result<Vec<usize>, NoSpace> {
         let newcomer = &self.entries[new];
         if newcomer.id.size > self.largest() {
-            return Err(Full { most: self.largest(), will_pass: false });
+            return Err(NoSpace { most: self.largest(), is_temporary: false });
         }
         let is_serving = self.entries.iter().any(Entry::is_served);
         let mut shares = Shares::default();
@@ -344,71 +344,77 @@ impl Cache {
         let mut used = 0;
         let own = shares.add(newcomer, self.cost(newcomer));
         for (at, entry) in self.entries.iter().enumerate() {
-            if at != new && entry.takes_room() {
+            if at != new && entry.uses_space() {
                 let is_replaced = entry.room == newcomer.room
                     && entry.claims.iter().all(|claim| need == Need::Publishing(claim.subject));
-                let rank = if is_replaced { entry.floor } else { entry.rank() };
+                let rank = if is_replaced { entry.base_rank } else { entry.rank() };
                 let share = shares.add(entry, self.cost(entry));
-                others.push(Holder { at, entry, rank, share, is_spared: entry.is_spared(is_serving, now) });
+                others.push(Candidate {
+                    at,
+                    entry,
+                    rank,
+                    share,
+                    is_protected: entry.is_protected(is_serving, now),
+                });
                 used += self.cost(entry);
             }
         }
         let rank = match need {
             Need::Keeping => newcomer.rank(),
-            Need::Publishing(1..) => Rank::Current,
-            _ => newcomer.rank().max(Rank::Passing),
+            Need::Publishing(1..) => Rank::Retained,
+            _ => newcomer.rank().max(Rank::Transient),
         };
         let mut victims = Vec::new();
         // Set to the bytes that can be freed at once, as soon as a victim turns out to be protected.
         let mut in_use = None;
-        while used + self.cost(newcomer) > self.room() {
-            let may_go = |other: &Holder<'_>| match other.rank.cmp(&rank) {
+        while used + self.cost(newcomer) > self.usable_bytes() {
+            let is_evictable = |other: &Candidate<'_>| match other.rank.cmp(&rank) {
                 std::cmp::Ordering::Less => true,
                 // One room's retained values must not lock out the clients of all other rooms.
                 std::cmp::Ordering::Greater => {
                     let (room, _) = shares.of(other.share);
-                    need != Need::Keeping && other.share[0] != own[0] && room > self.room() / 2
+                    need != Need::Keeping && other.share[0] != own[0] && room > self.usable_bytes() / 2
                 }
                 _ if shares.of(other.share) > shares.of(own) || need == Need::Reading => true,
                 _ => {
-                    rank != Rank::Current
+                    rank != Rank::Retained
                         && (need != Need::Keeping || other.entry.recency() < newcomer.recency())
                 }
             };
-            let order = |(_, other): &(usize, &Holder<'_>)| {
+            let order = |(_, other): &(usize, &Candidate<'_>)| {
                 let share = std::cmp::Reverse(shares.of(other.share));
-                (other.rank == Rank::Current, other.is_spared, other.rank, share, other.entry.recency())
+                (other.rank == Rank::Retained, other.is_protected, other.rank, share, other.entry.recency())
             };
-            let most = in_use.unwrap_or(self.room().saturating_sub(used));
-            let first = others.iter().enumerate().filter(|(_, other)| may_go(other)).min_by_key(order);
-            let victim = others.swap_remove(first.ok_or(Full { most, will_pass: false })?.0);
-            if victim.is_spared {
+            let most = in_use.unwrap_or(self.usable_bytes().saturating_sub(used));
+            let first = others.iter().enumerate().filter(|(_, other)| is_evictable(other)).min_by_key(order);
+            let victim = others.swap_remove(first.ok_or(NoSpace { most, is_temporary: false })?.0);
+            if victim.is_protected {
                 in_use = Some(most);
             }
             let cost = self.cost(victim.entry);
             for share in victim.share {
-                shares.0[share].2 -= cost;
+                shares.0[share].bytes -= cost;
             }
             used -= cost;
             victims.push(victim.at);
         }
         match in_use {
-            Some(most) => Err(Full { most, will_pass: true }),
+            Some(most) => Err(NoSpace { most, is_temporary: true }),
             None => Ok(victims),
         }
     }
 
     /// Whether the bodies exceed the budget, which can happen when it shrinks.
     pub(super) fn is_overfull(&self) -> bool {
-        self.used() > self.room() as u64
+        self.used() > self.usable_bytes() as u64
     }
 
     /// Returns how much of the budget all bodies use.
     pub(super) fn used(&self) -> u64 {
-        self.entries.iter().filter(|entry| entry.takes_room()).map(|entry| self.cost(entry) as u64).sum()
+        self.entries.iter().filter(|entry| entry.uses_space()).map(|entry| self.cost(entry) as u64).sum()
     }
 
-    fn room(&self) -> usize {
+    fn usable_bytes(&self) -> usize {
         self.budget - self.withheld
     }
 
@@ -417,47 +423,54 @@ impl Cache {
         self.entries.iter().filter(|entry| entry.has_file).map(|entry| self.cost(entry) as u64).sum()
     }
 
-    fn places(&self) -> usize {
+    fn max_entries(&self) -> usize {
         (self.budget / limits::BODY_ENTRY_BYTES).clamp(limits::BODIES.0, limits::BODIES.1)
     }
 
     /// Returns how much of the budget a body uses. Small bodies are rounded up, so that the budget also
     /// shares out the limited number of entries.
     fn cost(&self, entry: &Entry) -> usize {
-        entry.id.size.max(2 * self.budget / self.places())
+        entry.id.size.max(2 * self.budget / self.max_entries())
     }
 }
 
 /// A stored body that is considered for eviction.
-struct Holder<'a> {
+struct Candidate<'a> {
     at: usize,
     entry: &'a Entry,
     rank: Rank,
     /// The indices of the body's room and of its author in [`Shares`].
     share: [usize; 2],
-    is_spared: bool,
+    is_protected: bool,
 }
 
 /// The bytes that each room uses, and that each author uses in a room.
 #[derive(Default)]
-struct Shares<'a>(Vec<(&'a Room, Option<Author>, usize)>);
+struct Shares<'a>(Vec<Share<'a>>);
+
+struct Share<'a> {
+    room: &'a Room,
+    /// `None` for the room as a whole.
+    author: Option<Author>,
+    bytes: usize,
+}
 
 impl<'a> Shares<'a> {
     /// Counts a body, and returns the indices of its room's share and its author's share.
     fn add(&mut self, entry: &'a Entry, bytes: usize) -> [usize; 2] {
         [None, Some(entry.author)].map(|author| {
-            let found = self.0.iter().position(|share| share.1 == author && *share.0 == entry.room);
+            let found = self.0.iter().position(|share| share.author == author && *share.room == entry.room);
             let at = found.unwrap_or_else(|| {
-                self.0.push((&entry.room, author, 0));
+                self.0.push(Share { room: &entry.room, author, bytes: 0 });
                 self.0.len() - 1
             });
-            self.0[at].2 += bytes;
+            self.0[at].bytes += bytes;
             at
         })
     }
 
     /// Returns the bytes of the room's share and of the author's share.
     fn of(&self, [room, author]: [usize; 2]) -> (usize, usize) {
-        (self.0[room].2, self.0[author].2)
+        (self.0[room].bytes, self.0[author].bytes)
     }
 }

@@ -20,7 +20,7 @@ use futures::future::BoxFuture;
 use rustix::io::Errno;
 
 use super::{
-    cache::{Cache, Draft, Entry, Life, State},
+    cache::{Cache, Draft, Entry, Expiry, State},
     limits,
     wire::Offered,
 };
@@ -89,21 +89,21 @@ impl Folder {
         }
     }
 
-    /// Measures the free space, and lists the files if `lists` is set.
-    pub(super) fn survey(&self, lists: bool) -> BoxFuture<'static, io::Result<Survey>> {
+    /// Measures the free space, and lists the files if `should_list` is set.
+    pub(super) fn survey(&self, should_list: bool) -> BoxFuture<'static, io::Result<Survey>> {
         let folder = self.clone();
         Box::pin(async move {
             let space = folder.call(|folder| Ok(folder.space())).await?;
-            Ok(Survey { space, files: if lists { Some(folder.list().await?) } else { None } })
+            Ok(Survey { space, files: if should_list { Some(folder.list().await?) } else { None } })
         })
     }
 
     /// Adds the stored bodies that the cache lacks to it, and removes incomplete files.
-    pub(super) fn enter(&self, files: Vec<(Header, u64)>, cache: &mut Cache, now: Instant) {
+    pub(super) fn add_to_cache(&self, files: Vec<(Header, u64)>, cache: &mut Cache, now: Instant) {
         for ((Offered { id, time, rank }, author, room), length) in files {
-            let at = cache.enter(&room, id, author, now);
+            let at = cache.find_or_insert(&room, id, author, now);
             let entry = &mut cache.entries[at];
-            if entry.takes_room() {
+            if entry.uses_space() {
                 continue;
             }
             if id.size > LARGE_BYTES || length != self.file(entry).length() {
@@ -111,11 +111,11 @@ impl Folder {
                 self.remove(entry);
                 continue;
             }
-            if entry.life == Life::Over {
+            if entry.expiry == Expiry::Immediate {
                 entry.time = time;
-                entry.floor = rank;
+                entry.base_rank = rank;
                 entry.serial = 1;
-                entry.life = Life::Stored;
+                entry.expiry = Expiry::Stored;
             }
             entry.state = State::Whole;
             entry.has_file = true;
@@ -133,7 +133,7 @@ impl Folder {
             folder: self.clone(),
             path: self.path_of(entry.id, &entry.room),
             header: write_header(&(
-                Offered { id: entry.id, time: entry.time, rank: entry.floor },
+                Offered { id: entry.id, time: entry.time, rank: entry.base_rank },
                 entry.author,
                 entry.room.clone(),
             )),
@@ -210,7 +210,7 @@ impl Folder {
         let paths = self.call(|folder| {
             store::report_damaged_copy(&folder.path, &folder.faults);
             // The folder does not exist until the first body is written.
-            let entries = unless_away(fs::read_dir(&folder.path))?.into_iter().flatten().flatten();
+            let entries = ignore_file_error(fs::read_dir(&folder.path))?.into_iter().flatten().flatten();
             Ok(entries.map(|entry| entry.path()).collect::<Vec<_>>())
         });
         let mut files = Vec::new();
@@ -222,9 +222,10 @@ impl Folder {
 
     /// Returns the header and the length of a file, or `None` if it is not a body.
     fn examine(&self, path: &Path) -> io::Result<Option<(Header, u64)>> {
-        let header = unless_away(store::read(path, HEADER_BYTES))?.and_then(|bytes| read_header(&bytes));
+        let header =
+            ignore_file_error(store::read(path, HEADER_BYTES))?.and_then(|bytes| read_header(&bytes));
         let header = header.filter(|header| path == self.path_of(header.0.id, &header.2));
-        Ok(header.zip(path.metadata().ok().map(|about| about.len())))
+        Ok(header.zip(path.metadata().ok().map(|metadata| metadata.len())))
     }
 
     fn space(&self) -> u64 {
@@ -348,16 +349,16 @@ pub(crate) fn is_sound(file: &fs::File) -> bool {
 
 /// Whether an error is unrelated to the file: the disk is unresponsive or missing, or the process lacks
 /// descriptors or memory.
-pub(super) fn is_away(error: &io::Error) -> bool {
+pub(super) fn is_unavailable(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::TimedOut | io::ErrorKind::NotConnected)
         || matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE | Errno::NOMEM))
 }
 
 /// Turns an error about the file itself into `None`, and passes on the errors after which the node has to try
 /// again.
-fn unless_away<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+fn ignore_file_error<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     match result {
-        Err(e) if is_away(&e) => Err(e),
+        Err(e) if is_unavailable(&e) => Err(e),
         result => Ok(result.ok()),
     }
 }

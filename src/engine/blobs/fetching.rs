@@ -10,7 +10,7 @@ use libp2p::{PeerId, Stream};
 
 use super::{
     Blobs, Outcome, View,
-    cache::{Draft, Entry, Full, Need, Rank, State},
+    cache::{Draft, Entry, Need, NoSpace, Rank, State},
     limits,
     wire::{self, Question},
 };
@@ -96,14 +96,14 @@ impl Blobs {
             return false;
         }
         // This only checks that the body would fit. Nothing is evicted until a peer is found that has it.
-        if !entry.takes_room()
+        if !entry.uses_space()
             && let Err(full) = self.cache.victims(at, entry.need(), view.now)
         {
             self.on_full(at, full, view);
             return false;
         }
         let room = entry.room.clone();
-        let question = Question::Get { id: entry.id, has_hashes: entry.takes_room() };
+        let question = Question::Get { id: entry.id, has_hashes: entry.uses_space() };
         let search = &mut self.cache.entries[at].search;
         search.is_asking = true;
         search.asked = asked;
@@ -116,7 +116,7 @@ impl Blobs {
         let mut peers = view.neighbours(&entry.room);
         let round = entry.search.round as usize;
         let mut far = Vec::new();
-        if round > 0 && (!entry.search.is_near || entry.search.round >= limits::BODY_ROUNDS) {
+        if round > 0 && (!entry.search.is_neighbour_fetching || entry.search.round >= limits::BODY_ROUNDS) {
             let members =
                 view.rooms.membership().members(&entry.room).into_iter().flat_map(|members| members.iter());
             far.extend(members.map(|(peer, _)| *peer).filter(|peer| !peers.contains(peer)));
@@ -131,7 +131,7 @@ impl Blobs {
             }
             peers.truncate(most);
         }
-        in_turn(peers, &far, entry.is_young(view))
+        interleave_dials(peers, &far, entry.is_young(view))
     }
 
     /// Finishes a round in which no peer has sent the rest of a body, and schedules the next round or gives
@@ -140,13 +140,13 @@ impl Blobs {
         let now = view.now;
         let entry = &mut self.cache.entries[at];
         let is_young = entry.is_young(view);
-        let is_current = entry.rank() == Rank::Current;
+        let is_current = entry.rank() == Rank::Retained;
         // Waiting does not help with an old body. But a recent one may still be on its way to a neighbour,
         // and the neighbours may not have connected yet.
-        let is_near =
-            std::mem::take(&mut entry.search.is_near) && entry.search.round < limits::BODY_ROUNDS_NEAR;
-        let may_come = is_young || is_near || view.neighbours(&entry.room).is_empty();
-        if is_near {
+        let is_neighbour_fetching = std::mem::take(&mut entry.search.is_neighbour_fetching)
+            && entry.search.round < limits::BODY_ROUNDS_NEAR;
+        let may_come = is_young || is_neighbour_fetching || view.neighbours(&entry.room).is_empty();
+        if is_neighbour_fetching {
             entry.since = now;
         }
         let is_missing = entry.search.round > 0 && (!may_come || now >= entry.since + limits::BODY_PATIENCE);
@@ -155,24 +155,25 @@ impl Blobs {
             entry.answer(&Err(Refusal::NoBody(entry.id.size)));
         }
         let search = &mut entry.search;
-        let most = if entry.waiters.is_empty() && !is_near { RETRY.most } else { limits::BODY_FRESH };
+        let most =
+            if entry.waiters.is_empty() && !is_neighbour_fetching { RETRY.most } else { limits::BODY_FRESH };
         let due = now + RETRY.nth(search.round).min(most);
-        let goes_on = !is_missing || (is_young || is_current) && search.round < limits::BODY_ROUNDS;
-        search.due = goes_on.then_some(due);
+        let continues = !is_missing || (is_young || is_current) && search.round < limits::BODY_ROUNDS;
+        search.due = continues.then_some(due);
         search.round += 1;
         search.asked = 0;
         if is_loss && !search.is_reported {
             search.is_reported = true;
             self.losses.add(BodyLoss::Missing);
         }
-        if !goes_on && !is_loss {
+        if !continues && !is_loss {
             // Peers evict the oldest bodies first, so this author's earlier bodies are gone too. There may be
             // thousands, such as a camera's snapshots.
             let author = entry.author;
             let time = entry.time;
             for other in &mut self.cache.entries {
                 let is_earlier = other.author == author && other.time < time;
-                if is_earlier && other.waiters.is_empty() && !other.is_precious() {
+                if is_earlier && other.waiters.is_empty() && !other.is_important() {
                     other.search.due = None;
                 }
             }
@@ -182,16 +183,16 @@ impl Blobs {
 
     /// Handles a body that does not fit in the budget: retries if the obstacle is temporary, or else gives
     /// up.
-    fn on_full(&mut self, at: usize, Full { most, will_pass }: Full, view: &View<'_>) {
+    fn on_full(&mut self, at: usize, NoSpace { most, is_temporary }: NoSpace, view: &View<'_>) {
         let now = view.now;
         let entry = &mut self.cache.entries[at];
-        if will_pass && now < entry.since + limits::BODY_SPARED {
+        if is_temporary && now < entry.since + limits::BODY_SPARED {
             entry.search.due = Some(now + limits::BODY_LOOK);
             entry.search.asked = 0;
             return self.wake_at(now + limits::BODY_LOOK);
         }
         // It is normal that older values do not fit in a budget, so they do not count as losses.
-        let is_loss = entry.is_young(view) || entry.rank() == Rank::Current || !entry.waiters.is_empty();
+        let is_loss = entry.is_young(view) || entry.rank() == Rank::Retained || !entry.waiters.is_empty();
         entry.search.due = None;
         entry.answer(&Err(Refusal::TooLarge { size: entry.id.size, most }));
         if is_loss && !entry.search.is_reported {
@@ -222,17 +223,17 @@ impl Blobs {
     pub(super) fn on_answer(&mut self, call: Call, answer: io::Result<(Stream, Vec<u8>)>, view: &View<'_>) {
         let Question::Get { id, .. } = call.question else {
             self.on_offer_answered(&call, answer.as_ref().ok().map(|(_, statuses)| &**statuses), view.now);
-            return self.hang_up(&call, answer.err(), view);
+            return self.finish_call(&call, answer.err(), view);
         };
         // An entry is not removed while a peer is being asked for it.
-        let Some(at) = self.cache.find(&call.room, id) else { return self.hang_up(&call, None, view) };
+        let Some(at) = self.cache.find(&call.room, id) else { return self.finish_call(&call, None, view) };
         let draft = answer.and_then(|(stream, answer)| {
             let draft = self.draft(at, &answer, view)?;
             Ok(draft.map(|draft| (draft, stream)))
         });
         let Ok(Some((mut draft, mut stream))) = draft else {
             self.cache.entries[at].search.is_asking = false;
-            return self.hang_up(&call, draft.err(), view);
+            return self.finish_call(&call, draft.err(), view);
         };
         self.cache.entries[at].state = State::Pulled;
         self.protocol.spawn(async move {
@@ -249,7 +250,7 @@ impl Blobs {
     fn draft(&mut self, at: usize, answer: &[u8], view: &View<'_>) -> io::Result<Option<Box<Draft>>> {
         let entry = &mut self.cache.entries[at];
         let Some((&wire::HOLDS, hashes)) = answer.split_first() else {
-            entry.search.is_near |= answer == [wire::FETCHES];
+            entry.search.is_neighbour_fetching |= answer == [wire::FETCHES];
             return Ok(None);
         };
         if let State::Partial(draft) = std::mem::replace(&mut entry.state, State::Absent) {
@@ -257,7 +258,7 @@ impl Blobs {
         }
         let pieces = Pieces::new(entry.id, hashes.into()).ok_or(io::ErrorKind::InvalidData)?;
         let need = entry.need();
-        if let Err(full) = self.make_room(at, need, view.now) {
+        if let Err(full) = self.make_space(at, need, view.now) {
             self.on_full(at, full, view);
             return Ok(None);
         }
@@ -290,11 +291,11 @@ impl Blobs {
                 entry.state = State::Partial(draft);
             }
         }
-        self.hang_up(call, result.err(), view);
+        self.finish_call(call, result.err(), view);
     }
 
     /// Finishes a call. After some kinds of error, the peer is not asked again for a while.
-    fn hang_up(&mut self, call: &Call, error: Option<io::Error>, view: &View<'_>) {
+    fn finish_call(&mut self, call: &Call, error: Option<io::Error>, view: &View<'_>) {
         if let Some(at) = self.called.iter().position(|peer| *peer == call.peer) {
             self.called.swap_remove(at);
         }
@@ -326,7 +327,7 @@ impl Blobs {
 ///
 /// A failed dial takes [`limits::BODY_SILENCE`]. A recent body may reach a neighbour in that time, so the
 /// neighbours are then asked again after each dial.
-pub(super) fn in_turn(mut neighbours: Vec<PeerId>, far: &[PeerId], is_young: bool) -> Vec<PeerId> {
+pub(super) fn interleave_dials(mut neighbours: Vec<PeerId>, far: &[PeerId], is_young: bool) -> Vec<PeerId> {
     let again = if is_young { neighbours.len() } else { 0 };
     for peer in far {
         neighbours.push(*peer);
@@ -350,6 +351,6 @@ impl Entry {
 
     /// Whether the value was published a moment ago.
     pub(super) fn is_young(&self, view: &View<'_>) -> bool {
-        self.said.is_some_and(|said| view.now < said + HISTORY_YOUNG)
+        self.published_at.is_some_and(|published_at| view.now < published_at + HISTORY_YOUNG)
     }
 }

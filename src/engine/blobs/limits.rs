@@ -40,7 +40,7 @@ pub(crate) const BODY_LOOK: Duration = Duration::from_millis(200);
 /// Interval at which expired bodies are dropped, and minimum interval between two warnings of one kind.
 pub(crate) const BODY_TIDY: Duration = Duration::from_secs(60);
 
-/// Delay before a node with lazy storage writes an important body (see [`Entry::is_precious`]) to disk. Other
+/// Delay before a node with lazy storage writes an important body (see [`Entry::is_important`]) to disk. Other
 /// bodies wait as long as messages do, so that most of a camera's snapshots are gone before they wear the
 /// flash.
 pub(crate) const BODY_SAVE: Duration = Duration::from_secs(3);

@@ -42,7 +42,7 @@ pub(super) struct Confirmation {
 }
 
 /// What has been offered to one keeper in one room.
-pub(super) struct Told {
+pub(super) struct KeeperOffers {
     room: Room,
     pub(super) keeper: PeerId,
     /// All entries up to this serial have been offered.
@@ -134,12 +134,12 @@ impl Blobs {
                 for peer in peers.into_iter().take(limits::BODY_ASKED) {
                     let confirmation = &self.confirmations[at];
                     let (bodies, _) = self.offer(&|entry| confirmation.awaits(entry, view));
-                    self.call_with(peer, confirmation.room.clone(), bodies, view);
+                    self.send_offer(peer, confirmation.room.clone(), bodies, view);
                 }
             }
             self.wake_at(self.confirmations[at].due);
         }
-        let mut before = std::mem::take(&mut self.told);
+        let mut before = std::mem::take(&mut self.keepers);
         for room in
             view.rooms.membership().order().iter().filter(|room| view.rooms.membership().has_keeper(room))
         {
@@ -147,35 +147,35 @@ impl Blobs {
                 view.rooms.membership().members(room).is_some_and(|all| all.is_neighbour(peer))
             };
             for keeper in view.neighbours(room).into_iter().filter(|peer| !is_member(peer)) {
-                let known = before.iter().position(|told| told.keeper == keeper && told.room == *room);
-                let told = match known {
+                let known = before.iter().position(|offers| offers.keeper == keeper && offers.room == *room);
+                let offers = match known {
                     Some(at) => before.swap_remove(at),
-                    None => Told { room: room.clone(), keeper, serial: 0, due: now },
+                    None => KeeperOffers { room: room.clone(), keeper, serial: 0, due: now },
                 };
-                self.tell(told, view);
+                self.offer_to_keeper(offers, view);
             }
         }
     }
 
     /// Offers a keeper the bodies that are new or replaced since the last offer.
-    fn tell(&mut self, mut told: Told, view: &View<'_>) {
+    fn offer_to_keeper(&mut self, mut offers: KeeperOffers, view: &View<'_>) {
         let is_news = |entry: &Entry| {
-            entry.room == told.room
-                && entry.serial > told.serial
+            entry.room == offers.room
+                && entry.serial > offers.serial
                 && entry.source.is_some()
                 && (entry.is_whole() || entry.rank() == Rank::Spare)
         };
         let (bodies, serial) = self.offer(&is_news);
         if !bodies.is_empty() {
             let is_sent =
-                told.due <= view.now && self.call_with(told.keeper, told.room.clone(), bodies, view);
+                offers.due <= view.now && self.send_offer(offers.keeper, offers.room.clone(), bodies, view);
             if is_sent {
-                told.serial = serial;
+                offers.serial = serial;
             } else {
-                self.wake_at(told.due.max(view.now + limits::BODY_FRESH));
+                self.wake_at(offers.due.max(view.now + limits::BODY_FRESH));
             }
         }
-        self.told.push(told);
+        self.keepers.push(offers);
     }
 
     /// Returns as many of the selected bodies as fit in an offer, in the order of their serials, and the
@@ -189,7 +189,7 @@ impl Blobs {
     }
 
     /// Sends an offer, unless it is empty or the peer cannot be asked now. Returns whether it was sent.
-    fn call_with(&mut self, peer: PeerId, room: Room, bodies: Vec<Offered>, view: &View<'_>) -> bool {
+    fn send_offer(&mut self, peer: PeerId, room: Room, bodies: Vec<Offered>, view: &View<'_>) -> bool {
         let is_free = !self.is_shunned(&peer) && !self.is_busy(&peer) && self.protocol.has_room();
         let is_made = is_free && !bodies.is_empty();
         if is_made {
@@ -201,15 +201,15 @@ impl Blobs {
     /// Handles the answer to an offer. `statuses` is `None` if the peer has not answered.
     pub(super) fn on_offer_answered(&mut self, call: &Call, statuses: Option<&[u8]>, now: Instant) {
         let (Question::Offer(bodies), Some(statuses)) = (&call.question, statuses) else {
-            for told in self.told.iter_mut().filter(|told| told.keeper == call.peer) {
+            for offers in self.keepers.iter_mut().filter(|offers| offers.keeper == call.peer) {
                 // The peer may be a stranger, or a keeper that has yet to get the room's new key.
-                let pause = if told.due + limits::BODY_SILENCE < now {
+                let pause = if offers.due + limits::BODY_SILENCE < now {
                     limits::BODY_FRESH
                 } else {
                     limits::BODY_TURN
                 };
-                told.serial = 0;
-                told.due = now + pause;
+                offers.serial = 0;
+                offers.due = now + pause;
             }
             return;
         };

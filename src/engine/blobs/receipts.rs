@@ -45,18 +45,18 @@ impl Blobs {
             let Some(mut result) = receipt.result.take().or_else(|| receipt.sent.try_recv().ok()) else {
                 return true;
             };
-            let has_gone_out = matches!(result, Ok(_) | Err(Refusal::NotStored(_)));
-            if has_gone_out && let Some(at) = self.cache.find(&receipt.room, receipt.body.pieces.id) {
+            let was_sent = matches!(result, Ok(_) | Err(Refusal::NotStored(_)));
+            if was_sent && let Some(at) = self.cache.find(&receipt.room, receipt.body.pieces.id) {
                 let entry = &mut self.cache.entries[at];
                 entry.await_reference(now);
-                entry.is_owed = syncs && !entry.has_file && entry.memory.is_some();
-                if entry.is_owed && self.may_write {
+                entry.is_write_awaited = syncs && !entry.has_file && entry.memory.is_some();
+                if entry.is_write_awaited && self.may_write {
                     receipt.result = Some(result);
                     return true;
                 }
                 // The write has failed. The client is told so, unless the body has yet to be published, which
                 // still happens.
-                if entry.is_owed && !matches!(result, Ok(Answer::Body(_))) {
+                if entry.is_write_awaited && !matches!(result, Ok(Answer::Body(_))) {
                     result = Err(Refusal::NotStored(self.failure.clone()));
                 }
             }

@@ -9,8 +9,8 @@ use libp2p::{PeerId, Stream};
 
 use super::{
     Blobs, Outcome, View,
-    cache::Life,
-    disk::is_away,
+    cache::Expiry,
+    disk::is_unavailable,
     limits,
     wire::{self, Offered, Question},
 };
@@ -31,7 +31,7 @@ impl Blobs {
                 return Outcome::Nothing;
             }
             let message = wire::receive(&mut stream).await;
-            message.map_or(Outcome::Nothing, |message| Outcome::Heard(caller, stream, room, message))
+            message.map_or(Outcome::Nothing, |message| Outcome::Received(caller, stream, room, message))
         };
         self.protocol.serve(caller, listen, Outcome::Nothing);
     }
@@ -92,7 +92,8 @@ impl Blobs {
             if body.is_err() {
                 send_last(&mut stream, &[wire::LACKS]).await;
             }
-            let body = body.map_err(|e| if is_away(&e) { e } else { io::ErrorKind::InvalidData.into() })?;
+            let body =
+                body.map_err(|e| if is_unavailable(&e) { e } else { io::ErrorKind::InvalidData.into() })?;
             let answer = [&[wire::HOLDS][..], if has_hashes { &[] } else { &body.hashes }].concat();
             // A peer must not be able to pin a body in memory, so only a body in a file is held strongly.
             let weak = Arc::downgrade(&body);
@@ -109,20 +110,20 @@ impl Blobs {
     /// fetching the body.
     fn on_offered(&mut self, room: &Room, body: &Offered, peer: PeerId, view: &View<'_>) -> u8 {
         if view.rooms.membership().is_kept(room) {
-            let at = self.cache.enter(room, body.id, author_of(&peer), view.now);
+            let at = self.cache.find_or_insert(room, body.id, author_of(&peer), view.now);
             let entry = &mut self.cache.entries[at];
-            let is_new = entry.life == Life::Over;
+            let is_new = entry.expiry == Expiry::Immediate;
             // The rank can only fall, so that a member that has not heard of a replacement cannot revive the
             // replaced value.
-            entry.floor = if is_new { body.rank } else { entry.floor.min(body.rank) };
+            entry.base_rank = if is_new { body.rank } else { entry.base_rank.min(body.rank) };
             entry.source = Some(peer);
             if is_new || body.time > entry.time {
                 entry.time = body.time;
-                entry.life = Life::Claimed(entry.assumed_claim(view.rooms.clocks().steady()));
-                entry.said = view.rooms.clocks().seems_young(body.time).then_some(view.now);
+                entry.expiry = Expiry::Claimed(entry.assumed_claim(view.rooms.clocks().steady()));
+                entry.published_at = view.rooms.clocks().seems_young(body.time).then_some(view.now);
             }
             if is_new || entry.search.round > 0 {
-                entry.look_for(view.now);
+                entry.start_search(view.now);
             }
         }
         match self.cache.find(room, body.id).map(|at| &self.cache.entries[at]) {

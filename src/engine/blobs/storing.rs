@@ -9,8 +9,8 @@ use futures::future::BoxFuture;
 
 use super::{
     Blobs, Outcome, Reply, View,
-    cache::{Draft, Entry, Full, Life, Need, Rank, Search, State},
-    disk::is_away,
+    cache::{Draft, Entry, Expiry, Need, NoSpace, Rank, Search, State},
+    disk::is_unavailable,
     limits,
 };
 use crate::{
@@ -29,7 +29,7 @@ use crate::{
 };
 
 /// A body that a client wants to publish, and that waits for space in the budget.
-pub(super) struct Held {
+pub(super) struct PendingBody {
     room: Room,
     body: Body,
     /// The hash of the subject if the value is retained, or else 0.
@@ -42,7 +42,7 @@ impl Blobs {
     /// Stores the body that a client is about to publish. The [`Body`] in the answer keeps it from being
     /// evicted.
     pub(crate) fn hold(&mut self, room: Room, body: Body, subject: u64, answer: Reply, now: Instant) {
-        self.held.push(Held { room, body, subject, answer, give_up: now + PUBLISH_PATIENCE });
+        self.pending.push(PendingBody { room, body, subject, answer, give_up: now + PUBLISH_PATIENCE });
         self.due = Some(now);
     }
 
@@ -52,7 +52,7 @@ impl Blobs {
         if view.rooms.membership().members(&room).is_none() {
             return reply(&answer, Err(Refusal::NotInRoom(room)));
         }
-        let at = self.cache.enter(&room, id, 0, view.now);
+        let at = self.cache.find_or_insert(&room, id, 0, view.now);
         self.due = Some(view.now);
         // A client may ask again for each part, even for a body whose reference this node has forgotten.
         let entry = &mut self.cache.entries[at];
@@ -65,7 +65,7 @@ impl Blobs {
             return reply(&answer, Err(Refusal::NoBody(id.size)));
         }
         if entry.waiters.is_empty() {
-            entry.look_for(view.now);
+            entry.start_search(view.now);
         }
         entry.waiters.push((answer, view.now + limits::BODY_PATIENCE_MOST));
     }
@@ -134,22 +134,22 @@ impl Blobs {
         }
         entry.state = State::Absent;
         entry.has_file = false;
-        if is_away(error) {
+        if is_unavailable(error) {
             self.surveys.set_stale();
         } else if let Some(folder) = &self.folder {
             self.losses.add(BodyLoss::Damaged);
             folder.set_aside(entry);
         }
-        entry.look_for(now);
+        entry.start_search(now);
     }
 
     /// Evicts other bodies until the one at `at` fits.
-    pub(super) fn make_room(&mut self, at: usize, need: Need, now: Instant) -> Result<(), Full> {
+    pub(super) fn make_space(&mut self, at: usize, need: Need, now: Instant) -> Result<(), NoSpace> {
         for victim in [self.cache.victims(at, need, now)?, self.victims_in_memory(at, need)?].concat() {
             let entry = &mut self.cache.entries[victim];
             entry.search.due = None;
             let is_replaced = matches!(&*entry.claims, [claim] if need == Need::Publishing(claim.subject));
-            if entry.rank() == Rank::Current && entry.is_whole() && !is_replaced {
+            if entry.rank() == Rank::Retained && entry.is_whole() && !is_replaced {
                 self.losses.add(BodyLoss::Evicted);
             }
             self.evict(victim);
@@ -161,10 +161,10 @@ impl Blobs {
     /// node with lazy storage keeps them in memory while it has enough. Returns `None` if the memory cannot
     /// be allocated.
     pub(super) fn begin_draft(&mut self, at: usize, mut pieces: Pieces) -> Option<Box<Draft>> {
-        let is_tight = self.cache.memory() + pieces.id.size > self.memory_allowed / limits::BODY_SHARE;
+        let is_memory_tight = self.cache.memory() + pieces.id.size > self.memory_allowed / limits::BODY_SHARE;
         let entry = &mut self.cache.entries[at];
         if let Some(folder) = &self.folder
-            && (is_tight || !self.is_lazy)
+            && (is_memory_tight || !self.is_lazy)
             && self.may_write
         {
             entry.has_file = true;
@@ -194,14 +194,14 @@ impl Blobs {
     pub(super) fn release(&mut self, at: usize) {
         let entry = &mut self.cache.entries[at];
         if let Some(folder) = &self.folder
-            && (entry.takes_room() || entry.has_file)
+            && (entry.uses_space() || entry.has_file)
         {
             folder.remove(entry);
         }
         entry.state = State::Absent;
         entry.memory = None;
         entry.has_file = false;
-        entry.is_owed = false;
+        entry.is_write_awaited = false;
     }
 
     /// Notes which retained values were replaced, removes expired bodies, and evicts those that exceed the
@@ -222,15 +222,15 @@ impl Blobs {
                 entry.serial = self.serial;
             }
             let is_read = entry.read.is_some_and(|read| view.now < read + limits::BODY_TIDY);
-            let has_expired = match entry.life {
-                Life::Over => true,
+            let has_expired = match entry.expiry {
+                Expiry::Immediate => true,
                 _ if is_read => false,
-                Life::Awaited(since) => view.now >= since + limits::BODY_AWAITED,
+                Expiry::Awaited(since) => view.now >= since + limits::BODY_AWAITED,
                 // If a client joins a room after the start, the node learns only then which of its values are
                 // retained.
-                Life::Stored if view.now < entry.since + limits::BODY_TIDY => false,
-                Life::Stored => view.rooms.has_expired(&entry.room, &entry.assumed_claim(opened)),
-                Life::Claimed(claim) => view.rooms.has_expired(&entry.room, &claim),
+                Expiry::Stored if view.now < entry.since + limits::BODY_TIDY => false,
+                Expiry::Stored => view.rooms.has_expired(&entry.room, &entry.assumed_claim(opened)),
+                Expiry::Claimed(claim) => view.rooms.has_expired(&entry.room, &claim),
             };
             if entry.claims.is_empty() && has_expired && !entry.is_pinned() {
                 self.release(at);
@@ -238,12 +238,12 @@ impl Blobs {
             }
         }
         while self.cache.is_overfull() {
-            let loose =
-                self.cache.entries.iter().enumerate().filter(|(_, e)| e.takes_room() && !e.is_pinned());
-            let Some((at, entry)) = loose.min_by_key(|(_, entry)| (entry.rank(), entry.recency())) else {
+            let evictable =
+                self.cache.entries.iter().enumerate().filter(|(_, e)| e.uses_space() && !e.is_pinned());
+            let Some((at, entry)) = evictable.min_by_key(|(_, entry)| (entry.rank(), entry.recency())) else {
                 break;
             };
-            if entry.rank() == Rank::Current {
+            if entry.rank() == Rank::Retained {
                 self.losses.add(BodyLoss::Evicted);
             }
             self.evict(at);
@@ -252,8 +252,8 @@ impl Blobs {
 
     /// Drops a body for lack of space, and raises a fault if it was queued for members that never got it.
     fn evict(&mut self, at: usize) {
-        let Entry { room, is_queued, floor, .. } = &self.cache.entries[at];
-        if *is_queued && *floor == Rank::Passing {
+        let Entry { room, is_queued, base_rank, .. } = &self.cache.entries[at];
+        if *is_queued && *base_rank == Rank::Transient {
             let bound = if self.has_disk() { "--keep-disk" } else { "--keep-bytes" };
             let message = format!(
                 "queued large values of '{room}' were dropped before a member got them; raise {bound}"
@@ -264,55 +264,60 @@ impl Blobs {
     }
 
     /// Answers the publishing clients whose bodies fit now, or never will.
-    pub(super) fn poll_held(&mut self, view: &View<'_>) {
+    pub(super) fn poll_pending(&mut self, view: &View<'_>) {
         let now = view.now;
-        for held in std::mem::take(&mut self.held) {
-            let at = self.cache.enter(
-                &held.room,
-                held.body.pieces.id,
+        for pending in std::mem::take(&mut self.pending) {
+            let at = self.cache.find_or_insert(
+                &pending.room,
+                pending.body.pieces.id,
                 author_of(&view.rooms.membership().local()),
                 now,
             );
-            match self.place(at, &held, now) {
-                Ok(pieces) => reply(&held.answer, Ok(Answer::Body(Body::new(pieces)))),
-                Err(Full { will_pass: true, .. }) if now < held.give_up => {
-                    self.held.push(held);
+            match self.store_pending(at, &pending, now) {
+                Ok(pieces) => reply(&pending.answer, Ok(Answer::Body(Body::new(pieces)))),
+                Err(NoSpace { is_temporary: true, .. }) if now < pending.give_up => {
+                    self.pending.push(pending);
                     self.wake_at(now + limits::BODY_LOOK);
                 }
-                Err(Full { most, .. }) => {
+                Err(NoSpace { most, .. }) => {
                     self.losses.add(BodyLoss::Refused);
-                    reply(&held.answer, Err(Refusal::TooLarge { size: held.body.len(), most }));
+                    reply(&pending.answer, Err(Refusal::TooLarge { size: pending.body.len(), most }));
                 }
             }
         }
     }
 
     /// Stores a client's body in the entry at `at`, and returns the stored pieces.
-    fn place(&mut self, at: usize, held: &Held, now: Instant) -> Result<Arc<Pieces>, Full> {
+    fn store_pending(
+        &mut self,
+        at: usize,
+        pending: &PendingBody,
+        now: Instant,
+    ) -> Result<Arc<Pieces>, NoSpace> {
         let entry = &self.cache.entries[at];
         if let Some(same) = &entry.memory {
             return Ok(same.clone());
         }
         // Wait if other bodies must first move from memory to disk, or if this body is being fetched.
         let most = self.memory_budget.saturating_sub(self.cache.memory());
-        if self.may_write && held.body.len() > most || entry.search.is_asking {
-            return Err(Full { most, will_pass: true });
+        if self.may_write && pending.body.len() > most || entry.search.is_asking {
+            return Err(NoSpace { most, is_temporary: true });
         }
-        self.make_room(at, Need::Publishing(held.subject), now)?;
+        self.make_space(at, Need::Publishing(pending.subject), now)?;
         // An existing file may be damaged, so it is written again. It stays until then.
         if self.cache.entries[at].is_whole() {
             self.cache.entries[at].has_file = false;
         } else {
             self.release(at);
         }
-        self.complete(at, held.body.pieces.clone(), now);
-        Ok(held.body.pieces.clone())
+        self.complete(at, pending.body.pieces.clone(), now);
+        Ok(pending.body.pieces.clone())
     }
 
     /// Starts writing a body that is due, and frees the memory of the bodies that have been written.
     pub(super) fn poll_disk(&mut self, now: Instant) {
-        let is_tight =
-            !self.held.is_empty() || self.cache.memory() > self.memory_allowed / limits::BODY_SHARE;
+        let is_memory_tight =
+            !self.pending.is_empty() || self.cache.memory() > self.memory_allowed / limits::BODY_SHARE;
         for at in 0..self.cache.entries.len() {
             let entry = &mut self.cache.entries[at];
             if entry.memory.is_none() || self.folder.is_none() {
@@ -322,11 +327,11 @@ impl Blobs {
             let is_spare = !entry.is_worth_writing();
             if entry.has_file && is_idle {
                 entry.memory = None;
-            } else if is_spare && is_tight && is_idle && now >= entry.since + limits::BODY_FRESH {
+            } else if is_spare && is_memory_tight && is_idle && now >= entry.since + limits::BODY_FRESH {
                 self.release(at);
             } else if entry.has_file || is_spare {
-                self.wake_at(now + if is_tight { limits::BODY_FRESH } else { limits::BODY_TIDY });
-            } else if !is_tight && self.is_lazy && self.retry.is_none() && now < write_time(entry) {
+                self.wake_at(now + if is_memory_tight { limits::BODY_FRESH } else { limits::BODY_TIDY });
+            } else if !is_memory_tight && self.is_lazy && self.retry.is_none() && now < write_time(entry) {
                 let due = write_time(entry);
                 self.wake_at(due);
             } else if !self.is_writing
@@ -367,8 +372,8 @@ impl Blobs {
             entry.has_file = is_written;
             // If the disk is unavailable, the file may be the intact one of an earlier value with the same
             // bytes.
-            let is_spoiled = result.as_ref().is_err_and(|e| !is_away(e));
-            if is_spoiled && let Some(folder) = &self.folder {
+            let is_damaged = result.as_ref().is_err_and(|e| !is_unavailable(e));
+            if is_damaged && let Some(folder) = &self.folder {
                 folder.remove(entry);
             }
         }
@@ -438,5 +443,5 @@ fn is_unwritten(entry: &Entry) -> bool {
 
 /// Returns when a node with lazy storage writes a body to disk.
 fn write_time(entry: &Entry) -> Instant {
-    entry.since + if entry.is_precious() { limits::BODY_SAVE } else { HISTORY_SAVE }
+    entry.since + if entry.is_important() { limits::BODY_SAVE } else { HISTORY_SAVE }
 }

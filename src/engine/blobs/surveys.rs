@@ -26,7 +26,7 @@ impl Surveys {
 
     /// Returns how many bytes all bodies may use. Half of the space that they could use is left for the
     /// messages.
-    pub(super) fn room(&self) -> u64 {
+    pub(super) fn usable_bytes(&self) -> u64 {
         let (space, stored) = self.found;
         stored + space.saturating_sub(stored) / 2
     }
@@ -52,13 +52,13 @@ impl Surveys {
     /// Records whether the history's disk is failing. Returns whether it has just recovered, which makes a
     /// survey due.
     pub(super) fn follow_history(&mut self, is_failing: bool, now: Instant) -> bool {
-        let is_back = self.is_failing && !is_failing;
+        let has_recovered = self.is_failing && !is_failing;
         self.is_failing = is_failing;
-        if is_back {
+        if has_recovered {
             self.next = self.next.and(Some(now));
             self.is_stale = true;
         }
-        is_back
+        has_recovered
     }
 
     /// Returns when the node must wake for the next survey. No timer is needed while the history fails,

@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use smol::future::{block_on, zip};
 
 use super::{
-    cache::{Full, Need, State},
+    cache::{Need, NoSpace, State},
     fuzzing::{draft_of, pieces},
     wire::Window,
     *,
@@ -44,26 +44,26 @@ impl Story {
     fn hear(&mut self, room: &str, author: u64, kb: usize, rank: Rank) -> usize {
         (self.now, self.count) = (self.now + Duration::from_secs(61), self.count + 1);
         let id = BodyId { size: kb * KB, hash: crate::net::gossip::message_id(&self.count.to_be_bytes()) };
-        let at = self.cache.enter(&room.parse().expect("a room"), id, author, self.now);
+        let at = self.cache.find_or_insert(&room.parse().expect("a room"), id, author, self.now);
         let entry = &mut self.cache.entries[at];
         entry.time = Timestamp::from_ms(self.count);
         let claim = entry.assumed_claim(self.count as i64);
-        entry.life = Life::Claimed(claim);
+        entry.expiry = Expiry::Claimed(claim);
         match rank {
-            Rank::Current => entry.claims.push(Claim { subject: self.count, ..claim }),
-            rank => entry.floor = rank,
+            Rank::Retained => entry.claims.push(Claim { subject: self.count, ..claim }),
+            rank => entry.base_rank = rank,
         }
         at
     }
 
-    fn take(&mut self, at: usize, need: Need) -> Result<Vec<usize>, Full> {
+    fn take(&mut self, at: usize, need: Need) -> Result<Vec<usize>, NoSpace> {
         let victims = self.cache.victims(at, need, self.now)?;
         victims.iter().for_each(|victim| self.cache.entries[*victim].state = State::Absent);
         self.cache.entries[at].state = State::Whole;
         Ok(victims)
     }
 
-    fn keep(&mut self, author: u64, kb: usize, rank: Rank) -> Result<Vec<usize>, Full> {
+    fn keep(&mut self, author: u64, kb: usize, rank: Rank) -> Result<Vec<usize>, NoSpace> {
         let at = self.hear("den", author, kb, rank);
         self.take(at, Need::Keeping)
     }
@@ -73,10 +73,10 @@ impl Story {
 fn bodies_make_way_in_the_order_of_arrival_whatever_their_stamps() {
     let mut story = Story::new();
     for _ in 0..3 {
-        story.keep(4, 300, Rank::Passing).expect("there is room");
+        story.keep(4, 300, Rank::Transient).expect("there is room");
     }
     story.cache.entries[0].time = Timestamp::END;
-    let from_1970 = story.hear("den", 4, 300, Rank::Passing);
+    let from_1970 = story.hear("den", 4, 300, Rank::Transient);
     story.cache.entries[from_1970].time = Timestamp::default();
     assert_eq!(story.take(from_1970, Need::Keeping), Ok(vec![0]));
 }
@@ -84,18 +84,18 @@ fn bodies_make_way_in_the_order_of_arrival_whatever_their_stamps() {
 #[test]
 fn an_attachment_is_precious_and_outlasts_the_camera_of_its_author() {
     let mut story = Story::new();
-    story.keep(4 | 1, 300, Rank::Passing).expect("there is room");
+    story.keep(4 | 1, 300, Rank::Transient).expect("there is room");
     for _ in 0..20 {
-        story.keep(4, 200, Rank::Passing).expect("there is room");
+        story.keep(4, 200, Rank::Transient).expect("there is room");
     }
     let [attachment, .., snapshot] = &story.cache.entries[..] else { panic!("too few") };
-    assert!(attachment.is_whole() && attachment.is_precious() && !snapshot.is_precious());
+    assert!(attachment.is_whole() && attachment.is_important() && !snapshot.is_important());
 }
 
 #[test]
 fn a_young_body_is_not_given_up_on_answers_from_before_a_dial() {
     let [one, two, author, other] = [(); 4].map(|()| Keypair::generate_ed25519().public().to_peer_id());
-    let round = |is_young| fetching::in_turn(vec![one, two], &[author, other], is_young);
+    let round = |is_young| fetching::interleave_dials(vec![one, two], &[author, other], is_young);
     assert_eq!(round(true), [one, two, author, one, two, other, one, two]);
     assert_eq!(round(false), [one, two, author, other]);
 }
@@ -103,7 +103,7 @@ fn a_young_body_is_not_given_up_on_answers_from_before_a_dial() {
 #[test]
 fn a_body_is_promised_while_the_first_round_asks_for_it() {
     let mut story = Story::new();
-    let at = story.hear("den", 1, 100, Rank::Passing);
+    let at = story.hear("den", 1, 100, Rank::Transient);
     let entry = &mut story.cache.entries[at];
     assert!(!entry.is_coming());
     entry.search.is_asking = true;
@@ -117,23 +117,25 @@ fn a_body_is_promised_while_the_first_round_asks_for_it() {
 #[test]
 fn replaced_values_go_first_and_a_camera_evicts_nothing_that_is_retained() {
     let mut story = Story::new();
-    for (kb, rank) in [(400, Rank::Current), (200, Rank::Passing), (200, Rank::Spare), (200, Rank::Current)] {
+    for (kb, rank) in
+        [(400, Rank::Retained), (200, Rank::Transient), (200, Rank::Spare), (200, Rank::Retained)]
+    {
         assert_eq!(story.keep(1, kb, rank), Ok(vec![]));
     }
-    assert_eq!(story.keep(2, 200, Rank::Passing), Ok(vec![2]));
+    assert_eq!(story.keep(2, 200, Rank::Transient), Ok(vec![2]));
     for _ in 0..1000 {
-        story.keep(1, 200, Rank::Passing).expect("there is room");
+        story.keep(1, 200, Rank::Transient).expect("there is room");
     }
     let held = |rank| story.cache.entries.iter().filter(|e| e.is_whole() && e.rank() == rank).count();
-    assert_eq!((held(Rank::Current), held(Rank::Passing)), (2, 2));
+    assert_eq!((held(Rank::Retained), held(Rank::Transient)), (2, 2));
     assert!(story.cache.entries.len() <= 125, "references without a body are forgotten");
-    assert_eq!(story.keep(1, 401, Rank::Passing), Err(Full { most: 400 * KB, will_pass: false }));
-    assert_eq!(story.keep(1, 501, Rank::Current), Err(Full { most: 500 * KB, will_pass: false }));
+    assert_eq!(story.keep(1, 401, Rank::Transient), Err(NoSpace { most: 400 * KB, is_temporary: false }));
+    assert_eq!(story.keep(1, 501, Rank::Retained), Err(NoSpace { most: 500 * KB, is_temporary: false }));
 }
 
 #[test]
 fn a_flooder_evicts_only_its_own_bodies_however_small() {
-    for rank in [Rank::Passing, Rank::Current] {
+    for rank in [Rank::Transient, Rank::Retained] {
         let mut story = Story::new();
         story.keep(1, 300, rank).expect("there is room");
         (0..500).for_each(|_| drop(story.keep(2, 1, rank)));
@@ -146,8 +148,8 @@ fn a_flooder_evicts_only_its_own_bodies_however_small() {
 #[test]
 fn retained_values_of_one_room_do_not_keep_out_the_clients_of_another() {
     let mut story = Story::new();
-    (0..10).for_each(|author| drop(story.keep(author, 100, Rank::Current)));
-    let at = story.hear("attic", 20, 100, Rank::Passing);
+    (0..10).for_each(|author| drop(story.keep(author, 100, Rank::Retained)));
+    let at = story.hear("attic", 20, 100, Rank::Transient);
     assert!(story.take(at, Need::Keeping).is_err());
     assert_eq!(story.take(at, Need::Reading), Ok(vec![0]));
 }
@@ -155,20 +157,20 @@ fn retained_values_of_one_room_do_not_keep_out_the_clients_of_another() {
 #[test]
 fn a_publisher_replaces_its_value_and_is_refused_a_further_one() {
     let mut story = Story::new();
-    (0..2).for_each(|_| drop(story.keep(1, 500, Rank::Current)));
+    (0..2).for_each(|_| drop(story.keep(1, 500, Rank::Retained)));
     let at = story.hear("den", 1, 500, Rank::Spare);
-    assert_eq!(story.take(at, Need::Publishing(9)), Err(Full { most: 0, will_pass: false }));
+    assert_eq!(story.take(at, Need::Publishing(9)), Err(NoSpace { most: 0, is_temporary: false }));
     assert_eq!(story.take(at, Need::Publishing(2)), Ok(vec![1]));
 }
 
 #[test]
 fn a_body_that_a_client_still_has_stays_and_counts() {
     let mut story = Story::new();
-    story.keep(1, 500, Rank::Current).and(story.keep(1, 500, Rank::Passing)).expect("there is room");
+    story.keep(1, 500, Rank::Retained).and(story.keep(1, 500, Rank::Transient)).expect("there is room");
     let client = Arc::new(pieces(vec![1]));
     story.cache.entries[1].memory = Some(client.clone());
-    let at = story.hear("den", 1, 500, Rank::Passing);
-    assert_eq!(story.take(at, Need::Reading), Err(Full { most: 0, will_pass: true }));
+    let at = story.hear("den", 1, 500, Rank::Transient);
+    assert_eq!(story.take(at, Need::Reading), Err(NoSpace { most: 0, is_temporary: true }));
     drop(client);
     assert_eq!(story.take(at, Need::Reading), Ok(vec![1]));
 }
@@ -176,8 +178,8 @@ fn a_body_that_a_client_still_has_stays_and_counts() {
 #[test]
 fn an_earlier_value_does_not_evict_a_later_one_unless_a_client_wants_it() {
     let mut story = Story::new();
-    let earlier = story.hear("den", 1, 500, Rank::Passing);
-    (0..2).for_each(|_| drop(story.keep(1, 500, Rank::Passing)));
+    let earlier = story.hear("den", 1, 500, Rank::Transient);
+    (0..2).for_each(|_| drop(story.keep(1, 500, Rank::Transient)));
     assert!(story.take(earlier, Need::Keeping).is_err());
     assert_eq!(story.take(earlier, Need::Reading), Ok(vec![1]));
 }

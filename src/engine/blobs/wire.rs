@@ -200,7 +200,7 @@ pub(super) async fn send(stream: &mut dyn Duplex, message: &[u8]) -> io::Result<
         stream.write_all(&bytes).await?;
         stream.flush().await
     };
-    io_timeout(limits::BODY_SILENCE, write).await.map_err(of_stream)
+    io_timeout(limits::BODY_SILENCE, write).await.map_err(mask_invalid_data)
 }
 
 pub(super) async fn receive(stream: &mut dyn Duplex) -> io::Result<Vec<u8>> {
@@ -210,11 +210,11 @@ pub(super) async fn receive(stream: &mut dyn Duplex) -> io::Result<Vec<u8>> {
         let mut message = vec![0; u16::from_be_bytes(length).into()];
         stream.read_exact(&mut message).await.map(|()| message)
     };
-    io_timeout(limits::BODY_SILENCE, read).await.map_err(of_stream)
+    io_timeout(limits::BODY_SILENCE, read).await.map_err(mask_invalid_data)
 }
 
 /// Maps a transport's `InvalidData` to another kind, so that it is not mistaken for a damaged body.
-fn of_stream(error: io::Error) -> io::Error {
+fn mask_invalid_data(error: io::Error) -> io::Error {
     if error.kind() == io::ErrorKind::InvalidData { io::ErrorKind::ConnectionAborted.into() } else { error }
 }
 
