@@ -86,7 +86,7 @@ impl Journal {
     }
 
     /// Whether letters survive a restart.
-    pub(super) fn is_lasting(&self) -> bool {
+    pub(super) fn is_persistent(&self) -> bool {
         self.file.is_on_disk() && !self.has_failed
     }
 
@@ -126,12 +126,12 @@ impl Journal {
     }
 }
 
-/// Encodes the changed peers and letters, or all of them if `is_whole` is set, and clears their `is_changed`
+/// Encodes the changed peers and letters, or all of them if `includes_all` is set, and clears their `is_changed`
 /// flags.
-pub(super) fn encode(store: &mut Store, seen: &mut Seen, is_whole: bool) -> Vec<u8> {
+pub(super) fn encode(store: &mut Store, seen: &mut Seen, includes_all: bool) -> Vec<u8> {
     let mut bytes = Vec::new();
     for known in &mut seen.all {
-        if std::mem::take(&mut known.is_changed) || is_whole && known.is_lasting() {
+        if std::mem::take(&mut known.is_changed) || includes_all && known.is_lasting() {
             let nick = known.nick.as_ref().map_or("", Nick::as_str).as_bytes();
             put_record(
                 &mut bytes,
@@ -140,11 +140,11 @@ pub(super) fn encode(store: &mut Store, seen: &mut Seen, is_whole: bool) -> Vec<
         }
     }
     for Letter { id, from, to, state, data, is_changed, .. } in &mut store.letters {
-        if std::mem::take(is_changed) || is_whole {
+        if std::mem::take(is_changed) || includes_all {
             put_record(&mut bytes, &[&[*state as u8], &from.to_bytes(), &to.to_bytes(), id, data]);
         }
     }
-    if is_whole && bytes.is_empty() {
+    if includes_all && bytes.is_empty() {
         put_record(&mut bytes, &[&[0], &store.local.to_bytes(), &[], &[0], &[]]);
     }
     bytes

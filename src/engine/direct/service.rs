@@ -14,7 +14,7 @@ use libp2p::{PeerId, Stream, identity::Keypair};
 use prost::Message as _;
 use smol::future;
 
-use self::sending::Courier;
+use self::sending::ActiveRoute;
 use super::{
     journal::Journal,
     limits,
@@ -61,10 +61,10 @@ pub(crate) struct Mail {
     covered: usize,
     /// Whether the journal needs a write.
     is_unsaved: bool,
-    couriers: Vec<Courier>,
+    routes: Vec<ActiveRoute>,
     /// The number of the latest request. Wraps.
     attempt: u32,
-    paces: MailRates,
+    rates: MailRates,
     /// When [`Self::poll`] next has work to do.
     due: Option<Instant>,
     protocol: Protocol<Outcome>,
@@ -79,9 +79,9 @@ struct MailRates {
     /// For the letters from each peer.
     letters: FlatMap<PeerId, Bucket>,
     /// For the typing notifications from each peer.
-    marks_in: FlatMap<PeerId, Bucket>,
+    typing_in: FlatMap<PeerId, Bucket>,
     /// For the typing notifications to each peer.
-    marks_out: FlatMap<PeerId, Bucket>,
+    typing_out: FlatMap<PeerId, Bucket>,
     /// For the writes that changed mailbox cards cause.
     card_writes: Option<Bucket>,
 }
@@ -100,13 +100,13 @@ enum Effect {
 /// The result of a task on a stream.
 pub(crate) enum Outcome {
     /// A peer has sent a request, and waits for the verdict.
-    Asked(Caller, Box<Stream>, Request),
+    Requested(Caller, Box<Stream>, Request),
     /// The attempt with this number to offer a letter has finished.
     Offered(u32, io::Result<Verdict>),
     /// The node that is configured as this node's mailbox refuses that role.
-    Disowned,
+    MailboxRefused,
     /// That node confirms that it is this node's mailbox.
-    Owned,
+    MailboxConfirmed,
     Nothing,
 }
 
@@ -148,9 +148,9 @@ impl Mail {
             effects: Vec::new(),
             covered: 0,
             is_unsaved: false,
-            couriers: Vec::new(),
+            routes: Vec::new(),
             attempt: 0,
-            paces: MailRates::default(),
+            rates: MailRates::default(),
             due: Some(Instant::now()),
             protocol: Protocol::new(streams, wire::PROTOCOL, limits::MAIL_EXCHANGES, !config.is_off),
             streams: streams.clone(),
@@ -206,8 +206,9 @@ impl Mail {
                 let mut sent = Vec::new();
                 match self.send_to_all(&name, &text, &mut sent, rooms, leaves, seen) {
                     Ok(()) => {
-                        let is_there = sent.iter().all(|direct| rooms.membership().has_member(&direct.peer));
-                        self.defer(Effect::Answer(answer, sent.clone(), is_there));
+                        let are_online =
+                            sent.iter().all(|direct| rooms.membership().has_member(&direct.peer));
+                        self.defer(Effect::Answer(answer, sent.clone(), are_online));
                     }
                     Err(refusal) => reply(&answer, Err(refusal)),
                 }
@@ -219,7 +220,7 @@ impl Mail {
             MailCommand::Typing(name) => match Directory::new(rooms, leaves, seen).recipients(&name) {
                 Ok(peers) => {
                     for peer in peers {
-                        self.send_mark(peer, now);
+                        self.send_typing(peer, now);
                     }
                     Ok(Answer::Done)
                 }
@@ -240,7 +241,7 @@ impl Mail {
             known.card = card.to_vec();
             known.is_changed = true;
             // If the rate limit is reached, the card is written with the next letter, or at shutdown.
-            if WRITES.admit(&mut self.paces.card_writes, now) {
+            if WRITES.admit(&mut self.rates.card_writes, now) {
                 self.is_unsaved = true;
                 self.due = Some(now);
             }
@@ -260,13 +261,13 @@ impl Mail {
             Input::Written(result) => self.on_written(result),
             Input::Stream(event) => match *event {
                 StreamEvent::Inbound(caller, stream) => return self.accept(caller, stream),
-                StreamEvent::Done(Outcome::Asked(caller, stream, request)) => {
+                StreamEvent::Done(Outcome::Requested(caller, stream, request)) => {
                     return self.on_request(caller, stream, request, directory, now);
                 }
                 StreamEvent::Done(Outcome::Offered(attempt, result)) => {
                     self.on_offered(attempt, result, directory, now)
                 }
-                StreamEvent::Done(Outcome::Disowned) => {
+                StreamEvent::Done(Outcome::MailboxRefused) => {
                     let why = format!(
                         "the node at --mailbox holds no mail for this one; start it with --mailbox-for {}",
                         self.store.local
@@ -276,7 +277,7 @@ impl Mail {
                         .begin(&"--mailbox", why.clone());
                     self.event_bus.emit(Event::Problem(why));
                 }
-                StreamEvent::Done(Outcome::Owned) => {
+                StreamEvent::Done(Outcome::MailboxConfirmed) => {
                     return faults!(self.faults, Kind::Configuration).end(&"--mailbox");
                 }
                 StreamEvent::Done(Outcome::Nothing) => return,
@@ -313,7 +314,7 @@ impl Mail {
         }
         let is_waiting = |letter: &&Letter| matches!(letter.state, MailState::Sent | MailState::Unread);
         let lost = self.store.letters.iter().filter(is_waiting).count();
-        if lost > 0 && !self.journal.is_lasting() {
+        if lost > 0 && !self.journal.is_persistent() {
             self.report(format!(
                 "{lost} undelivered or unread direct messages end with this run; --state-dir keeps them"
             ));
@@ -350,11 +351,11 @@ impl Mail {
         }
         let peers = Directory::new(rooms, leaves, seen).recipients(name)?;
         let mut result = Ok(());
-        let is_any_heard = peers.iter().any(|peer| !rooms.membership().is_silenced(peer));
+        let is_any_unmuted = peers.iter().any(|peer| !rooms.membership().is_silenced(peer));
         for to in peers {
             match self.send(to, text.into(), rooms, leaves, seen, Instant::now()) {
                 Ok(direct) => sent.push(direct),
-                Err(_) if is_any_heard && rooms.membership().is_silenced(&to) => {}
+                Err(_) if is_any_unmuted && rooms.membership().is_silenced(&to) => {}
                 Err(refusal) => result = Err(refusal),
             }
         }
@@ -399,7 +400,7 @@ impl Mail {
             self.show(expired, &directory);
         }
         directory.seen.address(to, rooms.membership().nick_of(&to));
-        let direct = self.direct(&letter, &directory).ok_or_else(invalid)?;
+        let direct = self.to_direct(&letter, &directory).ok_or_else(invalid)?;
         self.store.letters.push(letter);
         self.wake(&to, now);
         Ok(direct)
@@ -420,7 +421,7 @@ impl Mail {
             if peers.as_ref().is_some_and(|peers| !peers.contains(letter.peer())) {
                 continue;
             }
-            if let Some(direct) = self.direct(letter, directory) {
+            if let Some(direct) = self.to_direct(letter, directory) {
                 listed.push(direct);
             }
             if !peek && letter.state == MailState::Unread {
@@ -435,7 +436,7 @@ impl Mail {
     pub(crate) fn take_unread(&mut self, directory: &Directory<'_>) -> Option<Direct> {
         let letters = self.store.letters.iter().enumerate();
         let mut unread = letters.filter(|(_, letter)| letter.state == MailState::Unread);
-        let (at, direct) = unread.find_map(|(at, letter)| Some((at, self.direct(letter, directory)?)))?;
+        let (at, direct) = unread.find_map(|(at, letter)| Some((at, self.to_direct(letter, directory)?)))?;
         self.store.letters[at].set(MailState::Read);
         self.is_unsaved = true;
         self.due = Some(Instant::now());
@@ -444,7 +445,7 @@ impl Mail {
 
     /// Converts a letter for the frontends. Returns `None` if it is between two other peers, its peer is
     /// muted, or only its ID is left.
-    fn direct(&self, letter: &Letter, directory: &Directory<'_>) -> Option<Direct> {
+    fn to_direct(&self, letter: &Letter, directory: &Directory<'_>) -> Option<Direct> {
         let peer = *letter.peer();
         let state = letter.state;
         if directory.rooms.membership().is_silenced(&peer)
@@ -477,7 +478,7 @@ impl Mail {
     /// Saves the new or changed letter at index `at`, and then shows it.
     fn show(&mut self, at: usize, directory: &Directory<'_>) {
         self.is_unsaved = true;
-        if let Some(direct) = self.direct(&self.store.letters[at], directory) {
+        if let Some(direct) = self.to_direct(&self.store.letters[at], directory) {
             self.defer(Effect::Show(direct));
         }
     }
@@ -497,7 +498,7 @@ impl Mail {
         self.covered = self.effects.len();
         self.journal.write(&mut self.store, seen);
         if !self.journal.is_writing() {
-            self.take_effect(self.journal.file.obstacle());
+            self.run_effects(self.journal.file.obstacle());
         }
     }
 
@@ -510,18 +511,18 @@ impl Mail {
             // The state file retries only a write of the whole file, so request one.
             self.is_unsaved = true;
         }
-        self.take_effect(failure);
+        self.run_effects(failure);
     }
 
     /// Runs the effects that waited for the latest write. `failure` is the error message if that write
     /// failed.
-    fn take_effect(&mut self, failure: Option<String>) {
+    fn run_effects(&mut self, failure: Option<String>) {
         for _ in 0..std::mem::take(&mut self.covered) {
             match self.effects.remove(0) {
                 Effect::Show(direct) => self.publish(MailEvent::Direct(direct)),
-                Effect::Answer(answer, mut sent, is_there) => {
+                Effect::Answer(answer, mut sent, are_online) => {
                     let result = match &failure {
-                        Some(why) if !is_there => Err(Refusal::NotStored(why.clone())),
+                        Some(why) if !are_online => Err(Refusal::NotStored(why.clone())),
                         _ => Ok(Answer::Direct(Box::new(sent.remove(0)), sent)),
                     };
                     // The client may be gone.
@@ -562,6 +563,6 @@ impl Mail {
 }
 
 /// Takes a token from a peer's bucket, and returns whether there was one.
-fn take(buckets: &mut FlatMap<PeerId, Bucket>, rate: &Rate, peer: PeerId, now: Instant) -> bool {
+fn take_token(buckets: &mut FlatMap<PeerId, Bucket>, rate: &Rate, peer: PeerId, now: Instant) -> bool {
     rate.admit_key(buckets, MAIL_CONTACTS, peer, now)
 }

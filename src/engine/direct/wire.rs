@@ -82,7 +82,7 @@ impl Card {
     /// Creates the card for the owner of `key`. Returns `None` if the address has no peer ID, or the key
     /// cannot sign.
     pub fn new(key: &Keypair, mailbox: &Multiaddr) -> Option<Self> {
-        let token = key.sign(&permit(&peer_of(mailbox)?)).ok()?;
+        let token = key.sign(&token_payload(&peer_of(mailbox)?)).ok()?;
         Some(Card { seal_key: sealed::public_key(key)?.to_vec(), mailbox: mailbox.to_vec(), token })
     }
 
@@ -107,11 +107,11 @@ impl Card {
 /// Whether `owner` signed this token for this mailbox. The peer IDs of warren's keys contain the public key.
 pub(super) fn is_token(token: &[u8], owner: &PeerId, mailbox: &PeerId) -> bool {
     PublicKey::try_decode_protobuf(owner.as_ref().digest())
-        .is_ok_and(|key| key.verify(&permit(mailbox), token))
+        .is_ok_and(|key| key.verify(&token_payload(mailbox), token))
 }
 
 /// Returns the bytes that a token signs.
-fn permit(mailbox: &PeerId) -> Vec<u8> {
+fn token_payload(mailbox: &PeerId) -> Vec<u8> {
     [b"warren-mailbox:", &mailbox.to_bytes()[..]].concat()
 }
 

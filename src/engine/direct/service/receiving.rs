@@ -12,7 +12,7 @@ use std::{
 use futures::AsyncWriteExt;
 use libp2p::{PeerId, Stream};
 
-use super::{Effect, Exchange, Mail, Outcome, take};
+use super::{Effect, Exchange, Mail, Outcome, take_token};
 use crate::{
     base::{logs, rate_limit::Rate, timeout::timeout},
     engine::{
@@ -36,7 +36,7 @@ const LETTERS: Rate = Rate { burst: limits::MAIL_BURST, interval: limits::MAIL_I
 
 /// The rate limit for typing notifications. The burst allows for one that is late, followed by one that is on
 /// time.
-const MARKS: Rate = Rate { burst: 2, interval: limits::TYPING_INTERVAL };
+const TYPING: Rate = Rate { burst: 2, interval: limits::TYPING_INTERVAL };
 
 /// The network that is assumed for authors who write through the mailbox, since this node does not see their
 /// addresses.
@@ -47,7 +47,7 @@ impl Mail {
     pub(super) fn accept(&mut self, caller: Caller, mut stream: Box<Stream>) {
         let read = async move {
             match frame::read(&mut *stream, limits::MAIL_REQUEST_BYTES).await {
-                Ok(request) => Outcome::Asked(caller, stream, request),
+                Ok(request) => Outcome::Requested(caller, stream, request),
                 // The peer notices that the stream is closed.
                 Err(_) => Outcome::Nothing,
             }
@@ -65,7 +65,7 @@ impl Mail {
         now: Instant,
     ) {
         let has_letter = !request.letter.is_empty();
-        match self.judge(caller, request, directory, now) {
+        match self.handle_request(caller, request, directory, now) {
             Verdict::Taken if has_letter => {
                 self.due = Some(now);
                 self.defer(Effect::Acknowledge(caller, stream));
@@ -90,7 +90,7 @@ impl Mail {
     }
 
     /// Handles a request according to its kind, and returns the verdict.
-    fn judge(
+    fn handle_request(
         &mut self,
         caller: Caller,
         request: Request,
@@ -129,12 +129,12 @@ impl Mail {
             return Verdict::Refused;
         }
         if data.is_empty() {
-            if self.has_marks(&peer) && take(&mut self.paces.marks_in, &MARKS, peer, now) {
+            if self.exchanges_typing(&peer) && take_token(&mut self.rates.typing_in, &TYPING, peer, now) {
                 self.publish(MailEvent::Typing(peer, directory.nick_of(&peer)));
             }
             return Verdict::Taken;
         }
-        if !take(&mut self.paces.letters, &LETTERS, peer, now) {
+        if !take_token(&mut self.rates.letters, &LETTERS, peer, now) {
             return Verdict::Full;
         }
         match wire::verify(&data, &self.store.local) {
@@ -166,7 +166,7 @@ impl Mail {
             let is_addressed = directory.is_addressed(&envelope.author);
             let (payer, origin) =
                 if is_addressed { (envelope.author, None) } else { (*mailbox, BEHIND_MAILBOX) };
-            if !take(&mut self.paces.letters, &LETTERS, payer, now) {
+            if !take_token(&mut self.rates.letters, &LETTERS, payer, now) {
                 return Verdict::Full;
             }
             return self.receive(envelope, data, origin, directory);
@@ -186,7 +186,7 @@ impl Mail {
         directory: &mut Directory<'_>,
         now: Instant,
     ) -> Verdict {
-        if !take(&mut self.paces.letters, &LETTERS, caller.peer, now) {
+        if !take_token(&mut self.rates.letters, &LETTERS, caller.peer, now) {
             return Verdict::Full;
         }
         if !wire::is_token(&request.token, &owner, &self.store.local) {

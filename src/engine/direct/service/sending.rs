@@ -8,7 +8,7 @@ use std::{io, time::Instant};
 use futures::AsyncReadExt;
 use libp2p::{Multiaddr, PeerId};
 
-use super::{Mail, Outcome, take};
+use super::{Mail, Outcome, take_token};
 use crate::{
     base::{model::MessageId, rate_limit::Rate, timeout::io_timeout},
     engine::{
@@ -29,10 +29,10 @@ use crate::{
 };
 
 /// The rate limit for typing notifications to one peer.
-const MARKS: Rate = Rate { burst: 1, interval: limits::TYPING_INTERVAL };
+const TYPING: Rate = Rate { burst: 1, interval: limits::TYPING_INTERVAL };
 
 /// A route that has letters to deliver, with the state of its I/O.
-pub(super) struct Courier {
+pub(super) struct ActiveRoute {
     route: MailRoute,
     /// Keeps the hop being dialled.
     lease: Option<Lease>,
@@ -50,8 +50,8 @@ impl Mail {
             return;
         }
         // An attempt may be stuck on a connection that has died unnoticed, so allow a new one.
-        for courier in self.couriers.iter_mut().filter(|courier| courier.route.hop == peer) {
-            courier.offered = None;
+        for active in self.routes.iter_mut().filter(|active| active.route.hop == peer) {
+            active.offered = None;
         }
         // Ask the mailbox whether it is configured to hold this node's mail.
         if self.config.is_mailbox(&peer)
@@ -59,8 +59,8 @@ impl Mail {
         {
             let request = Request { letter: Vec::new(), owner: self.store.local.to_bytes(), token };
             self.request(peer, request, |_, result| match result {
-                Ok(Verdict::Refused) => Outcome::Disowned,
-                Ok(_) => Outcome::Owned,
+                Ok(Verdict::Refused) => Outcome::MailboxRefused,
+                Ok(_) => Outcome::MailboxConfirmed,
                 Err(_) => Outcome::Nothing,
             });
         }
@@ -68,7 +68,7 @@ impl Mail {
 
     /// Retries the routes to a peer, and those through it, at once.
     pub(super) fn wake(&mut self, peer: &PeerId, now: Instant) {
-        for Courier { route, lease, .. } in &mut self.couriers {
+        for ActiveRoute { route, lease, .. } in &mut self.routes {
             if route.hop == *peer || route.to == *peer {
                 route.wake(now);
                 // The next lease starts without back-off, and with the current address of the mailbox.
@@ -79,15 +79,15 @@ impl Mail {
     }
 
     /// Whether typing notifications are exchanged with a peer. They are only within an existing conversation.
-    pub(super) fn has_marks(&self, peer: &PeerId) -> bool {
+    pub(super) fn exchanges_typing(&self, peer: &PeerId) -> bool {
         self.config.has_typing && self.store.letters.iter().any(|letter| letter.peer() == peer)
     }
 
     /// Sends a typing notification, without dialling or retrying.
-    pub(super) fn send_mark(&mut self, peer: PeerId, now: Instant) {
-        if self.has_marks(&peer)
+    pub(super) fn send_typing(&mut self, peer: PeerId, now: Instant) {
+        if self.exchanges_typing(&peer)
             && self.protocol.has_room()
-            && take(&mut self.paces.marks_out, &MARKS, peer, now)
+            && take_token(&mut self.rates.typing_out, &TYPING, peer, now)
         {
             self.request(peer, Request::default(), |_, _| Outcome::Nothing);
         }
@@ -96,29 +96,29 @@ impl Mail {
     /// Drops obsolete routes, and gives each waiting letter a route to its recipient. A letter also gets a
     /// route to the mailbox if the recipient is not connected or an offer to it has failed.
     pub(super) fn plan(&mut self, connections: &Connections, seen: &Seen, now: Instant) {
-        let Self { store, couriers, .. } = self;
-        couriers.retain(|Courier { route, offered, .. }| {
+        let Self { store, routes, .. } = self;
+        routes.retain(|ActiveRoute { route, offered, .. }| {
             let is_current = route.hop == route.to
                 || card_of(seen, &route.to).is_some_and(|(_, mailbox, _)| mailbox == route.hop);
             offered.is_some() || is_current && store.letters.iter().any(|letter| route.carries(letter))
         });
         for letter in store.letters.iter().filter(|letter| letter.is_pending()) {
-            let has_failed = route_for(couriers, letter, letter.to, now).failures > 0;
+            let has_failed = route_for(routes, letter, letter.to, now).failures > 0;
             if (has_failed || !connections.table.has(&letter.to))
                 && letter.state == MailState::Sent
                 && letter.from == store.local
                 && let Some((_, mailbox, _)) = card_of(seen, &letter.to)
                 && mailbox != store.local
             {
-                route_for(couriers, letter, mailbox, now);
+                route_for(routes, letter, mailbox, now);
             }
         }
     }
 
     /// Dials the hops, and offers a letter to each hop that is ready.
     pub(super) fn dispatch(&mut self, connections: &mut Connections, seen: &Seen, now: Instant) {
-        for at in 0..self.couriers.len() {
-            let Courier { route, lease, .. } = &mut self.couriers[at];
+        for at in 0..self.routes.len() {
+            let ActiveRoute { route, lease, .. } = &mut self.routes[at];
             if let Some(due) = route.poll(now) {
                 self.due = Some(self.due.map_or(due, |other| other.min(due)));
             }
@@ -142,14 +142,14 @@ impl Mail {
 
     /// Whether another offer may start: the limit is not reached, and none to this hop is in progress.
     fn is_free(&self, hop: &PeerId) -> bool {
-        let mut busy = self.couriers.iter().filter(|courier| courier.offered.is_some());
-        busy.clone().count() < limits::MAIL_EXCHANGES && busy.all(|courier| courier.route.hop != *hop)
+        let mut busy = self.routes.iter().filter(|active| active.offered.is_some());
+        busy.clone().count() < limits::MAIL_EXCHANGES && busy.all(|active| active.route.hop != *hop)
     }
 
     /// Offers the oldest letter of the route at index `at`. Returns `None` if the letter has not been saved
     /// yet, or the recipient's card is unusable.
     fn offer(&mut self, at: usize, seen: &Seen) -> Option<()> {
-        let route = &self.couriers[at].route;
+        let route = &self.routes[at].route;
         let letter = self
             .store
             .letters
@@ -163,9 +163,9 @@ impl Mail {
         } else {
             card_of(seen, &letter.to)?.0.deposit(&self.key, &letter.to, &letter.data)?
         };
-        let attempt_id = letter.id;
+        let id = letter.id;
         let attempt = self.request(hop, request, Outcome::Offered);
-        self.couriers[at].offered = Some((attempt_id, attempt));
+        self.routes[at].offered = Some((id, attempt));
         Some(())
     }
 
@@ -177,8 +177,11 @@ impl Mail {
         directory: &Directory<'_>,
         now: Instant,
     ) {
-        let is_it = |courier: &&mut Courier| courier.offered.is_some_and(|(_, number)| number == attempt);
-        let Some(Courier { route, offered, .. }) = self.couriers.iter_mut().find(is_it) else { return };
+        let is_attempt =
+            |active: &&mut ActiveRoute| active.offered.is_some_and(|(_, number)| number == attempt);
+        let Some(ActiveRoute { route, offered, .. }) = self.routes.iter_mut().find(is_attempt) else {
+            return;
+        };
         let id = offered.take().map(|(id, _)| id);
         let to = route.to;
         let is_direct = route.hop == route.to;
@@ -237,15 +240,15 @@ fn card_of(seen: &Seen, peer: &PeerId) -> Option<(Card, PeerId, Multiaddr)> {
 
 /// Returns the route of a letter over a hop, and adds it if it is missing.
 fn route_for<'a>(
-    couriers: &'a mut Vec<Courier>,
+    routes: &'a mut Vec<ActiveRoute>,
     letter: &Letter,
     hop: PeerId,
     now: Instant,
 ) -> &'a MailRoute {
-    let found = couriers.iter().position(|Courier { route, .. }| route.hop == hop && route.carries(letter));
+    let found = routes.iter().position(|ActiveRoute { route, .. }| route.hop == hop && route.carries(letter));
     let at = found.unwrap_or_else(|| {
-        couriers.push(Courier { route: MailRoute::new(letter, hop, now), lease: None, offered: None });
-        couriers.len() - 1
+        routes.push(ActiveRoute { route: MailRoute::new(letter, hop, now), lease: None, offered: None });
+        routes.len() - 1
     });
-    &couriers[at].route
+    &routes[at].route
 }
