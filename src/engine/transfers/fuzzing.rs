@@ -16,7 +16,7 @@ use super::{
     record::Record,
     unpacker::Unpacker,
     wire::{HASH_BYTES, Offer, OfferStatus, Preface, Reply, Version},
-    worker::{Fault, Worker},
+    worker::{JobError, Worker},
 };
 use crate::{
     base::{files::name, hash::sha256},
@@ -66,8 +66,8 @@ pub fn file(input: &[u8]) {
         // Without a reply, the disk is full.
         assert!(stream.reply.is_empty() || stream.reply == OfferStatus::Send.encode(expected as u64));
         match result {
-            Err(Fault::Cut(_)) => expected = if end < data.len() { end } else { 0 },
-            Err(Fault::Disk(_)) => return scratch.check(),
+            Err(JobError::Interrupted(_)) => expected = if end < data.len() { end } else { 0 },
+            Err(JobError::Disk(_)) => return scratch.check(),
             Ok(()) => break,
         }
     }
@@ -225,9 +225,9 @@ mod tests {
         std::os::unix::fs::symlink(&scratch.0, scratch.inbox().join("up")).expect("a link");
         std::os::unix::fs::symlink(scratch.0.join("new"), scratch.inbox().join("link")).expect("a link");
         let root = File::open(scratch.inbox()).expect("the inbox");
-        let unpack = |is_repeating, bytes: &[u8]| {
+        let unpack = |is_resuming, bytes: &[u8]| {
             let mut unpacker = Unpacker::default();
-            unpacker.is_repeating = is_repeating;
+            unpacker.is_resuming = is_resuming;
             unpacker.write(&root, 0, bytes).is_ok()
         };
         let absolute = format!("{}/x", scratch.0.display());

@@ -80,13 +80,13 @@ impl PartialFile {
         files::make_private_dir(&dir)?;
         let mode = fs::metadata(dir)?.mode();
         let group = if mode & Mode::SGID.bits() == 0 { 0 } else { mode & 0o070 };
-        let path = record.beside("part");
-        let beside = record.beside("hashes");
+        let path = record.hidden_path("part");
+        let resume_path = record.hidden_path("hashes");
         let size = record.transfer.size;
         let mut offset = 0;
         let mut begun = 0;
         let (data, contents) = if record.traits.kind.is_archive() {
-            let checkpoint = match store::read(&beside, 2 * PIECE) {
+            let checkpoint = match store::read(&resume_path, 2 * PIECE) {
                 Err(e) if e.kind() == io::ErrorKind::NotFound => Vec::new(),
                 bytes => bytes?,
             };
@@ -102,17 +102,20 @@ impl PartialFile {
             } else {
                 // Without a checkpoint, leftovers are useless. Usually there are none, and if they cannot be
                 // removed, the next call fails.
-                let _ = fs::remove_file(&beside);
+                let _ = fs::remove_file(&resume_path);
                 let _ = fs::remove_dir_all(&path);
                 rustix::fs::mkdirat(CWD, &path, Mode::RWXU)?;
                 files::owner::inherit(&path);
             }
             unpacker.placer = Placer::new(record.token, record.traits.kind == Kind::Bundle);
-            unpacker.placer.has_substitutes = unpacker.is_repeating;
+            unpacker.placer.has_substitutes = unpacker.is_resuming;
             let flags = (OFlags::NOFOLLOW | OFlags::DIRECTORY).bits().cast_signed();
-            (File::options().read(true).custom_flags(flags).open(path)?, Contents::Archive(unpacker, beside))
+            (
+                File::options().read(true).custom_flags(flags).open(path)?,
+                Contents::Archive(unpacker, resume_path),
+            )
         } else {
-            (create(&path)?, Contents::File(create(&beside)?))
+            (create(&path)?, Contents::File(create(&resume_path)?))
         };
         let mut part = PartialFile { data, contents, size, group, offset, begun };
         part.restore(buffer)?;
@@ -163,7 +166,7 @@ impl PartialFile {
             Contents::Archive(unpacker, _) => {
                 unpacker.write_piece(&self.data, self.group, data, marks)?;
                 // An earlier run cannot have written anything beyond the next checkpoint.
-                unpacker.is_repeating &= !(self.offset + PIECE).is_multiple_of(SYNC_BYTES);
+                unpacker.is_resuming &= !(self.offset + PIECE).is_multiple_of(SYNC_BYTES);
             }
         }
         self.offset += data.len() as u64;
@@ -181,11 +184,12 @@ impl PartialFile {
             }
             Contents::Archive(unpacker, path) => {
                 durable::sync_file_system(&self.data)?;
-                let Unpacker { head, written, spoiled, exceptions: Exceptions { named, unnamed }, .. } =
-                    &**unpacker;
-                let spoiled = spoiled.map_or(0, |reason| reason as u64);
+                let Unpacker {
+                    head, written, drop_reason, exceptions: Exceptions { named, unnamed }, ..
+                } = &**unpacker;
+                let drop_reason = drop_reason.map_or(0, |reason| reason as u64);
                 let numbers =
-                    [self.offset, *written, head.len() as u64, spoiled, *unnamed, named.len() as u64];
+                    [self.offset, *written, head.len() as u64, drop_reason, *unnamed, named.len() as u64];
                 let numbers = numbers.map(u64::to_be_bytes);
                 files::write_atomically(
                     path,
@@ -200,9 +204,9 @@ impl PartialFile {
         if matches!(&self.contents, Contents::Archive(unpacker, _) if !unpacker.head.is_empty()) {
             return Err(wire::malformed());
         }
-        unpacker::apply(&self.data, record.traits, self.group);
+        unpacker::apply_traits(&self.data, record.traits, self.group);
         self.sync(&[])?;
-        let part = record.beside("part");
+        let part = record.hidden_path("part");
         let dir = record.dir().to_owned();
         let kind = record.traits.kind;
         let name = record.transfer.name.clone();
@@ -252,13 +256,13 @@ pub(super) fn read_checkpoint(bytes: &[u8], size: u64, buffer: &mut [u8]) -> Opt
     for number in &mut numbers[..count] {
         *number = wire::number(rest.split_off(..8)?);
     }
-    let [offset, written, head_bytes, spoiled, unnamed, named_bytes] = numbers;
+    let [offset, written, head_bytes, drop_reason, unnamed, named_bytes] = numbers;
     unpacker.head = rest.split_off(..head_bytes as usize)?.into();
     let named = str::from_utf8(rest.split_off(..named_bytes as usize)?).ok()?.into();
     unpacker.exceptions = Exceptions { named, unnamed };
-    unpacker.spoiled = Reason::decode(spoiled as u8);
+    unpacker.drop_reason = Reason::decode(drop_reason as u8);
     unpacker.written = written;
-    unpacker.is_repeating = true;
+    unpacker.is_resuming = true;
     if offset > size {
         return None;
     }
@@ -281,7 +285,7 @@ fn rename(
     before: &mut dyn FnMut(&str),
 ) -> io::Result<()> {
     match rename_to(from, dir, name, is_folder, before) {
-        Err(e) if Errno::from_io_error(&e).is_some_and(placer::is_about_name) => {
+        Err(e) if Errno::from_io_error(&e).is_some_and(placer::is_name_error) => {
             rename_to(from, dir, &name::plain(name), is_folder, before)
         }
         result => result,

@@ -45,14 +45,14 @@ pub(super) struct Placer {
 
 /// Whether an entry has been created on the disk already.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Made {
+pub(super) enum Created {
     No,
     Perhaps,
     Yes,
 }
 
 /// The open file or folder for an entry of the archive.
-pub(super) struct Place {
+pub(super) struct OpenEntry {
     pub(super) file: File,
     parent: File,
     /// The entry's name on the disk, which may be a substitute.
@@ -72,8 +72,8 @@ impl Placer {
         root: &File,
         path: &[u8],
         is_folder: bool,
-        made: Made,
-    ) -> io::Result<Place> {
+        created: Created,
+    ) -> io::Result<OpenEntry> {
         let names: Vec<&[u8]> = path.split(|byte| *byte == b'/').collect();
         let is_bad = |name: &&[u8]| matches!(*name, b"" | b"." | b"..") || name.contains(&0);
         if names.len() > limits::FOLDER_DEPTH || names.iter().any(is_bad) {
@@ -93,7 +93,8 @@ impl Placer {
         let folder = &path[..path.len() - wanted.len()];
         let existing =
             |name: &[u8]| open_in(&parent, name, if is_folder { OFlags::DIRECTORY } else { OFlags::WRONLY });
-        let substitute = if made == Made::No { None } else { self.find_substitute(&parent, wanted, depth) };
+        let substitute =
+            if created == Created::No { None } else { self.find_substitute(&parent, wanted, depth) };
         let (file, name) = match substitute {
             Some(name) => (existing(&name)?, name),
             None => match create(&parent, wanted, is_folder) {
@@ -101,16 +102,16 @@ impl Placer {
                     return Err(malformed());
                 }
                 Err(Errno::EXIST)
-                    if made == Made::Yes
-                        || made == Made::Perhaps && self.is_listed(&parent, folder, wanted)? =>
+                    if created == Created::Yes
+                        || created == Created::Perhaps && self.is_listed(&parent, folder, wanted)? =>
                 {
                     (existing(wanted)?, wanted.into())
                 }
-                Err(e) if is_about_name(e) => self.create_substitute(&parent, wanted, depth, is_folder)?,
+                Err(e) if is_name_error(e) => self.create_substitute(&parent, wanted, depth, is_folder)?,
                 file => (file?, wanted.into()),
             },
         };
-        Ok(Place { file, parent, is_renamed: name != wanted && !self.is_bundled(depth), name })
+        Ok(OpenEntry { file, parent, is_renamed: name != wanted && !self.is_bundled(depth), name })
     }
 
     /// Whether a folder contains a name in exactly this spelling. A name that exists but is not listed
@@ -131,7 +132,7 @@ impl Placer {
         Ok(self.listings.last().is_some_and(|(_, hashes)| hashes.binary_search(&hash).is_ok()))
     }
 
-    /// Drops the cached listings, because the next [`Made::Perhaps`] concerns an entry that this run may have
+    /// Drops the cached listings, because the next [`Created::Perhaps`] concerns an entry that this run may have
     /// created.
     pub(super) fn forget_listings(&mut self) {
         self.listings.clear();
@@ -155,7 +156,7 @@ impl Placer {
         self.has_substitutes = true;
         let [safe, plain] = self.substitutes(name, depth);
         match create(parent, &safe, is_folder) {
-            Err(e) if e != Errno::EXIST && is_about_name(e) => {
+            Err(e) if e != Errno::EXIST && is_name_error(e) => {
                 Ok((create(parent, &plain, is_folder)?, plain))
             }
             file => Ok((file?, safe)),
@@ -186,7 +187,7 @@ impl Placer {
     }
 }
 
-impl Place {
+impl OpenEntry {
     pub(super) fn remove_file(self) -> io::Result<()> {
         // NFS and FUSE would keep an open file under a hidden name.
         drop(self.file);
@@ -196,7 +197,7 @@ impl Place {
 
 /// Whether an error may be caused by the name, so that another name may work. File systems do not agree on
 /// the error for a name that they refuse.
-pub(super) fn is_about_name(error: Errno) -> bool {
+pub(super) fn is_name_error(error: Errno) -> bool {
     [Errno::EXIST, Errno::INVAL, Errno::ILSEQ, Errno::NAMETOOLONG, Errno::NOENT, Errno::PERM, Errno::ACCESS]
         .contains(&error)
 }
@@ -223,6 +224,6 @@ fn create(parent: &File, name: &[u8], is_folder: bool) -> Result<File, Errno> {
 }
 
 fn type_of(parent: &File, name: &[u8]) -> Option<FileType> {
-    let about = rustix::fs::statat(parent, name, AtFlags::SYMLINK_NOFOLLOW).ok()?;
-    Some(FileType::from_raw_mode(about.st_mode))
+    let metadata = rustix::fs::statat(parent, name, AtFlags::SYMLINK_NOFOLLOW).ok()?;
+    Some(FileType::from_raw_mode(metadata.st_mode))
 }

@@ -111,14 +111,14 @@ impl Record {
             if self.traits.kind.is_archive() {
                 fs::read_dir(&path).is_ok_and(|mut entries| entries.next().is_some_and(|entry| entry.is_ok()))
             } else {
-                fs::metadata(&path).is_ok_and(|about| about.len() == self.transfer.size)
+                fs::metadata(&path).is_ok_and(|metadata| metadata.len() == self.transfer.size)
             }
         };
         // The file of hashes is removed after the sync, so its absence shows that the sync has happened.
-        if self.beside("part").exists() {
+        if self.hidden_path("part").exists() {
             return false;
         }
-        if !self.beside("hashes").exists() {
+        if !self.hidden_path("hashes").exists() {
             return true;
         }
         if !is_whole() || File::open(&path).and_then(|file| durable::settle(&file, &path)).is_err() {
@@ -216,10 +216,10 @@ impl Record {
         match (self.transfer.is_inbound, self.transfer.path.is_empty()) {
             (true, false) => {
                 if self.traits.kind.is_archive() {
-                    let _ = fs::remove_dir_all(self.beside("part"));
+                    let _ = fs::remove_dir_all(self.hidden_path("part"));
                 }
-                remove(self.beside("part"));
-                if fs::remove_file(self.beside("hashes")).is_ok() {
+                remove(self.hidden_path("part"));
+                if fs::remove_file(self.hidden_path("hashes")).is_ok() {
                     // If a power cut brings the hashes back, the next start only checks the received file
                     // once more.
                     let _ = durable::sync_path(&os_text::decode(self.dir()));
@@ -256,7 +256,7 @@ impl Record {
 
     /// Returns the path of a hidden file with the extension `kind` in [`Self::dir`]. No received file has
     /// such a name.
-    pub(super) fn beside(&self, kind: &str) -> PathBuf {
+    pub(super) fn hidden_path(&self, kind: &str) -> PathBuf {
         os_text::decode(format!("{}/.warren-{}-{}.{kind}", self.dir(), self.transfer.number, self.token))
     }
 

@@ -14,7 +14,7 @@ use futures::FutureExt;
 use libp2p::{PeerId, Stream};
 use smol::future;
 
-use self::saved::Spared;
+use self::saved::PendingRecords;
 use self::slot::{CommandError, Lane, Slot, StreamProgress, Wait};
 use super::{
     inboxes::Inboxes,
@@ -68,11 +68,11 @@ pub(crate) struct Transfers {
     dirs: Option<[String; 2]>,
     /// At most [`limits::TRANSFERS`] transfers. A slot keeps its index and its file when it is reused.
     slots: Vec<Slot>,
-    spared: Spared,
+    pending: PendingRecords,
     /// Inbound streams of permitted peers whose offers are being read or refused.
     callers: Vec<(PeerId, Wait)>,
     /// Each peer's bucket for [`OFFERS`].
-    paces: FlatMap<PeerId, Bucket>,
+    offer_buckets: FlatMap<PeerId, Bucket>,
     /// Cloned for each worker, whose reports arrive in `reports`.
     reporter: Sender<Box<Report>>,
     reports: Receiver<Box<Report>>,
@@ -96,7 +96,7 @@ pub(crate) enum Event {
 }
 
 /// The channel on which a client receives the answer to its command.
-type Asker = Sender<Result<Answer, Refusal>>;
+type ReplySender = Sender<Result<Answer, Refusal>>;
 
 impl Transfers {
     /// Loads the saved transfers, which resume after [`Self::configure`]. `dirs` has the directories for the
@@ -108,7 +108,7 @@ impl Transfers {
         faults: &FaultList,
     ) -> Self {
         let dirs = dirs.and_then(|[list, files]| Some([absolute(list)?, absolute(files)?]));
-        let (slots, spared) = dirs.as_ref().map(|[dir, _]| saved::read(dir, faults)).unwrap_or_default();
+        let (slots, pending) = dirs.as_ref().map(|[dir, _]| saved::read(dir, faults)).unwrap_or_default();
         let (reporter, reports) = async_channel::bounded(limits::TRANSFER_THREADS);
         Transfers {
             protocols: Version::ALL
@@ -119,9 +119,9 @@ impl Transfers {
             inboxes: Inboxes::new(dirs.as_ref().map(|[list, _]| os_text::decode(list).join("disks")), faults),
             dirs,
             slots,
-            spared,
+            pending,
             callers: Vec::new(),
-            paces: FlatMap::default(),
+            offer_buckets: FlatMap::default(),
             reporter,
             reports,
             changes: 0,
@@ -158,7 +158,7 @@ impl Transfers {
 
     /// Resumes the transfers whose records could not be read at the start, and have become readable.
     pub(crate) fn take_returned(&mut self, rooms: &Rooms) {
-        while let Some(slot) = self.spared.take_returned(&self.slots, &self.faults) {
+        while let Some(slot) = self.pending.take_returned(&self.slots, &self.faults) {
             self.slots.push(slot);
             self.advance(rooms);
         }
@@ -179,9 +179,9 @@ impl Transfers {
         for slot in &mut self.slots {
             let Transfer { peer, size, is_inbound, state, .. } = slot.record.transfer;
             let is_automatic =
-                rule(&self.rules, &peer, size, rooms).is_some_and(|(_, is_automatic)| is_automatic);
-            let has_lost_right = is_inbound && state != State::Offered && !is_automatic;
-            if (is_all || has_lost_right) && rooms.membership().includes(grantee, &peer) {
+                find_rule(&self.rules, &peer, size, rooms).is_some_and(|(_, is_automatic)| is_automatic);
+            let has_lost_permission = is_inbound && state != State::Offered && !is_automatic;
+            if (is_all || has_lost_permission) && rooms.membership().includes(grantee, &peer) {
                 slot.end(State::Cancelled, "");
             }
         }
@@ -189,9 +189,9 @@ impl Transfers {
     }
 
     pub(crate) async fn next(&mut self) -> Event {
-        let Self { protocols: [one, two, three], slots, spared, callers, reports, .. } = self;
+        let Self { protocols: [one, two, three], slots, pending, callers, reports, .. } = self;
         let step = future::poll_fn(|cx| {
-            if let Some(slot) = spared.poll_checked(slots, cx) {
+            if let Some(slot) = pending.poll_checked(slots, cx) {
                 slots.push(slot);
                 return Poll::Ready(Event::Changed);
             }
@@ -239,8 +239,8 @@ impl Transfers {
                 Ok(slot) => {
                     // The sender has abandoned any earlier stream, although this node may not have noticed
                     // its end.
-                    slot.cut();
-                    slot.job = Some(Job::Carry(read.0, version));
+                    slot.abort_stream();
+                    slot.job = Some(Job::MovePieces(read.0, version));
                 }
                 Err(verdict) => self.callers.push((peer, slot::end_with(read.0, verdict.with_text("")))),
             },
@@ -275,7 +275,7 @@ impl Transfers {
     /// kept for it.
     fn on_inbound(&mut self, peer: PeerId, mut stream: Stream, version: Version, rooms: &Rooms) {
         let own = self.callers.iter().filter(|(caller, _)| *caller == peer).count();
-        if rule(&self.rules, &peer, 0, rooms).is_none() {
+        if find_rule(&self.rules, &peer, 0, rooms).is_none() {
             logs::debug!("refused a file from {peer}, which --allow-files does not name");
             OfferStatus::NotAllowed.end(stream);
         } else if own >= limits::TRANSFERS_PER_PEER || self.callers.len() >= limits::TRANSFERS_OPEN {
@@ -298,7 +298,7 @@ impl Transfers {
                 *token == offer.token && transfer.size == offer.size && transfer.name == offer.name;
             transfer.is_inbound && transfer.peer == peer && is_same_file
         };
-        if self.spared.is_checking(peer, offer.token) {
+        if self.pending.is_checking(peer, offer.token) {
             return Err(OfferStatus::Busy);
         }
         let known = self.slots.iter().position(is_meant);
@@ -314,7 +314,8 @@ impl Transfers {
         if rooms.membership().is_silenced(&peer) {
             return Err(OfferStatus::NotAllowed);
         }
-        let (dir, is_automatic) = rule(&self.rules, &peer, offer.size, rooms).ok_or(OfferStatus::TooLarge)?;
+        let (dir, is_automatic) =
+            find_rule(&self.rules, &peer, offer.size, rooms).ok_or(OfferStatus::TooLarge)?;
         let dir = dir.or(self.dirs.as_ref().map(|[_, files]| files));
         let path = dir.map(|dir| format!("{dir}/{}", offer.name)).unwrap_or_default();
         let (state, cause) = match (dir, is_automatic) {
@@ -322,13 +323,17 @@ impl Transfers {
             (_, true) => (State::Waiting, ""),
             (_, false) => (State::Offered, ""),
         };
-        let pace = match state {
+        let bucket = match state {
             State::Waiting => None,
-            _ => Some(OFFERS.take(self.paces.get(&peer).copied(), Instant::now()).ok_or(OfferStatus::Busy)?),
+            _ => Some(
+                OFFERS
+                    .take(self.offer_buckets.get(&peer).copied(), Instant::now())
+                    .ok_or(OfferStatus::Busy)?,
+            ),
         };
         let index = self.add(peer, true, offer, path).ok_or(OfferStatus::Busy)?;
-        if let Some(bucket) = pace {
-            rate_limit::store(&mut self.paces, limits::TRANSFERS, peer, bucket);
+        if let Some(bucket) = bucket {
+            rate_limit::store(&mut self.offer_buckets, limits::TRANSFERS, peer, bucket);
         }
         let slot = &mut self.slots[index];
         slot.record.set(state, cause);
@@ -352,8 +357,8 @@ impl Transfers {
                 open += 1;
                 with_peer += usize::from(transfer.peer == peer);
             }
-            let is_spared = has_many && !is_of_peer(&slot);
-            let age = (is_spared, slot.changed, transfer.number);
+            let is_protected = has_many && !is_of_peer(&slot);
+            let age = (is_protected, slot.changed, transfer.number);
             if slot.is_free() && free.is_none_or(|(_, oldest)| age < oldest) {
                 free = Some((index, age));
             }
@@ -361,7 +366,7 @@ impl Transfers {
         if open >= limits::TRANSFERS_OPEN || with_peer >= limits::TRANSFERS_PER_PEER {
             return None;
         }
-        let has_room = self.slots.len() + self.spared.len() < limits::TRANSFERS;
+        let has_room = self.slots.len() + self.pending.len() < limits::TRANSFERS;
         let index = if has_room { self.slots.len() } else { free?.0 };
         let Offer { token, size, name, traits, .. } = offer;
         let traits = traits.unwrap_or_default();
@@ -396,7 +401,7 @@ impl Transfers {
         match self.slots.get(index) {
             Some(slot) => Some(slot.record.file.clone()),
             None => (0..limits::TRANSFERS)
-                .filter(|number| !self.spared.has(*number))
+                .filter(|number| !self.pending.has(*number))
                 .map(|number| format!("{dir}/{number}"))
                 .find(is_unused),
         }
@@ -407,24 +412,24 @@ impl Transfers {
         &mut self,
         command: FileCommand,
         details: UploadDetails,
-        asker: Asker,
+        client: ReplySender,
         directory: &mut Directory<'_>,
     ) {
         let rooms = directory.rooms;
         self.name_leaves(directory);
         match self.run(command, details, directory) {
-            Ok(Some(slot)) if slot.state() == State::Preparing => slot.asker = Some(asker),
-            Ok(Some(slot)) => reply(&asker, Ok(Answer::Transfers(vec![shown(slot, rooms)]))),
+            Ok(Some(slot)) if slot.state() == State::Preparing => slot.client = Some(client),
+            Ok(Some(slot)) => reply(&client, Ok(Answer::Transfers(vec![describe(slot, rooms)]))),
             Ok(None) => {
                 let mut all: Vec<Transfer> = Vec::new();
                 for slot in &self.slots {
                     let earlier =
                         all.iter().filter(|other| other.number < slot.record.transfer.number).count();
-                    all.insert(earlier, shown(slot, rooms));
+                    all.insert(earlier, describe(slot, rooms));
                 }
-                reply(&asker, Ok(Answer::Transfers(all)));
+                reply(&client, Ok(Answer::Transfers(all)));
             }
-            Err(refusal) => reply(&asker, Err(refusal)),
+            Err(refusal) => reply(&client, Err(refusal)),
         }
         self.advance(rooms);
     }
@@ -477,9 +482,9 @@ impl Transfers {
         for index in 0..self.slots.len() {
             let slot = &mut self.slots[index];
             let Transfer { peer, size, is_inbound, state, .. } = slot.record.transfer;
-            if is_inbound && !state.has_ended() && rule(&self.rules, &peer, size, rooms).is_none() {
-                slot.cut();
-                if let Some(Job::Carry(stream, _)) = slot.job.take() {
+            if is_inbound && !state.has_ended() && find_rule(&self.rules, &peer, size, rooms).is_none() {
+                slot.abort_stream();
+                if let Some(Job::MovePieces(stream, _)) = slot.job.take() {
                     OfferStatus::NotAllowed.end(stream);
                 }
             }
@@ -532,14 +537,14 @@ impl Transfers {
         let slot = &mut self.slots[index];
         let state = slot.state();
         let is_prepared = state != State::Preparing || slot.job.is_none() && slot.worker.is_none();
-        if is_prepared && let Some(asker) = slot.asker.take() {
-            let transfer = shown(slot, rooms);
+        if is_prepared && let Some(client) = slot.client.take() {
+            let transfer = describe(slot, rooms);
             if state == State::Failed {
-                reply(&asker, Err(Refusal::File(format!("cannot send {}", transfer.cause))));
+                reply(&client, Err(Refusal::File(format!("cannot send {}", transfer.cause))));
                 // Other clients need not learn of a mistyped path, so the failure counts as shown.
                 slot.shown.get_or_insert(state);
             } else {
-                reply(&asker, Ok(Answer::Transfers(vec![transfer])));
+                reply(&client, Ok(Answer::Transfers(vec![transfer])));
             }
         }
         let is_progress = std::mem::take(&mut slot.has_progress);
@@ -547,7 +552,7 @@ impl Transfers {
             slot.shown = Some(state);
             self.changes += 1;
             slot.changed = self.changes;
-            let transfer = Box::new(shown(slot, rooms));
+            let transfer = Box::new(describe(slot, rooms));
             if !is_progress {
                 logs::info!(
                     "file '{}' with {}: {} {}",
@@ -576,7 +581,7 @@ fn warn_unless_writable(dir: &str, inboxes: &Inboxes, event_bus: &EventBus) {
 ///
 /// Without a rule, a contact or a member of a private room may still offer any file, unless a rule names that
 /// peer and so limits the size, or `--allow-files` lists who may send.
-fn rule<'a>(
+fn find_rule<'a>(
     rules: &'a [FileRule],
     peer: &PeerId,
     size: u64,
@@ -603,7 +608,7 @@ fn rule<'a>(
 }
 
 /// Returns a transfer as frontends show it, with the peer's name and with hints added to its cause.
-fn shown(slot: &Slot, rooms: &Rooms) -> Transfer {
+fn describe(slot: &Slot, rooms: &Rooms) -> Transfer {
     let mut transfer = slot.record.transfer.clone();
     transfer.nick = rooms.membership().name_of(&transfer.peer).or(transfer.nick);
     if transfer.cause == NOT_ALLOWED {

@@ -9,7 +9,7 @@ use rustix::fs::{Advice, Mode, Timespec, Timestamps};
 
 use super::{
     limits,
-    placer::{Made, Place, Placer},
+    placer::{Created, OpenEntry, Placer},
     wire::{malformed, number},
 };
 use crate::base::{
@@ -30,14 +30,14 @@ pub(super) struct Unpacker {
     /// The number of bytes of the current entry's contents that have been processed.
     pub(super) written: u64,
     /// Why the current file is to be removed once all of its bytes have passed.
-    pub(super) spoiled: Option<Reason>,
+    pub(super) drop_reason: Option<Reason>,
     /// The earlier entries that were left out or renamed.
     pub(super) exceptions: Exceptions,
     /// Whether an earlier run may have created the next files already.
-    pub(super) is_repeating: bool,
+    pub(super) is_resuming: bool,
     pub(super) placer: Placer,
     /// The current file, while its contents are incomplete.
-    place: Option<Place>,
+    open_entry: Option<OpenEntry>,
 }
 
 impl Unpacker {
@@ -55,13 +55,13 @@ impl Unpacker {
                 return Err(malformed());
             }
             self.write(root, group, &piece[done..at])?;
-            self.spoiled = Some(reason);
+            self.drop_reason = Some(reason);
             done = at;
         }
         self.write(root, group, &piece[done..])
     }
 
-    /// Unpacks the next bytes of the archive below `root`. `group` is passed to [`apply`].
+    /// Unpacks the next bytes of the archive below `root`. `group` is passed to [`apply_traits`].
     pub(super) fn write(&mut self, root: &File, group: u32, mut bytes: &[u8]) -> io::Result<()> {
         loop {
             let length = FIXED_BYTES + self.head.get(FIXED_BYTES - 2..FIXED_BYTES).map_or(0, number) as usize;
@@ -83,32 +83,32 @@ impl Unpacker {
             let (part, rest) = bytes.split_at(left.min(bytes.len() as u64) as usize);
             match entry {
                 Entry::Present(traits) if !traits.kind.is_archive() => {
-                    let place = self.add_to_file(root, &path, part)?;
+                    let open_entry = self.add_to_file(root, &path, part)?;
                     if self.written < size {
-                        self.place = Some(place);
+                        self.open_entry = Some(open_entry);
                         return Ok(());
                     }
-                    self.end_file(place, &path, traits, group)?;
+                    self.end_file(open_entry, &path, traits, group)?;
                 }
-                _ if size > 0 || self.spoiled.is_some() => return Err(malformed()),
+                _ if size > 0 || self.drop_reason.is_some() => return Err(malformed()),
                 Entry::Present(Traits { kind: Kind::Bundle, .. }) => return Err(malformed()),
                 // A folder's first entry has no time. Its mode is not set until its second entry, because it
                 // has to keep its setgid bit meanwhile.
                 Entry::Present(Traits { modified: None, .. }) => {
-                    if !self.is_repeating {
+                    if !self.is_resuming {
                         // An archive from another program may name a folder more than once.
                         self.placer.forget_listings();
                     }
-                    let place = self.placer.open(root, &path, true, Made::Perhaps)?;
-                    self.note_name(&place, &path);
+                    let open_entry = self.placer.open(root, &path, true, Created::Perhaps)?;
+                    self.note_name(&open_entry, &path);
                 }
                 Entry::Present(traits) => {
-                    apply(&self.placer.open(root, &path, true, Made::Yes)?.file, traits, group)
+                    apply_traits(&self.placer.open(root, &path, true, Created::Yes)?.file, traits, group)
                 }
                 Entry::LeftOut(reason) => self.exceptions.on_left_out(&path, reason),
                 Entry::TakenBack(reason) => {
                     self.placer.forget_listings();
-                    self.placer.open(root, &path, false, Made::Perhaps)?.remove_file()?;
+                    self.placer.open(root, &path, false, Created::Perhaps)?.remove_file()?;
                     self.exceptions.on_left_out(&path, reason);
                 }
             }
@@ -119,48 +119,50 @@ impl Unpacker {
     }
 
     /// Writes the next bytes of the current file, unless it is to be dropped.
-    fn add_to_file(&mut self, root: &File, path: &[u8], bytes: &[u8]) -> io::Result<Place> {
-        let made = if self.is_repeating { Made::Perhaps } else { Made::No };
-        let place = match self.place.take() {
-            Some(place) => place,
-            None => self.placer.open(root, path, false, made)?,
+    fn add_to_file(&mut self, root: &File, path: &[u8], bytes: &[u8]) -> io::Result<OpenEntry> {
+        let created = if self.is_resuming { Created::Perhaps } else { Created::No };
+        let open_entry = match self.open_entry.take() {
+            Some(open_entry) => open_entry,
+            None => self.placer.open(root, path, false, created)?,
         };
-        if self.is_repeating && place.file.metadata()?.len() < self.written {
-            self.spoiled.get_or_insert(Reason::Lost);
+        if self.is_resuming && open_entry.file.metadata()?.len() < self.written {
+            self.drop_reason.get_or_insert(Reason::Lost);
         }
-        if self.spoiled.is_none() {
-            match write_behind(&place.file, bytes, self.written) {
+        if self.drop_reason.is_none() {
+            match write_behind(&open_entry.file, bytes, self.written) {
                 // A file on FAT has less than 4 GiB.
-                Err(e) if e.kind() == io::ErrorKind::FileTooLarge => self.spoiled = Some(Reason::TooLarge),
+                Err(e) if e.kind() == io::ErrorKind::FileTooLarge => {
+                    self.drop_reason = Some(Reason::TooLarge)
+                }
                 result => result?,
             }
         }
         self.written += bytes.len() as u64;
-        Ok(place)
+        Ok(open_entry)
     }
 
     /// Sets the time and the mode of a complete file, or removes the file if it is to be dropped.
-    fn end_file(&mut self, place: Place, path: &[u8], traits: Traits, group: u32) -> io::Result<()> {
-        if let Some(reason) = self.spoiled.take() {
+    fn end_file(&mut self, open_entry: OpenEntry, path: &[u8], traits: Traits, group: u32) -> io::Result<()> {
+        if let Some(reason) = self.drop_reason.take() {
             self.exceptions.on_left_out(path, reason);
-            return place.remove_file();
+            return open_entry.remove_file();
         }
-        apply(&place.file, traits, group);
-        self.note_name(&place, path);
+        apply_traits(&open_entry.file, traits, group);
+        self.note_name(&open_entry, path);
         Ok(())
     }
 
     /// Records an exception if the entry got a substitute name.
-    fn note_name(&mut self, place: &Place, path: &[u8]) {
-        if place.is_renamed {
-            self.exceptions.on_renamed(path, &place.name);
+    fn note_name(&mut self, open_entry: &OpenEntry, path: &[u8]) {
+        if open_entry.is_renamed {
+            self.exceptions.on_renamed(path, &open_entry.name);
         }
     }
 }
 
 /// Sets the time and the mode of a received file or folder. `group` has the permission bits that its group
 /// may get.
-pub(super) fn apply(file: &File, traits: Traits, group: u32) {
+pub(super) fn apply_traits(file: &File, traits: Traits, group: u32) {
     let most = if traits.kind == Kind::File { 0o660 } else { 0o770 };
     // Errors are ignored: FAT has no modes, and the contents matter more.
     let _ = rustix::fs::fchmod(file, Mode::from_raw_mode((0o700 | group) & most));
@@ -215,7 +217,7 @@ mod tests {
         let (dir, mut unpacker, bytes) = (TestDir::new(), Unpacker::default(), archive(|_| {}));
         let root = File::open(&dir.0).expect("there");
         unpacker.write(&root, 0, &bytes[..500]).expect("valid");
-        (unpacker.place, unpacker.is_repeating) = (None, true);
+        (unpacker.open_entry, unpacker.is_resuming) = (None, true);
         fs::remove_file(dir.0.join("log")).expect("there");
         unpacker.write(&root, 0, &bytes[500..]).expect("valid");
         assert_eq!(unpacker.exceptions.to_string(), "'log' is left out (its beginning was lost)");

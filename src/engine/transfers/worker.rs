@@ -52,7 +52,7 @@ pub(super) enum Job {
     /// more bytes will follow, whatever the size says.
     Prepare(Vec<u8>, bool),
     /// Send or receive pieces.
-    Carry(Stream, Version),
+    MovePieces(Stream, Version),
 }
 
 /// A worker's report on the transfer in a slot.
@@ -81,16 +81,16 @@ pub(super) struct Worker {
 }
 
 /// Why a job has stopped early.
-pub(super) enum Fault {
+pub(super) enum JobError {
     /// The stream has failed. Another stream will resume the transfer.
-    Cut(io::Error),
+    Interrupted(io::Error),
     /// A file operation has failed. The transfer fails too, unless it [can wait](Worker::can_wait).
     Disk(io::Error),
 }
 
-impl From<io::Error> for Fault {
+impl From<io::Error> for JobError {
     fn from(error: io::Error) -> Self {
-        Fault::Disk(error)
+        JobError::Disk(error)
     }
 }
 
@@ -105,10 +105,10 @@ impl Worker {
                 self.is_unsaved = self.record.save().is_some();
                 return self.report(None, true);
             }
-            Job::Prepare(bytes, has_more) => self.prepare(&bytes, has_more).map_err(Fault::Disk),
-            Job::Carry(mut stream, version) => {
+            Job::Prepare(bytes, has_more) => self.prepare(&bytes, has_more).map_err(JobError::Disk),
+            Job::MovePieces(mut stream, version) => {
                 crate::net::unread::bulk::mark_bulk(&mut stream);
-                let mut stream = Blocking { stream, stop: self.stop.clone() };
+                let mut stream = BlockingStream { stream, stop: self.stop.clone() };
                 let buffer = &mut vec![0; HASH_BYTES + limits::PIECE_BYTES];
                 if self.record.transfer.is_inbound {
                     self.receive(&mut stream, buffer, version).map(|()| {
@@ -123,8 +123,8 @@ impl Worker {
         };
         match result {
             Ok(()) => {}
-            Err(Fault::Cut(e)) => self.record.set(State::Waiting, &format!("interrupted: {e}")),
-            Err(Fault::Disk(e)) => {
+            Err(JobError::Interrupted(e)) => self.record.set(State::Waiting, &format!("interrupted: {e}")),
+            Err(JobError::Disk(e)) => {
                 let state = if self.can_wait(&e) { State::Waiting } else { State::Failed };
                 self.record.set(state, &format!("'{}': {e}", self.record.source().display()))
             }
@@ -135,16 +135,16 @@ impl Worker {
     /// Whether the transfer should wait rather than fail: the error may be temporary, and failing would
     /// discard pieces that have arrived.
     fn can_wait(&self, error: &io::Error) -> bool {
-        const PASSING: [Errno; 7] =
+        const TEMPORARY: [Errno; 7] =
             [Errno::NOSPC, Errno::DQUOT, Errno::MFILE, Errno::NFILE, Errno::NOENT, Errno::IO, Errno::ROFS];
         let record = &self.record;
         let has_pieces = if record.transfer.is_inbound {
             let kept = if record.traits.kind.is_archive() { "hashes" } else { "part" };
-            fs::metadata(record.beside(kept)).is_ok_and(|part| part.len() > 0)
+            fs::metadata(record.hidden_path(kept)).is_ok_and(|part| part.len() > 0)
         } else {
             record.has_begun && record.transfer.offset > 0
         };
-        has_pieces && Errno::from_io_error(error).is_some_and(|errno| PASSING.contains(&errno))
+        has_pieces && Errno::from_io_error(error).is_some_and(|errno| TEMPORARY.contains(&errno))
     }
 
     /// Runs a [`Job::Prepare`]. Once the source is complete, this determines its size and saves the record.
@@ -181,7 +181,7 @@ impl Worker {
             (summary.size, summary.fingerprint)
         } else {
             let file = files::open(files::locked::check(&source)?)?;
-            let version = version(&file)?;
+            let version = size_and_time(&file)?;
             // Files in /proc claim to be empty.
             if file.read_at(&mut [0], version.0)? > 0 {
                 return Err(changed());
@@ -201,7 +201,12 @@ impl Worker {
     }
 
     /// Sends the pieces from the offset that the receiver has asked for, and reads its verdict.
-    fn send(&mut self, stream: &mut Blocking, buffer: &mut [u8], version: Version) -> Result<(), Fault> {
+    fn send(
+        &mut self,
+        stream: &mut BlockingStream,
+        buffer: &mut [u8],
+        version: Version,
+    ) -> Result<(), JobError> {
         let Record { transfer: Transfer { size, offset: mut sent, .. }, modified, .. } = self.record;
         let watch = self.watch();
         let mut source = Source::open(&mut self.record, version)?;
@@ -224,19 +229,20 @@ impl Worker {
                     !preface.marks.is_empty() && piece[HASH_BYTES..].iter().all(|byte| *byte == 0);
             }
             if version == Version::Three {
-                stream.write_all(&preface.encode()).map_err(Fault::Cut)?;
+                stream.write_all(&preface.encode()).map_err(JobError::Interrupted)?;
             }
             let hash = sha256(&piece[HASH_BYTES..]);
             let length = piece.len() - HASH_BYTES;
             // The hash is put directly before the bytes that the receiver lacks, over bytes that it has.
             let rest = &mut piece[(sent - offset) as usize..];
             rest[..HASH_BYTES].copy_from_slice(&hash);
-            stream.write_all(if preface.is_blank { &hash } else { rest }).map_err(Fault::Cut)?;
+            stream.write_all(if preface.is_blank { &hash } else { rest }).map_err(JobError::Interrupted)?;
             offset += length as u64;
             sent = offset;
         }
-        stream.flush().map_err(Fault::Cut)?;
-        let reply = future::block_on(Reply::read(&mut AllowStdIo::new(stream))).map_err(Fault::Cut)?;
+        stream.flush().map_err(JobError::Interrupted)?;
+        let reply =
+            future::block_on(Reply::read(&mut AllowStdIo::new(stream))).map_err(JobError::Interrupted)?;
         self.record.on_verdict(reply.verdict, &reply.exceptions);
         Ok(())
     }
@@ -247,7 +253,7 @@ impl Worker {
         stream: &mut (impl Read + Write),
         buffer: &mut [u8],
         version: Version,
-    ) -> Result<(), Fault> {
+    ) -> Result<(), JobError> {
         let watch = self.watch();
         self.inboxes.check_disk(&os_text::decode(self.record.dir()))?;
         let mut part = PartialFile::open(&self.record, buffer)?;
@@ -257,7 +263,7 @@ impl Worker {
         }
         let result = self.receive_pieces(stream, buffer, &mut part, version);
         let _watch = self.watch();
-        if let Err(Fault::Cut(_)) = result {
+        if let Err(JobError::Interrupted(_)) = result {
             // Keep the incomplete piece, because a relay may cut every connection before a piece is complete.
             part.sync(&buffer[HASH_BYTES..][..part.begun])?;
         }
@@ -273,29 +279,29 @@ impl Worker {
         buffer: &mut [u8],
         part: &mut PartialFile,
         version: Version,
-    ) -> Result<(), Fault> {
+    ) -> Result<(), JobError> {
         let size = self.record.transfer.size;
         let reply = OfferStatus::Send.encode(part.offset + part.begun as u64);
-        stream.write_all(&reply).and_then(|()| stream.flush()).map_err(Fault::Cut)?;
+        stream.write_all(&reply).and_then(|()| stream.flush()).map_err(JobError::Interrupted)?;
         while part.offset < size {
             self.progress(part.offset + part.begun as u64);
             let (hash, data) = wire::piece(buffer, part.offset, size).split_at_mut(HASH_BYTES);
             let preface = match version {
-                Version::Three => Preface::read(stream).map_err(Fault::Cut)?,
+                Version::Three => Preface::read(stream).map_err(JobError::Interrupted)?,
                 _ => Preface::default(),
             };
-            stream.read_exact(hash).map_err(Fault::Cut)?;
+            stream.read_exact(hash).map_err(JobError::Interrupted)?;
             if preface.is_blank {
                 data.fill(0);
                 part.begun = data.len();
             }
             while part.begun < data.len() {
                 // The stream returns an error at its end, never 0.
-                part.begun += stream.read(&mut data[part.begun..]).map_err(Fault::Cut)?;
+                part.begun += stream.read(&mut data[part.begun..]).map_err(JobError::Interrupted)?;
             }
             if *hash != sha256(&*data) {
                 part.begun = 0;
-                return Err(Fault::Cut(io::Error::other("a piece does not match its hash")));
+                return Err(JobError::Interrupted(io::Error::other("a piece does not match its hash")));
             }
             let _watch = self.watch();
             part.append(hash, data, &preface.marks)?;
@@ -351,7 +357,7 @@ impl Source {
         match self {
             Source::File(file) => {
                 let read = file.read_exact_at(data, offset);
-                if version(file)? == (size, modified) { read } else { Err(changed()) }
+                if size_and_time(file)? == (size, modified) { read } else { Err(changed()) }
             }
             Source::Folder(packer) => packer.read_exact(data),
         }
@@ -376,20 +382,20 @@ fn check_exceptions(exceptions: &Exceptions, version: Version) -> io::Result<()>
 }
 
 /// Returns the size and the modification time of a file.
-fn version(file: &File) -> io::Result<(u64, u64)> {
-    let about = file.metadata()?;
-    Ok((about.len(), Traits::of(&about).modified.unwrap_or_default().cast_unsigned()))
+fn size_and_time(file: &File) -> io::Result<(u64, u64)> {
+    let metadata = file.metadata()?;
+    Ok((metadata.len(), Traits::of(&metadata).modified.unwrap_or_default().cast_unsigned()))
 }
 
 /// Blocking access to a stream, for a worker thread. The node's thread drives the stream's connection.
-struct Blocking {
+struct BlockingStream {
     stream: Stream,
     stop: Receiver<()>,
 }
 
 type Operation<'a> = &'a mut dyn FnMut(Pin<&mut Stream>, &mut Context<'_>) -> Poll<io::Result<usize>>;
 
-impl Blocking {
+impl BlockingStream {
     /// Blocks until the operation completes, the stream stalls, or the job is stopped. The end of the stream
     /// is an error.
     fn wait(&mut self, operation: Operation<'_>) -> io::Result<usize> {
@@ -406,13 +412,13 @@ impl Blocking {
     }
 }
 
-impl Read for Blocking {
+impl Read for BlockingStream {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         self.wait(&mut |stream, cx| stream.poll_read(cx, buffer))
     }
 }
 
-impl Write for Blocking {
+impl Write for BlockingStream {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.wait(&mut |stream, cx| stream.poll_write(cx, bytes))
     }

@@ -1,6 +1,6 @@
 //! Loads the transfers that earlier runs have saved.
 //!
-//! Most records become slots at once. A record waits in [`Spared`] if its file cannot be read yet, or if the
+//! Most records become slots at once. A record waits in [`PendingRecords`] if its file cannot be read yet, or if the
 //! disk of its received file does not respond.
 
 use std::{
@@ -25,7 +25,7 @@ use crate::base::{
 const INBOX_PATIENCE: Duration = Duration::from_secs(3);
 
 /// The saved records that have no slot yet. No new slot gets the file of one of them.
-pub(super) struct Spared {
+pub(super) struct PendingRecords {
     /// The files that could be neither read nor set aside, with their numbers and paths.
     unreadable: Vec<(usize, String, StateFile)>,
     unchecked: Vec<Unchecked>,
@@ -42,31 +42,35 @@ struct Unchecked {
 }
 
 /// Loads the records in `dir`. Returns the slots of those that are ready, and the others.
-pub(super) fn read(dir: &str, faults: &FaultList) -> (Vec<Slot>, Spared) {
+pub(super) fn read(dir: &str, faults: &FaultList) -> (Vec<Slot>, PendingRecords) {
     let mut slots = Vec::new();
-    let mut spared = Spared::default();
+    let mut pending = PendingRecords::default();
     if os_text::decode(dir).exists() {
         for number in 0..limits::TRANSFERS {
             let path = format!("{dir}/{number}");
             match Record::load(path.clone(), faults) {
-                Ok(record) => slots.extend(spared.check(number, record).map(slot_of)),
+                Ok(record) => slots.extend(pending.check(number, record).map(slot_of)),
                 Err(file) if store::exists(&os_text::decode(&path)) => {
-                    spared.unreadable.push((number, path, file));
+                    pending.unreadable.push((number, path, file));
                 }
                 Err(_) => {}
             }
         }
     }
-    (slots, spared)
+    (slots, pending)
 }
 
-impl Default for Spared {
+impl Default for PendingRecords {
     fn default() -> Self {
-        Spared { unreadable: Vec::new(), unchecked: Vec::new(), errands: Errands::new(INBOX_PATIENCE) }
+        PendingRecords {
+            unreadable: Vec::new(),
+            unchecked: Vec::new(),
+            errands: Errands::new(INBOX_PATIENCE),
+        }
     }
 }
 
-impl Spared {
+impl PendingRecords {
     pub(super) fn len(&self) -> usize {
         self.unreadable.len() + self.unchecked.len()
     }

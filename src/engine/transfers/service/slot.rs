@@ -9,7 +9,7 @@ use async_channel::Sender;
 use futures::AsyncWriteExt;
 use libp2p::Stream;
 
-use super::Asker;
+use super::ReplySender;
 use crate::{
     base::{backoff::Backoff, delay::Delay, files::traits::Kind, timeout::timeout},
     engine::{
@@ -49,7 +49,7 @@ pub(super) struct Slot {
     /// The lane of the running job, and a channel whose closing aborts the job's stream.
     pub(super) worker: Option<(Lane, Sender<()>)>,
     /// The client that waits for a [`Job::Prepare`].
-    pub(super) asker: Option<Asker>,
+    pub(super) client: Option<ReplySender>,
     pub(super) wait: Option<Wait>,
     /// Whether this is an upload whose size is not known yet.
     pub(super) is_growing: bool,
@@ -125,7 +125,7 @@ impl Slot {
             changed: 0,
             job: None,
             worker: None,
-            asker: None,
+            client: None,
             wait: None,
             is_growing: false,
             lease: None,
@@ -154,7 +154,7 @@ impl Slot {
     /// Stops the worker of a transfer that has ended, and withdraws the offer if this node was sending and
     /// the file has not arrived. A receiver that misses the withdrawal gives up after its own timeout.
     fn on_ended(&mut self) {
-        self.cut();
+        self.abort_stream();
         self.is_unsaved = true;
         let is_withdrawn = !self.record.transfer.is_inbound && !self.record.has_arrived();
         self.wait = match self.lease.take() {
@@ -164,7 +164,7 @@ impl Slot {
     }
 
     /// Makes the worker abort its stream.
-    pub(super) fn cut(&self) {
+    pub(super) fn abort_stream(&self) {
         if let Some((_, stop)) = &self.worker {
             stop.close();
         }
@@ -188,7 +188,7 @@ impl Slot {
                 if state != State::Preparing {
                     return Err(CommandError::NotUploading);
                 }
-                if self.asker.is_some() || !self.is_growing && bytes.len() as u64 > size - offset {
+                if self.client.is_some() || !self.is_growing && bytes.len() as u64 > size - offset {
                     // Later bytes would be written at the wrong offset.
                     self.end(State::Failed, "a broken upload");
                     return Err(CommandError::BrokenUpload);
@@ -266,7 +266,7 @@ impl Slot {
             self.record.has_begun = true;
             self.is_unsaved = true;
         }
-        self.job = Some(Job::Carry(stream, version));
+        self.job = Some(Job::MovePieces(stream, version));
     }
 
     fn on_verdict(&mut self, verdict: OfferStatus, exceptions: &str) {
@@ -289,7 +289,7 @@ impl Slot {
         }
         if state.has_ended() {
             let job = self.job.take();
-            if is_inbound && let Some(Job::Carry(stream, _)) = job {
+            if is_inbound && let Some(Job::MovePieces(stream, _)) = job {
                 self.wait = Some(end_with(stream, self.record.verdict()));
             }
             return None;
@@ -322,8 +322,8 @@ impl Slot {
             return None;
         }
         match self.job.as_ref()? {
-            Job::Carry(..) if is_inbound => (state != State::Offered).then_some(Lane::Inbound),
-            Job::Carry(..) => Some(Lane::Outbound),
+            Job::MovePieces(..) if is_inbound => (state != State::Offered).then_some(Lane::Inbound),
+            Job::MovePieces(..) => Some(Lane::Outbound),
             _ => Some(Lane::Disk),
         }
     }
