@@ -20,11 +20,11 @@ use futures::{StreamExt, channel::mpsc};
 use libp2p::{PeerId, Stream};
 
 use super::{
-    endpoint::{TunnelEnd, Way, twin},
-    gate::Gate,
+    endpoint::{PollResources, TunnelEnd, on_other_loopback},
+    gate::MemoryGate,
     limits,
     link::{Link, LinkError, Opener},
-    session::{Channel, Session, Standing},
+    session::{Admission, Channel, Session},
 };
 use crate::{
     base::{delay::Delay, features, logs, memory},
@@ -41,8 +41,14 @@ use crate::{
     },
 };
 
-/// A service that the peer may use, the frontend that serves it unless it is a port, and whether 127.0.0.1 includes ::1.
-pub(super) type Right = (Service, Option<Arc<dyn Calls>>, bool);
+/// Allows the peer to use one service.
+pub(super) struct Permission {
+    pub(super) service: Service,
+    /// The frontend that handles the service's calls, unless the service is a port.
+    pub(super) calls: Option<Arc<dyn Calls>>,
+    /// Whether a port on 127.0.0.1 may also be reached on ::1.
+    pub(super) includes_ipv6: bool,
+}
 
 /// A message from the node to a tunnel. The tunnel ends when the node closes the queue.
 pub(super) enum TunnelInput {
@@ -53,7 +59,7 @@ pub(super) enum TunnelInput {
     /// At the responder: the express stream that belongs to the latest [`Self::Stream`].
     Express(Box<Stream>),
     /// At the responder: everything that the initiator may use from now on.
-    Rights(Vec<Right>),
+    Permissions(Vec<Permission>),
 }
 
 /// One end of a tunnel, as a future that completes when the tunnel has ended.
@@ -68,17 +74,19 @@ pub(super) struct Tunnel {
     carrier: Option<Carrier>,
     /// Opens new streams. Only the initiator has one.
     opener: Option<Opener>,
-    rights: Vec<Right>,
-    /// The bytes that all tunnels hold, and the part of this one.
-    memory: (Arc<AtomicUsize>, usize),
+    permissions: Vec<Permission>,
+    /// The bytes that all tunnels of the node hold.
+    total_memory: Arc<AtomicUsize>,
+    /// This tunnel's part of `total_memory`.
+    own_memory: usize,
     /// The buffer for reads. It is freed while the tunnel is idle.
     buffer: Vec<u8>,
     /// When data last moved, or a channel was opened or closed.
-    active: Instant,
+    last_active: Instant,
     /// Tells the node whether this is an initiator without channels.
     pub(super) is_unused: Arc<AtomicBool>,
     /// Since when the tunnel has had no working link.
-    down: Option<Instant>,
+    down_since: Option<Instant>,
     /// Set once the tunnel has ended: the deadline for the peer to receive the last frame.
     ending: Option<Instant>,
     timer: Delay,
@@ -107,12 +115,13 @@ impl Tunnel {
             session,
             link: None,
             opener: is_initiator.then(Opener::default),
-            rights: Vec::new(),
-            memory: (memory, 0),
+            permissions: Vec::new(),
+            total_memory: memory,
+            own_memory: 0,
             buffer: Vec::new(),
-            active: now,
+            last_active: now,
             is_unused: Arc::default(),
-            down: Some(now),
+            down_since: Some(now),
             ending: None,
             timer: Delay::never(),
         }
@@ -141,17 +150,20 @@ impl Tunnel {
             }
             channels = self.poll_channels(now, cx);
         }
-        let trim = Some(self.active + limits::TUNNEL_TRIM).filter(|trim| now < *trim);
+        let trim = Some(self.last_active + limits::TUNNEL_TRIM).filter(|trim| now < *trim);
         if trim.is_none() {
             self.session.trim();
             self.buffer = Vec::new();
         }
         self.poll_write(cx)?;
         let is_up = self.link.as_ref().is_some_and(Link::is_up);
-        self.down = if is_up { None } else { self.down.or(Some(now)) };
+        self.down_since = if is_up { None } else { self.down_since.or(Some(now)) };
         let is_unused = self.opener.is_some() && self.session.channels.is_empty();
         self.is_unused.store(is_unused, Ordering::Relaxed);
-        let end = self.down.or(is_unused.then_some(self.active)).map(|since| since + limits::TUNNEL_PATIENCE);
+        let end = self
+            .down_since
+            .or(is_unused.then_some(self.last_active))
+            .map(|since| since + limits::TUNNEL_PATIENCE);
         if end.is_some_and(|end| end <= now) {
             return Err(Reason::TimedOut);
         }
@@ -168,7 +180,7 @@ impl Tunnel {
                     if self.link.is_none() && service != Service::Metrics {
                         self.lease.hurry();
                     }
-                    self.active = now;
+                    self.last_active = now;
                     self.session.open(service.to_string(), *endpoint);
                 }
                 TunnelInput::Stream(stream) => self.attach(*stream),
@@ -177,13 +189,13 @@ impl Tunnel {
                         link.set_express(*stream);
                     }
                 }
-                TunnelInput::Rights(rights) => {
+                TunnelInput::Permissions(permissions) => {
                     for (channel, _) in &mut self.session.channels {
-                        if find(&rights, &channel.service).is_none() {
+                        if find(&permissions, &channel.service).is_none() {
                             channel.abort(Reason::Denied, &mut self.session.log);
                         }
                     }
-                    self.rights = rights;
+                    self.permissions = permissions;
                 }
             }
         }
@@ -264,25 +276,26 @@ impl Tunnel {
         let Self {
             peer,
             session: Session { channels, log, .. },
-            rights,
+            permissions,
             buffer,
-            active,
-            memory,
+            last_active,
+            total_memory,
             carrier,
             ..
         } = self;
-        let held = memory.0.load(Ordering::Relaxed);
+        let held = total_memory.load(Ordering::Relaxed);
         let usage = memory::usage(now);
         let free = limits::TUNNEL_BYTES.saturating_sub(held);
         log.set_free(free);
         log.limit(memory::window(), held);
-        let mut gate = Gate::new(usage, channels);
+        let mut gate = MemoryGate::new(usage, channels);
         let has_flows = channels.iter().any(|(_, endpoint)| endpoint.as_ref().is_some_and(TunnelEnd::is_udp));
         let route = match (carrier, peer_tag) {
             (Some(carrier), Some(tag)) if has_flows => carrier.route(tag, cx),
             _ => None,
         };
-        let mut way = Way { buffer, was_full: route.as_ref().is_some_and(|route| route.is_full), route };
+        let mut resources =
+            PollResources { buffer, was_full: route.as_ref().is_some_and(|route| route.is_full), route };
         let mut used = 0;
         let before = log.len();
         let count = channels.len();
@@ -292,7 +305,7 @@ impl Tunnel {
                     due = due.into_iter().chain([now + memory::limits::RETRY]).min();
                     return true;
                 }
-                let connected = connect(*peer, channel, rights, free, now);
+                let connected = connect(*peer, channel, permissions, free, now);
                 logs::debug!("{peer} opens {:?}: {:?}", channel.service, connected.as_ref().map(drop));
                 match connected {
                     Ok(connected) => *endpoint = Some(connected),
@@ -300,25 +313,25 @@ impl Tunnel {
                 }
             }
             let Some(endpoint) = endpoint else { return false };
-            if let Err(reason) = endpoint.poll((channel, log), &mut way, now, cx) {
+            if let Err(reason) = endpoint.poll((channel, log), &mut resources, now, cx) {
                 channel.abort(reason, log);
             }
             let is_queued = is_up && channel.is_waiting();
             let deadline = endpoint.deadline(channel, is_queued, is_crowded, now);
             if deadline.is_some_and(|deadline| deadline <= now) {
                 channel.abort(if is_queued { Reason::Busy } else { Reason::TimedOut }, log);
-            } else if endpoint.active + limits::TUNNEL_TRIM <= now {
+            } else if endpoint.last_active + limits::TUNNEL_TRIM <= now {
                 channel.trim(log);
             }
-            if channel.is_over() {
+            if channel.is_closed() {
                 if let Some(reason) = channel.reset {
                     endpoint.close(*peer, reason);
                 }
-                *active = now;
+                *last_active = now;
                 return false;
             }
-            *active = endpoint.active.max(*active);
-            used += channel.memory().max(channel.least) + endpoint.memory();
+            *last_active = endpoint.last_active.max(*last_active);
+            used += channel.memory().max(channel.min_window) + endpoint.memory();
             due = due.into_iter().chain(deadline).min();
             true
         });
@@ -335,8 +348,8 @@ impl Tunnel {
     }
 
     fn set_memory(&mut self, bytes: usize) {
-        let before = std::mem::replace(&mut self.memory.1, bytes);
-        self.memory.0.fetch_add(bytes.wrapping_sub(before), Ordering::Relaxed);
+        let before = std::mem::replace(&mut self.own_memory, bytes);
+        self.total_memory.fetch_add(bytes.wrapping_sub(before), Ordering::Relaxed);
     }
 
     /// Closes all channels, and queues the frame that ends the tunnel.
@@ -388,30 +401,33 @@ impl Future for Tunnel {
 fn connect(
     peer: PeerId,
     channel: &Channel,
-    rights: &[Right],
+    permissions: &[Permission],
     free: usize,
     now: Instant,
 ) -> Result<TunnelEnd, Reason> {
-    let (service, calls, has_twin) = find(rights, &channel.service).ok_or(Reason::Denied)?;
+    let Permission { service, calls, includes_ipv6 } =
+        find(permissions, &channel.service).ok_or(Reason::Denied)?;
     if channel.reset.is_some() {
         return Err(Reason::Denied);
     }
     // Extra channels leave some memory and file descriptors for the first channels of each service.
     let is_scarce = || free < limits::TUNNEL_BYTES / 8 || ports::spare_files() == 0;
-    if free == 0 || channel.standing == Standing::Extra && is_scarce() {
+    if free == 0 || channel.admission == Admission::Extra && is_scarce() {
         return Err(Reason::Busy);
     }
-    TunnelEnd::of_service(peer, service, calls.as_deref(), *has_twin, now)
+    TunnelEnd::for_service(peer, service, calls.as_deref(), *includes_ipv6, now)
 }
 
 /// Returns the permission that covers the service with this name.
-fn find<'a>(rights: &'a [Right], name: &str) -> Option<&'a Right> {
+fn find<'a>(permissions: &'a [Permission], name: &str) -> Option<&'a Permission> {
     let service: Service = name.parse().ok()?;
-    let granted = |service: &Service| rights.iter().find(|(granted, ..)| granted == service);
+    let granted = |service: &Service| permissions.iter().find(|permission| permission.service == *service);
     granted(&service).or_else(|| match &service {
         // A port without an address means loopback, so a permission for ::1 covers it too. The channel then
         // leads to ::1.
-        Service::Port(port) if port.addr.ip() == Ipv4Addr::LOCALHOST => granted(&Service::Port(twin(port))),
+        Service::Port(port) if port.addr.ip() == Ipv4Addr::LOCALHOST => {
+            granted(&Service::Port(on_other_loopback(port)))
+        }
         _ => None,
     })
 }

@@ -25,7 +25,7 @@ use socket2::{Domain, Socket, Type};
 use self::datagrams::Flow;
 use super::{
     limits,
-    session::{Channel, Log},
+    session::{Channel, SendLog},
 };
 use crate::{
     base::{features, memory},
@@ -50,7 +50,7 @@ pub(super) struct Initiator {
 }
 
 /// The resources that the channels of a tunnel share during one poll of its task.
-pub(super) struct Way<'a> {
+pub(super) struct PollResources<'a> {
     /// The buffer for reads.
     pub(super) buffer: &'a mut [u8],
     /// The way to send datagrams outside the stream, if there is one.
@@ -72,7 +72,7 @@ pub(super) struct TunnelEnd {
     greeting: Option<String>,
     /// Whether the frontend learns of a broken channel through a second answer, because it has neither a
     /// greeting nor a `failure`.
-    tells_cut: bool,
+    reports_break: bool,
     /// Whether the socket accepts no more data. It may still have an answer to read.
     is_broken: bool,
     /// Whether a write has reported a reset. Reads then report a normal end instead.
@@ -84,12 +84,12 @@ pub(super) struct TunnelEnd {
     other_loopback: Option<Port>,
     flow: Flow,
     /// When data last moved.
-    pub(super) active: Instant,
+    pub(super) last_active: Instant,
 }
 
 impl TunnelEnd {
     /// Creates the initiator's end from a frontend's socket.
-    pub(super) fn of_face(
+    pub(super) fn for_frontend(
         open: OpenChannel,
         failure: Option<Arc<Failure>>,
         (reply, initiator): (Reply, Initiator),
@@ -98,26 +98,26 @@ impl TunnelEnd {
         Ok(TunnelEnd {
             reply: Some(reply),
             initiator: Some(initiator),
-            tells_cut: open.greeting.is_empty() && failure.is_none(),
+            reports_break: open.greeting.is_empty() && failure.is_none(),
             greeting: Some(open.greeting),
             ..Self::new(open.socket, open.service, failure, now)?
         })
     }
 
     /// Creates the responder's end: connects to a port, or hands a call to the frontend that serves it. With
-    /// `has_twin`, ::1 is tried if nothing listens on 127.0.0.1.
-    pub(super) fn of_service(
+    /// `includes_ipv6`, ::1 is tried if nothing listens on 127.0.0.1.
+    pub(super) fn for_service(
         peer: PeerId,
         service: &Service,
         calls: Option<&dyn Calls>,
-        has_twin: bool,
+        includes_ipv6: bool,
         now: Instant,
     ) -> Result<Self, Reason> {
         let mut other_loopback = None;
         let (socket, failure) = match (service, calls) {
             (Service::Port(port), _) => {
-                if has_twin && port.addr.ip() == Ipv4Addr::LOCALHOST {
-                    other_loopback = Some(twin(port));
+                if includes_ipv6 && port.addr.ip() == Ipv4Addr::LOCALHOST {
+                    other_loopback = Some(on_other_loopback(port));
                 }
                 let connected = connect(port).or_else(|e| connect(&other_loopback.take().ok_or(e)?));
                 (connected.map_err(|_| Reason::Refused)?, None)
@@ -140,19 +140,19 @@ impl TunnelEnd {
         now: Instant,
     ) -> io::Result<Self> {
         Ok(TunnelEnd {
-            socket: watch(socket)?,
+            socket: register(socket)?,
             service,
             reply: None,
             initiator: None,
             failure,
             greeting: None,
-            tells_cut: false,
+            reports_break: false,
             is_broken: false,
             is_reset: false,
             other_loopback: None,
             is_shut_down: false,
             flow: Flow::default(),
-            active: now,
+            last_active: now,
         })
     }
 
@@ -169,51 +169,51 @@ impl TunnelEnd {
         now: Instant,
     ) -> Option<Instant> {
         if is_queued && matches!(self.service, Service::Port(_)) {
-            self.active = now;
+            self.last_active = now;
         }
         let time = match (channel.is_accepted, self.is_udp()) {
             (false, _) => self.initiator.map_or(limits::TUNNEL_OPEN, |initiator| initiator.patience),
             (true, true) => self.idle_time(channel, is_crowded),
             (true, false) => channel.is_lingering().then_some(limits::TUNNEL_PATIENCE)?,
         };
-        Some(self.active + time)
+        Some(self.last_active + time)
     }
 
     pub(super) fn is_udp(&self) -> bool {
         features::FORWARD.is_built && self.service.is_udp()
     }
 
-    /// Moves a limited amount of data in both directions, and updates `active` if there was any.
+    /// Moves a limited amount of data in both directions, and updates `last_active` if there was any.
     ///
     /// # Errors
     /// The reason with which the channel must be reset.
     pub(super) fn poll(
         &mut self,
-        (channel, log): (&mut Channel, &mut Log),
-        way: &mut Way<'_>,
+        (channel, log): (&mut Channel, &mut SendLog),
+        resources: &mut PollResources<'_>,
         now: Instant,
         cx: &mut Context<'_>,
     ) -> Result<(), Reason> {
         if !self.poll_accepted(channel, log, cx)? {
             return Ok(());
         }
-        if !way.was_full {
-            self.flow.beyond = 0;
+        if !resources.was_full {
+            self.flow.sent_while_full = 0;
         }
         for _ in 0..TUNNEL_CALLS {
             let written;
             let read;
             if self.is_udp() {
                 written = self.write_datagram(channel, log, cx);
-                read = self.read_datagram((channel, log), way, now, cx)?;
+                read = self.read_datagram((channel, log), resources, now, cx)?;
             } else {
                 written = self.write(channel, log, cx);
-                read = self.read(channel, log, way.buffer, cx)?;
+                read = self.read(channel, log, resources.buffer, cx)?;
             }
             if written.is_pending() && read.is_pending() {
                 return if self.is_broken && channel.has_sent_all { Err(Reason::Lost) } else { Ok(()) };
             }
-            self.active = now;
+            self.last_active = now;
         }
         cx.waker().wake_by_ref();
         Ok(())
@@ -225,7 +225,7 @@ impl TunnelEnd {
             failure.set(if self.is_shut_down { None } else { Some(reason) });
         }
         if let (Some(reply), Some(Initiator { local, .. })) = (&self.reply, &self.initiator)
-            && (self.greeting.is_some() || self.tells_cut)
+            && (self.greeting.is_some() || self.reports_break)
         {
             // The frontend may have stopped waiting.
             let _ = reply.force_send(Err(refusal(local, peer, &self.service, reason)));
@@ -236,9 +236,9 @@ impl TunnelEnd {
     /// switched.
     fn try_other_loopback(&mut self) -> bool {
         let Some(port) = self.other_loopback.take() else { return false };
-        let Ok(socket) = connect(&port).and_then(|socket| watch(Arc::new(socket))) else { return false };
+        let Ok(socket) = connect(&port).and_then(|socket| register(Arc::new(socket))) else { return false };
         self.socket = socket;
-        self.other_loopback = port.is_udp.then(|| twin(&port));
+        self.other_loopback = port.is_udp.then(|| on_other_loopback(&port));
         true
     }
 
@@ -247,7 +247,7 @@ impl TunnelEnd {
     fn poll_accepted(
         &mut self,
         channel: &mut Channel,
-        log: &mut Log,
+        log: &mut SendLog,
         cx: &mut Context<'_>,
     ) -> Result<bool, Reason> {
         let socket = self.socket.get_ref();
@@ -276,7 +276,7 @@ impl TunnelEnd {
     }
 
     /// Writes the channel's received bytes to the socket. It is ready if any were consumed.
-    fn write(&mut self, channel: &mut Channel, log: &mut Log, cx: &mut Context<'_>) -> Poll<()> {
+    fn write(&mut self, channel: &mut Channel, log: &mut SendLog, cx: &mut Context<'_>) -> Poll<()> {
         let unread = channel.unread();
         let has_data = !unread.is_empty();
         if has_data {
@@ -299,7 +299,7 @@ impl TunnelEnd {
     fn read(
         &mut self,
         channel: &mut Channel,
-        log: &mut Log,
+        log: &mut SendLog,
         buffer: &mut [u8],
         cx: &mut Context<'_>,
     ) -> Poll<Result<(), Reason>> {
@@ -348,7 +348,7 @@ pub(super) fn refusal(local: &PeerId, peer: PeerId, service: &Service, reason: R
 }
 
 /// Sets a socket's options, and registers it for polling.
-fn watch(socket: Arc<Socket>) -> io::Result<PolledSocket> {
+fn register(socket: Arc<Socket>) -> io::Result<PolledSocket> {
     // The sender has already waited to fill its segments, if it wanted to. Only TCP sockets have this option.
     let _ = socket.set_tcp_nodelay(true);
     // Until the peer has finished, closing the socket resets it, even if the kernel closes it for a killed
@@ -358,7 +358,7 @@ fn watch(socket: Arc<Socket>) -> io::Result<PolledSocket> {
 }
 
 /// Returns the same port on the loopback address of the other IP family.
-pub(super) fn twin(port: &Port) -> Port {
+pub(super) fn on_other_loopback(port: &Port) -> Port {
     let ip: IpAddr =
         if port.addr.is_ipv4() { Ipv6Addr::LOCALHOST.into() } else { Ipv4Addr::LOCALHOST.into() };
     Port { addr: (ip, port.addr.port()).into(), ..*port }

@@ -1,22 +1,22 @@
 //! Decides which new channels of a tunnel must wait for memory before they get a socket.
 //!
 //! While the process's memory is exhausted, each service is limited to a few channels, so that many downloads
-//! from one port do not lock out, say, SSH. The driver creates a [`Gate`] for each poll. It does no I/O.
+//! from one port do not lock out, say, SSH. The driver creates a [`MemoryGate`] for each poll. It does no I/O.
 
 use super::{limits, session::Channel};
 use crate::base::{flat::FlatMap, memory::Usage};
 
 /// The number of channels of each service, or `None` if no channel has to wait.
-pub(super) struct Gate(Option<FlatMap<String, usize>>);
+pub(super) struct MemoryGate(Option<FlatMap<String, usize>>);
 
-impl Gate {
+impl MemoryGate {
     /// Counts the channels that have a socket, if the memory is exhausted and any channel lacks one.
     pub(super) fn new<E>(usage: Option<Usage>, channels: &[(Channel, Option<E>)]) -> Self {
         let has_new = || channels.iter().any(|(_, endpoint)| endpoint.is_none());
         if !usage.is_some_and(|usage| usage.is_exhausted() && has_new()) {
-            return Gate(None);
+            return MemoryGate(None);
         }
-        let mut gate = Gate(Some(FlatMap::default()));
+        let mut gate = MemoryGate(Some(FlatMap::default()));
         for (channel, _) in channels.iter().filter(|(_, endpoint)| endpoint.is_some()) {
             gate.admits(&channel.service);
         }
@@ -28,7 +28,7 @@ impl Gate {
         let Some(counts) = &mut self.0 else { return true };
         let count = counts.get_or_insert(service.into(), 0);
         *count += 1;
-        *count <= limits::SURE_CHANNELS
+        *count <= limits::GUARANTEED_CHANNELS
     }
 }
 
@@ -43,12 +43,12 @@ mod tests {
             channel.service = "80".into();
             (channel, endpoint)
         };
-        let mut channels: Vec<_> = (0..limits::SURE_CHANNELS).map(|_| channel(Some(()))).collect();
+        let mut channels: Vec<_> = (0..limits::GUARANTEED_CHANNELS).map(|_| channel(Some(()))).collect();
         channels.push(channel(None));
         for (process, expected) in [(0, [true, true]), (1600, [false, true])] {
             let mut usage = Usage::default();
             (usage.budget, usage.process) = (1600, process);
-            let mut gate = Gate::new(Some(usage), &channels);
+            let mut gate = MemoryGate::new(Some(usage), &channels);
             assert_eq!(["80", "22"].map(|service| gate.admits(service)), expected);
         }
     }

@@ -56,7 +56,7 @@ pub const TUNNEL_CHANNELS: usize = 128;
 pub const TUNNEL_BYTES: usize = 8 * 1024 * 1024;
 
 /// Number of channels of one peer to one service that never wait for memory. A browser opens six for a page.
-pub(crate) const SURE_CHANNELS: usize = 6;
+pub(crate) const GUARANTEED_CHANNELS: usize = 6;
 
 /// The initial and minimum window of a channel, in bytes. It is part of the protocol: both ends assume it.
 pub const TUNNEL_WINDOW: usize = 16 * 1024;

@@ -17,7 +17,7 @@ use libp2p::{Stream, StreamProtocol, swarm::ConnectionId};
 use super::{
     endpoint::TunnelEnd,
     limits,
-    session::{Log, Session, TunnelHello},
+    session::{SendLog, Session, TunnelHello},
 };
 use crate::{
     engine::{api::Reason, limits::TUNNEL_CALLS},
@@ -32,13 +32,20 @@ type Opening = BoxFuture<'static, io::Result<Stream>>;
 
 pub(super) struct Link {
     stream: Stream,
-    /// The hello of each end, and how much of it is written or read.
-    ours: (TunnelHello, usize),
-    theirs: (TunnelHello, usize),
+    ours: PartialHello,
+    theirs: PartialHello,
     /// The express stream, with the bytes of an incomplete copy that have arrived on it.
     express: Option<(Stream, Vec<u8>)>,
     /// At the initiator: opens the express stream, once the other end has answered on this link.
     pub(super) opening: Option<Opening>,
+}
+
+/// The hello of one end, which may be partly transferred.
+#[derive(Default)]
+struct PartialHello {
+    bytes: TunnelHello,
+    /// The number of bytes that have been written or read.
+    done: usize,
 }
 
 /// Why a link cannot be used any more.
@@ -58,7 +65,8 @@ impl From<io::Error> for LinkError {
 impl Link {
     pub(super) fn new(mut stream: Stream, hello: TunnelHello) -> Self {
         mark_bulk(&mut stream);
-        Link { stream, ours: (hello, 0), theirs: (TunnelHello::default(), 0), express: None, opening: None }
+        let ours = PartialHello { bytes: hello, done: 0 };
+        Link { stream, ours, theirs: PartialHello::default(), express: None, opening: None }
     }
 
     pub(super) fn set_express(&mut self, stream: Stream) {
@@ -67,7 +75,7 @@ impl Link {
 
     /// Whether the other end has sent its hello.
     pub(super) fn is_up(&self) -> bool {
-        self.theirs.1 == size_of::<TunnelHello>()
+        self.theirs.done == size_of::<TunnelHello>()
     }
 
     /// Passes a limited amount of received data to the session. It is ready only if the link fails.
@@ -80,13 +88,13 @@ impl Link {
         self.read_copies(session, buffer, cx);
         for _ in 0..TUNNEL_CALLS {
             let is_up = self.is_up();
-            let target = if is_up { &mut *buffer } else { &mut self.theirs.0[self.theirs.1..] };
+            let target = if is_up { &mut *buffer } else { &mut self.theirs.bytes[self.theirs.done..] };
             match ready!(Pin::new(&mut self.stream).poll_read(cx, target))? {
                 0 => return Poll::Ready(Err(LinkError::Broken)),
                 length if is_up => session.receive(&buffer[..length]).map_err(LinkError::Fatal)?,
                 length => {
-                    self.theirs.1 += length;
-                    if self.is_up() && !session.on_hello(&self.theirs.0).map_err(LinkError::Fatal)? {
+                    self.theirs.done += length;
+                    if self.is_up() && !session.on_hello(&self.theirs.bytes).map_err(LinkError::Fatal)? {
                         return Poll::Ready(Err(LinkError::Broken));
                     }
                 }
@@ -133,10 +141,14 @@ impl Link {
 
     /// Writes the hello and then the log. It is ready when everything that can be written is flushed, or the
     /// link fails.
-    pub(super) fn poll_write(&mut self, log: &mut Log, cx: &mut Context<'_>) -> Poll<Result<(), LinkError>> {
+    pub(super) fn poll_write(
+        &mut self,
+        log: &mut SendLog,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<(), LinkError>> {
         self.write_copies(&mut log.copies, cx);
         loop {
-            let hello = &self.ours.0[self.ours.1..];
+            let hello = &self.ours.bytes[self.ours.done..];
             let bytes = if hello.is_empty() && self.is_up() { log.unwritten() } else { hello };
             if bytes.is_empty() {
                 return Pin::new(&mut self.stream).poll_flush(cx).map_err(LinkError::from);
@@ -150,7 +162,7 @@ impl Link {
                     }
                     log.on_written(length);
                 }
-                length => self.ours.1 += length,
+                length => self.ours.done += length,
             }
         }
     }

@@ -19,7 +19,7 @@ use libp2p::{PeerId, Stream};
 use smol::future::or;
 
 use super::{
-    driver::{Right, Tunnel, TunnelInput},
+    driver::{Permission, Tunnel, TunnelInput},
     endpoint::{Initiator, Reply, TunnelEnd, refusal},
     forwards::Forward,
     limits,
@@ -54,7 +54,7 @@ pub(crate) struct Tunnels {
     streams: Streams,
     protocol: Protocol<()>,
     express: Protocol<()>,
-    tunnels: Vec<Running>,
+    tunnels: Vec<TunnelHandle>,
     served: Vec<Served>,
     forwards: Vec<Forward>,
     /// Carries UDP datagrams outside the tunnels' streams.
@@ -67,7 +67,7 @@ pub(crate) struct Tunnels {
 }
 
 /// The node's handle to a tunnel. Dropping it ends the tunnel.
-struct Running {
+struct TunnelHandle {
     peer: PeerId,
     is_initiator: bool,
     inputs: mpsc::Sender<TunnelInput>,
@@ -211,10 +211,10 @@ impl Tunnels {
     /// Passes a peer's stream to its tunnel. A peer without any permission gets a refusal, and nothing that
     /// it sends is interpreted.
     pub(crate) fn on_stream(&mut self, caller: Caller, mut stream: Box<Stream>, rooms: &Rooms) {
-        let rights = self.rights(&caller.peer, rooms);
-        if !rights.is_empty() {
+        let permissions = self.permissions(&caller.peer, rooms);
+        if !permissions.is_empty() {
             // If there are too many tunnels, the peer tries again.
-            self.send(caller.peer, false, TunnelInput::Rights(rights));
+            self.send(caller.peer, false, TunnelInput::Permissions(permissions));
             self.send(caller.peer, false, TunnelInput::Stream(stream));
             return;
         }
@@ -268,11 +268,10 @@ impl Tunnels {
         let peer = open.peer;
         let service = open.service.clone();
         let is_begun = self.memory.load(Ordering::Relaxed) < limits::TUNNEL_BYTES
-            && TunnelEnd::of_face(open, failure, (reply.clone(), self.initiator), Instant::now()).is_ok_and(
-                |endpoint| {
+            && TunnelEnd::for_frontend(open, failure, (reply.clone(), self.initiator), Instant::now())
+                .is_ok_and(|endpoint| {
                     self.send(peer, true, TunnelInput::Open(service.clone(), Box::new(endpoint))).is_some()
-                },
-            );
+                });
         if !is_begun {
             // The frontend may have stopped waiting.
             let _ = reply.try_send(Err(refusal(&self.initiator.local, peer, &service, Reason::Busy)));
@@ -289,7 +288,7 @@ impl Tunnels {
         rooms: &Rooms,
     ) -> Result<Answer, Refusal> {
         self.served.retain(|served| served.calls.is_used());
-        if self.face(&service).is_some() {
+        if self.frontend(&service).is_some() {
             return Err(Refusal::Tunnel(format!("'{service}' is served here already; choose another name")));
         }
         for grantee in &from {
@@ -305,7 +304,7 @@ impl Tunnels {
     }
 
     /// Returns the frontend that currently accepts the calls of a service.
-    fn face(&self, service: &Service) -> Option<&Arc<dyn Calls>> {
+    fn frontend(&self, service: &Service) -> Option<&Arc<dyn Calls>> {
         let mut open = self.served.iter().filter(|served| served.calls.is_open());
         open.find(|served| served.service == *service).map(|served| &served.calls)
     }
@@ -352,9 +351,9 @@ impl Tunnels {
     }
 
     /// Returns everything that a peer may use.
-    fn rights(&self, peer: &PeerId, rooms: &Rooms) -> Vec<Right> {
-        let mut rights = Vec::new();
-        let mut grant = |service: &Service, grantee: &Grantee, face: Option<&Arc<dyn Calls>>| {
+    fn permissions(&self, peer: &PeerId, rooms: &Rooms) -> Vec<Permission> {
+        let mut permissions = Vec::new();
+        let mut grant = |service: &Service, grantee: &Grantee, frontend: Option<&Arc<dyn Calls>>| {
             if rooms.membership().includes(grantee, peer) {
                 let count = |grants: &[(Service, Grantee)]| {
                     grants
@@ -362,15 +361,17 @@ impl Tunnels {
                         .filter(|(granted, to)| granted == service && rooms.membership().includes(to, peer))
                         .count()
                 };
-                rights.push((
-                    service.clone(),
-                    face.cloned(),
-                    count(&self.config.grants) > count(&self.ipv4_grants),
-                ));
+                // ::1 is included unless all matching grants are for 127.0.0.1 only.
+                let includes_ipv6 = count(&self.config.grants) > count(&self.ipv4_grants);
+                permissions.push(Permission {
+                    service: service.clone(),
+                    calls: frontend.cloned(),
+                    includes_ipv6,
+                });
             }
         };
         for (service, grantee) in &self.config.grants {
-            grant(service, grantee, self.face(service));
+            grant(service, grantee, self.frontend(service));
         }
         // The latest frontend comes first, because one that only finishes its channels may have a successor
         // with other grantees.
@@ -384,7 +385,7 @@ impl Tunnels {
                 grant(service, grantee, Some(calls));
             }
         }
-        rights
+        permissions
     }
 
     /// Sends each tunnel that a peer initiated its current permissions, and closes it if there are none.
@@ -401,9 +402,9 @@ impl Tunnels {
             if tunnel.is_initiator {
                 return true;
             }
-            let rights = self.rights(&tunnel.peer, rooms);
-            let has_any = !rights.is_empty();
-            tunnel.inputs.try_send(TunnelInput::Rights(rights)).is_ok() && has_any
+            let permissions = self.permissions(&tunnel.peer, rooms);
+            let has_any = !permissions.is_empty();
+            tunnel.inputs.try_send(TunnelInput::Permissions(permissions)).is_ok() && has_any
         });
         self.tunnels = tunnels;
     }
@@ -423,7 +424,7 @@ impl Tunnels {
         let is_fleet = matches!(input, TunnelInput::Open(Service::Control | Service::Metrics, _));
         let limit = if is_fleet { limits::FLEET_NODES } else { limits::TUNNELS };
         if others >= limit {
-            let is_unused = |tunnel: &Running| is_initiator && tunnel.is_unused.load(Ordering::Relaxed);
+            let is_unused = |tunnel: &TunnelHandle| is_initiator && tunnel.is_unused.load(Ordering::Relaxed);
             let unused = self.tunnels.iter().position(is_unused)?;
             self.tunnels.remove(unused);
         }
@@ -432,7 +433,7 @@ impl Tunnels {
         let lease = if is_initiator { self.streams.lease(peer) } else { self.streams.keep(peer) };
         let tunnel =
             Tunnel::new(peer, is_initiator, lease, receiver, self.memory.clone(), self.carriers.as_ref());
-        self.tunnels.push(Running { peer, is_initiator, inputs, is_unused: tunnel.is_unused.clone() });
+        self.tunnels.push(TunnelHandle { peer, is_initiator, inputs, is_unused: tunnel.is_unused.clone() });
         self.streams.spawn(tunnel);
         Some(())
     }

@@ -1,7 +1,7 @@
 //! The protocol `/warren/tunnel/1.0.0`, which multiplexes channels over a stream that may be replaced. This
 //! module does no I/O: the driver moves the bytes between a [`Session`], the stream and the sockets.
 //!
-//! Each end writes one sequence of frames, and keeps its bytes in a [`Log`] until the other end has
+//! Each end writes one sequence of frames, and keeps its bytes in a [`SendLog`] until the other end has
 //! acknowledged them. Each new stream begins with a hello in both directions, and continues with the first
 //! byte that the other end lacks, even in the middle of a frame. Only the *initiator* of the tunnel opens
 //! channels. Numbers are big-endian, and counts of bytes wrap at 2^32.
@@ -35,8 +35,8 @@ mod tests;
 
 use std::collections::VecDeque;
 
-pub(super) use self::places::Standing;
-use self::{express::Progress, places::Places};
+pub(super) use self::places::Admission;
+use self::{express::CopyCounters, places::PlaceCounts};
 use super::limits;
 use crate::engine::{api::Reason, limits::SERVICE_NAME_BYTES};
 
@@ -68,9 +68,9 @@ pub(super) struct Session<E> {
     id: SessionId,
     /// The session of the other end, once its hello has arrived.
     other: Option<SessionId>,
-    pub(super) log: Log,
+    pub(super) log: SendLog,
     pub(super) channels: Vec<(Channel, Option<E>)>,
-    places: Places,
+    places: PlaceCounts,
     next_channel: u32,
     /// The number of bytes received from the other end's current session.
     received: u32,
@@ -82,7 +82,7 @@ pub(super) struct Session<E> {
 
 /// The bytes that this end has queued, and that the other end has not acknowledged.
 #[derive(Default)]
-pub(super) struct Log {
+pub(super) struct SendLog {
     bytes: VecDeque<u8>,
     /// The number of bytes that came before `bytes`.
     acknowledged: u32,
@@ -91,7 +91,7 @@ pub(super) struct Log {
     /// The number of bytes added since the last request for an acknowledgement.
     unpolled: usize,
     /// The maximum window of the log and of each channel, which depends on the free memory.
-    share: usize,
+    max_window: usize,
     /// The copies that wait for the [`express`] stream.
     pub(super) copies: Vec<u8>,
     /// The number by which those copies identify this tunnel.
@@ -103,9 +103,9 @@ pub(super) struct Log {
 pub(super) struct Channel {
     pub(super) id: u32,
     pub(super) service: String,
-    pub(super) standing: Standing,
+    pub(super) admission: Admission,
     /// The channel's initial and minimum window.
-    pub(super) least: usize,
+    pub(super) min_window: usize,
     pub(super) is_accepted: bool,
     pub(super) has_sent_all: bool,
     pub(super) has_received_all: bool,
@@ -120,7 +120,7 @@ pub(super) struct Channel {
     /// The limit on the sum of `granted` and `unread`. It grows with the data, faster than in TCP's slow
     /// start.
     window: usize,
-    progress: Progress,
+    counters: CopyCounters,
 }
 
 impl<E> Session<E> {
@@ -129,9 +129,9 @@ impl<E> Session<E> {
             is_initiator,
             id: random.max(1).to_be_bytes(),
             other: None,
-            log: Log { share: limits::TUNNEL_WINDOW, ..Log::default() },
+            log: SendLog { max_window: limits::TUNNEL_WINDOW, ..SendLog::default() },
             channels: Vec::new(),
-            places: Places::default(),
+            places: PlaceCounts::default(),
             next_channel: 0,
             received: 0,
             frame: Vec::new(),
@@ -164,14 +164,14 @@ impl<E> Session<E> {
     /// Handles a restart of the other end, which has lost its channels. Channels that it had not accepted
     /// have sent no data, and are opened again.
     fn on_restart(&mut self) {
-        self.log = Log { share: self.log.share, ..Log::default() };
+        self.log = SendLog { max_window: self.log.max_window, ..SendLog::default() };
         self.received = 0;
         self.data = (0, 0);
         self.frame.clear();
         self.announce_again();
         for (channel, _) in &mut self.channels {
             if self.is_initiator && !channel.is_accepted && channel.reset.is_none() {
-                channel.wait(Standing::Waiting);
+                channel.wait(Admission::Waiting);
             } else {
                 channel.reset.get_or_insert(Reason::Lost);
             }
@@ -182,7 +182,7 @@ impl<E> Session<E> {
     pub(super) fn open(&mut self, service: String, endpoint: E) {
         self.next_channel = self.next_channel.wrapping_add(1);
         let channel =
-            Channel { id: self.next_channel, service, standing: Standing::Waiting, ..Channel::default() };
+            Channel { id: self.next_channel, service, admission: Admission::Waiting, ..Channel::default() };
         self.channels.push((channel, Some(endpoint)));
     }
 
@@ -203,7 +203,7 @@ impl<E> Session<E> {
             }
             self.data.1 -= taken.len();
             if let Some(channel) = find(&mut self.channels, id) {
-                let new = channel.progress.on_data(taken);
+                let new = channel.counters.on_data(taken);
                 channel.take(new)?;
             }
         }
@@ -237,7 +237,7 @@ impl<E> Session<E> {
             (CREDIT, Some(channel)) => channel.credit = channel.credit.saturating_add(length),
             (RELEASE, Some(channel)) => {
                 channel.granted = channel.granted.saturating_sub(length);
-                channel.window = channel.least;
+                channel.window = channel.min_window;
             }
             (FINISH, Some(channel)) => {
                 channel.has_received_all = true;
@@ -261,11 +261,11 @@ impl<E> Session<E> {
     }
 }
 
-impl Log {
+impl SendLog {
     /// Sets the maximum window from `free`, the bytes that are left for all tunnels. Large windows share the
     /// first half of the total, small ones the next quarter, and the rest is for new channels.
     pub(super) fn set_free(&mut self, free: usize) {
-        self.share = (free.saturating_sub(limits::TUNNEL_BYTES / 4) / 16)
+        self.max_window = (free.saturating_sub(limits::TUNNEL_BYTES / 4) / 16)
             .max(free.saturating_sub(limits::TUNNEL_BYTES / 2))
             .clamp(limits::TUNNEL_WINDOW, limits::TUNNEL_WINDOW_MOST);
     }
@@ -275,7 +275,7 @@ impl Log {
     /// that an eighth of one for each channel.
     pub(super) fn limit(&mut self, window: usize, held: usize) {
         let left = window.saturating_mul(2).saturating_sub(held).clamp(window / 8, window);
-        self.share = self.share.min(left.max(limits::TUNNEL_WINDOW));
+        self.max_window = self.max_window.min(left.max(limits::TUNNEL_WINDOW));
         release(&mut self.bytes, window);
     }
 
@@ -301,7 +301,7 @@ impl Log {
 
     /// Returns the next bytes to write to the stream.
     pub(super) fn unwritten(&mut self) -> &[u8] {
-        if self.unpolled >= limits::TUNNEL_STEP_BYTES.min(self.share / 4) {
+        if self.unpolled >= limits::TUNNEL_STEP_BYTES.min(self.max_window / 4) {
             self.poll();
         }
         match self.bytes.as_slices() {
@@ -358,23 +358,23 @@ impl Log {
 }
 
 impl Channel {
-    pub(super) fn accept(&mut self, log: &mut Log) {
+    pub(super) fn accept(&mut self, log: &mut SendLog) {
         self.is_accepted = true;
         log.push(ACCEPT, self.id, 0);
     }
 
     /// Returns how many bytes may be sent now.
-    pub(super) fn room(&self, log: &Log) -> usize {
+    pub(super) fn room(&self, log: &SendLog) -> usize {
         let is_open = self.is_accepted && !self.has_sent_all && self.reset.is_none();
-        let mut room = log.share.saturating_sub(log.len()).min(log.queue_room());
-        if self.progress.is_sparse(log) && log.len() < log.share + log.share / 8 {
+        let mut room = log.max_window.saturating_sub(log.len()).min(log.queue_room());
+        if self.counters.is_sparse(log) && log.len() < log.max_window + log.max_window / 8 {
             room = room.max(limits::TUNNEL_COPY_BYTES);
         }
         if is_open { self.credit.min(room) } else { 0 }
     }
 
     /// Queues bytes for the other end. They must be no more than [`Self::room`] allows.
-    pub(super) fn send(&mut self, bytes: &[u8], log: &mut Log) {
+    pub(super) fn send(&mut self, bytes: &[u8], log: &mut SendLog) {
         self.credit -= bytes.len();
         self.copy(bytes, log);
         log.push_bytes(DATA, self.id, bytes);
@@ -388,11 +388,11 @@ impl Channel {
     }
 
     /// Frees the memory of an idle channel at both ends.
-    pub(super) fn trim(&mut self, log: &mut Log) {
+    pub(super) fn trim(&mut self, log: &mut SendLog) {
         self.unread.shrink_to_fit();
-        if self.credit > self.least && self.reset.is_none() {
-            log.push(RELEASE, self.id, (self.credit - self.least) as u32);
-            self.credit = self.least;
+        if self.credit > self.min_window && self.reset.is_none() {
+            log.push(RELEASE, self.id, (self.credit - self.min_window) as u32);
+            self.credit = self.min_window;
         }
     }
 
@@ -403,13 +403,13 @@ impl Channel {
     }
 
     /// Tells the other end that this end has no more data.
-    pub(super) fn finish(&mut self, log: &mut Log) {
+    pub(super) fn finish(&mut self, log: &mut SendLog) {
         self.has_sent_all = true;
         log.push(FINISH, self.id, 0);
     }
 
     /// Resets the channel, and drops the unread bytes.
-    pub(super) fn abort(&mut self, reason: Reason, log: &mut Log) {
+    pub(super) fn abort(&mut self, reason: Reason, log: &mut SendLog) {
         // The reader must not mistake truncated data for all of it.
         self.has_received_all &= self.unread.is_empty();
         self.unread.clear();
@@ -425,9 +425,9 @@ impl Channel {
     }
 
     /// Removes bytes that were read, and gives the other end new credit.
-    pub(super) fn consume(&mut self, bytes: usize, log: &mut Log) {
+    pub(super) fn consume(&mut self, bytes: usize, log: &mut SendLog) {
         self.unread.drain(..bytes);
-        self.window = (self.window + 2 * bytes).min(self.share(log));
+        self.window = (self.window + 2 * bytes).min(self.max_window(log));
         release(&mut self.unread, self.window);
         let free = self.window.saturating_sub(self.memory());
         if free >= limits::TUNNEL_STEP_BYTES.min(self.window / 4)
@@ -445,7 +445,7 @@ impl Channel {
     }
 
     /// Whether the channel is closed in both directions or reset, and has nothing left to read.
-    pub(super) fn is_over(&self) -> bool {
+    pub(super) fn is_closed(&self) -> bool {
         self.unread.is_empty() && (self.reset.is_some() || self.has_sent_all && self.has_received_all)
     }
 }

@@ -13,14 +13,14 @@ use std::{
 use async_channel::Sender;
 use rustix::net::RecvFlags;
 
-use super::{TunnelEnd, Way};
+use super::{PollResources, TunnelEnd};
 use crate::engine::{
     api::Reason,
     limits::PORT_SENDERS,
     settings::Service,
     tunnels::{
         limits,
-        session::{Channel, Log, Standing},
+        session::{Admission, Channel, SendLog},
     },
 };
 
@@ -32,9 +32,9 @@ pub(super) struct Flow {
     /// The part of a datagram that waits for credit to enter the byte stream.
     leaving: Vec<u8>,
     /// Since when datagrams have been waiting in the socket.
-    behind: Option<Instant>,
+    waiting_since: Option<Instant>,
     /// The number of datagrams that were sent although the QUIC route is full.
-    pub(super) beyond: u8,
+    pub(super) sent_while_full: u8,
     /// Whether the latest datagram came from the peer.
     is_answered: bool,
 }
@@ -55,14 +55,14 @@ impl TunnelEnd {
         cx: &mut Context<'_>,
     ) {
         if self.is_udp() && channel.reset.is_none() && self.deliver(datagram, cx).is_ready() {
-            self.active = now;
+            self.last_active = now;
         }
     }
 
     /// Returns how long the flow lasts without a datagram. `is_crowded` is whether other channels wait for a
     /// place.
     pub(super) fn idle_time(&self, channel: &Channel, is_crowded: bool) -> Duration {
-        match (&self.service, is_crowded && channel.standing == Standing::Extra) {
+        match (&self.service, is_crowded && channel.admission == Admission::Extra) {
             (_, true) if self.flow.is_answered => limits::UDP_ANSWERED,
             (_, true) => limits::UDP_UNANSWERED,
             (Service::Port(port), _) if port.addr.port() == 53 => limits::DNS_FLOW_IDLE,
@@ -75,7 +75,7 @@ impl TunnelEnd {
     pub(super) fn write_datagram(
         &mut self,
         channel: &mut Channel,
-        log: &mut Log,
+        log: &mut SendLog,
         cx: &mut Context<'_>,
     ) -> Poll<()> {
         let length = self.flow.arriving.first_chunk().map_or(0, |length| u16::from_be_bytes(*length));
@@ -114,8 +114,8 @@ impl TunnelEnd {
     /// Reads a datagram from the socket and sends it to the peer, or continues sending a partial one.
     pub(super) fn read_datagram(
         &mut self,
-        (channel, log): (&mut Channel, &mut Log),
-        way: &mut Way<'_>,
+        (channel, log): (&mut Channel, &mut SendLog),
+        resources: &mut PollResources<'_>,
         now: Instant,
         cx: &mut Context<'_>,
     ) -> Poll<Result<(), Reason>> {
@@ -127,7 +127,7 @@ impl TunnelEnd {
             flow.leaving = rest.to_vec();
             return Poll::Ready(Ok(()));
         }
-        if flow.behind.take_if(|since| *since + limits::UDP_QUEUE <= now).is_some() {
+        if flow.waiting_since.take_if(|since| *since + limits::UDP_QUEUE <= now).is_some() {
             // Drop the datagrams that have waited too long. A socket holds a few hundred.
             for _ in 0..PORT_SENDERS {
                 if self.socket.get_ref().as_ref().read(&mut [0]).is_err() {
@@ -138,12 +138,15 @@ impl TunnelEnd {
         // While no datagram can be sent, only peek, to learn whether any are waiting.
         let is_blocked = !flow.leaving.is_empty()
             || channel.reset.is_some()
-            || way
+            || resources
                 .route
                 .as_ref()
-                .map_or(room == 0, |route| route.is_full && flow.beyond >= limits::UDP_ALLOWANCE);
-        let (flags, buffer) =
-            if is_blocked { (RecvFlags::PEEK, &mut [][..]) } else { (RecvFlags::empty(), &mut *way.buffer) };
+                .map_or(room == 0, |route| route.is_full && flow.sent_while_full >= limits::UDP_ALLOWANCE);
+        let (flags, buffer) = if is_blocked {
+            (RecvFlags::PEEK, &mut [][..])
+        } else {
+            (RecvFlags::empty(), &mut *resources.buffer)
+        };
         let length =
             match self.socket.poll_read(cx, |socket| Ok(rustix::net::recv(socket, &mut *buffer, flags)?.0)) {
                 Poll::Ready(Ok(length)) => length,
@@ -152,20 +155,20 @@ impl TunnelEnd {
                     return Poll::Ready(Ok(()));
                 }
                 Poll::Pending if !self.reply.as_ref().is_some_and(Sender::is_closed) => {
-                    flow.behind = None;
+                    flow.waiting_since = None;
                     return Poll::Pending;
                 }
                 _ => return Poll::Ready(Err(Reason::Lost)),
             };
         if is_blocked {
-            flow.behind.get_or_insert(now);
+            flow.waiting_since.get_or_insert(now);
             return Poll::Pending;
         }
-        let datagram = &way.buffer[..length];
+        let datagram = &resources.buffer[..length];
         flow.is_answered = false;
         let mut is_sent = false;
-        if let Some(route) = &mut way.route {
-            flow.beyond += u8::from(route.is_full);
+        if let Some(route) = &mut resources.route {
+            flow.sent_while_full += u8::from(route.is_full);
             is_sent = route.send(&[&channel.id.to_be_bytes(), datagram].concat(), cx);
         }
         if !is_sent {

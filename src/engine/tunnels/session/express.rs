@@ -13,7 +13,7 @@
 //!         length: 4    so many follow, at most 2,048
 //! ```
 
-use super::{Channel, Log, Session, find, number};
+use super::{Channel, SendLog, Session, find, number};
 use crate::engine::tunnels::limits;
 
 const HEADER_BYTES: usize = 16;
@@ -23,7 +23,7 @@ const SPARSE_PART: usize = 16;
 
 /// A channel's counters for copies. Counts of bytes wrap.
 #[derive(Default)]
-pub(super) struct Progress {
+pub(super) struct CopyCounters {
     /// The number of bytes that the channel has sent.
     sent: u32,
     /// The position of the log's end after the channel's latest data.
@@ -36,13 +36,13 @@ pub(super) struct Progress {
     ahead: usize,
 }
 
-impl Progress {
+impl CopyCounters {
     /// Returns the current excess, which shrinks as the tunnel sends more bytes.
-    fn excess(&self, log: &Log) -> usize {
+    fn excess(&self, log: &SendLog) -> usize {
         self.excess.saturating_sub(log.position().wrapping_sub(self.position) as usize / SPARSE_PART)
     }
 
-    pub(super) fn is_sparse(&self, log: &Log) -> bool {
+    pub(super) fn is_sparse(&self, log: &SendLog) -> bool {
         self.excess(log) < limits::TUNNEL_SPARSE_BYTES
     }
 
@@ -57,21 +57,21 @@ impl Progress {
 
 impl Channel {
     /// Counts bytes that are about to enter the log, and queues a copy if there may be bulk data to overtake.
-    pub(super) fn copy(&mut self, bytes: &[u8], log: &mut Log) {
-        let progress = &mut self.progress;
-        if progress.is_sparse(log)
+    pub(super) fn copy(&mut self, bytes: &[u8], log: &mut SendLog) {
+        let counters = &mut self.counters;
+        if counters.is_sparse(log)
             && bytes.len() <= limits::TUNNEL_COPY_BYTES
             && log.len() >= limits::TUNNEL_SPARSE_BYTES
             && log.copies.len() < limits::TUNNEL_WINDOW
         {
-            for number in [log.tunnel, self.id, progress.sent, bytes.len() as u32] {
+            for number in [log.tunnel, self.id, counters.sent, bytes.len() as u32] {
                 log.copies.extend_from_slice(&number.to_be_bytes());
             }
             log.copies.extend_from_slice(bytes);
         }
-        progress.excess = (progress.excess(log) + bytes.len()).min(4 * limits::TUNNEL_SPARSE_BYTES);
-        progress.position = log.position().wrapping_add(bytes.len() as u32);
-        progress.sent = progress.sent.wrapping_add(bytes.len() as u32);
+        counters.excess = (counters.excess(log) + bytes.len()).min(4 * limits::TUNNEL_SPARSE_BYTES);
+        counters.position = log.position().wrapping_add(bytes.len() as u32);
+        counters.sent = counters.sent.wrapping_add(bytes.len() as u32);
     }
 }
 
@@ -89,11 +89,11 @@ impl<E> Session<E> {
             rest = others;
             if let Some(channel) = find(&mut self.channels, number(&header[4..]))
                 && channel.is_accepted
-                && channel.progress.received == number(&header[8..])
+                && channel.counters.received == number(&header[8..])
                 && channel.take(data).is_ok()
             {
-                channel.progress.received = channel.progress.received.wrapping_add(length as u32);
-                channel.progress.ahead += length;
+                channel.counters.received = channel.counters.received.wrapping_add(length as u32);
+                channel.counters.ahead += length;
             }
         }
         bytes.drain(..bytes.len() - rest.len());

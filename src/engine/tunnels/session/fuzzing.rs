@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use super::{ACK, Channel, DATA, Log, OPEN, OPEN_EXTRA, REFUSAL, Session};
+use super::{ACK, Channel, DATA, OPEN, OPEN_EXTRA, REFUSAL, SendLog, Session};
 use crate::engine::{api::Reason, limits::SERVICE_NAME_BYTES, tunnels::limits};
 
 const SERVICES: [&str; 3] = ["22", "53/udp", "echo"];
@@ -57,7 +57,7 @@ pub fn tunnel(script: &[u8]) {
                 }
             }
         }
-        session.channels.retain(|(channel, _)| !channel.is_over());
+        session.channels.retain(|(channel, _)| !channel.is_closed());
         session.admit(now);
         assert!(session.is_initiator || session.channels.len() <= places);
         assert!(session.channels.iter().all(|(channel, _)| channel.memory() <= limits::TUNNEL_WINDOW_MOST));
@@ -104,7 +104,7 @@ fn frame(session: &mut Session<()>, kind: u8, id: u32, count: usize) -> Result<(
 }
 
 /// What the socket of a channel causes.
-fn act(channel: &mut Channel, log: &mut Log, is_initiator: bool, kind: u8, count: usize) {
+fn act(channel: &mut Channel, log: &mut SendLog, is_initiator: bool, kind: u8, count: usize) {
     match kind % 16 {
         0 => channel.abort(Reason::Lost, log),
         _ if !channel.is_accepted && is_initiator => {}

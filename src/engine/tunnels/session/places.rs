@@ -12,7 +12,7 @@
 
 use std::time::Instant;
 
-use super::{Channel, Log, OPEN, OPEN_EXTRA, PLACES, Session};
+use super::{Channel, OPEN, OPEN_EXTRA, PLACES, SendLog, Session};
 use crate::engine::{
     api::Reason,
     limits::{SERVICE_CHANNELS, TUNNEL_PLACES},
@@ -23,7 +23,7 @@ use crate::engine::{
 const SHARE: usize = 16;
 
 #[derive(Default)]
-pub(super) struct Places {
+pub(super) struct PlaceCounts {
     /// The number of places that this end has announced.
     ours: Option<usize>,
     /// The number of places that the other end has announced.
@@ -36,7 +36,7 @@ pub(super) struct Places {
 
 /// Whether a channel has a place, and of which kind.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(in crate::engine::tunnels) enum Standing {
+pub(in crate::engine::tunnels) enum Admission {
     /// The channel waits for a place.
     Waiting,
     /// The other end has refused the channel as busy. It waits for the next retry, and for a place.
@@ -51,7 +51,7 @@ pub(in crate::engine::tunnels) enum Standing {
 impl<E> Session<E> {
     /// Announces this end's number of places. This must precede any other frame.
     pub(in crate::engine::tunnels) fn announce(&mut self, places: usize) {
-        self.places = Places { ours: Some(places), ..Places::default() };
+        self.places = PlaceCounts { ours: Some(places), ..PlaceCounts::default() };
         self.log.push(PLACES, 0, places as u32);
     }
 
@@ -87,22 +87,22 @@ impl<E> Session<E> {
         for at in 0..channels.len() {
             let channel = &channels[at].0;
             let is_same = |other: &Channel| other.service == channel.service;
-            match channel.standing {
-                Standing::Refused if retries == 0 => {
+            match channel.admission {
+                Admission::Refused if retries == 0 => {
                     places.retry.get_or_insert(now + limits::TUNNEL_REOPEN);
                 }
                 _ if !channel.is_waiting() || channel.reset.is_some() => {}
                 _ if blocked.iter().any(|other: &usize| is_same(&channels[*other].0)) => {}
-                standing => {
-                    let has =
+                admission => {
+                    let open_count =
                         channels.iter().filter(|(other, _)| !other.is_waiting() && is_same(other)).count();
-                    let is_extra = has >= SERVICE_CHANNELS;
-                    if has >= SHARE * left || is_extra && !places.is_known {
+                    let is_extra = open_count >= SERVICE_CHANNELS;
+                    if open_count >= SHARE * left || is_extra && !places.is_known {
                         blocked.push(at);
                         continue;
                     }
                     left -= 1;
-                    if standing == Standing::Refused {
+                    if admission == Admission::Refused {
                         retries -= 1;
                     }
                     let channel = &mut channels[at].0;
@@ -124,23 +124,23 @@ impl Channel {
     /// Gives the channel a place, and its initial window in both directions. With `is_narrow`, that is the
     /// small window of an extra channel.
     pub(super) fn place(&mut self, is_extra: bool, is_narrow: bool) {
-        self.standing = if is_extra { Standing::Extra } else { Standing::Ordinary };
-        self.least = if is_narrow { limits::EXTRA_WINDOW } else { limits::TUNNEL_WINDOW };
-        self.credit = self.least;
-        self.granted = self.least;
-        self.window = self.least;
+        self.admission = if is_extra { Admission::Extra } else { Admission::Ordinary };
+        self.min_window = if is_narrow { limits::EXTRA_WINDOW } else { limits::TUNNEL_WINDOW };
+        self.credit = self.min_window;
+        self.granted = self.min_window;
+        self.window = self.min_window;
     }
 
     /// Makes the channel wait again, because the other end does not know it.
-    pub(super) fn wait(&mut self, standing: Standing) {
-        self.standing = standing;
-        self.least = 0;
+    pub(super) fn wait(&mut self, admission: Admission) {
+        self.admission = admission;
+        self.min_window = 0;
         self.credit = 0;
         self.granted = 0;
     }
 
     pub(in crate::engine::tunnels) fn is_waiting(&self) -> bool {
-        matches!(self.standing, Standing::Waiting | Standing::Refused)
+        matches!(self.admission, Admission::Waiting | Admission::Refused)
     }
 
     /// Handles a reset from the other end. A channel to a port that is refused as busy waits and retries,
@@ -148,17 +148,17 @@ impl Channel {
     pub(super) fn on_reset(&mut self, reason: Reason, is_initiator: bool) {
         let is_port = self.service.starts_with(|first: char| first.is_ascii_digit() || first == '[');
         match reason {
-            Reason::Busy if is_initiator && is_port && !self.is_accepted => self.wait(Standing::Refused),
+            Reason::Busy if is_initiator && is_port && !self.is_accepted => self.wait(Admission::Refused),
             _ => self.reset = Some(reason),
         }
     }
 
     /// Returns the channel's current maximum window.
-    pub(super) fn share(&self, log: &Log) -> usize {
-        if log.share < limits::EXTRA_SHARE && self.least < limits::TUNNEL_WINDOW {
-            self.least
+    pub(super) fn max_window(&self, log: &SendLog) -> usize {
+        if log.max_window < limits::EXTRA_SHARE && self.min_window < limits::TUNNEL_WINDOW {
+            self.min_window
         } else {
-            log.share
+            log.max_window
         }
     }
 }
