@@ -1,4 +1,15 @@
-//! What was said before: members remember the messages of their rooms, and those that were away get them.
+//! The history of rooms: members store the messages of their rooms, and fetch the ones that they have missed
+//! from their neighbours. `RoomLog` and `Recovery` in `rooms/service` use this module.
+//!
+//! - In memory, `log` holds the messages, and `ledger` records which lines of each author have arrived.
+//! - On disk, `database` is the SQLite file, and `archive` runs it on a thread of its own. `disk` reads the
+//!   files of 0.2 and 0.3.
+//! - On the network, `service` and `schedule` start an *exchange*, in which two neighbours compare their
+//!   histories. `exchange` runs the protocols of `numbers` and `sync` on its stream.
+//!
+//! A *line* is one published message. One signed *envelope* can carry several lines, and the history stores
+//! it as one [`Entry`]. An author numbers its lines from 0 after each start, and such a series is a *run*.
+//! The *steady time* is this node's count of the milliseconds for which it has been running.
 
 pub(crate) mod archive;
 #[cfg_attr(not(feature = "history"), path = "history/database/inert.rs")]

@@ -1,7 +1,10 @@
-//! The history on disk, as the node's loop sees it. The loop never waits for the disk: it hands writes and queries to the
-//! database's thread, and what is ready together shares one commit.
+//! The interface of the node's loop to the history on disk. `Store` in `rooms/service/room_log` owns it.
 //!
-//! After a failure the node goes on in memory, and from time to time tries to write all that the disk lacks.
+//! The loop never waits for the disk. It sends writes and queries to the database's thread, and gets the
+//! results as [`News`]. Writes that are ready at about the same time share one commit.
+//!
+//! After a failure the node continues in memory. From time to time it makes an *attempt*: the thread checks
+//! the disk, and the loop then writes again all that the disk lacks.
 
 mod opener;
 mod skew;
@@ -34,73 +37,84 @@ use crate::base::{
     model::{DiskKeep, Room, dating::Steady},
 };
 
-/// `A` asks a query, and `W` waits for a commit.
+/// Batches writes, schedules commits, and tracks failures of the disk. The caller identifies each query by a
+/// value of `A`, and each wait for a commit by a value of `W`.
 pub(crate) struct Archive<A, W> {
     dir: PathBuf,
     pub(crate) keep: DiskKeep,
     thread: Thread,
     rooms: FlatMap<Room, RoomWrites>,
-    /// Bytes of messages that the thread has yet to write, and that no commit has been asked for.
+    /// Bytes of the writes that the thread has yet to perform.
     unwritten: usize,
+    /// Bytes of the envelopes that were written since the latest commit was requested.
     uncommitted: usize,
-    /// The bound of `unwritten`. On a small flash, more would outgrow the log, and stop the room for so long that peers give up.
+    /// The bound of `unwritten`. On a small flash, more would outgrow the write-ahead log, and stall the room
+    /// for so long that peers give up.
     backlog: usize,
+    /// When the next commit is due.
     due: Option<Instant>,
     /// When the commit would be due if no write had been deferred.
     undeferred: Option<Instant>,
-    /// For the next commit.
+    /// The callers that wait for the next commit.
     waiters: Vec<W>,
-    /// The time of the commit that is under way, and who waits for it.
+    /// The steady time of the commit that is under way, and the callers that wait for it.
     commit: Option<(Steady, Vec<W>)>,
-    /// When the latest commit was asked for, or has failed.
+    /// When the latest commit was requested, or the latest failure occurred.
     latest: Instant,
-    /// What has arrived before this time is on the disk.
+    /// Messages that arrived before this time are on the disk.
     pub(crate) committed: Steady,
-    /// The reason, and the pause before the next attempt.
+    /// The reason of the current failure, and the pause before the next attempt.
     failure: Option<(String, Duration)>,
-    /// After a failure, the thread has agreed to an attempt.
+    /// Whether the thread has found the disk usable again after a failure, so that [`Self::resume`] can
+    /// begin.
     is_ready: bool,
-    /// The contents of a database that has come after the start. Nothing is written until the node has taken them.
+    /// The contents of a database that has appeared after the start. Nothing is written until the node has
+    /// taken them.
     other: Option<Opened>,
-    /// The disk may have failed to answer queries, or lost runs, since [`Self::take_return`].
+    /// Whether the disk may have failed to answer queries, or lost runs, since [`Self::take_return`].
     pub(crate) was_away: bool,
-    /// This run of the node has had something of the user to write.
+    /// Whether there has been user data to write since the node started.
     pub(crate) has_had_data: bool,
-    /// Writes go to the thread. After a failure they do so only during an attempt.
+    /// Whether writes are sent to the thread. After a failure they are sent only during an attempt.
     is_writing: bool,
-    /// More is to be removed after the next commit.
+    /// An unfinished job of expiry, which continues after the next commit.
     tidy: Option<Tidy>,
+    /// The callers of the queries that the thread has yet to answer, in order.
     askers: VecDeque<A>,
     news: VecDeque<News<A, W>>,
     extents: Vec<(Room, Extent)>,
     faults: FaultList,
 }
 
+/// The progress of one room's writes on their way to the disk.
 #[derive(Default)]
 struct RoomWrites {
+    /// The writes that have not been sent to the thread yet.
     pending: Vec<Write>,
+    /// The part of [`Archive::unwritten`] that `pending` takes.
     bytes: usize,
-    /// Its ledger is to be written even if the counts are the same.
+    /// Whether the room's ledger has to be written even if its counts are unchanged.
     is_touched: bool,
-    /// The counts of its ledger as the thread has them, as the commit under way has them, and as the disk has them.
+    /// The counts of the room's ledger as sent to the thread, as in the commit under way, and as on the disk.
     written: Counts,
     committing: Counts,
     committed: Counts,
     /// Whether the thread, the commit under way, and the disk have the ledger with the ID of this start.
     has_start: [bool; 3],
-    /// How many more commits have to succeed until the disk has surely forgotten what it had of the room.
+    /// How many more commits have to succeed until a [`Write::Forget`] is surely on the disk.
     forgetting: u8,
 }
 
+/// A result for a caller of [`Archive::ask`] or [`Archive::wait`].
 pub(crate) enum News<A, W> {
-    /// `None`: the disk cannot be read.
+    /// The result of a query, or `None` if the disk cannot be read.
     Found(A, Option<Found>),
-    /// With the reason if the commit has failed.
+    /// The awaited commit has finished. The string is the reason if it has failed.
     Stored(W, Option<String>),
 }
 
 impl<A, W> Archive<A, W> {
-    /// Takes a database, or the reason why it cannot be opened.
+    /// Starts the database's thread. If `database` is an error, the archive begins in the failed state.
     pub(crate) fn new(opener: Opener, database: io::Result<Database>, opened: &Opened, now: Instant) -> Self {
         let failure = database.as_ref().err().map(io::Error::to_string);
         let transaction = database.as_ref().map_or(usize::MAX, Database::transaction_bytes);
@@ -149,28 +163,30 @@ impl<A, W> Archive<A, W> {
         self.failure.is_some()
     }
 
-    /// Whether the disk is so far behind that the node is to take no more messages.
+    /// Whether so many writes wait for the disk that the node should accept no more messages.
     pub(crate) fn is_behind(&self) -> bool {
         self.is_writing
             && self.unwritten > self.backlog.min(limits::HISTORY_SAVE_BYTES.saturating_add(memory::window()))
     }
 
-    /// The counts of a room that a query finds.
+    /// Returns the counts of a room's ledger as a query of the database sees them.
     pub(crate) fn counts(&self, room: &Room) -> Counts {
         let counts = |writes: &RoomWrites| if self.has_failed() { writes.committed } else { writes.written };
         self.rooms.get(room).map(counts).unwrap_or_default()
     }
 
-    /// The length of a room's log on the disk, once a commit of this start has stored the room.
+    /// Returns the length of a room's log on the disk, once a commit of this start has stored the room.
     pub(crate) fn stored_length(&self, room: &Room) -> Option<u64> {
         self.rooms.get(room).filter(|writes| writes.has_start[2]).map(|writes| writes.committed.length)
     }
 
+    /// Queues a write, and schedules a commit for it.
     pub(crate) fn write(&mut self, room: &Room, write: Write, now: Instant) {
         self.write_or_defer(room, write, false, now);
     }
 
-    /// `may_wait`: the commit is deferred for [`limits::COMMIT_DEFERRED`], or until [`Self::hurry`].
+    /// Like [`Self::write`]. With `may_wait`, the commit is deferred for [`limits::COMMIT_DEFERRED`], or
+    /// until [`Self::hurry`].
     pub(crate) fn write_or_defer(&mut self, room: &Room, write: Write, may_wait: bool, now: Instant) {
         let is_retained = matches!(write, Write::Retain(_));
         self.has_had_data |= is_retained || matches!(write, Write::Add(_) | Write::Forget);
@@ -208,25 +224,25 @@ impl<A, W> Archive<A, W> {
         }
     }
 
-    /// Commits the deferred writes as soon as any others.
+    /// Cancels the deferral, so that deferred writes are committed as soon as ordinary ones.
     pub(crate) fn hurry(&mut self) {
         self.undeferred.take().into_iter().for_each(|due| self.commit_at(due));
     }
 
-    /// How long a change for which nobody waits stays uncommitted.
+    /// Returns how long a change for which nobody waits stays uncommitted.
     pub(crate) fn delay(&self) -> Duration {
         if self.keep.is_lazy { limits::HISTORY_SAVE } else { limits::COMMIT_DELAY }
     }
 
-    /// A room's ledger has changed in another way than by its counts. It is to be on the disk at a time.
+    /// Schedules a commit of a room's ledger for the time `at`, after a change that its counts do not show.
     pub(crate) fn touch(&mut self, room: &Room, at: Instant) {
         self.rooms.get_or_insert(room.clone(), RoomWrites::default()).is_touched = true;
         self.commit_at(at);
     }
 
-    /// [`News::Stored`] tells when all writes so far are on the disk.
+    /// Requests a commit. [`News::Stored`] reports when all writes so far are on the disk, or have failed.
     pub(crate) fn wait(&mut self, waiter: W, now: Instant) {
-        // The user may just have made room, so a waiter is worth an attempt.
+        // The user may just have freed space, so a waiter justifies an early attempt.
         let may_try = self.thread.takes_jobs() && now >= self.latest + limits::COMMIT_DELAY;
         match self.failure.as_ref().filter(|_| !self.is_writing && !may_try) {
             Some((why, _)) => self.news.push_back(News::Stored(waiter, Some(why.clone()))),
@@ -235,7 +251,7 @@ impl<A, W> Archive<A, W> {
         self.commit_at(now);
     }
 
-    /// Hands the thread what is new in a room.
+    /// Sends a room's queued writes and the changes of its ledger to the thread.
     pub(crate) fn flush(&mut self, room: &Room, ledger: Option<&Ledger>) {
         let Some(writes) = self.rooms.get_mut(room).filter(|_| self.is_writing) else { return };
         let mut pending = mem::take(&mut writes.pending);
@@ -252,12 +268,13 @@ impl<A, W> Archive<A, W> {
         }
     }
 
-    /// The rooms that may have something to [flush](Self::flush).
+    /// Returns the rooms that may have something to [flush](Self::flush).
     pub(crate) fn rooms(&self) -> Vec<Room> {
         self.rooms.keys().cloned().collect()
     }
 
-    /// `since`: a query by offset may skip what has arrived before.
+    /// Sends a query, whose result arrives as [`News::Found`]. A query by offset may skip messages that
+    /// arrived before `since`.
     pub(crate) fn ask(&mut self, room: &Room, query: Query, since: Steady, asker: A) {
         match self.thread.send(Job::Query(room.clone(), query, since)) {
             true => self.askers.push_back(asker),
@@ -265,11 +282,12 @@ impl<A, W> Archive<A, W> {
         }
     }
 
+    /// Starts to remove expired messages.
     pub(crate) fn tidy(&mut self, tidy: Tidy) {
         self.thread.send(Job::Tidy(tidy));
     }
 
-    /// When to commit, to try again, or to take the news.
+    /// Returns when to commit, to make an attempt, or to fetch the news.
     pub(crate) fn next_timeout(&self, now: Instant) -> Option<Instant> {
         match &self.failure {
             _ if !self.news.is_empty() || self.is_ready => Some(now),
@@ -282,7 +300,7 @@ impl<A, W> Archive<A, W> {
         self.is_writing && self.commit.is_none() && self.due.is_some_and(|due| due <= now)
     }
 
-    /// Commits what was flushed.
+    /// Starts a commit of all flushed writes.
     pub(crate) fn commit(&mut self, steady: Steady, now: Instant) {
         self.rooms.values_mut().for_each(|writes| {
             (writes.committing, writes.has_start[1]) = (writes.written, writes.has_start[0])
@@ -296,21 +314,24 @@ impl<A, W> Archive<A, W> {
         self.tidy.take().into_iter().for_each(|tidy| self.tidy(tidy));
     }
 
-    /// After a failure, has the thread look at the disk if that is due. `is_last`: the node ends, which makes it due.
+    /// After a failure, asks the thread to check the disk if an attempt is due. `is_last`: the node is
+    /// stopping, so the pause is skipped.
     pub(crate) fn retry(&mut self, is_last: bool, now: Instant) {
         if self.next_attempt().is_some_and(|due| is_last || due <= now) {
             self.thread.send(Job::Resume { is_urgent: is_last || !self.waiters.is_empty() });
         }
     }
 
-    /// Whether a disk is back whose database was out of reach, and the database's contents if it is another one than before.
+    /// Returns `Some` once when a database that was unreachable is back. The inner value has the database's
+    /// contents if it is not the same database as before.
     pub(crate) fn take_return(&mut self) -> Option<Option<Opened>> {
         if !self.is_ready || !mem::take(&mut self.was_away) {
             return None;
         }
         let other = self.other.take();
         if let Some(opened) = &other {
-            // Without this database, the node could not tell what forgetting a room would delete.
+            // Pending deletions of rooms are dropped too: without this database, the node could not tell what
+            // they would delete.
             self.rooms.values_mut().for_each(|writes| *writes = RoomWrites::default());
             self.committed = Steady::MIN;
             self.count(opened);
@@ -318,7 +339,8 @@ impl<A, W> Archive<A, W> {
         Some(other)
     }
 
-    /// Whether to write again all that the disk lacks.
+    /// Resumes writing if the disk is usable again. If this returns `true`, the caller has to write again all
+    /// that the disk lacks.
     pub(crate) fn resume(&mut self, now: Instant) -> bool {
         if self.other.is_some() || !mem::take(&mut self.is_ready) {
             return false;
@@ -332,8 +354,8 @@ impl<A, W> Archive<A, W> {
         true
     }
 
-    /// Waits until the thread has done a job, and takes all answers that are there. With one for each turn of a busy node, the
-    /// disk would stand idle and still count as behind.
+    /// Waits until the thread has finished a job, and handles all answers that are ready. If a busy node
+    /// handled only one answer in each turn, the disk would be idle and still count as behind.
     pub(crate) async fn next(&mut self, now: impl Fn() -> Instant) {
         let done = self.thread.next(limits::SILENT_LOOKS).await;
         self.on_done(done, now());
@@ -342,7 +364,7 @@ impl<A, W> Archive<A, W> {
         }
     }
 
-    /// Waits until it has done all.
+    /// Waits until the thread has finished all jobs, or has stopped answering.
     pub(crate) async fn finish(&mut self, now: Instant) {
         while self.thread.is_busy() && self.thread.takes_jobs() {
             let done = self.thread.next(limits::LAST_LOOKS).await;
@@ -350,7 +372,8 @@ impl<A, W> Archive<A, W> {
         }
     }
 
-    /// The node ends. A failure has cost nothing if there was nothing to write.
+    /// Called when the node stops. Clears the fault of a failed disk if there was nothing to write, since
+    /// nothing is lost.
     pub(crate) fn end(&self) {
         if !self.has_had_data {
             faults!(self.faults, Kind::NotStored).end(&self.dir.display());
@@ -361,6 +384,7 @@ impl<A, W> Archive<A, W> {
         self.news.pop_front()
     }
 
+    /// Initialises the counts of the rooms that a database contains.
     fn count(&mut self, opened: &Opened) {
         for &StoredRoom { ref room, length, changes, .. } in &opened.rooms {
             let counts = Counts { length, changes };
@@ -371,10 +395,13 @@ impl<A, W> Archive<A, W> {
         }
     }
 
+    /// Makes sure that a commit is due no later than `at`.
     fn commit_at(&mut self, at: Instant) {
         self.due = Some(self.due.map_or(at, |due| due.min(at)));
     }
 
+    /// Returns when to check a failed disk again. `None` if there is no failure, or if the thread cannot do
+    /// that at present.
     fn next_attempt(&self) -> Option<Instant> {
         let (_, pause) = self.failure.as_ref()?;
         let may_try =
@@ -382,7 +409,8 @@ impl<A, W> Archive<A, W> {
         may_try.then(|| if self.waiters.is_empty() { self.latest + *pause } else { self.latest })
     }
 
-    /// `None`: the disk is silent. The thread may still do its jobs later, and writing the same again changes nothing.
+    /// Handles an answer of the thread. `None` means that the disk does not answer. The thread may still do
+    /// its jobs later, which is harmless: a repeated write changes nothing.
     fn on_done(&mut self, done: Option<Done>, now: Instant) {
         let Some(Done { outcome, failure, is_due, may_pass, extents }) = done else {
             self.was_away = true;
@@ -393,7 +421,8 @@ impl<A, W> Archive<A, W> {
         self.was_away |= may_pass;
         self.is_ready |= matches!(outcome, Outcome::Resumed(_)) && !self.thread.is_silent();
         if let Some(why) = failure.filter(|_| self.is_writing || self.is_ready) {
-            // Those who wait get one more attempt.
+            // If opening the database again may help, the waiters get one more attempt before they are told
+            // of the failure.
             let spared = if may_pass && !self.has_failed() { self.take_waiters() } else { Vec::new() };
             self.fail(why, now);
             self.waiters = spared;
@@ -440,6 +469,7 @@ impl<A, W> Archive<A, W> {
             .collect()
     }
 
+    /// Enters the failed state: reports the fault, drops the queued writes, and notifies all waiters.
     fn fail(&mut self, why: String, now: Instant) {
         faults!(self.faults, Kind::NotStored).begin(&self.dir.display(), why.clone());
         for writes in self.rooms.values_mut() {

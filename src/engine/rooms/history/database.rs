@@ -1,7 +1,8 @@
-//! The history on disk: one SQLite database. Every call blocks, so one thread of its own has it.
+//! The history on disk: one SQLite database for all rooms. Every call blocks, so the archive runs it on a
+//! thread of its own. `database/schema.sql` describes the file.
 //!
-//! Nothing that it holds in memory grows with the number of messages, and no statement sorts.
-//! `database/schema.sql` describes the file.
+//! A query borrows a [`View`], and a change borrows a [`Work`]. The submodules add their methods to those two
+//! types. Nothing in memory grows with the number of messages, and no statement has to sort.
 
 mod books;
 mod checking;
@@ -50,15 +51,19 @@ use crate::base::{
     model::{DiskKeep, Room, Timestamp, dating::Steady},
 };
 
-/// An open history. Its errors are sentences for users. Dropping it discards what is not committed.
+/// An open database. Its errors are complete sentences for users. Dropping it discards what is not committed.
 pub(crate) struct Database {
     file: File,
+    /// The options and counters.
     books: Books,
+    /// The limits on the size of the files.
     space: Space,
+    /// A cache of which messages fit into a peer's budget.
     cutoffs: Cutoffs,
-    /// Why a query has lost the open transaction. The next change or commit reports it.
+    /// The error of a query that has caused the open transaction to be rolled back. The next change or commit
+    /// returns it.
     lost: Option<io::Error>,
-    /// Only a new connection can work, as after the disk was unplugged.
+    /// Whether the connection is unusable and has to be opened again, as after the disk was unplugged.
     is_detached: bool,
 }
 
@@ -71,7 +76,8 @@ struct View<'a, 'sql> {
     faults: &'a FaultList,
 }
 
-/// Write access to the tables during one call, within the open transaction. Its methods keep the counters in step with the rows.
+/// Write access to the tables during one call, within the open transaction. Its methods keep the counters
+/// consistent with the rows.
 struct Work<'a> {
     sql: Sql<'a>,
     file: &'a File,
@@ -81,11 +87,12 @@ struct Work<'a> {
 }
 
 impl Database {
-    /// Opens or creates the database in a directory, and moves the files of 0.2 and 0.3 into it. `describe` reads their
-    /// messages, some of them twice.
+    /// Opens or creates the database in a directory, and imports the files of 0.2 and 0.3. `describe` is
+    /// called for their messages, for some of them twice.
     ///
     /// # Errors
-    /// `InvalidData` for a damaged, foreign or later file, `ResourceBusy` if another process has it, and those of the disk.
+    /// `InvalidData` if the file is damaged, belongs to another program or was written by a later version.
+    /// `ResourceBusy` if another process has it open. Any error of the disk.
     pub(crate) fn open(
         dir: &Path,
         keep: DiskKeep,
@@ -97,7 +104,7 @@ impl Database {
         rebuilding::finish(dir).map_err(|e| Failure::from(e).explain(&path))?;
         rebuilding::report(dir, faults);
         let mut database = Self::load(&path, keep, faults).map_err(|failure| failure.explain(&path))?;
-        // Reading comes first, so that nothing is written to a file in which it finds damage.
+        // Reading comes first, so that nothing is written to a damaged file.
         let mut opened = database.read(|view, _| view.opened())?;
         database.file.is_sound = true;
         database.books.warn_of_options(&path);
@@ -128,17 +135,18 @@ impl Database {
         self.change(|work| work.write(room, writes))
     }
 
-    /// Whether the open transaction is as large as it should get. The bound on the files holds if it is committed then.
+    /// Whether the open transaction is so large that it should be committed. The bound on the size of the
+    /// files holds only if the caller does that.
     pub(crate) fn is_due(&self) -> bool {
         self.space.is_due()
     }
 
-    /// Bytes of messages that make such a transaction.
+    /// Returns how many bytes of messages make a transaction [due](Self::is_due).
     pub(crate) fn transaction_bytes(&self) -> usize {
         self.space.step_bytes() as usize
     }
 
-    /// Has the disk store the open transaction. An error discards the transaction.
+    /// Commits the open transaction. An error discards the transaction.
     pub(crate) fn commit(&mut self, steady: Steady) -> io::Result<()> {
         if !self.file.is_in_transaction() && !self.books.are_options_new && self.lost.is_none() {
             return Ok(());
@@ -152,13 +160,14 @@ impl Database {
         Ok(())
     }
 
-    /// Answers from all that was written, committed or not.
+    /// Answers a query. It sees all writes, whether they are committed or not.
     pub(crate) fn query(&mut self, room: &Room, query: &Query) -> io::Result<Found> {
         self.read(|view, cutoffs| view.query(room, query, cutoffs))
     }
 
-    /// Removes some of what is too old, forgotten, denied or beyond the bound, within the open transaction. Returns whether
-    /// there may be more. An error discards the whole transaction.
+    /// Removes a limited number of rows that have expired, belong to a forgotten room or a denied author, or
+    /// exceed the size limit. Returns whether there may be more. It works within the open transaction, and an
+    /// error discards all of that.
     pub(crate) fn tidy(&mut self, now: &Tidy) -> io::Result<bool> {
         self.change(|work| work.tidy(now))
     }
@@ -175,18 +184,20 @@ impl Database {
         self.is_detached
     }
 
+    /// Closes the database after a failure, and returns a trace by which [`Self::resume`] can recognise it.
     pub(crate) fn close(mut self) -> Trace {
-        // SQLite would remove the log by its name, which may now be that on another disk.
+        // This keeps SQLite from removing the write-ahead log by its name, which may now be a file on another
+        // disk.
         self.file.is_sound = false;
         self.books.trace()
     }
 
-    /// Returns whether this is the database that has left the trace.
+    /// Continues the start that has left the trace, if this is the same database. Returns whether it is.
     pub(crate) fn resume(&mut self, trace: Trace) -> bool {
         self.books.resume(trace)
     }
 
-    /// Notes what a failure means for the open file, and returns its true cause.
+    /// Records whether a failure has left the file damaged or detached, and returns its true cause.
     fn diagnose(&mut self, failure: Failure) -> Failure {
         // SQLite reports a read from a disk that is gone as damage.
         let failure = self.file.check_disk().err().unwrap_or(failure);
@@ -202,6 +213,7 @@ impl Database {
         Work { sql: Sql::new(&file.connection), file, books, space, cutoffs }
     }
 
+    /// Runs a query, and converts its failure to an error for users.
     fn read<T>(&mut self, read: impl FnOnce(&View<'_, '_>, &mut Cutoffs) -> Result<T>) -> io::Result<T> {
         let was_open = self.file.is_in_transaction();
         let Database { file, books, cutoffs, .. } = self;
@@ -220,6 +232,8 @@ impl Database {
         })
     }
 
+    /// Runs a change within the open transaction, which it begins if necessary. A failure rolls the
+    /// transaction back.
     fn change<T>(&mut self, change: impl FnOnce(&mut Work<'_>) -> Result<T>) -> io::Result<T> {
         if let Some(error) = self.lost.take() {
             return Err(error);

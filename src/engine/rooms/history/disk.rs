@@ -50,7 +50,8 @@ pub(crate) fn has_numbered_files(dir: &Path) -> bool {
     entries.any(|entry| entry.file_name().to_str().and_then(number_of).is_some())
 }
 
-/// The numbers of warren's files in a directory, in ascending order. Removes what interrupted writes have left.
+/// Returns the numbers of warren's files in a directory, in ascending order. Also removes the temporary files
+/// of interrupted writes.
 pub(crate) fn own_files(dir: &Path, faults: &FaultList) -> io::Result<Vec<u32>> {
     let mut numbers = Vec::new();
     for entry in fs::read_dir(dir)? {
@@ -68,7 +69,7 @@ pub(crate) fn own_files(dir: &Path, faults: &FaultList) -> io::Result<Vec<u32>> 
     for number in numbers {
         let path = path(dir, number);
         let name = path.display();
-        // A user's file may be large.
+        // Only the first line is read, since a user's file may be large.
         let head = store::read(&path, MAGIC.len() as u64);
         if !head.as_ref().is_ok_and(|head| head == MAGIC) {
             if let Some(e) = head.err().filter(|_| path.is_file()) {
@@ -85,7 +86,7 @@ pub(crate) fn own_files(dir: &Path, faults: &FaultList) -> io::Result<Vec<u32>> 
     Ok(own)
 }
 
-/// `None`: the file is unreadable, and a fault says so.
+/// Reads a file. If that fails, it reports a fault and returns `None`.
 pub(crate) fn read(path: &Path, faults: &FaultList) -> Option<Vec<u8>> {
     store::read(path, 2 * HISTORY_BYTES_MOST).inspect_err(|e| report_unreadable(path, e, faults)).ok()
 }
@@ -109,11 +110,11 @@ fn report_unreadable(path: &Path, error: &io::Error, faults: &FaultList) {
     faults!(faults, Kind::Unreadable).begin_while(&name, message, move || store::exists(&file));
 }
 
-/// Removes what an interrupted write has left, if it begins as a file of warren does.
+/// Removes the temporary file of an interrupted write, if it begins like a file of warren.
 fn remove_leftover(path: &Path) {
     if store::read(path, MAGIC.len() as u64).is_ok_and(|head| MAGIC.starts_with(&head)) {
         logs::warn!("removed '{}', whose write was interrupted: what was new is lost", path.display());
-        // If this fails, it only takes space.
+        // If this fails, the file only takes space.
         let _ = fs::remove_file(path);
     }
 }
@@ -130,20 +131,22 @@ fn number_of(name: &str) -> Option<u32> {
     name.strip_suffix(".log")?.parse().ok().filter(|number| name_of(*number) == name)
 }
 
-/// A file with these bytes as one message, with a valid length and checksum: otherwise fuzzing would reach little.
+/// Returns a file with `rest` as its only record, with a valid length and checksum. Without those, fuzzing
+/// would reach little code.
 #[cfg(any(test, feature = "fuzzing"))]
 pub(super) fn framed(rest: &[u8]) -> Vec<u8> {
     let length = (rest.len() as u32 + 8).to_be_bytes();
     [MAGIC, &length, &sha256(rest)[..8], rest].concat()
 }
 
-/// Hands over the messages of a file. Returns the number of damaged bytes.
+/// Calls `found` with the room and the envelope of each message in a file. Returns the number of damaged
+/// bytes.
 pub(crate) fn decode<'a>(bytes: &'a [u8], found: &mut dyn FnMut(Room, &'a [u8])) -> usize {
     let Some(mut rest) = bytes.strip_prefix(MAGIC) else { return bytes.len() };
     let mut damaged = 0;
     while let Some((length, behind)) = rest.split_first_chunk::<4>() {
         let length = u32::from_be_bytes(*length) as usize;
-        // Without a true length the next message cannot be found.
+        // Without a valid length, the next record cannot be found.
         if length > ENVELOPE_BYTES + ROOM_NAME_BYTES + HEADER_BYTES || length > behind.len() {
             break;
         }
@@ -157,7 +160,7 @@ pub(crate) fn decode<'a>(bytes: &'a [u8], found: &mut dyn FnMut(Room, &'a [u8]))
     damaged + rest.len()
 }
 
-/// `None`: it is damaged.
+/// Decodes one record without its length. Returns `None` if it is damaged.
 fn message_of(bytes: &[u8]) -> Option<(Room, &[u8])> {
     let (sum, rest) = bytes.split_first_chunk::<8>()?;
     let (length, behind) = rest.split_first()?;

@@ -1,4 +1,8 @@
-//! A message as the history has it, in memory and on disk. Pure.
+//! [`Entry`], the form in which the history stores a message, both in memory and on disk.
+//!
+//! An entry has the signed envelope, and the fields by which the history sorts, compares and expires it. One
+//! envelope can carry several consecutive *lines* of a *run*, the series that an author numbers from 0 after
+//! a start.
 
 use std::sync::Arc;
 
@@ -16,65 +20,71 @@ use crate::{
     engine::api::start_point::LineInfo,
 };
 
-/// An author, and the `run` of its places.
+/// Identifies a run: its author, and the run's ID as in [`Place::run`].
 pub(crate) type RunId = (Author, u64);
 
-/// A message of a room.
+/// A stored message of a room.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// By the author's clock.
+    /// The timestamp, by the author's clock.
     pub time: Timestamp,
     /// The SHA-256 of the data.
     pub id: MessageId,
-    /// The lowest two bits are a [`Class`].
+    /// The author. The lowest two bits hold the message's [`Class`], which [`Self::author`] masks out.
     pub(super) author: Author,
-    /// As in [`Key`].
+    /// The hash of the subject if the message is retained, or else 0.
     pub(crate) subject: u64,
-    /// Decides among the values of that subject.
+    /// Decides which retained value of the subject wins.
     pub(crate) version: Version,
-    /// The envelope. `None`: it is unwanted.
+    /// The envelope. `None` if only the ID is kept, as for a denied author or an outdated version of a line.
     pub data: Option<Arc<[u8]>>,
-    /// Of its first line. It has no run if its author does not count, or if this node cannot read it.
+    /// The run and number of the first line. The run is 0 if the author does not number its lines, or if this
+    /// node cannot read the message.
     pub(crate) place: Place,
+    /// The number of lines in the envelope.
     pub(crate) lines: u32,
-    /// Seconds by which `time` is ahead of the time to show.
+    /// Seconds by which `time` is ahead of the time that readers are shown.
     pub(crate) lead: u32,
-    /// It refers to the body of a large value.
+    /// Whether the message refers to the body of a large value.
     pub(crate) is_large: bool,
-    /// The number of edits of its line, or [`DELETED`](crate::base::model::links::DELETED).
+    /// How often the line has been edited, or [`DELETED`](crate::base::model::links::DELETED).
     pub(crate) revision: u8,
+    /// When the author wrote the message, in this node's steady time.
     pub(crate) said: Dating,
-    /// Its age in the history is counted from then.
+    /// When the message arrived at this node. Expiry counts from this time.
     pub(crate) arrived: Steady,
-    /// The offset of the message in this node's log, and how the message came. `None`: it waits for earlier messages.
+    /// The offset of the message in this node's log, and how the message arrived. `None` while it waits for
+    /// earlier messages.
     pub(crate) offset: Option<(u64, Origin)>,
-    /// Of a last value: [`History::serial`](super::History::serial) when it came, and when the first one of its subject did.
+    /// For a retained value: [`History::serial`](super::History::serial) when the value was stored.
     pub(crate) serial: u32,
+    /// For a retained value: the `serial` of the first value of its subject.
     pub(crate) first_serial: u32,
 }
 
-/// What a message names.
+/// The fields that identify and classify a message, from which an [`Entry`] is made.
 #[derive(Clone, Copy, Debug)]
 pub struct Key<'a> {
     pub author: &'a PeerId,
     pub time: Timestamp,
     pub id: MessageId,
-    /// A number for the subject of which it may be the last value. 0: it is not retained.
+    /// The hash of the subject if the message is retained, or else 0.
     pub subject: u64,
     pub class: Class,
 }
 
-/// Each counts as an author of its own, so that a node's sensors do not push out its chat, nor its deletions its retained values.
+/// The kind of a message. For eviction, each class of an author counts as a separate author. So a node's
+/// sensor data does not evict its chat, and its deletions do not evict its retained values.
 #[derive(Clone, Copy, Debug)]
 pub enum Class {
-    /// Also what this node cannot read.
+    /// Chat, and any message that this node cannot read.
     Chat,
     Data,
     Deletion,
 }
 
 impl Entry {
-    /// Of one line without a number.
+    /// Creates an entry with one unnumbered line.
     pub(crate) fn new(Key { author, time, id, subject, class }: Key<'_>, data: Option<Arc<[u8]>>) -> Self {
         Entry {
             time,
@@ -96,12 +106,12 @@ impl Entry {
         }
     }
 
-    /// Logs are ordered by this.
+    /// Returns the key by which logs are sorted.
     pub(super) fn place(&self) -> (Timestamp, &MessageId) {
         (self.time, &self.id)
     }
 
-    /// Gives entries the order of a log.
+    /// Sorts entries by timestamp and ID, as a log does.
     pub(super) fn sort(entries: &mut [Entry]) {
         entries.sort_by(|one, other| one.place().cmp(&other.place()));
     }
@@ -114,19 +124,21 @@ impl Entry {
         self.author & 0b11 == Class::Chat as Author
     }
 
-    /// Whether both are versions of one line.
+    /// Whether both entries are versions of the same line.
     pub(crate) fn is_same_line(&self, other: &Entry) -> bool {
         let line =
             |entry: &Entry| (entry.author(), entry.time, entry.place, entry.lead, entry.lines, entry.subject);
         line(self) == line(other)
     }
 
-    /// Whether it is a later version of the other one's line. IDs break a tie, so that the order of arrival decides nothing.
+    /// Whether this entry is a later version of the line of `other`. IDs break a tie, so that the order of
+    /// arrival does not matter.
     pub(crate) fn replaces(&self, other: &Entry) -> bool {
         self.revision > 0 && self.is_same_line(other) && (self.revision, self.id) > (other.revision, other.id)
     }
 
-    /// Brings a copy of an entry up to date. The copy keeps its ID, which is its position in a page.
+    /// Applies an edit to a copy of an entry, if `version` replaces it. The copy keeps its ID, which
+    /// determines its position in a page.
     pub(crate) fn update(&mut self, version: &Entry) {
         if self.data.is_some() && version.replaces(self) {
             self.data = version.data.clone();
@@ -138,7 +150,8 @@ impl Entry {
         (self.author(), self.place.run)
     }
 
-    /// The offsets of its lines in the log. They are empty while it waits for earlier messages.
+    /// Returns the offsets of the lines in the log. The range is empty while the entry waits for earlier
+    /// messages.
     pub(crate) fn offsets(&self) -> std::ops::Range<u64> {
         self.offset.map_or(0..0, |(first, _)| first..first + u64::from(self.lines))
     }
@@ -147,30 +160,30 @@ impl Entry {
         Span { first: self.place, lines: self.lines }
     }
 
-    /// The time to show, in milliseconds since 1970.
+    /// Returns the time that readers are shown, in milliseconds since 1970.
     pub(crate) fn shown_ms(&self) -> u64 {
         self.time.shown_ms(self.lead)
     }
 
-    /// Pages of the history are ordered by this.
+    /// Returns the key by which pages of the history are sorted.
     pub(crate) fn page_key(&self) -> (u64, Timestamp, MessageId) {
         (self.shown_ms(), self.time, self.id)
     }
 
-    /// Of its last line.
+    /// Returns the position and the times of the entry's last line.
     pub(crate) fn line_info(&self) -> LineInfo {
         let end = Position::new(self.author(), self.time, self.place.after(self.lines));
         LineInfo { end, shown_ms: self.shown_ms(), said: self.said, offset: self.offset }
     }
 
-    /// Bytes of its data.
+    /// Returns the length of the envelope in bytes, or 0 without one.
     pub(crate) fn size(&self) -> usize {
         self.data.as_ref().map_or(0, |data| data.len())
     }
 }
 
 impl<'a> Key<'a> {
-    /// Of chat, or of a message that this node cannot read.
+    /// Creates the key of a chat message, or of a message that this node cannot read.
     pub fn new(author: &'a PeerId, time: Timestamp, id: MessageId) -> Self {
         Key { author, time, id, subject: 0, class: Class::Chat }
     }

@@ -1,4 +1,9 @@
-//! One exchange on a stream: both sides of [`sync`](super::sync), and how it has ended.
+//! Runs one *exchange*: a stream on which two neighbours compare the history of a room, and send each other
+//! missing messages. The *initiator* opens the stream and runs [`ask`], and the *responder* runs [`respond`].
+//! `service.rs` starts both as tasks.
+//!
+//! If both sides can, they first compare by [`numbers`](super::numbers). Then they compare one window by
+//! time, as [`sync`](super::sync) describes. The outcome is an [`Ended`].
 
 mod by_numbers;
 
@@ -26,38 +31,39 @@ use crate::{
     net::protocols::frame,
 };
 
-/// What this node brings to an exchange.
+/// This node's input to an exchange.
 pub struct Offer {
     /// The name of the room on the wire.
     pub topic: Room,
-    /// The earliest time that it remembers.
+    /// The earliest timestamp of the messages that this node keeps.
     pub since: Timestamp,
+    /// The window, and this node's messages in it.
     pub own: Remembered,
     pub pass: Pass,
 }
 
-/// An exchange that has ended.
+/// The outcome of an exchange. The task fills it in as the exchange proceeds.
 pub struct Ended {
     pub peer: PeerId,
     pub room: Room,
-    /// What it is a part of, if this node began it.
+    /// The sweep to which the exchange belongs. `None` if the peer began the exchange.
     pub(crate) sweep: Option<Sweep>,
     pub(crate) began: Instant,
-    /// What the peer sent, not yet validated.
+    /// The envelopes that the peer sent, not yet validated.
     pub envelopes: Vec<Vec<u8>>,
-    /// Whether that is all.
+    /// Whether the exchange was completed. `envelopes` may have messages even after an error.
     pub(crate) result: io::Result<()>,
-    /// As the peer has named it.
+    /// The window from the peer's greeting.
     pub(crate) window: Window,
-    /// The time before which both sides have compared their messages.
+    /// Both sides have compared their messages before this timestamp.
     pub(crate) until: Timestamp,
-    /// The peer has begun it, and its window was all that both remember.
+    /// Whether the peer began the exchange, and its window covered all that both sides keep.
     pub(super) is_whole: bool,
-    /// This node has begun it, and has sent as much as the peer takes unasked.
+    /// Whether this node has sent as much as one exchange allows, so that the peer may still lack messages.
     pub(crate) has_pushed: bool,
-    /// The peer wants retained values, which a node that only visits the room does not.
+    /// Whether the peer wants retained values. A node that only visits the room does not.
     pub(crate) wants_last: bool,
-    /// `None`: the sides have compared by time only.
+    /// The outcome of the comparison by numbers. `None` if the sides have compared by time only.
     pub(crate) by_numbers: Option<by_numbers::ByNumbers>,
 }
 
@@ -79,27 +85,28 @@ impl Ended {
         }
     }
 
-    /// Whether both sides have seen that they may share the room's messages.
+    /// Whether both sides have accepted each other's proof of access to the room.
     pub fn is_proven(&self) -> bool {
         self.result.is_ok() || !self.envelopes.is_empty()
     }
 
-    /// Whether the peer may have more: it sent as much as one exchange carries.
+    /// Whether the peer may have more messages, because it sent as much as one exchange carries.
     pub fn is_cut(&self) -> bool {
         let most = if self.sweep.is_some() { HISTORY_SYNC_BYTES } else { limits::HISTORY_PUSH_BYTES };
-        // Each stands behind its length.
+        // Each envelope has a length prefix of two bytes.
         self.envelopes.iter().map(|envelope| 2 + envelope.len()).sum::<usize>() >= most
             || self.has_more_lines()
     }
 
-    /// Whether the peer has said that it has more to compare by numbers.
+    /// Whether the peer has reported that it has more to compare by numbers.
     pub(crate) fn has_more_lines(&self) -> bool {
         self.by_numbers.as_ref().is_some_and(|outcome| outcome.has_more)
     }
 }
 
-/// The initiator's part. What the peer sends goes to `ended`, also if the exchange fails later. With a `link`, the offer
-/// only names the window, and its messages are read when they are needed.
+/// Runs the initiator's side of an exchange. What the peer sends is added to `ended`, even if the exchange
+/// fails later. With a `link`, the offer only names the window, and its messages are read when they are
+/// needed.
 pub(super) async fn ask(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
     Offer { topic, since, mut own, pass }: Offer,
@@ -109,7 +116,9 @@ pub(super) async fn ask(
     let sweep = ended.sweep.unwrap_or(Sweep::ALL);
     let mut window = own.window;
     let mut has_last = own.has_last;
+    // The IDs of the retained values that were sent by numbers. `Some` once that comparison is over.
     let mut sent: Option<Vec<MessageId>> = None;
+    // The sides greet once, or twice if a comparison by numbers follows the first greeting.
     let (hello, answer) = loop {
         let is_rest = sent.is_some();
         if let Some(link) = link.as_ref().filter(|link| is_rest || !link.is_known) {
@@ -142,7 +151,7 @@ pub(super) async fn ask(
                     has_last = false;
                 }
             }
-            // It runs an older version now. The next exchange has a window.
+            // The peer has gone back to an older version. The next exchange greets it with a filled window.
             Some(link) if link.is_known => return Err(io::ErrorKind::InvalidInput.into()),
             _ => break (hello, answer),
         }
@@ -153,7 +162,8 @@ pub(super) async fn ask(
     }
     let would_differ = ended.window.terms.map_or(!own.is_whole, |terms| terms.budget < own.cost);
     if sweep.terms.is_none() && would_differ && ended.by_numbers.is_none() {
-        // The next exchange has the same window on the peer's terms.
+        // The sides would select different messages. The next exchange repeats this window on the peer's
+        // terms.
         ended.until = sweep.from;
         return stream.close().await;
     }
@@ -177,7 +187,7 @@ pub(super) async fn ask(
     stream.close().await
 }
 
-/// The responder's part.
+/// Runs the responder's side of an exchange that a peer has begun with `hello`.
 pub(super) async fn respond(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
     hello: &Hello,
@@ -198,7 +208,7 @@ pub(super) async fn respond(
             write(&mut stream, answer).await?;
             sent = by_numbers::compare(&mut stream, &link, (hello.request, ended.window), ended).await?;
             hello = match read_soon(&mut stream).await {
-                // The peer comes again for the rest of the lines.
+                // The peer fetches the rest of the lines in another exchange.
                 Err(_) if ended.has_pushed => return stream.close().await,
                 read => read?,
             };
@@ -222,7 +232,7 @@ pub(super) async fn respond(
     let is_complete = ended.window.from == Timestamp::default()
         && own.window.until == Timestamp::END
         && !ended.window.only_fetches;
-    // A peer that has more than this node keeps begins again.
+    // A peer that has more than this node keeps repeats the window on this node's terms.
     ended.is_whole =
         is_complete && own.window.terms.is_none_or(|terms| ended.window.bytes < terms.budget / 2);
     ended.until = if ended.is_whole { Timestamp::END } else { Timestamp::default() };
@@ -230,7 +240,7 @@ pub(super) async fn respond(
     let entries = own.since(common, hello.wants_last(&answer));
     let mut side = Responder::new(&mut answer, hello, entries)?;
     write(&mut stream, answer).await?;
-    // The end of the stream is the end of the exchange.
+    // The initiator ends the exchange by closing the stream.
     while let Ok(step) = read_soon(&mut stream).await {
         let (response, envelopes) = side.respond(step)?;
         ended.envelopes.extend(envelopes);
@@ -239,7 +249,8 @@ pub(super) async fn respond(
     stream.close().await
 }
 
-/// Takes the message, so that a peer that reads slowly holds up only the encoded copy.
+/// Writes a message with its length. The message is consumed, so that only the encoded copy stays in memory
+/// while a peer reads slowly.
 fn write(
     stream: &mut (impl AsyncWrite + Unpin),
     message: impl prost::Message,
@@ -249,6 +260,7 @@ fn write(
     frame::write_encoded(stream, message.encode_length_delimited_to_vec())
 }
 
+/// Reads a message, or fails after [`limits::HISTORY_PATIENCE`].
 async fn read_soon<M: prost::Message + Default>(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<M> {
     io_timeout(limits::HISTORY_PATIENCE, read(stream)).await
 }

@@ -1,9 +1,11 @@
-//! A summary of the runs that a history has forgotten. The ledger consults it so that their lines are not delivered a second
-//! time. Pure.
+//! A summary of the runs that a history has forgotten. A *run* is the series of lines that an author numbers
+//! from 0 after a start. The ledger consults the summary so that the lines of those runs are not delivered a
+//! second time.
 //!
-//! A line is below its author's **floor** if its run's ID is at most the greatest forgotten ID, and the line was said no later
-//! than the last forgotten line. Neither test is enough alone: a clock that is set back gives new runs lower IDs, and the
-//! steady time stands still while this node is off. A floor may cover too much: it also covers older lines that never arrived.
+//! A line is below its author's **floor** if its run's ID is at most the greatest forgotten ID, and the line
+//! was written no later than the last forgotten line. Neither test is enough alone: a clock that is set back
+//! gives new runs lower IDs, and the steady time stands still while this node is off. A floor may cover too
+//! much: it also covers older lines that never arrived.
 
 use super::{limits, runs::RunId};
 use crate::base::model::{cursor::Author, dating::Steady};
@@ -23,19 +25,22 @@ pub(crate) struct Floors {
 struct Floor {
     #[prost(fixed64, tag = "1")]
     author: Author,
+    /// The greatest ID of a forgotten run.
     #[prost(fixed64, tag = "2")]
     run: u64,
+    /// When the last forgotten line was written.
     #[prost(sint64, tag = "3")]
     said: Steady,
 }
 
 impl Floors {
-    /// One floor for the unnumbered lines of all authors, or none.
+    /// Creates a single floor at the time `said` for the unnumbered lines of all authors. `None` creates no
+    /// floor.
     pub(super) fn shared(said: Option<Steady>) -> Self {
         Floors { authors: Vec::new(), others: said.map(|said| Floor { said, ..Floor::default() }) }
     }
 
-    /// Converts the floors for a steady clock that is so far ahead.
+    /// Converts the floors to a steady clock that is `by` milliseconds ahead.
     pub(super) fn shift(&mut self, by: Steady) {
         self.authors
             .iter_mut()
@@ -43,7 +48,7 @@ impl Floors {
             .for_each(|floor| floor.said = floor.said.saturating_add(by));
     }
 
-    /// Notes a forgotten run, whose last line was `said` at that time.
+    /// Records a forgotten run, whose last line was written at the time `said`.
     pub(crate) fn raise(&mut self, (author, run): RunId, said: Steady) {
         let floor = Floor { author, run, said }.above(self.of(author));
         self.authors.retain(|other| other.author != author);
@@ -54,7 +59,8 @@ impl Floors {
         }
     }
 
-    /// The time up to which the lines of a run are below the floor, if any are.
+    /// Returns the time up to which the lines of a run are below the floor, or `None` if the floor does not
+    /// cover the run.
     pub(crate) fn until(&self, (author, run): RunId) -> Option<Steady> {
         self.of(author).filter(|floor| run <= floor.run).map(|floor| floor.said)
     }
@@ -65,6 +71,7 @@ impl Floors {
 }
 
 impl Floor {
+    /// Returns this floor, raised so that it also covers `other`.
     fn above(self, other: Option<Floor>) -> Floor {
         other.map_or(self, |other| Floor {
             run: self.run.max(other.run),

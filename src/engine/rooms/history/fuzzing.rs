@@ -1,4 +1,4 @@
-//! The interface of `tests/fuzz` to private code.
+//! The fuzz targets of `tests/fuzz` for exchanges, and for the history files of 0.2 and 0.3.
 
 pub(crate) mod numbered;
 
@@ -25,14 +25,14 @@ use crate::{
     },
 };
 
-/// The sides remember up to 15 times as many messages.
+/// The unit for the number of messages. A side has up to 15 times as many.
 const MESSAGES: u64 = 10;
 
-/// Gives both sides of an exchange what a peer may send: the first byte selects how much is valid, and then each message stands
-/// behind a byte for its length, in units of 4.
+/// Feeds arbitrary messages to both sides of an exchange. The first byte selects how much is valid. Each
+/// message then follows a byte with its length, in units of 4.
 ///
 /// # Panics
-/// If a side panics, which is the purpose, or sends more than its peer would take.
+/// If a side panics, which is the purpose, or sends more than its peer would accept.
 pub fn exchange(script: &[u8]) {
     let Some((&mode, mut rest)) = script.split_first() else { return };
     let Ok(room) = "den".parse::<Room>() else { return };
@@ -54,7 +54,7 @@ pub fn exchange(script: &[u8]) {
         let bytes = take(&mut rest);
         let step = match Step::decode(bytes) {
             Ok(step) if mode & 2 == 0 => step,
-            // Otherwise few would have ranges.
+            // Without this, few steps would have ranges.
             _ => Step::with_ranges(bytes),
         };
         if let Some(side) = &mut initiator {
@@ -70,7 +70,7 @@ pub fn exchange(script: &[u8]) {
     }
 }
 
-/// The next message of a script.
+/// Removes and returns the next message of a script.
 fn take<'a>(rest: &mut &'a [u8]) -> &'a [u8] {
     let Some((&length, behind)) = rest.split_first() else { return &[] };
     let (message, behind) = behind.split_at(behind.len().min(4 * usize::from(length)));
@@ -78,10 +78,10 @@ fn take<'a>(rest: &mut &'a [u8]) -> &'a [u8] {
     message
 }
 
-/// Reads the input as all that an initiator sends, with its window, and as all that a responder does.
+/// Reads the input as the whole stream from a responder, and then as the whole stream from an initiator.
 ///
 /// # Panics
-/// If a side takes more than it was sent.
+/// If a side returns more data than it was sent.
 pub(crate) fn stream(input: &[u8]) -> bool {
     let (room, now): (Room, _) = (parsed("den"), Instant::now());
     let history = history(&room, 4 * MESSAGES);
@@ -97,7 +97,8 @@ pub(crate) fn stream(input: &[u8]) -> bool {
     result.is_ok() && hello.room().is_some() && window.terms.is_some()
 }
 
-/// The first messages of an initiator that has fewer, and of one that has more.
+/// Returns the first messages of an initiator that has fewer messages than the responder, and of one that has
+/// more.
 pub(crate) fn samples() -> Vec<Vec<u8>> {
     let sample = |count| {
         let room: Room = parsed("den");
@@ -132,7 +133,7 @@ fn history(room: &Room, count: u64) -> History {
     let author = peer(1);
     for number in 0..count {
         let data = number.to_be_bytes();
-        // Some have the same time.
+        // Some messages have the same timestamp.
         let time = Timestamp::from_ms(now.ms() + number / 3);
         history.insert(
             room,
@@ -144,10 +145,10 @@ fn history(room: &Room, count: u64) -> History {
     history
 }
 
-/// Reads a file of the history. The first byte selects whether the beginning of one precedes the rest.
+/// Decodes a history file. The first byte selects whether the rest is wrapped as one valid record.
 ///
 /// # Panics
-/// If reading does, which is the purpose, or if more is found than the file has.
+/// If decoding panics, which is the purpose, or finds more bytes than the file has.
 pub fn file(bytes: &[u8]) {
     let Some((mode, rest)) = bytes.split_first() else { return };
     let file = if mode & 1 == 0 { rest.to_vec() } else { disk::framed(rest) };

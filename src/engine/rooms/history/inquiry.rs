@@ -1,4 +1,6 @@
-//! A writer that may not have a subject's retained value asks its neighbours for the version of theirs.
+//! The protocol by which a writer asks its neighbours for the version of a subject's retained value. A writer
+//! that may lack the current value needs that version to publish a greater one. `rooms/service/writers.rs`
+//! decides when to ask.
 //!
 //! ```text
 //!   one stream of /warren/version/1.0.0 for each question
@@ -23,9 +25,11 @@ use crate::{
 
 const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/version/1.0.0");
 
+/// Sends questions to peers, and serves theirs.
 pub(crate) struct Inquiries {
     protocol: Protocol<Option<Step>>,
-    /// What [`Self::wait`] has found. The lock only keeps the rooms `Sync`.
+    /// The event that [`Self::wait`] has received, until the caller takes it. The mutex only keeps `Rooms`
+    /// `Sync`.
     pub(crate) step: Mutex<Option<Step>>,
 }
 
@@ -39,14 +43,16 @@ pub(crate) struct Question {
     pub(crate) proof: Vec<u8>,
 }
 
+/// An event of the protocol.
 pub(crate) enum Step {
+    /// A peer has sent a question. Pass the stream to [`Inquiries::answer`].
     Asked(Caller, Question, Box<Stream>),
-    /// With the subject of the question.
+    /// A peer's answer to this node's question about a subject, or the reason why there is none.
     Answered(PeerId, u64, io::Result<Version>),
 }
 
 impl Inquiries {
-    /// `is_offered`: this node keeps retained values.
+    /// `is_offered`: whether this node keeps retained values, and so answers questions.
     pub(crate) fn new(streams: &Streams, is_offered: bool) -> Self {
         Inquiries {
             protocol: Protocol::new(streams, PROTOCOL, limits::INQUIRIES, is_offered),
@@ -54,7 +60,7 @@ impl Inquiries {
         }
     }
 
-    /// Waits until there is a [`Self::step`].
+    /// Waits until [`Self::step`] holds an event.
     pub(crate) async fn wait(&mut self) {
         while self.step.get_mut().is_none() {
             match self.protocol.next().await {
@@ -71,6 +77,7 @@ impl Inquiries {
         }
     }
 
+    /// Sends a question. The result arrives as [`Step::Answered`].
     pub(crate) fn ask(&mut self, peer: PeerId, question: Question) {
         let stream = self.protocol.open(peer);
         let subject = question.subject;
@@ -92,7 +99,7 @@ impl Inquiries {
             stream.close().await
         };
         let task = async move {
-            // The peer goes on without an answer.
+            // If the write fails, the peer continues without an answer.
             let _ = io_timeout(limits::INQUIRY_PATIENCE, write).await;
             None
         };

@@ -1,9 +1,11 @@
-//! The ledger of a room records which lines of each [run](Run) have arrived, and how far this node has read its neighbours'
-//! ledgers. The room's `Order` owns it. Pure.
+//! The ledger of a room records which lines of each [run](Run) have arrived, and how far this node has read
+//! its neighbours' ledgers. A *run* is the series of lines that an author numbers from 0 after a start. The
+//! room's `Order` owns the ledger, which does no I/O.
 //!
-//! A ledger counts the messages that arrive and the lines that are appended to the log. Neighbours and readers note those
-//! counts, and go on from there. A crash or a restored backup takes counts back, so each start of the node has an ID, and a
-//! ledger knows where the counts of earlier starts have ended.
+//! A ledger counts the messages that arrive (its *changes*), and the lines that are appended to the room's
+//! log (its *offsets*). Neighbours and readers remember those counts, and later continue from there. A crash
+//! or a restored backup sets the counts back. So each start of the node has an ID, and a ledger knows the
+//! final counts of earlier starts.
 
 pub(crate) mod crossings;
 mod late_commands;
@@ -36,6 +38,7 @@ use crate::{
     engine::rooms::limits::SPREADING,
 };
 
+/// The ledger of one room.
 #[derive(Debug, Default)]
 pub(crate) struct Ledger {
     runs: FlatMap<RunId, Box<Run>>,
@@ -43,35 +46,39 @@ pub(crate) struct Ledger {
     /// The ID of this start of the node. Its upper half is the same at all starts, and its lowest two bits are 0.
     pub(crate) id: u64,
     pub(crate) counts: Counts,
-    /// The ID and the final counts of each earlier start, the latest last.
+    /// The ID and the final counts of each earlier start, the oldest first.
     starts: Vec<(u64, Counts)>,
-    /// One checkpoint for each neighbour, the latest last.
+    /// One checkpoint for each neighbour, the most recently updated one last.
     checkpoints: Vec<(Author, Checkpoint)>,
     /// When this node first joined the room other than as a visitor: in steady time, and in milliseconds since 1970.
     pub(crate) joined: Option<(Steady, u64)>,
-    /// The room was public at the time of `joined`.
+    /// Whether the room was public at the time of `joined`.
     pub(crate) is_public: bool,
-    /// Lines of this node that no other member has yet.
+    /// The number of this node's lines that no other member has yet.
     pub(crate) queued: u64,
-    /// When a client queued the first of them that can expire.
+    /// When a client queued the first of those lines that can expire.
     pub(crate) queued_since: Option<Steady>,
-    /// The offset of the latest line that came after later lines of its author.
+    /// The offset of the latest line that arrived after later lines of its author.
     pub(crate) late_offset: u64,
     /// The greatest [`Run::end_offset`] of the runs that are no longer in memory.
     pub(crate) forgotten_end: u64,
-    /// What remains of the runs that the disk has forgotten. It is a copy, which each answer of the disk replaces.
+    /// The summary of the runs that the disk has forgotten. It is a copy, which each answer from the disk
+    /// replaces.
     pub(crate) disk_floors: Floors,
-    /// What remains of the runs that the memory has forgotten while the node had no working disk.
+    /// The summary of the runs that were dropped from memory while the node had no working disk.
     floors: Floors,
-    /// The shown time from which on the history has yet to be searched for edits that a deletion has missed.
+    /// The shown time from which on the history has yet to be searched for edits of deleted lines.
     pub(crate) unsearched_ms: Option<u64>,
+    /// The state of the links between a hub and its leaves.
     pub(crate) crossings: crossings::Crossings,
-    /// How many runs were left by the latest [`Self::prune`].
+    /// How many runs remained after the latest [`Self::prune`].
     pruned: usize,
-    /// The node is leaving the room. Posts that are released now get no offset, and are appended when the node is back.
+    /// Whether the node is leaving the room. Posts that are released meanwhile get no offset, and are
+    /// appended when the node is back.
     pub(crate) is_ending: bool,
 }
 
+/// The two counters of a ledger.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Counts {
     /// The length of the log: the number of lines that were appended or given up.
@@ -80,13 +87,13 @@ pub(crate) struct Counts {
     pub(crate) changes: u64,
 }
 
-/// A position in a neighbour's ledger: this node has fetched all that it wants of the first `changes` changes. `id` names the
-/// neighbour's start.
+/// A position in a neighbour's ledger: this node has fetched all that it wants of the first `changes`
+/// changes. `id` is the ID of the neighbour's start.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Checkpoint {
     pub(crate) id: u64,
     pub(crate) changes: u64,
-    /// In the neighbour's next runs, this node has no use for the messages up to this timestamp.
+    /// When it fetches the runs after this checkpoint, this node wants no messages up to this timestamp.
     pub(crate) after: Timestamp,
 }
 
@@ -116,7 +123,7 @@ impl Ledger {
         self.runs.len()
     }
 
-    /// Whether the line at a place has arrived.
+    /// Whether the line with this run and number has arrived.
     pub(crate) fn has(&self, author: Author, first: Place) -> bool {
         self.get((author, first.run)).is_some_and(|run| run.had.missing(Span { first, lines: 1 }) == 0)
     }
@@ -127,7 +134,7 @@ impl Ledger {
         let first = || self.get(id)?.had.iter().next();
         match self.floors.until(id).max(self.disk_floors.until(id)) {
             Some(said) if first().is_none_or(|span| number < span.first.number) => {
-                // A neighbour may have got the line a moment later than this node.
+                // A neighbour may have received the line a moment later than this node.
                 said.saturating_add(millis(SPREADING))
             }
             _ => Steady::MIN,
@@ -149,14 +156,15 @@ impl Ledger {
         }
     }
 
-    /// Extends the log by `count` offsets, and returns the first.
+    /// Extends the log by `count` offsets, and returns the first of them.
     pub(crate) fn take_offsets(&mut self, count: u32) -> u64 {
         let first = self.counts.length;
         self.counts.length += u64::from(count);
         first
     }
 
-    /// Gives a released post its offset, and advances its run. Losses take offsets too.
+    /// Assigns an offset to a post that the ordering stage has released, and advances the post's run. Lost
+    /// lines take offsets too.
     pub(crate) fn assign_offset(&mut self, mut appended: Appended) -> Appended {
         debug_assert!(appended.offset.is_none(), "a post gets its offset once");
         if self.is_ending {
@@ -193,7 +201,8 @@ impl Ledger {
         appended
     }
 
-    /// The current counts if `id` names this start of the node, or the final counts of an earlier start.
+    /// Returns the current counts if `id` names this start of the node, or the final counts of an earlier
+    /// start.
     pub(crate) fn counts_of(&self, id: u64) -> Option<Counts> {
         let earlier = self.starts.iter().find(|(other, _)| *other == id).map(|(_, counts)| *counts);
         earlier.or((id == self.id).then_some(self.counts))
@@ -235,13 +244,13 @@ impl Ledger {
         Found { runs, next: is_cut.then(Timestamp::default), ..Found::default() }
     }
 
-    /// Whether it is time for [`Self::prune`], which looks at each run and each message.
+    /// Whether there are enough runs to justify [`Self::prune`], which scans all runs and all messages.
     pub(crate) fn is_crowded(&self) -> bool {
         self.runs.len() > self.pruned.max(limits::RUNS) / 8 * 9
     }
 
-    /// Forgets the runs that end earliest in the log, but none that is `needed`. Returns when the latest of their lines was said.
-    /// `is_stored`: the disk still has the runs, so they need no floor.
+    /// Drops the surplus runs that end earliest in the log, except the `needed` ones. Returns when the latest
+    /// of their lines was written. `is_stored`: the disk still has the runs, so they need no floor.
     pub(crate) fn prune(&mut self, needed: &mut dyn Iterator<Item = RunId>, is_stored: bool) -> Steady {
         let ids: Vec<RunId> = self.runs.keys().copied().collect();
         let mut is_needed = vec![false; ids.len()];
@@ -267,6 +276,7 @@ impl Ledger {
         said
     }
 
+    /// Returns the record of a post's run, and creates it if necessary.
     fn run_of(&mut self, post: &Post) -> &mut Run {
         let new = Run { began: post.began(), ..Run::new(post.author, post.place.run, post.said.at) };
         self.runs.get_or_insert(new.id(), Box::new(new))

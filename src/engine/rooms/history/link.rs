@@ -1,4 +1,6 @@
-//! How the task of an exchange reads the history, which belongs to the node's loop.
+//! The channel through which an exchange reads the history. An exchange runs in a task of its own, but the
+//! node's loop owns the history. So the task sends an [`Errand`], and `Recovery` answers it with a
+//! [`Supply`]. `numbers.rs` describes requests, runs and wants.
 
 use std::io;
 
@@ -9,27 +11,33 @@ use libp2p::PeerId;
 use super::{log::Remembered, query::Found, window::Window};
 use crate::base::model::{Room, dating::Steady};
 
-/// What a task needs next.
+/// The data that an exchange needs next.
 pub(crate) enum Need {
-    /// The runs for the peer's request.
+    /// This node's runs that the peer's encoded request asks for.
     Runs(Vec<u8>),
-    /// The wants for the peer's runs.
+    /// The lines that this node wants from the peer's encoded runs.
     Wants(Vec<u8>),
-    /// The lines for the peer's wants, up to so many bytes.
+    /// The lines for the peer's encoded wants, up to a number of bytes.
     Lines(Vec<u8>, usize),
-    /// The entries of the exchange's window: see [`Query::Window`](super::query::Query::Window).
+    /// The entries of the exchange's window, as for [`Query::Window`](super::query::Query::Window).
+    /// `has_last` adds the retained values.
     Window { window: Window, most: usize, has_last: bool, is_rest: bool },
 }
 
-/// Each kind of [`Need`] is answered by some of the fields.
+/// The answer to a [`Need`]. Each kind of need fills only some of the fields.
 #[derive(Default)]
 pub(crate) struct Supply {
+    /// The encoded runs or wants.
     pub(crate) bytes: Vec<u8>,
+    /// The wanted lines. For runs, only `next` is set.
     pub(crate) found: Found,
+    /// The entries of the window.
     pub(crate) own: Remembered,
+    /// When the answer was made.
     pub(crate) now: Steady,
 }
 
+/// A request from the task of an exchange to the node's loop.
 pub(crate) struct Errand {
     pub(crate) room: Room,
     pub(crate) peer: PeerId,
@@ -37,23 +45,28 @@ pub(crate) struct Errand {
     pub(crate) answer: oneshot::Sender<Supply>,
 }
 
+/// The task's end of the channel, with the parameters of its exchange.
 pub(crate) struct Link {
     pub(crate) errands: Sender<Errand>,
-    /// See `numbers.rs`. Empty: this node compares by time only.
+    /// This node's encoded request to compare by numbers. Empty if this node compares by time only.
     pub(crate) request: Vec<u8>,
-    /// The peer has compared by numbers before, so the first greeting needs no window.
+    /// Whether the peer has compared by numbers before, so that the first greeting needs no entries of the
+    /// window.
     pub(crate) is_known: bool,
-    /// The bytes after which a window ends that this node names.
+    /// Maximum bytes of messages in a window that this node proposes.
     pub(crate) most: usize,
+    /// When the exchange began.
     pub(crate) began: Steady,
 }
 
 impl Link {
+    /// Asks the node's loop for data, and waits for the answer.
+    ///
     /// # Errors
-    /// This node has left the room, cannot read its disk, or cannot read what the peer has sent.
+    /// This node has left the room, cannot read its disk, or cannot decode what the peer has sent.
     pub(super) async fn get(&self, room: &Room, peer: PeerId, need: Need) -> io::Result<Supply> {
         let (answer, supply) = oneshot::channel();
-        // If the node has ended, the answer is dropped with the errand.
+        // If the node has stopped, `answer` is dropped with the errand, and the wait below fails.
         let _ = self.errands.try_send(Errand { room: room.clone(), peer, need, answer });
         supply.await.map_err(|_| io::ErrorKind::ConnectionAborted.into())
     }

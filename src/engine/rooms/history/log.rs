@@ -1,9 +1,11 @@
-//! What this node remembers of its rooms: their messages of the last days, within limits. Pure.
+//! The history in memory: the recent messages of all rooms. `RoomLog` owns it. It does no I/O, and takes the
+//! time as an argument.
 //!
-//! The only limits are an age and a number of bytes. When the bytes are used up, the largest room drops the oldest messages of the
-//! authors that have most there, so that one flooder evicts nobody else.
+//! The only limits are an age and a budget in bytes. When the budget is used up, the largest room evicts the
+//! oldest messages of its largest authors, so that a flooder evicts nobody else's messages.
 //!
-//! The last value of a retained subject stays beside them for as long as it is the last one.
+//! The *last value* of a subject is its retained message. It is kept in a separate log until another value
+//! replaces it.
 
 mod answering;
 mod comparing;
@@ -37,57 +39,63 @@ use crate::{
     engine::api::walk::Bookmark,
 };
 
-/// What an entry takes beyond [`limits::HISTORY_ENTRY_BYTES`], which has to stay as 0.3 has it: both sides of an exchange leave
-/// out the same messages by it. A log has a reserve of an eighth, an `Arc` has two counters, and an offset takes 16 bytes.
+/// Memory that an entry takes beyond [`limits::HISTORY_ENTRY_BYTES`]. That constant has to keep its value
+/// from 0.3, because both sides of an exchange use it to leave out the same messages. A log has an eighth of
+/// spare capacity, an `Arc` has two counters, and an offset takes 16 bytes.
 const UNCOUNTED_BYTES: usize =
     size_of::<Entry>() / 8 * 9 + size_of::<[usize; 2]>() + 16 - limits::HISTORY_ENTRY_BYTES;
 
-/// The messages of all rooms.
+/// The messages of all rooms that are in memory.
 #[derive(Debug)]
 pub struct History {
     keep: Keep,
-    /// Bytes of the budget that are not for messages: the ledgers take them, or a disk has the messages.
+    /// Bytes of the budget that messages may not use, because the ledgers need them or because the messages
+    /// are on a disk.
     pub(crate) reserved: usize,
-    /// What the memory budget allows for [`Self::message_cost`].
+    /// The bound on [`Self::message_cost`] that the node's memory budget sets.
     allowed: usize,
     logs: FlatMap<Room, Log>,
-    /// The last values of subjects.
+    /// The retained values of each room, one for each subject.
     retained: FlatMap<Room, Log>,
-    /// Counts the last values that it has taken, so that a reader can tell which ones are new. It wraps around.
+    /// Counts the retained values that were stored, so that a reader can tell which ones are new. It wraps
+    /// around.
     pub(crate) serial: u32,
-    /// Last values that were dropped for want of room, and of which no warning has told yet.
+    /// The number of retained values that were evicted since the latest warning about that.
     pub(crate) evicted: usize,
     /// How often `serial` has wrapped around.
     laps: u32,
-    /// Subjects whose last value was dropped without a successor, until the disk is told.
+    /// The subjects whose retained value was dropped without a successor, and has yet to be removed from the
+    /// disk.
     pub(crate) released: Vec<(Room, u64)>,
-    /// The node's time, or 0 before it runs. See [`version`](super::version) for the little that it decides.
+    /// The node's time, or 0 before it runs. [`version`](super::version) explains the few cases in which it
+    /// matters.
     pub(crate) now: Timestamp,
 }
 
-/// The messages of one room, by time and ID.
+/// The messages or the retained values of one room, sorted by timestamp and ID.
 #[derive(Debug, Default)]
 pub struct Log {
     entries: VecDeque<Entry>,
-    /// The offset and the time of each appended entry, and of some that are gone, in ascending order.
+    /// An index from offsets to timestamps, in ascending order. It covers each entry that has an offset, and
+    /// some entries that were removed.
     offsets: VecDeque<(u64, Timestamp)>,
-    /// The greatest lead of an entry.
+    /// An upper bound of [`Entry::lead`] in this log.
     lead: u32,
-    /// Of all data.
+    /// The total size of the envelopes.
     bytes: usize,
     authors: BTreeMap<Author, Share>,
-    /// If it has last values: the time of each subject's.
+    /// In a log of retained values: the timestamp of each subject's value.
     subjects: BTreeMap<u64, Timestamp>,
-    /// The time of the latest message that was dropped for want of room, until that would have expired.
+    /// The timestamp of the latest evicted message. It is reset when that message would have expired.
     evicted: Timestamp,
 }
 
-/// What an author has in a log.
+/// The part of a log that one class of one author takes.
 #[derive(Debug, Default)]
 struct Share {
     entries: usize,
     bytes: usize,
-    /// Its messages up to this time were removed to make room, and do not come back.
+    /// The author's messages up to this timestamp were evicted, and are not accepted again.
     removed: Timestamp,
 }
 
@@ -107,23 +115,24 @@ impl History {
         }
     }
 
-    /// Bytes of memory that the messages and retained values of all rooms take, with their entries.
+    /// Returns the bytes of memory that the messages and retained values of all rooms take, including their
+    /// entries.
     pub fn bytes(&self) -> usize {
         let logs = self.logs.values().chain(self.retained.values());
         logs.map(Log::allocated).sum()
     }
 
-    /// Whether anything is remembered.
+    /// Whether the history is enabled.
     pub fn is_on(&self) -> bool {
         self.keep.bytes > 0 && !self.keep.age.is_zero()
     }
 
-    /// The earliest time of messages that are remembered, if it is `now`.
+    /// Returns the earliest timestamp of the messages that are kept at the time `now`.
     pub fn since(&self, now: Timestamp) -> Timestamp {
         now.back(self.keep.age)
     }
 
-    /// Remembers a message. Returns `false` if it is known, or too old. Its signature must have been checked.
+    /// Stores a message, whose signature must have been checked. Returns `false` if it is known or too old.
     pub fn insert(&mut self, room: &Room, key: Key<'_>, data: &[u8], now: Timestamp) -> bool {
         self.now = now;
         let entry = Entry::new(key, Some(data.into()));
@@ -136,7 +145,7 @@ impl History {
         self.add(room, entry, since) || is_last
     }
 
-    /// Remembers only that there is such a message, so that neighbours do not send it again.
+    /// Stores only the ID of a message, so that neighbours do not send the message again.
     pub fn insert_id(&mut self, room: &Room, key: Key<'_>, now: Timestamp) {
         let _entered = Account::History.enter();
         if self.is_on() {
@@ -154,21 +163,22 @@ impl History {
         self.put(room, entry)
     }
 
-    /// Adds a message of any time. Returns `false` if it is known.
+    /// Adds a message regardless of its age. Returns `false` if it is known or was evicted before.
     pub(crate) fn put(&mut self, room: &Room, entry: Entry) -> bool {
         let log = self.logs.get_or_insert(room.clone(), Log::default());
-        // The ledger knows which numbers were dropped, and an author's timestamps can go back.
+        // A numbered message skips the check for eviction: the ledger knows which numbers have arrived, and
+        // an author's timestamps can go back.
         let is_new = (entry.place.run != 0 || entry.time > log.floor(entry.author)) && log.insert(entry);
         self.make_room();
         is_new
     }
 
-    /// Bytes that the messages of all rooms take of the budget.
+    /// Returns the bytes of the budget that the messages of all rooms take.
     pub(crate) fn message_cost(&self) -> usize {
         self.logs.values().map(Log::cost).sum()
     }
 
-    /// Drops messages until they take no more than so many bytes, and keeps it so.
+    /// Limits the messages to `bytes`, and evicts the excess.
     pub(crate) fn allow(&mut self, bytes: usize) {
         self.allowed = bytes;
         if self.message_cost() > bytes {
@@ -180,19 +190,20 @@ impl History {
         while self.message_cost() > self.message_bytes()
             && let Some(largest) = self.logs.values_mut().max_by_key(|log| log.cost())
         {
-            // A part at once, because that looks at each entry.
+            // Each eviction scans the whole log, so it removes many messages at once.
             largest.evict(Measure::Bytes, largest.cost() - largest.cost().div_ceil(limits::HISTORY_EVICTED));
         }
     }
 
-    /// Bytes that the messages of all rooms may take. With the last values they take a quarter more than the budget at most.
+    /// Returns the bytes that the messages of all rooms may take. Together with the retained values, they
+    /// exceed the budget by a quarter at most.
     fn message_bytes(&self) -> usize {
         let entries: usize = self.logs.values().map(|log| log.entries.len()).sum();
         let taken = self.retained_cost().saturating_sub(self.keep.bytes / 4).max(self.reserved);
         self.keep.bytes.saturating_sub(taken + entries * UNCOUNTED_BYTES).min(self.allowed)
     }
 
-    /// Notes the offset at which a message was appended.
+    /// Records the offset at which a message was appended to the room's log.
     pub(crate) fn set_offset(&mut self, room: &Room, time: Timestamp, id: &MessageId, offset: (u64, Origin)) {
         if let Some(log) = self.logs.get_mut(room) {
             let _entered = Account::History.enter();
@@ -207,7 +218,8 @@ impl History {
         }
     }
 
-    /// A room's log gets so many lines before its first. The messages that are among those lines go.
+    /// Adds `by` to all offsets of a room, because so many stored lines are put in front of its log. Removes
+    /// the messages for which `is_among` reports that they are among those lines.
     pub(crate) fn shift_offsets(&mut self, room: &Room, by: u64, is_among: &dyn Fn(&Entry) -> bool) {
         if let Some(log) = self.logs.get_mut(room) {
             log.remove_if(&mut |entry, _| is_among(entry));
@@ -222,7 +234,7 @@ impl History {
         self.keep.age = age;
     }
 
-    /// Leaves only the IDs of messages whose data is unwanted.
+    /// Drops the envelopes for which `is_unwanted` returns `true`, and keeps their IDs.
     pub fn drop_data(&mut self, is_unwanted: impl Fn(&Room, &[u8]) -> bool) {
         for (room, log) in self.logs.iter_mut().chain(self.retained.iter_mut()) {
             for at in 0..log.entries.len() {
@@ -233,28 +245,28 @@ impl History {
         }
     }
 
-    /// Whether a message is remembered.
+    /// Whether a message is stored, in the room's log or as a retained value.
     pub fn has(&self, room: &Room, time: Timestamp, id: &MessageId) -> bool {
         self.is_message(room, time, id) || self.is_last(room, time, id)
     }
 
-    /// Whether it is remembered among the messages of its time, and not only as a last value.
+    /// Whether a message is in the room's log, as opposed to being stored only as a retained value.
     pub(crate) fn is_message(&self, room: &Room, time: Timestamp, id: &MessageId) -> bool {
         self.logs.get(room).is_some_and(|log| log.find(time, id).is_ok())
     }
 
-    /// Whether a message of an author from a time is remembered.
+    /// Whether a message with this author and timestamp is stored.
     pub fn has_of(&self, room: &Room, time: Timestamp, author: &PeerId) -> bool {
         let mut entries = self.entries(room, time).take_while(|entry| entry.time == time);
         entries.any(|entry| entry.author() == author_of(author))
     }
 
-    /// The messages of a room since a time, the oldest first.
+    /// Returns the messages of a room from a timestamp on, the oldest first.
     pub fn entries(&self, room: &Room, since: Timestamp) -> Iter<'_, Entry> {
         self.logs.get(room).map(|log| log.since(since)).unwrap_or_default()
     }
 
-    /// Whether a message is the last value of its subject.
+    /// Whether a message is the retained value of its subject.
     pub(crate) fn is_last(&self, room: &Room, time: Timestamp, id: &MessageId) -> bool {
         self.retained.get(room).is_some_and(|log| log.find(time, id).is_ok())
     }
@@ -263,6 +275,7 @@ impl History {
         self.keep
     }
 
+    /// Returns how far back a room's history reaches, and how large it is.
     pub(crate) fn reach(&self, room: &Room) -> Reach {
         self.logs.get(room).map_or_else(Reach::default, |log| Reach {
             oldest_ms: log.entries.front().map(|entry| entry.shown_ms()),
@@ -273,7 +286,7 @@ impl History {
         })
     }
 
-    /// All messages that are remembered with their data.
+    /// Returns the room and the envelope of each message and retained value, without duplicates.
     pub fn stored(&self) -> impl Iterator<Item = (Room, Arc<[u8]>)> {
         let is_missing = |room: &Room, entry: &Entry| {
             let at = self.logs.get(room).and_then(|log| Some((log, log.find(entry.time, &entry.id).ok()?)));
@@ -284,17 +297,20 @@ impl History {
         messages.filter_map(|(room, entry)| Some((room.clone(), entry.data.clone()?)))
     }
 
-    /// Forgets what is too old. The last values of subjects have no age in the rooms that this node is in.
+    /// Removes the messages whose timestamps are too old. Retained values expire only in rooms that this node
+    /// has not joined.
     pub fn expire(&mut self, now: Timestamp, is_joined: impl Fn(&Room) -> bool) {
         let since = self.since(now);
         self.logs.values_mut().for_each(|log| log.expire(since));
         self.expire_retained(since, &is_joined);
     }
 
-    /// Forgets the messages that have arrived before a time. `confirmed` is the present time, if another clock confirms it.
+    /// Removes the messages that arrived before `since`. `confirmed` is the present time, if another clock
+    /// confirms it.
     pub(crate) fn expire_arrived(&mut self, since: Steady, confirmed: Option<Timestamp>) {
         for log in self.logs.values_mut() {
-            // A message that was dated ahead has been said by now.
+            // An evicted message may have had a timestamp in the future, but it was written no later than
+            // now.
             log.evicted = log.evicted.min(confirmed.unwrap_or(Timestamp::END));
             if log.remove_if(&mut |entry, _| entry.arrived < since) > 0 {
                 log.evicted = Timestamp::default();
@@ -303,7 +319,7 @@ impl History {
         self.expire_retained(Timestamp::default(), &|_| true);
     }
 
-    /// This node has left a room.
+    /// Removes the messages and retained values of a room that this node has left.
     pub fn forget(&mut self, room: &Room) {
         self.logs.remove(room);
         self.retained.remove(room);
@@ -319,7 +335,7 @@ impl Log {
         self.entries.binary_search_by_key(&(time, id), Entry::place)
     }
 
-    /// The time up to which an author's messages were removed to make room.
+    /// Returns the timestamp up to which an author's messages were evicted.
     fn floor(&self, author: Author) -> Timestamp {
         self.authors.get(&author).map(|share| share.removed).unwrap_or_default()
     }
@@ -332,11 +348,12 @@ impl Log {
         self.entries.range(self.count_before(time)..)
     }
 
+    /// Returns the entries after a bookmark.
     fn behind(&self, (time, id): &Bookmark) -> Iter<'_, Entry> {
         self.entries.range(self.find(*time, id).map_or_else(|at| at, |at| at + 1)..)
     }
 
-    /// Bytes that it has asked the allocator for. An `Arc` has two counters.
+    /// Returns the bytes that the log has allocated. An `Arc` has two counters.
     fn allocated(&self) -> usize {
         let arcs = self.entries.iter().filter(|entry| entry.data.is_some()).count();
         self.bytes
@@ -345,6 +362,7 @@ impl Log {
             + self.offsets.capacity() * size_of::<(u64, Timestamp)>()
     }
 
+    /// Inserts an entry. Returns `false` if the log has it already.
     fn insert(&mut self, entry: Entry) -> bool {
         let Err(at) = self.find(entry.time, &entry.id) else { return false };
         let share = self.authors.entry(entry.author).or_default();
@@ -352,7 +370,8 @@ impl Log {
         share.entries += 1;
         share.bytes += size;
         self.bytes += size;
-        // A full log goes round through all of its capacity, so that is not doubled.
+        // A full ring buffer touches all of its capacity in turn, so the capacity grows by an eighth instead
+        // of doubling.
         if self.entries.len() == self.entries.capacity() {
             self.entries.reserve_exact(self.entries.len() / 8 + 1);
         }
@@ -361,6 +380,7 @@ impl Log {
         true
     }
 
+    /// Adds an offset to the index. Before the index grows, the offsets of removed entries are dropped.
     fn note_offset(&mut self, offset: u64, time: Timestamp) {
         if self.offsets.len() == self.offsets.capacity() {
             let mut offsets = std::mem::take(&mut self.offsets);
@@ -372,7 +392,7 @@ impl Log {
         self.offsets.push_back((offset, time));
     }
 
-    /// Removes messages from before a time.
+    /// Removes the messages with a timestamp before `since`.
     fn expire(&mut self, since: Timestamp) {
         let count = self.count_before(since);
         for entry in self.entries.drain(..count) {
@@ -386,14 +406,14 @@ impl Log {
         if self.evicted < since {
             self.evicted = Timestamp::default();
         }
-        // Rarely, because it looks at each author.
+        // This scans all authors, so it is done rarely.
         if count > 0 && (self.entries.is_empty() || self.authors.len() > self.entries.len()) {
             self.authors.retain(|_, share| share.entries > 0 || share.removed >= since);
             self.entries.shrink_to(2 * self.entries.len());
         }
     }
 
-    /// Leaves only the ID of a message.
+    /// Drops the envelope of the entry at an index, and keeps its ID.
     fn drop_data(&mut self, at: usize) {
         let entry = &mut self.entries[at];
         let size = size(entry);

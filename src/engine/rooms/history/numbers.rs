@@ -1,10 +1,14 @@
-//! Members of 0.4 compare the numbers of their lines. No clock has a part in that, and it costs what has changed since the two
-//! last compared, however long their histories are. Pure.
+//! The comparison by numbers, which members use since 0.4. An author numbers its lines from 0 in each *run*.
+//! Each side lists the numbers that it has of each run, and the other side answers with the ranges that it
+//! *wants*. This needs no clock, and its cost depends on what has changed since the two last compared, not on
+//! the length of their histories. This module has the encodings and chooses the wants, and
+//! `exchange/by_numbers.rs` does the I/O.
 //!
-//! If both greetings have a `request`, each side sends its runs, reads the other's, and sends its wants. Then the responder
-//! sends the wanted lines, and the initiator does. After that they greet again, and compare the rest by time: retained values,
-//! and messages without numbers. If the lines take several exchanges, only the first and the last of those have that second
-//! greeting. Each part is a [`Step`](super::sync::Step), and all its numbers are varints:
+//! If both greetings have a `request`, each side sends its runs, reads the other's, and sends its wants. Then
+//! the responder sends the wanted lines, followed by the initiator. After that they greet again, and compare
+//! the rest by time: retained values, and messages without numbers. If the lines take several exchanges, only
+//! the first and the last of those have that second greeting. Each part is a [`Step`](super::sync::Step), and
+//! all its numbers are varints:
 //!
 //! ```text
 //! request = id, changes, age           the checkpoint in the other's ledger; runs whose last line is older are not wanted
@@ -33,38 +37,43 @@ use crate::base::{
     protobuf::{varints, write_varints},
 };
 
-/// A run that a neighbour has had.
+/// A run that a neighbour has listed.
 pub(crate) struct Offered {
     pub(crate) id: RunId,
     pub(crate) began: Steady,
+    /// The size of the run's chat, and of its other messages.
     bytes: [u64; 2],
+    /// The lines that have arrived at the neighbour.
     pub(crate) had: Spans,
 }
 
-/// Which lines of a run this node wants, if it has not had them.
+/// Which lines of an offered run this node is interested in.
 pub(crate) struct Interest<'a> {
+    /// The lines that have arrived here already, which are never wanted.
     pub(crate) had: Option<&'a Spans>,
-    /// From this number on they would be missed, so they are wanted whatever their age and size.
+    /// Lines from this number on would count as lost, so they are wanted whatever their age and size.
     pub(crate) needed: u32,
-    /// The others are wanted if they were said since then, and fit into the budget.
+    /// Earlier lines are wanted if they were written at or after this time, and fit into the budget.
     pub(crate) since: Steady,
 }
 
+/// Encodes a request for the runs that have changed since `checkpoint`, and whose latest line is no older
+/// than `since`.
 pub(crate) fn encode_request(checkpoint: Checkpoint, since: Steady, now: Steady) -> Vec<u8> {
     let mut bytes = Vec::new();
     write_varints(&mut bytes, &[checkpoint.id, checkpoint.changes, age(since, now)]);
     bytes
 }
 
-/// The query for the runs that a request asks for.
+/// Decodes a peer's request into the query for the runs that it asks for.
 pub(crate) fn decode_request(mut bytes: &[u8], ledger: &Ledger, now: Steady) -> Option<Query> {
     let [id, changes, age] = varints(&mut bytes)?;
     let after = ledger.counts_of(id).map_or(0, |counts| counts.changes.min(changes));
     Some(Query::Changed { after, since: time_of(age, now) })
 }
 
-/// `end`: the checkpoint behind all runs, when they were looked up. `peer` gets the list, and takes the ranges of its own
-/// runs as receipts.
+/// Encodes the list of runs for `peer`, which treats the ranges of its own runs as receipts. `end` is the
+/// checkpoint of this node's ledger at the time of the query.
 pub(crate) fn encode_runs(found: &Found, end: Checkpoint, peer: Author, now: Steady) -> Vec<u8> {
     let latest = found.next.and(found.runs.iter().map(|run| run.changed).max());
     let mut bytes = Vec::new();
@@ -83,13 +92,13 @@ pub(crate) fn encode_runs(found: &Found, end: Checkpoint, peer: Author, now: Ste
     bytes
 }
 
-/// The checkpoint behind the runs, and whether more follow.
+/// Decodes the head of a list of runs: the checkpoint after those runs, and whether more runs follow.
 pub(super) fn decode_end(bytes: &mut &[u8]) -> Option<(Checkpoint, bool)> {
     let [id, changes, more] = varints(bytes)?;
     Some((Checkpoint { id, changes, ..Checkpoint::default() }, more != 0))
 }
 
-/// By author and run, up to the first malformed one.
+/// Decodes a list of runs up to the first malformed one, and sorts it by author and run.
 pub(crate) fn decode_runs(mut bytes: &[u8], now: Steady) -> Vec<Offered> {
     let bytes = &mut bytes;
     let mut runs = Vec::<Offered>::new();
@@ -122,12 +131,14 @@ pub(crate) fn decode_receipts(bytes: &[u8], author: Author, now: Steady) -> Vec<
     runs
 }
 
-/// What to ask for. Runs share the `budget` as authors share a history: those that have most give their latest lines.
+/// Chooses the lines to ask for. The runs share the `budget` as authors share a history: of the largest runs,
+/// only the latest lines are wanted.
 pub(crate) fn wants<'a>(
     runs: &[Offered],
     budget: u64,
     interest: &dyn Fn(&Offered) -> Interest<'a>,
 ) -> Vec<Want> {
+    // A binary search for the largest size to which the runs can be capped so that all fit.
     let mut level = 0;
     for bit in (0..=budget.max(1).ilog2()).rev() {
         let shares = runs.iter().flat_map(|run| run.bytes).map(|bytes| bytes.min(level | 1 << bit));
@@ -174,7 +185,8 @@ pub(crate) fn encode_wants(wants: &[Want], after: Timestamp, now: Steady) -> Vec
     bytes
 }
 
-/// The query for wants, up to the first one that is malformed or out of order.
+/// Decodes wants into the query for their lines. It stops at the first want that is malformed or out of
+/// order.
 pub(crate) fn decode_wants(mut bytes: &[u8], most: usize, now: Steady) -> Option<Query> {
     let ([after], mut wants) = (varints(&mut bytes)?, Vec::<Want>::new());
     while let Some([author, run, first, lines, is_chat, age]) = varints(&mut bytes)
@@ -187,6 +199,7 @@ pub(crate) fn decode_wants(mut bytes: &[u8], most: usize, now: Steady) -> Option
     Some(Query::Lines { wants, after: Timestamp::from_bits(after), most })
 }
 
+/// Encodes when a message was written, as its age and two flags.
 pub(super) fn encode_dating(said: Dating, now: Steady) -> u64 {
     age(said.at, now) << 2 | u64::from(said.is_exact) | u64::from(said.is_dated) << 1
 }
@@ -196,7 +209,8 @@ pub(crate) fn decode_dating(word: u64, now: Steady) -> Dating {
 }
 
 impl Offered {
-    /// The number from which on the lines take `level` bytes, if all of them take `bytes`.
+    /// Estimates the number of the first line to fetch, so that the lines from there on take `level` bytes.
+    /// All lines together take `bytes`.
     fn first_fitting(&self, bytes: u64, level: u64) -> u32 {
         let (lines, end) =
             self.had.iter().fold((0, 0), |(lines, _), span| (lines + span.lines, span.numbers().end));

@@ -1,4 +1,5 @@
-//! What is read of a room's history. The log in memory and the database answer the same queries.
+//! Queries for a room's history, and their results. Readers and exchanges send them. The history in memory
+//! and the database answer the same queries.
 
 use std::ops::Range;
 
@@ -10,46 +11,55 @@ use super::{
 };
 use crate::base::model::{MessageId, Timestamp, dating::Steady};
 
-/// A page has at least one item if there is any. It ends after [`QUERY_ENTRIES`](super::limits::QUERY_ENTRIES) entries,
-/// [`QUERY_BYTES`](super::limits::QUERY_BYTES) of data, or [`QUERY_RUNS`](super::limits::QUERY_RUNS) runs.
+/// A request to read from a room's history.
+///
+/// A page has at least one item if any matches. It ends after [`QUERY_ENTRIES`](super::limits::QUERY_ENTRIES)
+/// entries, [`QUERY_BYTES`](super::limits::QUERY_BYTES) of data, or [`QUERY_RUNS`](super::limits::QUERY_RUNS)
+/// runs.
 #[derive(Clone, Debug)]
 pub(crate) enum Query {
     /// A page of the entries that have a line with this offset or a later one, in the order of their offsets.
     FromOffset(u64),
-    /// A page of the entries before one with this shown time, timestamp and ID, the latest first. They are of
-    /// [`Class::Chat`](super::Class::Chat), or else of any class.
+    /// A page of the entries before this shown time, timestamp and ID, the latest first. `is_chat` restricts
+    /// it to [`Class::Chat`](super::Class::Chat).
     Page { before: (u64, Timestamp, MessageId), is_chat: bool },
-    /// A page of the runs whose `changed` is above `after` and whose `said` is at least `since`: those with the lowest `changed`.
+    /// A page of the runs whose `changed` is above `after` and whose `said` is at least `since`. If there are
+    /// more, the page has those with the lowest `changed`.
     Changed { after: u64, since: Steady },
-    /// These runs, as far as they are known.
+    /// The runs with these IDs. Unknown ones are left out.
     Runs(Vec<RunId>),
-    /// The entries with data that have a wanted line and a timestamp above `after`, by their timestamps. They end before
-    /// they exceed `most` bytes or [`HISTORY_WINDOW`](super::limits::HISTORY_WINDOW) entries.
+    /// The entries that have an envelope, a wanted line and a timestamp above `after`, sorted by timestamp.
+    /// The result ends before it exceeds `most` bytes or [`HISTORY_WINDOW`](super::limits::HISTORY_WINDOW)
+    /// entries.
     Lines { wants: Vec<Want>, after: Timestamp, most: usize },
-    /// The entries of a window that fit its terms, by timestamp and ID, as `log/comparing.rs` chooses them. They end early if
-    /// they are too many, or have more than `most` bytes. `is_rest`: only those without numbers, whatever the budget.
+    /// The entries of a window that fit its terms, as `log/comparing.rs` selects them, sorted by timestamp
+    /// and ID. The result ends early if they are too many, or have more than `most` bytes. `is_rest` selects
+    /// only unnumbered entries, regardless of the budget: the rest after a comparison by numbers.
     Window { window: Window, most: usize, is_rest: bool },
 }
 
-/// Lines of a run. Wants are sorted by run and number, and do not overlap.
+/// A range of lines of one run that a node asks for. A list of wants is sorted by run and number, without
+/// overlaps.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Want {
     pub(crate) run: RunId,
     pub(crate) numbers: Range<u32>,
-    /// Only those of [`Class::Chat`](super::Class::Chat).
+    /// Whether only lines of [`Class::Chat`](super::Class::Chat) are wanted.
     pub(crate) is_chat: bool,
-    /// Only those that were said then or later.
+    /// Only lines that were written at or after this time are wanted.
     pub(crate) since: Steady,
 }
 
+/// The result of a [`Query`].
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Found {
     pub(crate) entries: Vec<Entry>,
     pub(crate) runs: Vec<Run>,
-    /// For [`Query::Runs`]: what remains of the runs that are no longer known.
+    /// For [`Query::Runs`]: the summary of the runs that the history has forgotten.
     pub(crate) floors: Floors,
-    /// `Some`: the answer ends early. It is the timestamp of the next entry, or 0 behind runs.
+    /// `Some` if the result was cut short. It holds the timestamp of the next entry, or 0 in a result with
+    /// runs.
     pub(crate) next: Option<Timestamp>,
-    /// Entries of a window were left out, since they do not fit its terms.
+    /// Whether entries of a window were left out because they do not fit its terms.
     pub(crate) is_thinned: bool,
 }

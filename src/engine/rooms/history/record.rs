@@ -1,4 +1,5 @@
-//! What a node hands to its history on disk, and what it gets back.
+//! The data that passes between the node's loop and the history on disk: the changes to store, and what the
+//! database returns when it is opened. The archive passes these types between the two threads.
 
 use std::time::Duration;
 
@@ -9,85 +10,92 @@ use crate::base::model::{
     MessageId, Nick, Reach, Room, Timestamp, cursor::Author, dating::Steady, post::Origin,
 };
 
-/// A change to a room.
+/// A change to the stored history of a room.
 #[derive(Debug)]
 pub(crate) enum Write {
-    /// A message. If the room has it already, only a missing offset is added.
+    /// Adds a message. If the room has the message already, only a missing offset is added.
     Add(Entry),
-    /// Another version of a line. It is dropped if the room does not have that line.
+    /// Stores another version of a line. It is ignored if the room does not have that line.
     Replace(Entry),
-    /// A message that waited has been appended.
+    /// Sets the offset of a stored message that has waited for earlier ones, and has been appended to the
+    /// log.
     Offset(Timestamp, MessageId, (u64, Origin)),
-    /// The last value of its subject. It stays until it is replaced or released.
+    /// Stores the retained value of a subject. It stays until it is replaced or released.
     Retain(Entry),
-    /// The last value of a subject has made way for others.
+    /// Removes the retained value of a subject, which the history in memory has dropped.
     Release(u64),
-    /// It is [merged](Run::merge) with what the room has of that run.
+    /// Stores the record of a run, [merged](Run::merge) with the one that the room has already.
     Run(Box<Run>),
-    /// See [`StoredRoom`].
+    /// Stores the counts and the encoded state of the room's ledger: see [`StoredRoom`].
     Counts { length: u64, changes: u64, state: Vec<u8> },
-    /// Whether the room has lines of this node that no other member has yet.
+    /// Records whether the room has lines of this node that no other member has yet.
     HasQueue(bool),
-    /// The data of an author's messages and last values is unwanted.
+    /// Removes the envelopes of an author's messages and retained values, and keeps their IDs.
     Deny(Author),
-    /// The room's chat does not expire, unless `--keep` is given.
+    /// Exempts the room's chat from expiry, unless `--keep` is given.
     KeepConversation,
-    /// The user has left the room, and all of it goes.
+    /// Removes everything of a room that the user has left.
     Forget,
 }
 
-/// What a node makes of a message in a file of 0.2 or 0.3.
+/// The node's decision about a message in a file of 0.2 or 0.3.
 #[derive(Debug)]
 #[allow(clippy::large_enum_variant, reason = "nearly all are messages, and none is kept")]
 pub(crate) enum Import {
-    /// The message and its author. The import dates it, and gives it an offset.
+    /// The message is imported, with this author and nickname. The import sets its times and its offset.
     Message(Entry, PeerId, Option<Nick>),
-    /// It is unreadable now, but its key may come back: the file stays.
+    /// The message cannot be decrypted, but its key may come back. The file is kept for a later start.
     Later,
+    /// The message is skipped for good.
     Never,
 }
 
-/// Finds the room and the author of a stored message.
+/// Returns the room and the author of a stored envelope.
 pub(crate) type Identify<'a> = &'a dyn Fn(&[u8]) -> Option<(Room, PeerId)>;
 
-/// What earlier starts have left.
+/// The contents of a database that has just been opened, as earlier starts have left them.
 #[derive(Debug, Default)]
 pub(crate) struct Opened {
-    /// Of the latest commit.
+    /// The steady time just after the latest commit. The node's steady clock continues from here.
     pub(crate) steady: Steady,
-    /// The age and the bytes that hold now: those of the options, or else of an earlier start.
+    /// The age limit in force: that of `--keep`, or else that of an earlier start.
     pub(crate) age: Duration,
+    /// The size limit in force: that of `--keep-disk`, or else that of an earlier start.
     pub(crate) bytes: u64,
     pub(crate) rooms: Vec<StoredRoom>,
-    /// Damage has cut off the latest commits, which may have been acknowledged.
+    /// Whether damage has cut off the latest commits, which may have been acknowledged.
     pub(crate) is_cut: bool,
 }
 
+/// The part of a stored room that the node loads into memory.
 #[derive(Debug)]
 pub(crate) struct StoredRoom {
     pub(crate) room: Room,
-    /// The length of the log, and how many messages have arrived.
+    /// The length of the room's log.
     pub(crate) length: u64,
+    /// The number of numbered messages that have arrived.
     pub(crate) changes: u64,
-    /// What else the node has noted of the room. Empty after an import.
+    /// The other fields of the room's ledger, encoded. Empty after an import.
     pub(crate) state: Vec<u8>,
+    /// See [`Write::KeepConversation`].
     pub(crate) keeps_conversation: bool,
     pub(crate) extent: Extent,
-    /// Those that have changed last: [`RUNS`](super::limits::RUNS) at most.
+    /// The most recently changed runs, [`RUNS`](super::limits::RUNS) at most.
     pub(crate) runs: Vec<Run>,
     pub(crate) floors: Floors,
     pub(crate) retained: Vec<Entry>,
-    /// The messages that have no offset, by their timestamps.
+    /// The messages that have no offset yet, sorted by timestamp.
     pub(crate) waiting: Vec<Entry>,
-    /// The latest messages that refer to a large value, by their offsets.
+    /// The latest messages that refer to a large value, sorted by offset.
     pub(crate) large: Vec<Entry>,
 }
 
-/// How much the disk has of a room, and what it has dropped.
+/// How much of a room's history is on the disk, and what has been evicted.
 #[derive(Clone, Debug)]
 pub(crate) struct Extent {
     pub(crate) reach: Reach,
-    /// The floors of the evicted lines that have no number. They hold shown times, not steady ones.
+    /// The floors of the evicted lines that have no number. They hold the times that readers are shown, not
+    /// steady times.
     pub(crate) unnumbered: Floors,
 }
 
@@ -98,22 +106,25 @@ impl Extent {
     }
 }
 
-/// What time it is, for expiry.
+/// The present time and the joined rooms, by which the database decides what has expired.
 #[derive(Clone, Debug)]
 pub(crate) struct Tidy {
     pub(crate) steady: Steady,
-    /// Milliseconds since 1970, if another clock confirms them. Only then does the time between two starts count, and only for
-    /// messages that are [dated](crate::base::model::dating::Dating::is_dated).
+    /// Milliseconds since 1970, if another clock confirms them. Only then does the time between two starts
+    /// count towards expiry, and only for messages that are
+    /// [dated](crate::base::model::dating::Dating::is_dated).
     pub(crate) confirmed_ms: Option<u64>,
-    /// Last values have no age in these rooms.
+    /// The joined rooms, whose retained values do not expire.
     pub(crate) joined: Vec<Room>,
 }
 
-/// Tells whether a file is the database that this start of the node has had open, with all its commits.
+/// Identifies a database that was closed after a failure. When a file is opened again, the trace shows
+/// whether it is the same database, with all its commits.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Trace {
-    /// The database's number for this start.
+    /// The number that the database has given to this start of the node.
     pub(crate) start: i64,
-    /// The start and the time of the latest commit, and those of a failed one that may have reached the disk.
+    /// The start number and the steady time of the latest commit, and of a failed commit that may have
+    /// reached the disk.
     pub(crate) commits: [(i64, Steady); 2],
 }

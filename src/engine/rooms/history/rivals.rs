@@ -1,4 +1,8 @@
-//! Which of two retained values of a subject wins, by the rules of [`version`](super::version). Pure.
+//! Decides which of two retained values of a subject wins, by the rules of [`version`](super::version). The
+//! history calls this for each retained value that arrives.
+//!
+//! Normally the greater version wins. The rest of the code handles void versions, and the values of 0.2 and
+//! 0.3, whose envelopes state no version.
 
 use super::{Entry, version::Version};
 use crate::{
@@ -6,7 +10,8 @@ use crate::{
     engine::rooms::limits::{CLOCK_FOLLOWED, CLOCK_RESERVE, CLOCK_SLACK},
 };
 
-/// Whether a value that arrives replaces the one that is held. The winner may inherit the other's version.
+/// Whether the arriving value `new` replaces the stored value `held`. The winner may inherit the loser's
+/// version.
 pub(super) fn replaces(new: &mut Entry, held: &mut Entry, now: Timestamp) -> bool {
     let is_new_void = is_void(new, held, now);
     if new.id == held.id || is_new_void != is_void(held, new, now) {
@@ -23,19 +28,23 @@ pub(super) fn replaces(new: &mut Entry, held: &mut Entry, now: Timestamp) -> boo
     !is_greater
 }
 
+/// Whether `value` loses against `rival` because its version is out of range, or because it states no version
+/// and its timestamp is far in the future.
 fn is_void(value: &Entry, rival: &Entry, now: Timestamp) -> bool {
     let far = now.ahead(CLOCK_RESERVE);
-    // If both are far ahead, it is rather this node that is behind.
+    // If both are far ahead, it is more likely that this node's clock is behind.
     let is_future = now.is_plausible() && value.time > far && !rival.version.is_beyond(far);
     value.version.unless_void(now) != value.version || is_future && !value.version.is_named()
 }
 
-/// Whether a value was written after one with a greater version, which an older node has hidden from its writer or could not
-/// exceed. `has_just_come`: the value is the one that arrives.
+/// Whether `value` was written after `greater` although its version is lower. That happens if a node with 0.2
+/// or 0.3 has hidden the greater version from the writer, or was the writer and could not exceed it.
+/// `has_just_come`: `value` is the one that arrives.
 fn is_later(value: &Entry, greater: &Entry, has_just_come: bool, now: Timestamp) -> bool {
     let soon = now.ahead(CLOCK_FOLLOWED);
     if value.version.is_named() {
-        // Its writer may have seen the other one without the version that it has inherited here.
+        // The writer of `value` may have seen `greater` without the version that `greater` has inherited
+        // here.
         return !greater.version.is_named()
             && value.version > Version::of(greater.time, Version::default())
             && !value.version.is_beyond(soon);
@@ -49,7 +58,7 @@ fn is_later(value: &Entry, greater: &Entry, has_just_come: bool, now: Timestamp)
         && value.time > written
         && greater.version.is_beyond(value.time.ahead(CLOCK_FOLLOWED))
     {
-        // Their ages and their authors agree, so the clock of this node does not matter.
+        // Both the ages and the authors' clocks show `value` as later, so this node's clock does not matter.
         true
     } else if value.time > soon || !greater.version.is_beyond(soon) {
         false

@@ -1,8 +1,11 @@
-//! Works out the order in which each author has begun its runs, so that the lines of an earlier run are delivered first. Each
-//! ledger has one `RunOrder`. Pure.
+//! Works out the order in which each author has begun its runs, so that the lines of an earlier run are
+//! delivered first. A *run* is the series of lines that an author numbers from 0 after a start, and a *post*
+//! is a validated message. Each ledger has one `RunOrder`.
 //!
-//! A run's ID is the timestamp of its beginning, so IDs are in any order once an author's clock or state was set back. The
-//! author's endings therefore decide first, then the ages of the runs, and last the IDs.
+//! A run's ID is the timestamp of its beginning, so IDs can be in any order once an author's clock or state
+//! was set back. The author's *endings*, in which its posts name the runs that came before, therefore decide
+//! first. Then the ages of the runs decide, and last the IDs. An age is *exact* if no node has restarted
+//! while it held the message.
 
 use std::ops::Range;
 
@@ -18,33 +21,36 @@ use crate::{
     engine::rooms::limits::SPREADING,
 };
 
-/// The latest runs of a room's authors.
+/// The order of the latest runs of a room's authors.
 #[derive(Debug, Default)]
 pub(crate) struct RunOrder {
     /// Sorted by author, and each author's earliest run first.
     runs: Vec<Dated>,
-    /// A [`Self::rank`] may have changed since [`Self::take_change`].
+    /// Whether a [`Self::rank`] may have changed since [`Self::take_change`].
     has_changed: bool,
 }
 
-/// What is known of the time of one run.
+/// The evidence about when one run took place.
 #[derive(Clone, Copy, Debug)]
 struct Dated {
     author: Author,
     run: u64,
     /// The run began no later than this. An age can only be too low, since no node counts the time for which it is off.
     began: Steady,
-    /// `began` was computed from an exact age.
+    /// Whether `began` was computed from an exact age.
     is_exact: bool,
-    /// The run went on at least until this time. Only exact ages tell that, and it only matters for a run with lines.
+    /// The run lasted at least until this time. `Steady::MIN` unless a post with an exact age has shown that
+    /// the run has lines.
     alive: Steady,
-    /// The run that the author's endings name next, or 0.
+    /// The ID of the next run according to the author's endings, or 0.
     successor: u64,
     /// When the run began by the author's clock, in milliseconds since 1970, if another clock has confirmed that one.
     shown: Option<i64>,
-    /// This node has been off since `began`, so the run is older than it seems.
+    /// Whether the run was restored from the disk. This node has then been off since `began`, so the run is
+    /// older than it seems.
     is_stored: bool,
-    /// This node has heard the run live, so it would probably have met an older run by then.
+    /// Whether this node has received posts of the run live. It would then probably have met an older run by
+    /// that time.
     was_live: bool,
 }
 
@@ -63,7 +69,7 @@ impl RunOrder {
         let mut order = RunOrder::default();
         for &(id, began) in stored {
             let known = order.of(id.0);
-            // 0.4 has stored no order, so IDs count only as far as the ages agree.
+            // 0.4 stored no order, so the order of IDs is trusted only as far as the ages agree with it.
             if order.runs[known.clone()].last().is_some_and(|last| last.began > began) {
                 order.runs.drain(known);
             }
@@ -133,7 +139,7 @@ impl RunOrder {
         }
     }
 
-    /// Sorts an author's runs anew if there is a reason against the place of one of them.
+    /// Sorts an author's runs again if there is evidence against the position of the run `id`.
     fn review(&mut self, id: RunId) {
         let (Range { start, end }, Some(at)) = (self.of(id.0), self.position(id)) else { return };
         let runs = &self.runs;
@@ -157,19 +163,20 @@ impl RunOrder {
         }
     }
 
-    /// Whether an author has begun a run before another one. `None`: one of them is not known.
+    /// Whether an author began `run` before `other`. `None` if one of them is unknown.
     pub(crate) fn precedes(&self, author: Author, run: u64, other: u64) -> Option<bool> {
         Some(self.position((author, run))? < self.position((author, other))?)
     }
 
-    /// Like [`Self::precedes`], but true in both directions if nothing tells the order of the two runs.
+    /// Like [`Self::precedes`], but true in both directions if there is no evidence for the order of the two
+    /// runs.
     pub(crate) fn may_precede(&self, author: Author, run: u64, other: u64) -> Option<bool> {
         let at = self.position((author, run))?;
         let other_at = self.position((author, other))?;
         Some(at < other_at || self.runs[other_at].is_first_by_chance(&self.runs[at]))
     }
 
-    /// The runs that an author has begun after a known one.
+    /// Returns the runs that an author has begun after a known run.
     pub(super) fn after(&self, (author, run): RunId) -> impl Iterator<Item = u64> {
         self.runs[self.of(author)]
             .iter()
@@ -178,25 +185,28 @@ impl RunOrder {
             .skip(1)
     }
 
-    /// When the successor of a run began, if the author's endings name a successor.
+    /// Returns when the successor of a run began, if the author's endings name a successor.
     pub(crate) fn ended_by(&self, id: RunId) -> Option<Steady> {
         let successor = self.runs[self.position(id)?].successor;
         Some(self.runs[self.position((id.0, successor))?].began)
     }
 
-    /// A key that sorts all runs of an author. Unknown runs go by their IDs.
+    /// Returns a key that sorts the runs of one author. Unknown runs are sorted by their IDs.
     pub(crate) fn rank(&self, (author, run): RunId) -> (u64, isize) {
         let onwards = self.runs[self.of(author)].iter().skip_while(|known| known.run != run);
-        // A run stands just before the lowest ID that follows it.
+        // A run ranks by the lowest ID among itself and the later runs, and then by its distance before that
+        // run.
         let lowest = onwards.zip(0..).map(|(known, distance): (_, isize)| (known.run, -distance)).min();
         lowest.unwrap_or((run, 0))
     }
 
-    /// Whether anything that is sorted by [`Self::rank`] has to be sorted again.
+    /// Returns whether anything that is sorted by [`Self::rank`] has to be sorted again, and clears that
+    /// flag.
     pub(crate) fn take_change(&mut self) -> bool {
         std::mem::take(&mut self.has_changed)
     }
 
+    /// Returns the indices of an author's runs.
     fn of(&self, author: Author) -> Range<usize> {
         let start = self.runs.partition_point(|known| known.author < author);
         start..start + self.runs[start..].iter().take_while(|known| known.author == author).count()
@@ -206,12 +216,13 @@ impl RunOrder {
         self.of(author).rfind(|at| self.runs[*at].run == run)
     }
 
-    /// The index for a new run: just after the author's last run that seems earlier.
+    /// Returns the index for a new run: just after the author's last run that seems earlier.
     fn place_for(&self, new: &Dated) -> usize {
         let Range { start, end } = self.of(new.author);
         (start..end).rfind(|at| self.runs[*at].precedes(new)).map_or(start, |at| at + 1)
     }
 
+    /// Inserts a run. If the author or the room then has too many, an old run is forgotten.
     fn insert(&mut self, at: usize, new: Dated) {
         self.runs.insert(at, new);
         self.note_change(new.author);
@@ -279,7 +290,8 @@ impl Dated {
         self.began.max(self.alive)
     }
 
-    /// Whether this run went on after another had begun. An exact age leaves out the time for which its post was under way.
+    /// Whether this run was still active after `other` had begun. It allows a margin, because an exact age
+    /// leaves out the time for which a post was in transit.
     fn was_alive_after(&self, other: &Dated) -> bool {
         let under_way = if self.shares_clock(other) { CLOCKS_AGREE } else { SPREADING };
         self.alive > other.began.saturating_add(millis(under_way))
@@ -287,8 +299,8 @@ impl Dated {
 
     /// Whether this run is older than another by their ages, and the ages are more trustworthy than the IDs.
     fn seems_older(&self, other: &Dated) -> bool {
-        // An inexact age may be too low, since the member that told it may have been off. Such an age still counts if the IDs
-        // are days apart, because those IDs are even less reliable.
+        // An inexact age may be too low, since the member that reported it may have been off. Such an age
+        // still counts if the IDs are days apart, because those IDs are even less reliable.
         let are_near = Timestamp::from_bits(self.run).is_near(Timestamp::from_bits(other.run), SET_BACK);
         let is_doubtful = other.is_stored || self.is_exact && !other.is_exact && !self.was_live && are_near;
         self.began.saturating_add(millis(SPREADING)) < other.began
@@ -302,8 +314,8 @@ impl Dated {
         offset(self).zip(offset(other)).is_some_and(|(one, other)| (one - other).abs() < millis(CLOCKS_AGREE))
     }
 
-    /// Whether nothing reliable puts this run before another. Lines that waited for a connection all get the age of their
-    /// arrival, and the IDs tell nothing if the author's clock was set between the runs.
+    /// Whether nothing reliable puts this run before `other`. Lines that waited for a connection all get the
+    /// age of their arrival, and the IDs mean nothing if the author's clock was set between the runs.
     fn is_first_by_chance(&self, other: &Dated) -> bool {
         let offset = |run: &Dated| Timestamp::from_bits(run.run).ms().cast_signed() - run.began;
         let was_set =
@@ -312,6 +324,7 @@ impl Dated {
         self.successor == 0 && came_together && was_set && !other.was_live
     }
 
+    /// Returns the strongest evidence that this run precedes `other`, if there is any.
     fn reason_to_precede(&self, other: &Dated) -> Option<Reason> {
         if self.run == other.run || other.successor == self.run {
             None
@@ -326,6 +339,7 @@ impl Dated {
         }
     }
 
+    /// Whether this run seems to precede `other` by their times, or failing that by their IDs.
     fn precedes(&self, other: &Dated) -> bool {
         match (other.was_alive_after(self), self.was_alive_after(other)) {
             (true, false) => true,

@@ -1,5 +1,6 @@
-//! What this node has had of each **run**: the lines that an author numbers from 0 after a start. The record outlasts the
-//! messages, so that none of them comes back. Pure.
+//! The record of a **run**: the lines that an author numbers from 0 after a start. It notes which lines have
+//! arrived and which were appended to the room's log. The ledger holds these records, and the database stores
+//! them. A record outlasts its messages, so that an expired message is not accepted again.
 
 use std::time::Duration;
 
@@ -15,48 +16,53 @@ use crate::base::model::{
     spans::Spans,
 };
 
+/// This node's record of one run.
 #[derive(Clone, Debug)]
 pub(crate) struct Run {
     pub(crate) author: PeerId,
     pub(crate) nick: Option<Nick>,
-    /// The lines that have arrived, whether the history still has them or not. Below [`Spans::exact_from`], the set may
-    /// also include lines that never arrived.
+    /// The run's ID and the lines that have arrived, whether the history still has them or not. Below
+    /// [`Spans::exact_from`], the set may also include lines that never arrived.
     pub(crate) had: Spans,
-    /// Bytes of the budget that the run's chat and its other messages have taken.
+    /// Bytes of the budget that the run's messages have taken: first for chat, then for all other messages.
     pub(crate) bytes: [u64; 2],
-    /// When the run's first and latest lines were said.
+    /// When the run's first line was written.
     pub(crate) began: Steady,
+    /// When the run's latest line was written.
     pub(crate) said: Steady,
-    /// The room's count of arrived messages when the run's latest message arrived.
+    /// The ledger's count of changes when the run's latest message arrived.
     pub(crate) changed: u64,
-    /// The lines before this number have been appended, or were given up.
+    /// The lines before this number have been appended to the log, or given up as lost.
     pub(crate) next: u32,
-    /// The timestamp of the run's latest appended post, and the offset just after that post.
+    /// The timestamp of the run's latest appended post.
     pub(crate) time: Timestamp,
+    /// The offset in the log just after that post.
     pub(crate) end_offset: u64,
     pub(crate) end: End,
     pub(crate) heard: Option<Heard>,
     pub(crate) unseen: Option<UnseenStart>,
 }
 
-/// The part of a run that may have been said while this node listened. `offset` and `number` are those of the part's first line.
+/// The part of a run that may have been written while this node was in the room, so that missing lines of it
+/// count as lost. `offset` and `number` are those of the part's first line.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub(crate) struct Heard {
     #[prost(uint64, tag = "1")]
     pub(crate) offset: u64,
     #[prost(uint32, tag = "2")]
     pub(crate) number: u32,
-    /// The part's last line was said no later than this time.
+    /// The part's last line was written no later than this time.
     #[prost(sint64, tag = "3")]
     pub(crate) said_by: i64,
 }
 
-/// The first lines of a run that began before this node listened, and that no neighbour had.
+/// The first lines of a run that began before this node was in the room, if no neighbour had them.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub(crate) struct UnseenStart {
     /// The length of the log when this node learnt of the run.
     #[prost(uint64, tag = "1")]
     pub(crate) offset: u64,
+    /// The number of those lines.
     #[prost(uint32, tag = "2")]
     pub(crate) lines: u32,
     /// See [`Appended::unseen_until`].
@@ -64,18 +70,20 @@ pub(crate) struct UnseenStart {
     pub(crate) until: i64,
 }
 
-/// What its author has said about the end of a run.
+/// What the author has reported about the end of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum End {
+    /// The author has reported no end.
     #[default]
     Open,
     /// The author has crashed, and does not know how many lines the run had.
     Unknown,
+    /// The author has reported how many lines the run had.
     Known,
 }
 
 impl Run {
-    /// A run without any line. `said`: when its first known post was said.
+    /// Creates the record of a run without any line. `said`: when its first known post was written.
     pub(crate) fn new(author: PeerId, run: u64, said: Steady) -> Self {
         let mut had = Spans::default();
         had.set_run(run);
@@ -100,14 +108,15 @@ impl Run {
         (author_of(&self.author), self.had.run())
     }
 
-    /// The place of the next line to append.
+    /// Returns the run and number of the next line to append.
     pub(crate) fn place(&self) -> Place {
         Place { run: self.had.run(), number: self.next }
     }
 
-    /// A post without lines at [`Self::place`].
+    /// Returns a *head*: a post without lines, which reports that the run has reached [`Self::place`].
     pub(crate) fn head(&self) -> Post {
-        // The age counts lines that are still held, and the time does not. The run must not seem to begin earlier.
+        // `run_age` includes lines that are still held back, and `self.time` does not. The timestamp is
+        // raised so that the run does not seem to have begun earlier than it did.
         let run_age = self.said - self.began;
         let time = self.time.max(self.place().began().ahead(Duration::from_millis(run_age.unsigned_abs())));
         Post {
@@ -117,7 +126,7 @@ impl Run {
         }
     }
 
-    /// Notes that a message of the run has arrived.
+    /// Records the arrival of a message. `changed` is the ledger's new count of changes.
     pub(crate) fn add(&mut self, entry: &Entry, changed: u64) {
         self.had.cover(entry.span(), self.next);
         self.bytes[usize::from(!entry.is_chat())] += (limits::HISTORY_ENTRY_BYTES + entry.size()) as u64;
@@ -126,7 +135,7 @@ impl Run {
         self.changed = changed;
     }
 
-    /// Notes the unseen start before a post that is appended at `offset`. A late line shortens that start.
+    /// Records the unseen start before a post that is appended at `offset`. A late line shortens that start.
     pub(crate) fn note_unseen(&mut self, Appended { post, unseen_until, .. }: &Appended, offset: u64) {
         let lines = post.place.number;
         self.unseen = match self.unseen {
@@ -137,7 +146,8 @@ impl Run {
         .filter(|unseen| unseen.lines > 0);
     }
 
-    /// Adds what another record has of the same run: one in memory may have begun anew while the disk had one.
+    /// Merges another record of the same run into this one. A record in memory may have been created anew
+    /// while the disk still had one.
     pub(crate) fn merge(&mut self, other: &Run) {
         self.nick = self.nick.take().or_else(|| other.nick.clone());
         self.bytes = [0, 1].map(|class| self.bytes[class].max(other.bytes[class]));

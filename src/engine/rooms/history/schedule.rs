@@ -1,4 +1,9 @@
-//! When this node compares which window of a room with which neighbour. Pure.
+//! Decides when this node begins an exchange, with which neighbour, and for which part of a room's history.
+//! `Exchanges` owns the schedule, which does no I/O and takes the time as an argument.
+//!
+//! An exchange compares one window of timestamps, and a [`Sweep`] is the series of exchanges that covers a
+//! history. After each exchange, the schedule plans the next window or a retry. This node runs at most one
+//! exchange of its own in each room.
 
 use std::time::{Duration, Instant};
 
@@ -17,15 +22,16 @@ use crate::{
 
 #[derive(Default)]
 pub(crate) struct Schedule {
-    /// Neighbours to compare with.
+    /// The planned exchanges, by room and neighbour.
     due: FlatMap<(Room, PeerId), Due>,
-    /// Rooms in which this node compares with a neighbour, or validates what that has sent.
+    /// The exchanges that this node has begun. Each stays here until its messages are validated.
     running: FlatMap<Room, Running>,
-    /// Rooms in which this node may miss much, and when the latest exchange began: while it gets everything from one neighbour, and
-    /// validates it, others would send it the same.
+    /// The rooms of which this node may lack much, each with the start of its first exchange once that has
+    /// begun. Other exchanges wait for that one, since their neighbours would send the same messages.
     first: FlatMap<Room, Option<Instant>>,
 }
 
+/// A planned exchange.
 #[derive(Clone, Copy)]
 struct Due {
     at: Instant,
@@ -36,20 +42,21 @@ struct Due {
 struct Running {
     peer: PeerId,
     began: Instant,
+    /// [`Sweep::is_fetching`] when the exchange began.
     is_fetching: bool,
-    /// The exchange ends when this is dropped.
+    /// Dropping this aborts the exchange.
     _end: Sender<()>,
 }
 
 impl Running {
-    /// When it makes way for one with another neighbour.
+    /// Returns the time from which the exchange is aborted in favour of another one that is due.
     fn makes_way(&self) -> Instant {
         self.began + limits::HISTORY_PATIENCE
     }
 }
 
 impl Schedule {
-    /// When [`Self::next_due`] has something.
+    /// Returns when to call [`Self::next_due`].
     pub(super) fn next_timeout(&self) -> Option<Instant> {
         let is_full = self.running.len() >= limits::HISTORY_OWN;
         let slowest = self.running.values().map(Running::makes_way).min().filter(|_| is_full);
@@ -61,8 +68,8 @@ impl Schedule {
         free.min()
     }
 
-    /// Sweeps at a time, unless that is due earlier anyway. An exchange that runs does not count: it does not know of later
-    /// messages.
+    /// Plans a sweep for the time `at`. If one is planned already, the two are merged, and the earlier time
+    /// applies. A running exchange is no substitute, since it does not know of later messages.
     pub(super) fn request(&mut self, room: &Room, peer: PeerId, at: Instant, sweep: Sweep) {
         let due = self.due.get_or_insert((room.clone(), peer), Due { at, sweep });
         let other = due.sweep;
@@ -81,14 +88,14 @@ impl Schedule {
         };
     }
 
-    /// Moves the exchange that is due with a neighbour to a later time.
+    /// Postpones the planned exchange with a neighbour.
     pub(crate) fn put_off(&mut self, room: &Room, peer: PeerId, at: Instant) {
         if let Some(due) = self.due.get_mut(&(room.clone(), peer)) {
             due.at = at;
         }
     }
 
-    /// What is due with a neighbour.
+    /// Returns the planned sweep with a neighbour, or else a sweep of the whole history.
     pub(crate) fn sweep(&self, room: &Room, peer: PeerId) -> Sweep {
         self.due.get(&(room.clone(), peer)).map_or(Sweep::ALL, |due| due.sweep)
     }
@@ -97,12 +104,12 @@ impl Schedule {
         self.running.contains_key(room)
     }
 
-    /// Whether an exchange runs or is planned.
+    /// Whether an exchange is running or planned in a room.
     pub(crate) fn has_work(&self, room: &Room) -> bool {
         self.is_running(room) || self.due.iter().any(|((other, _), _)| other == room)
     }
 
-    /// Whether a sweep has just brought messages, and goes on.
+    /// Whether a sweep has just brought new messages, and continues.
     pub(crate) fn is_fetching(&self, room: &Room) -> bool {
         self.running.get(room).is_some_and(|running| running.is_fetching)
             || self.due.iter().any(|((other, _), due)| other == room && due.sweep.is_fetching)
@@ -126,7 +133,8 @@ impl Schedule {
         self.first.remove(room);
     }
 
-    /// The next neighbour to compare with: first those with which it has not failed. What takes too long makes way.
+    /// Returns the next exchange that is due, and prefers neighbours with fewer failures. If a slow exchange
+    /// is in its way, that one is aborted.
     pub(super) fn next_due(&mut self, now: Instant) -> Option<(Room, PeerId)> {
         let is_slow = |running: &Running| running.makes_way() <= now;
         let is_due = |((room, peer), due): &(&(Room, PeerId), &Due)| {
@@ -148,7 +156,7 @@ impl Schedule {
         Some(key)
     }
 
-    /// This node begins an exchange. It is to end when the channel closes.
+    /// Records that this node begins an exchange. The task has to abort when the returned channel closes.
     pub(super) fn begin(&mut self, room: Room, peer: PeerId, now: Instant) -> (Ended, Receiver<()>) {
         let (slot, end) = async_channel::bounded(1);
         let mut sweep = self.due.remove(&(room.clone(), peer)).map_or(Sweep::ALL, |due| due.sweep);
@@ -160,9 +168,9 @@ impl Schedule {
         (Ended::new(peer, room, Some(sweep), now), end)
     }
 
-    /// A neighbour begins an exchange. `None`: it has to try again later.
+    /// Records that a neighbour begins an exchange. Returns `None` if the neighbour has to try again later.
     pub(super) fn answer(&mut self, room: Room, peer: PeerId, now: Instant) -> Option<Ended> {
-        // Two that begin at the same time must not refuse each other.
+        // Two nodes that begin at the same time must not refuse each other.
         if self.waits(&room, now) && self.running.get(&room).is_none_or(|running| running.peer != peer) {
             return None;
         }
@@ -170,13 +178,15 @@ impl Schedule {
         Some(Ended::new(peer, room, None, now))
     }
 
-    /// An exchange has ended, and what it brought is validated. `latest_old`: if none of that was new, its latest time.
+    /// Handles the outcome of an exchange whose messages have been validated, and plans the next window or a
+    /// retry. `latest_old` is `None` if the exchange has brought new messages, and otherwise the latest
+    /// timestamp of those that it has brought.
     ///
-    /// Returns whether nothing is left to compare with the neighbour.
+    /// Returns whether nothing more is to be compared with the neighbour.
     pub(crate) fn on_ended(&mut self, ended: &Ended, latest_old: Option<Timestamp>, now: Instant) -> bool {
         let room = &ended.room;
         let peer = ended.peer;
-        // It may have made way for another one.
+        // The exchange may have been aborted and replaced by another one.
         let is_running = |running: &Running| ended.sweep.is_some() && running.began == ended.began;
         if self.running.get(room).is_some_and(is_running) {
             self.running.remove(room);
@@ -185,9 +195,9 @@ impl Schedule {
         let is_refused =
             began.is_some_and(|began| ended.sweep.is_some() && now < began + limits::HISTORY_RETRY);
         match &ended.result {
-            // A neighbour that is busy refuses at once, and then the next one is the first.
+            // A busy neighbour refuses at once. The next exchange then counts as the first.
             Err(_) if is_refused => self.on_alone(room),
-            // Any other one has had its chance.
+            // In any other case, further exchanges need not wait any longer.
             _ => self.on_validated(room),
         }
         let has_news = latest_old.is_none();
@@ -198,11 +208,13 @@ impl Schedule {
                     _ if ended.has_more_lines() => sweep.from,
                     _ if !ended.is_cut() => ended.until,
                     None => sweep.from,
-                    // It sends what this node has no room for, and would again.
+                    // The neighbour sends messages that this node has no space for. They are skipped, or it
+                    // would send them again.
                     Some(latest) if latest.ms() > sweep.from.ms() => latest.min(ended.until),
                     Some(_) => ended.until,
                 };
-                // Otherwise a neighbour could keep this node at one window.
+                // A sweep without progress ends or pauses. Otherwise a neighbour could keep this node busy
+                // with one window.
                 let is_stuck = from <= sweep.from && !has_news && sweep.terms.is_some();
                 if from == Timestamp::END || is_stuck && !ended.has_more_lines() {
                     return true;
@@ -224,11 +236,13 @@ impl Schedule {
                 }
                 // The neighbour may have been busy with another exchange.
                 let mut pause = (limits::HISTORY_RETRY * failures.min(2)).mul_f64(0.5 + fastrand::f64());
-                // In a room that forms, each node is busy with its first exchange, for a moment. Readers wait meanwhile.
+                // When a room forms, each node is briefly busy with its first exchange. Readers are waiting,
+                // so the retry comes sooner.
                 if sweep.is_awaited && failures <= limits::HISTORY_QUICK_TRIES {
                     pause /= 8;
                 }
-                // It has answered, and its messages take too long: they may yet come, so others should wait for them.
+                // The neighbour has answered, but its messages took too long. They may still come, so other
+                // messages should wait for them.
                 let is_slow = now >= ended.began + limits::HISTORY_PATIENCE
                     && (ended.until > sweep.from || ended.by_numbers.is_some());
                 let is_fetching = has_news || is_slow && sweep.is_awaited;
@@ -240,7 +254,7 @@ impl Schedule {
         false
     }
 
-    /// The same for an exchange that a neighbour has begun.
+    /// Does the work of [`Self::on_ended`] for an exchange that the neighbour has begun.
     fn on_answered(&mut self, ended: &Ended, has_news: bool, now: Instant) -> bool {
         let key = (ended.room.clone(), ended.peer);
         let from = ended.window.from;
@@ -248,7 +262,7 @@ impl Schedule {
             self.request(&key.0, key.1, now, Sweep { is_fetching: has_news, ..Sweep::since(from) });
         }
         let is_all = ended.result.is_ok() && ended.is_whole && !ended.is_cut();
-        // What is due since it began may be newer.
+        // A sweep that was requested after this exchange began may be about newer messages.
         let is_done = |due: &Due| !due.sweep.is_awaited && due.sweep.asked.unwrap_or(due.at) <= ended.began;
         if is_all && self.due.get(&key).is_some_and(is_done) {
             self.due.remove(&key);
@@ -256,12 +270,13 @@ impl Schedule {
         is_all
     }
 
-    /// Whether another exchange in the room has to wait for the first one.
+    /// Whether an exchange in the room has to wait for the first one.
     fn waits(&self, room: &Room, now: Instant) -> bool {
         self.first.get(room).copied().flatten().is_some_and(|first| now < first + limits::HISTORY_FIRST)
     }
 
-    /// An exchange has begun. If one did before and is not the end of it, others no longer wait.
+    /// Records the start of a room's first exchange. A later exchange does not restart the time for which
+    /// others wait.
     fn set_first(&mut self, room: &Room, now: Instant) {
         if let Some(first) = self.first.get_mut(room) {
             first.get_or_insert(now);
@@ -269,7 +284,7 @@ impl Schedule {
     }
 }
 
-/// A random delay, so that a newcomer's neighbours do not all begin at once.
+/// Returns a random delay, so that a newcomer's neighbours do not all begin an exchange at once.
 pub fn delay() -> Duration {
     limits::HISTORY_DELAY.mul_f64(fastrand::f64())
 }

@@ -1,5 +1,9 @@
-//! Compares histories with neighbours, over streams of their own: with each new one, with all after it has learnt
-//! something, and with any now and then.
+//! Starts and serves *exchanges*, in which this node compares a room's history with a neighbour's. Each
+//! exchange has a stream and a task of its own.
+//!
+//! `Recovery` requests an exchange with each new neighbour, with all neighbours after one has brought new
+//! messages, and with a random neighbour at intervals. [`Exchanges`] runs them by its schedule, and limits
+//! the rate of those that peers begin.
 
 mod rates;
 
@@ -27,83 +31,87 @@ use crate::{
     net::protocols::{Caller, Protocol, StreamEvent, Streams},
 };
 
-/// Peers that offer it remember their rooms.
+/// The protocol of exchanges. A peer offers it if its history is enabled.
 pub const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/history/1.0.0");
 
-/// Exchanges with neighbours.
+/// The running and planned exchanges with neighbours.
 pub struct Exchanges {
     protocol: Protocol<ExchangeResult>,
     pub(crate) schedule: Schedule,
-    /// This node remembers something.
+    /// Whether this node's history is enabled.
     is_on: bool,
     paces: SyncRates,
 }
 
-/// The result of a task.
+/// The result of a task of the protocol.
 pub enum ExchangeResult {
-    /// A peer begins an exchange.
+    /// A peer has opened a stream and sent its greeting.
     Greeted(Caller, Hello, Stream),
     /// An exchange has ended.
     Ended(Ended),
-    /// It did not begin.
+    /// A peer has opened a stream, but was refused or sent no valid greeting in time.
     Nothing,
 }
 
 impl Exchanges {
-    /// `is_on`: whether this node remembers anything.
+    /// `is_on`: whether this node's history is enabled.
     pub fn new(streams: &Streams, is_on: bool) -> Self {
         let protocol = Protocol::new(streams, PROTOCOL, limits::HISTORY_EXCHANGES, is_on);
         Exchanges { protocol, schedule: Schedule::default(), is_on, paces: SyncRates::default() }
     }
 
-    /// Waits for the next event, which is for [`Self::on_event`].
+    /// Waits for the next event. Pass it to [`Self::on_event`].
     pub async fn next(&mut self) -> StreamEvent<ExchangeResult> {
         self.protocol.next().await
     }
 
-    /// When [`Self::next_due`] has something.
+    /// Returns when to call [`Self::next_due`].
     pub fn next_timeout(&self) -> Option<Instant> {
         self.schedule.next_timeout()
     }
 
-    /// Compares everything with a neighbour at a time, unless that is due earlier anyway.
+    /// Schedules a comparison of the whole history with a neighbour for the time `at`, unless one is due
+    /// earlier.
     pub fn request(&mut self, room: &Room, peer: PeerId, at: Instant) {
         self.sweep(room, peer, at, Sweep::ALL);
     }
 
-    /// The same for a part of the history.
+    /// Like [`Self::request`], but for the part of the history that `sweep` names.
     pub(crate) fn sweep(&mut self, room: &Room, peer: PeerId, at: Instant, sweep: Sweep) {
         if self.is_on {
             self.schedule.request(room, peer, at, sweep);
         }
     }
 
-    /// The peer is no neighbour in the room any more.
+    /// Cancels the planned exchange with a peer that is no longer a neighbour in the room.
     pub fn on_gone(&mut self, room: &Room, peer: &PeerId) {
         self.schedule.on_gone(room, peer);
     }
 
-    /// This node may miss much of a room: it has just joined, or has lost its last neighbour there.
+    /// Notes that this node may lack much of a room, because it has just joined or has lost its last
+    /// neighbour there. The next exchange then runs alone, so that several neighbours do not send the same
+    /// messages.
     pub fn on_alone(&mut self, room: &Room) {
         self.schedule.on_alone(room);
     }
 
-    /// What an exchange has brought is validated.
+    /// Notes that the messages from an exchange have been validated, so that other exchanges in the room need
+    /// not wait.
     pub fn on_validated(&mut self, room: &Room) {
         self.schedule.on_validated(room);
     }
 
-    /// This node has left a room.
+    /// Cancels the exchanges that this node has planned or begun in a room that it has left.
     pub fn on_left(&mut self, room: &Room) {
         self.schedule.on_left(room);
     }
 
-    /// A peer that has begun an exchange is answered with a window.
+    /// Records the window that a peer was served, for the rate limits.
     pub(crate) fn on_served(&mut self, peer: PeerId, window: &Window) {
         self.paces.on_served(peer, window);
     }
 
-    /// The next neighbour to compare with.
+    /// Returns the room and the neighbour of the next exchange that is due.
     pub fn next_due(&mut self, now: Instant) -> Option<(Room, PeerId)> {
         self.schedule.next_due(now)
     }
@@ -113,6 +121,8 @@ impl Exchanges {
         self.begin_at(room, peer, (offer, None), Instant::now());
     }
 
+    /// Like [`Self::begin`], but with the present time as an argument, and optionally a link through which
+    /// the task reads the history.
     pub(crate) fn begin_at(
         &mut self,
         room: Room,
@@ -127,7 +137,7 @@ impl Exchanges {
                 ask(io_timeout(limits::HISTORY_PATIENCE, stream).await?, offer, link, &mut ended).await
             };
             let end = async {
-                // Nothing is ever sent.
+                // Nothing is ever sent. The schedule aborts the exchange by closing the channel.
                 let _ = end.recv().await;
                 Err(io::ErrorKind::ConnectionAborted.into())
             };
@@ -136,8 +146,11 @@ impl Exchanges {
         });
     }
 
-    /// Handles an event. `offer`: if this node is in a room that a peer asks for, and may share it, its name here and what to
-    /// bring to the exchange. One that has ended is for the schedule, when its messages are validated.
+    /// Handles an event. Returns the outcome if an exchange has ended, which goes to the schedule once its
+    /// messages are validated.
+    ///
+    /// `offer` is called with the peer, the topic and the proof of a greeting. If this node is in that room
+    /// and may share it, `offer` returns the room's local name and this node's input to the exchange.
     pub fn on_event(
         &mut self,
         event: StreamEvent<ExchangeResult>,
@@ -147,7 +160,7 @@ impl Exchanges {
         self.handle(event, now, None, offer)
     }
 
-    /// The same with a link to the history.
+    /// Like [`Self::on_event`], but optionally with a link through which the task reads the history.
     pub(crate) fn handle(
         &mut self,
         event: StreamEvent<ExchangeResult>,
@@ -157,7 +170,8 @@ impl Exchanges {
     ) -> Option<Ended> {
         match event {
             StreamEvent::Inbound(caller, mut stream) => {
-                // Before it has a slot: otherwise those that try most often would get each that becomes free.
+                // The rate is checked before the stream gets a slot. Otherwise the peers that try most often
+                // would get every slot that becomes free.
                 if !self.paces.admit(caller, now) {
                     return None;
                 }

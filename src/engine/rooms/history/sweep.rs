@@ -1,36 +1,45 @@
-//! What is left to compare with a neighbour. Pure.
+//! The state of a *sweep*: the series of exchanges in which this node compares a room's history with one
+//! neighbour. Each exchange covers a window of timestamps, the oldest first. The schedule keeps this state
+//! between the exchanges.
 
 use std::time::Instant;
 
 use super::window::Terms;
 use crate::base::model::Timestamp;
 
-/// What is left to compare with a neighbour.
+/// The part of a history that remains to be compared with a neighbour, and how to compare it.
 #[derive(Clone, Copy)]
 pub(crate) struct Sweep {
+    /// The timestamp at which the next window begins.
     pub(crate) from: Timestamp,
     /// See [`Window::needed`](super::window::Window::needed).
     pub(crate) needed: Timestamp,
-    /// Those of the neighbour, once it has answered. `Some(None)`: it is of 0.2.
+    /// The neighbour's terms. `None` until it has answered, and `Some(None)` if it runs 0.2, which has no
+    /// terms.
     pub(crate) terms: Option<Option<Terms>>,
-    /// The neighbour was sent as much as it takes unasked, or the link is slow: it fetches the rest itself.
+    /// Whether this node only fetches from now on, and leaves it to the neighbour to fetch the rest. That is
+    /// so once the neighbour was sent as much as it accepts unasked, or if the link is slow.
     pub(crate) has_pushed: bool,
     /// See [`Window::halvings`](super::window::Window::halvings).
     pub(crate) halvings: u8,
-    /// It only passes on messages that gossip was still spreading, and is left out if the neighbour has them by then.
+    /// Whether the sweep only passes on messages that gossip was still spreading. It is skipped if the
+    /// neighbour has them when it is due.
     pub(crate) is_optional: bool,
-    /// An exchange that the neighbour begins after this replaces it. By default that is when it is due.
+    /// An exchange that the neighbour begins after this time makes the sweep unnecessary. `None` stands for
+    /// the time at which the sweep is due.
     pub(crate) asked: Option<Instant>,
-    /// Messages wait for its end, so an exchange that the neighbour begins does not replace it.
+    /// Whether messages are held back until the sweep ends. An exchange that the neighbour begins then does
+    /// not replace it.
     pub(super) is_awaited: bool,
-    /// The latest window has brought something new, or was about to.
+    /// Whether the latest exchange has brought new messages, or timed out while awaited messages were on
+    /// their way.
     pub(super) is_fetching: bool,
-    /// Failed exchanges since the last one that succeeded.
+    /// The number of failed exchanges since the last one that made progress.
     pub(super) failures: u32,
 }
 
 impl Sweep {
-    /// Of all that was said since a time.
+    /// Creates a sweep of all messages from a timestamp on.
     pub(crate) const fn since(from: Timestamp) -> Self {
         Sweep {
             from,
@@ -46,10 +55,11 @@ impl Sweep {
         }
     }
 
-    /// One that messages wait for.
+    /// Creates a sweep for which held messages wait.
     pub(crate) fn awaited(from: Timestamp, needed: Timestamp) -> Self {
         Sweep { needed, is_awaited: true, ..Sweep::since(from) }
     }
 
+    /// A sweep of the whole history.
     pub(crate) const ALL: Sweep = Sweep::since(Timestamp::from_bits(0));
 }

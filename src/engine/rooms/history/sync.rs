@@ -1,5 +1,7 @@
-//! Two members compare what they remember of a room, and send each other what is missing: range-based set reconciliation
-//! (A. Meyer, arXiv 2212.13567), as the crate `negentropy` and NIP-77 have it. Pure.
+//! The comparison by time: two members find out which messages of a room only one of them has, and send those
+//! to each other. It uses range-based set reconciliation (A. Meyer, arXiv 2212.13567), as in the crate
+//! `negentropy` and NIP-77. This module has the messages and the state of both sides, and `exchange.rs` does
+//! the I/O.
 //!
 //! ```text
 //!   one stream of /warren/history/1.0.0 for one room, each message behind its length as a varint
@@ -14,12 +16,15 @@
 //!                   bytes window = 7; bytes evicted = 8; bytes request = 9; }
 //!   message Step  { bytes ranges = 1; bytes wanted = 2; bytes envelopes = 3; uint32 handled = 4; }
 //! ```
-//! In `envelopes` each stands behind its length in two bytes.
+//! In `envelopes`, each envelope follows its length in two bytes.
 //!
-//! Both compare only what is in their window (see `window.rs`) and younger than both of their earliest times, and the last values of subjects in it
-//! if both want them, unless one side has dropped them. They do not compare message IDs, but their
-//! hashes with both nonces: the fingerprint of a range is a sum, and a peer that could choose IDs could cancel a part of it.
-//! `since` is in milliseconds since 1970. An envelope proves its author, whichever peer sends it.
+//! The sides compare the messages in their window (see `window.rs`) that are no older than the `since` of
+//! either. `since` is in milliseconds since 1970. If both want retained values, they also compare those in
+//! the window, unless one side has evicted them.
+//!
+//! Each message ID is hashed with both nonces before it is compared. The fingerprint of a range is a sum, so
+//! a peer that could choose IDs could cancel a part of it. An envelope proves its author, whichever peer
+//! sends it.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -37,7 +42,7 @@ use crate::{
     engine::rooms::limits::HISTORY_SYNC_BYTES,
 };
 
-/// The first message of each side.
+/// The greeting, which is the first message of each side.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Hello {
     #[prost(string, tag = "1")]
@@ -48,46 +53,49 @@ pub struct Hello {
     since: u64,
     #[prost(bytes = "vec", tag = "4")]
     digest: Vec<u8>,
+    /// Whether the side wants retained values.
     #[prost(bool, tag = "5")]
     pub(super) last: bool,
-    /// Of a private room: see [`Pass`].
+    /// The proof of access to a private room: see [`Pass`].
     #[prost(bytes = "vec", tag = "6")]
     pub(crate) proof: Vec<u8>,
-    /// An encoded [`Window`]. 0.2 has none.
+    /// An encoded [`Window`]. Empty from a peer with 0.2.
     #[prost(bytes = "vec", tag = "7")]
     window: Vec<u8>,
     /// See [`Remembered::evicted`].
     #[prost(bytes = "vec", tag = "8")]
     pub(super) evicted: Vec<u8>,
-    /// See [`numbers`](super::numbers). Empty: the side compares by time only.
+    /// A request to compare by [`numbers`](super::numbers). Empty if the side compares by time only.
     #[prost(bytes = "vec", tag = "9")]
     pub(crate) request: Vec<u8>,
 }
 
-/// Each later message.
+/// Any message after the greetings.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Step {
-    /// A message of negentropy. Empty: the sides have compared everything.
+    /// A message of negentropy. Empty once the sides have compared everything.
     #[prost(bytes = "vec", tag = "1")]
     pub(super) ranges: Vec<u8>,
-    /// IDs with nonces, 32 bytes each.
+    /// The salted IDs of the wanted messages, 32 bytes each.
     #[prost(bytes = "vec", tag = "2")]
     pub(super) wanted: Vec<u8>,
-    /// Messages, each behind its length: as a repeated field, empty ones would take 12 times their bytes.
+    /// Envelopes, each after its length. This is no repeated field, because empty items would decode to 12
+    /// times their size.
     #[prost(bytes = "vec", tag = "3")]
     pub(super) envelopes: Vec<u8>,
-    /// How many of the IDs that were wanted are dealt with: all messages may not fit into one step.
+    /// How many of the wanted IDs this response covers. The wanted messages may not all fit into one step.
     #[prost(uint32, tag = "4")]
     pub(super) handled: u32,
 }
 
-/// The exchange does not follow the protocol, or is longer than honest peers need.
+/// The peer does not follow the protocol, or the exchange is longer than honest peers need.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the peer does not follow the protocol: {0}")]
 pub struct Violation(pub(super) &'static str);
 
 impl Hello {
-    /// `since`: the earliest time of messages that this side remembers. `last`: it wants the last values of subjects, however old.
+    /// Creates a greeting with a random nonce. `since`: the earliest timestamp of the messages that this side
+    /// keeps. `last`: whether it wants retained values, however old.
     pub fn new(room: &Room, since: Timestamp, last: bool, pass: &Pass) -> Self {
         let mut nonce = vec![0; limits::HISTORY_NONCE_BYTES];
         nonce.fill_with(|| fastrand::u8(..));
@@ -104,7 +112,8 @@ impl Hello {
         }
     }
 
-    /// The same for a window. A peer of 0.2 knows only the earliest time.
+    /// Adds the window and the list of evicted values. It also raises `since` to the start of the window,
+    /// because a peer with 0.2 reads only that field.
     pub(super) fn with(self, Remembered { window, evicted, .. }: &Remembered) -> Self {
         let since = self.since.max(window.from.ms());
         Hello { since, window: window.encode(), evicted: evicted.clone(), ..self }
@@ -114,17 +123,17 @@ impl Hello {
         Window::decode(&self.window, self.common(self))
     }
 
-    /// The room, if the message is valid.
+    /// Returns the room, or `None` if the greeting is invalid.
     pub fn room(&self) -> Option<Room> {
         self.room.parse().ok().filter(|_| self.nonce.len() == limits::HISTORY_NONCE_BYTES)
     }
 
-    /// Whether both sides want the last values of subjects.
+    /// Whether both sides want retained values.
     pub fn wants_last(&self, other: &Hello) -> bool {
         self.last && other.last
     }
 
-    /// The earliest time to compare.
+    /// Returns the earliest timestamp that both sides keep.
     pub fn common(&self, other: &Hello) -> Timestamp {
         Timestamp::from_ms(self.since.max(other.since).min(u64::MAX >> 16))
     }
@@ -132,45 +141,52 @@ impl Hello {
 
 #[cfg(any(test, feature = "fuzzing"))]
 impl Step {
-    /// A step with these ranges only.
+    /// Creates a step that has only ranges.
     pub(super) fn with_ranges(ranges: &[u8]) -> Self {
         Step { ranges: ranges.to_vec(), ..Step::default() }
     }
 }
 
-/// The [`prefix`] of an ID with nonces, and the message's data. `None`: it is no longer here.
+/// The [`prefix`] of a salted ID, and the message's envelope. The envelope is `None` if this node has only
+/// the ID.
 type Salted = (u64, Option<Arc<[u8]>>);
 
-/// The messages of one side, as both sides see them.
+/// The state that the initiator and the responder both have: their own messages by salted ID, and counters of
+/// what the peer has sent.
 pub struct Side {
     set: NegentropyStorageVector,
+    /// Sorted by the prefix of the ID.
     entries: Vec<Salted>,
+    /// The hash of all salted IDs. Sides with equal digests have nothing to exchange.
     digest: [u8; 32],
-    /// What the peer has sent so far.
+    /// The number of envelopes, bytes and steps that the peer has sent so far.
     received: usize,
     received_bytes: usize,
     steps: usize,
 }
 
-/// The side that asks.
+/// The side that begins an exchange.
 pub struct Initiator {
     side: Side,
+    /// `None` once the responder has no more ranges.
     state: Option<Negentropy<'static, NegentropyStorageVector>>,
+    /// The ranges for the next step.
     ranges: Vec<u8>,
+    /// The salted IDs of the messages that this side lacks.
     wanted: VecDeque<[u8; 32]>,
-    /// What the responder lacks.
+    /// The envelopes that the responder lacks.
     to_send: VecDeque<Arc<[u8]>>,
     sent_bytes: usize,
 }
 
-/// The side that is asked.
+/// The side that answers an exchange.
 pub struct Responder {
     side: Side,
     sent_bytes: usize,
 }
 
 impl Side {
-    /// `entries`: since [`Hello::common`], in order.
+    /// `entries`: the messages since [`Hello::common`], sorted by timestamp and ID.
     fn new(initiator: &Hello, responder: &Hello, entries: Vec<Entry>) -> Result<Self, Violation> {
         let mut set = NegentropyStorageVector::with_capacity(entries.len());
         let mut salted = Vec::with_capacity(entries.len());
@@ -189,18 +205,19 @@ impl Side {
         Ok(Side { set, entries: salted, digest, received: 0, received_bytes: 0, steps: 0 })
     }
 
-    /// The data of a message, if it is still here.
+    /// Returns the envelope for a salted ID, if this side has it.
     fn data(&self, id: &[u8; 32]) -> Option<&Arc<[u8]>> {
         let at = self.entries.binary_search_by_key(&prefix(id), |(other, _)| *other).ok()?;
         self.entries[at].1.as_ref()
     }
 
-    /// Whether enough was received. The next exchange goes on from there.
+    /// Whether as much was received as one exchange carries. The next exchange fetches the rest.
     fn is_full(&self) -> bool {
         self.received_bytes >= HISTORY_SYNC_BYTES
     }
 
-    /// Counts a step, and returns its messages. The peer may send `most` bytes in all, and the rest of a step.
+    /// Counts a step against the limits, and returns its envelopes. The peer may exceed a total of `most`
+    /// bytes by one step.
     fn receive(&mut self, step: &Step, most: usize) -> Result<Vec<Vec<u8>>, Violation> {
         self.steps += 1;
         self.received_bytes += step.envelopes.len();
@@ -217,7 +234,7 @@ impl Side {
 }
 
 impl Step {
-    /// Its messages, of which it may have `most`.
+    /// Splits the step's envelopes. Fails if there are more than `most`, or if one is malformed.
     pub(super) fn messages(&self, most: usize) -> Result<Vec<Vec<u8>>, Violation> {
         let mut envelopes = Vec::new();
         let mut rest = &self.envelopes[..];
@@ -238,7 +255,7 @@ impl Step {
 }
 
 impl Initiator {
-    /// `None`: both sides have the same.
+    /// Starts a comparison after the greetings. Returns `None` if both sides have the same messages.
     pub fn new(own: &Hello, other: &Hello, entries: Vec<Entry>) -> Result<Option<Self>, Violation> {
         let mut side = Side::new(own, other, entries)?;
         if other.digest == side.digest {
@@ -253,16 +270,17 @@ impl Initiator {
         Ok(Some(Initiator { side, state: Some(state), ranges, wanted, to_send, sent_bytes: 0 }))
     }
 
-    /// Whether it has sent as much as the responder takes unasked.
+    /// Whether this side has sent as much as the responder accepts unasked.
     pub(super) fn has_pushed(&self) -> bool {
         self.sent_bytes >= limits::HISTORY_PUSH_BYTES
     }
 
+    /// Makes this side fetch only, and send no envelopes.
     pub(super) fn push_nothing(&mut self) {
         self.sent_bytes = limits::HISTORY_PUSH_BYTES;
     }
 
-    /// The next step to send. `None`: nothing is left.
+    /// Returns the next step to send, or `None` if the exchange is complete.
     pub fn next_step(&mut self) -> Option<Step> {
         if self.side.is_full() {
             self.wanted.clear();
@@ -278,7 +296,7 @@ impl Initiator {
         is_left.then_some(Step { ranges, wanted, envelopes, handled: 0 })
     }
 
-    /// Takes the response to the last step. Returns the envelopes that came with it.
+    /// Handles the response to the last step, and returns its envelopes.
     pub fn receive(&mut self, step: Step) -> Result<Vec<Vec<u8>>, Violation> {
         let envelopes = self.side.receive(&step, HISTORY_SYNC_BYTES)?;
         let handled = step.handled as usize;
@@ -306,14 +324,14 @@ impl Initiator {
 }
 
 impl Responder {
-    /// Also completes the responder's `own` greeting.
+    /// Creates the responder, and sets the digest in its `own` greeting.
     pub fn new(own: &mut Hello, other: &Hello, entries: Vec<Entry>) -> Result<Self, Violation> {
         let side = Side::new(other, own, entries)?;
         own.digest = side.digest.to_vec();
         Ok(Responder { side, sent_bytes: 0 })
     }
 
-    /// The response to a step, and the envelopes that came with the step.
+    /// Handles a step. Returns the response, and the envelopes that came with the step.
     pub fn respond(&mut self, step: Step) -> Result<(Step, Vec<Vec<u8>>), Violation> {
         let received = self.side.receive(&step, limits::HISTORY_PUSH_BYTES)?;
         let (ids, rest) = step.wanted.as_chunks::<32>();
@@ -349,12 +367,13 @@ impl Responder {
     }
 }
 
-/// Enough of an ID with nonces to find its message: two of an exchange agree in it less than once in 10^12 exchanges.
+/// Returns enough of a salted ID to find its message. Two prefixes collide in fewer than one of 10^12
+/// exchanges.
 fn prefix(id: &[u8; 32]) -> u64 {
     id.first_chunk().copied().map_or(0, u64::from_le_bytes)
 }
 
-/// Takes messages from the front as far as they fit into a step.
+/// Removes as many envelopes from the front of the queue as fit into a step, and encodes them.
 fn take_bytes(queue: &mut VecDeque<Arc<[u8]>>) -> Vec<u8> {
     let mut bytes = 0;
     let fitting = queue.iter().take_while(|data| {
@@ -367,7 +386,7 @@ fn take_bytes(queue: &mut VecDeque<Arc<[u8]>>) -> Vec<u8> {
     envelopes
 }
 
-/// Adds a message to those of a step.
+/// Appends an envelope, with its length, to [`Step::envelopes`].
 pub(super) fn append(envelopes: &mut Vec<u8>, data: &[u8]) {
     // The limit of an envelope is far below 64 KiB.
     envelopes.extend((data.len() as u16).to_be_bytes());

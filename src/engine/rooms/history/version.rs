@@ -1,50 +1,60 @@
-//! The versions of retained values. Pure.
+//! The versions of retained values, which decide between two values of a subject. `rivals.rs` applies these
+//! rules.
 //!
-//! A value's **version** is the time at which it was written, or just above the version of the value that its writer had seen, if
-//! that is more: a hybrid logical clock for each subject. The greater version wins, then the later stamp, then the greater ID.
-//! Among honest writers of versions that is a total order, in which the reader's clock has no part. It has a part in two cases:
+//! A value's **version** is the time at which it was written, or just above the version of the value that its
+//! writer had seen, if that is greater. So each subject has a hybrid logical clock. The greater version wins,
+//! then the later timestamp, then the greater ID. Among honest writers of versions that is a total order,
+//! which does not depend on the reader's clock. That clock matters in two cases:
 //!
-//! - A fixed range of versions would have a greatest one, which nobody could replace. So the range ends at [`CEILING`] plus the
-//!   present time, and a value beyond that is **void**: any other one beats it. No clock leads there, however wrong.
-//! - 0.2 and 0.3 write no version, so their stamp counts. As for them, one far in the future is void. They cannot go above a
-//!   version that is ahead of the time, so a later value of theirs **inherits** that version.
+//! - A fixed range of versions would have a greatest one, which nobody could replace. So the range ends at
+//!   [`CEILING`] plus the present time. A value beyond that is **void**, and loses against any other. No
+//!   clock, however wrong, produces such a version.
+//! - 0.2 and 0.3 write no version, so the timestamp counts instead. As in those releases, a value far in the
+//!   future is void. They cannot exceed a version that is ahead of the time, so a later value from them
+//!   **inherits** that version.
 
 use crate::base::model::Timestamp;
 
-/// The version of the year 3084, and of all later times.
+/// The greatest version that a timestamp converts to. It stands for the year 3084 and all later times.
 pub(super) const LATEST: u64 = 1 << 62;
 
-/// It takes 2^61 writes to get here from [`LATEST`].
+/// The end of the range of versions, before the present time is added. It takes 2^61 writes to get here from
+/// [`LATEST`].
 pub(super) const CEILING: u64 = 1 << 63;
 
-/// It has two steps for each of a [`Timestamp`]. It is even if the envelope names it, and otherwise odd. 0: there is none.
+/// The version of a retained value. It counts two steps for each step of a [`Timestamp`]. It is even if the
+/// envelope states it, and odd if it was derived from the timestamp or inherited. 0 means no version.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Version(pub(crate) u64);
 
 impl Version {
-    /// Of a value whose envelope has this stamp, and names this version or none.
+    /// Returns the version of a value with the timestamp `stamp`, whose envelope states the version `named`,
+    /// or 0.
     pub(crate) fn of(stamp: Timestamp, named: Version) -> Self {
         Version(if named.0 == 0 { Self::at(stamp).0 | 1 } else { named.0 & !1 })
     }
 
-    /// Of a value that replaces this one at a time.
+    /// Returns the version for a value that is written at `time` and replaces a value of this version.
     pub(crate) fn next(self, time: Timestamp) -> Self {
         Version((self.0 | 1).saturating_add(1)).max(Self::at(time))
     }
 
-    /// What a writer has to exceed: nothing if this one is void.
+    /// Returns the version that a writer has to exceed: this one, or 0 if it is void.
     pub(crate) fn unless_void(self, now: Timestamp) -> Self {
         if self.0 > CEILING + Self::at(now).0 { Version::default() } else { self }
     }
 
+    /// Whether the envelope states the version.
     pub(super) fn is_named(self) -> bool {
         self.0 & 1 == 0
     }
 
+    /// Whether the version is greater than that of a timestamp.
     pub(super) fn is_beyond(self, time: Timestamp) -> bool {
         self > Self::at(time)
     }
 
+    /// Converts a timestamp to a version.
     pub(super) fn at(time: Timestamp) -> Self {
         Version(2 * time.bits().min(LATEST / 2))
     }

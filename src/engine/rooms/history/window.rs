@@ -1,10 +1,13 @@
-//! What one exchange compares. A long history is compared in a **sweep** of such windows, the oldest first, so that an exchange
-//! costs the same however long the history is, and messages arrive nearly in order. Pure.
+//! A *window* is the span of timestamps that one exchange compares. A long history is compared in a **sweep**
+//! of windows, the oldest first. So an exchange costs the same however long the history is, and messages
+//! arrive nearly in order.
+//!
+//! Each side of an exchange sends a window in its greeting, together with its budget and its state:
 //!
 //! ```text
 //! Hello::window = from, until, needed, budget, bytes, flags, run, next << 32 | gap_end       8 bytes each, big-endian
 //! flags         = 1 the side is a keeper, 2 it is still fetching from others, 4 it sends no messages,
-//!                 8 it waits for messages of a neighbour, halvings << 8
+//!                 8 it waits for messages of a neighbour, 16 its disk has failed, halvings << 8
 //! ```
 
 use super::limits;
@@ -13,43 +16,48 @@ use crate::{
     engine::rooms::limits::HISTORY_SYNC_BYTES,
 };
 
+/// A span of timestamps, and the state of the side that sends it.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Window {
+    /// The first timestamp in the window.
     pub(crate) from: Timestamp,
-    /// The first time behind it. The answer may name an earlier one.
+    /// The first timestamp after the window. The responder may answer with an earlier one.
     pub(crate) until: Timestamp,
-    /// Messages after this time are compared although they do not fit into the budget.
+    /// Messages after this timestamp are compared even if they do not fit into the budget.
     pub(crate) needed: Timestamp,
-    /// `None`: the side is of 0.2, which compares all of its messages at once.
+    /// `None` if the side runs 0.2, which compares all of its messages at once.
     pub(crate) terms: Option<Terms>,
-    /// Of the initiator's messages in it. The responder ends the window before it has much more.
+    /// Bytes of the initiator's messages in the window. The responder shortens the window so that it has at
+    /// most [`Self::step`] more.
     pub(crate) bytes: usize,
-    /// How often [`Self::step`] is halved, so that an exchange ends in time on a slow link.
+    /// How often [`Self::step`] is halved, so that an exchange finishes in time on a slow link.
     pub(crate) halvings: u8,
-    /// The initiator sends no messages, so the responder may still lack some afterwards.
+    /// Whether the initiator sends no messages, so that the responder may still lack some afterwards.
     pub(crate) only_fetches: bool,
-    /// What the side lacks may yet reach it.
+    /// Whether the side is still fetching from others, and so may soon have messages that it lacks.
     pub(crate) is_fetching: bool,
-    /// The side waits for messages of one of its neighbours, which may be too busy to answer.
+    /// Whether the side waits for messages of one of its neighbours, which may be too busy to answer.
     pub(crate) awaits_neighbour: bool,
-    /// The side's disk has failed, and may have further messages.
+    /// Whether the side's disk has failed. The disk may hold further messages.
     pub(crate) is_disk_away: bool,
-    /// How far the side has come in the other one's messages.
+    /// How far the side has got in the messages that the other side has written.
     pub(crate) progress: Progress,
 }
 
-/// How much a member can keep of a room.
+/// How much of a room's history a member can keep.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Terms {
-    /// In bytes.
+    /// Bytes of the room's messages that the member would keep.
     pub(crate) budget: usize,
+    /// Whether the side is a keeper, which stores a private room but cannot read it, and so cannot tell the
+    /// authors apart.
     pub(crate) is_keeper: bool,
-    /// The earliest time of its messages, which its greeting names. Last values may be older.
+    /// The earliest timestamp that the member keeps, from its greeting. Retained values may be older.
     pub(crate) since: Timestamp,
 }
 
 impl Terms {
-    /// What both can keep.
+    /// Returns the terms that satisfy both members.
     pub(crate) fn and(self, other: Terms) -> Terms {
         let budget = self.budget.min(other.budget);
         let since = self.since.max(other.since);
@@ -58,8 +66,8 @@ impl Terms {
 }
 
 impl Window {
-    /// Bytes that the responder's side may have more than the initiator's. They fit into one exchange, each message with its
-    /// length.
+    /// Returns by how many bytes the responder's messages in the window may exceed the initiator's. So many
+    /// fit into one exchange, with a length prefix for each message.
     pub(crate) fn step(&self) -> usize {
         (HISTORY_SYNC_BYTES - 2 * limits::HISTORY_ENTRIES) >> self.halvings
     }
@@ -81,7 +89,8 @@ impl Window {
         words.map(u64::to_be_bytes).as_flattened().to_vec()
     }
 
-    /// Later versions may add words.
+    /// Decodes a window, and ignores words that later versions may add. Too few bytes give the unlimited
+    /// window of 0.2.
     pub(super) fn decode(bytes: &[u8], since: Timestamp) -> Window {
         let Some(words) = bytes.as_chunks().0.first_chunk() else {
             return Window { until: Timestamp::END, needed: Timestamp::END, ..Window::default() };
@@ -108,10 +117,11 @@ impl Window {
     }
 }
 
-/// How far this node has come in an author's current run.
+/// How far a node has got in an author's current run.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Progress {
+    /// The run and number of the next line to deliver.
     pub(crate) next: Place,
-    /// The number behind the latest gap.
+    /// The number of the first line after the latest gap, or 0.
     pub(crate) gap_end: u32,
 }

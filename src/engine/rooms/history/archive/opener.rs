@@ -1,4 +1,7 @@
-//! Opens the database, at the start and after each failure that has closed it. No new one is begun while its disk is missing.
+//! Opens the database, at the start and after each failure that has closed it, and rebuilds it if it is
+//! damaged. No new database is created while the disk of the old one is missing.
+//!
+//! The node's loop makes the first call. After that the database's thread owns the [`Opener`].
 
 use std::{
     fs, io,
@@ -24,17 +27,19 @@ use crate::{
     },
 };
 
+/// The settings for opening the database, and the state that lasts from one attempt to the next.
 pub(crate) struct Opener {
     pub(super) dir: PathBuf,
     pub(super) keep: DiskKeep,
     pub(super) faults: FaultList,
-    /// The file `history-disk`.
+    /// The file `history-disk`, which records on which mounted disk the history is.
     note: MountNote,
-    /// This start has had a database.
+    /// Whether a database has been opened since the node started.
     has_opened: bool,
-    /// When the latest rebuild has ended, and the pause before the next.
+    /// When the latest rebuild finished, and the pause before the next one.
     rebuilt: (Instant, Duration),
-    /// The attempt that the start has stopped waiting for. Nothing else touches the disk until it has ended.
+    /// The first attempt, if the node has started without waiting for its end. Nothing else touches the disk
+    /// until it has finished.
     unanswered: Option<Receiver<Attempt>>,
 }
 
@@ -42,7 +47,7 @@ pub(crate) struct Opener {
 struct Attempt {
     /// The thread's copy of the opener.
     opener: Box<Opener>,
-    /// `None`: the database needs an import or a rebuild, for which only the node's loop has the keys.
+    /// `None` if the database needs an import or a rebuild, for which only the node's loop has the keys.
     result: Option<io::Result<(Database, Opened)>>,
 }
 
@@ -59,8 +64,8 @@ impl Opener {
         }
     }
 
-    /// Opens the database for a node that starts. Fails with `TimedOut` if the disk does not answer, so that the node can
-    /// start without it. [`Self::open`] takes the database once the disk has answered.
+    /// Opens the database for a node that starts. Fails with `TimedOut` if the disk does not answer, so that
+    /// the node can start without it. [`Self::open`] returns the database once the disk has answered.
     pub(crate) fn open_at_start(
         &mut self,
         now: Timestamp,
@@ -86,12 +91,12 @@ impl Opener {
         self.open(now, describe, Some(identify))
     }
 
-    /// Whether the disk has yet to answer the attempt of the start.
+    /// Whether the first attempt has timed out, and its result has not been collected yet.
     pub(super) fn is_unanswered(&self) -> bool {
         self.unanswered.is_some()
     }
 
-    /// See [`Database::open`]. A database that shows damage is rebuilt.
+    /// Opens the database as [`Database::open`] does, and rebuilds it if it is damaged.
     pub(super) fn open(
         &mut self,
         now: Timestamp,
@@ -130,14 +135,14 @@ impl Opener {
         let (sender, receiver) = mpsc::channel();
         let attempt = move || {
             let result = opener.open_without_keys(now);
-            // The node may have ended.
+            // The node may have stopped.
             let _ = sender.send(Attempt { opener, result });
         };
         on_thread::start(Box::new(attempt), limits::DATABASE_STACK_BYTES)?;
         Ok(receiver)
     }
 
-    /// Returns [`Attempt::result`].
+    /// Opens the database, unless that needs the keys of rooms. See [`Attempt::result`].
     fn open_without_keys(&mut self, now: Timestamp) -> Option<io::Result<(Database, Opened)>> {
         if disk::has_numbered_files(&self.dir) {
             return None;
@@ -160,7 +165,7 @@ impl Opener {
             // An empty file is set aside below, which reports the loss and protects the backup. If this fails, so does opening.
             let _ = files::write_atomically(&path, &[]);
         }
-        // Below an empty mount point, the user asks for a new history in this way.
+        // If the disk is not mounted, an empty file is the user's request for a new history, and stays.
         if is_empty(&path) && !self.has_opened && matches!(self.note.missing_disk(&self.dir), Ok(None)) {
             // If this fails, so does opening.
             let _ = store::set_aside(&path);
@@ -168,7 +173,7 @@ impl Opener {
         let is_new = !store::exists(&path);
         let opened = match Database::open(&self.dir, self.keep, now, describe, &self.faults) {
             Err(e) if is_new && is_empty(&path) => {
-                // If the file stays, the next attempt takes it for a damaged one.
+                // If the file stays, the next attempt treats it as damaged.
                 let _ = fs::remove_file(&path);
                 return Err(e);
             }
@@ -187,6 +192,7 @@ impl Opener {
         error.kind() == io::ErrorKind::InvalidData && self.may_rebuild()
     }
 
+    /// Whether the pause after the latest rebuild is over, and the disk has space for another one.
     pub(super) fn may_rebuild(&self) -> bool {
         self.rebuilt.0.elapsed() >= self.rebuilt.1 && Database::can_rebuild(&self.dir)
     }
@@ -197,7 +203,7 @@ impl Opener {
         result
     }
 
-    /// Fails with `NotFound` if no new database may be begun, since the old one may come back.
+    /// Fails with `NotFound` if no new database may be created, because the old one may come back.
     fn check_place(&mut self) -> io::Result<()> {
         let path = self.dir.join("history.db");
         if store::exists(&path) {
@@ -218,19 +224,20 @@ impl Opener {
     }
 }
 
-/// The error for a history whose disk hangs.
+/// Returns the error for a history whose disk hangs.
 pub(super) fn silence(dir: &Path) -> io::Error {
     let why =
         format!("the disk of the history '{}' does not answer; check the disk and its cable", dir.display());
     io::Error::new(io::ErrorKind::TimedOut, why)
 }
 
-/// Whether a directory is empty after each boot.
+/// Whether a directory is in RAM, and so is empty after each boot.
 fn is_in_memory(dir: &Path) -> bool {
     Mount::of(dir).is_some_and(|mount| matches!(mount.kind.as_str(), "tmpfs" | "ramfs"))
 }
 
-/// Whether a database has no byte, and no log either. A power cut can leave a file on FAT like that.
+/// Whether a database file is empty, and its write-ahead log is empty or missing. A power cut can leave a
+/// file on FAT like that.
 fn is_empty(path: &Path) -> bool {
     let length = |path: &Path| path.symlink_metadata().ok().map(|file| file.len());
     length(path) == Some(0) && length(&store::with_suffix(path, "-wal")).unwrap_or(0) == 0

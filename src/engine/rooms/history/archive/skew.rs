@@ -1,5 +1,9 @@
-//! A node that starts without its database begins its steady clock at 0. If the database comes later, the node's clock does not
-//! jump, since all parts hold times of it. The database's thread converts each time that goes in or out instead. Pure.
+//! Converts steady times between the node's clock and the database's. The *steady time* counts the
+//! milliseconds for which a node has run, and the database carries it over restarts.
+//!
+//! A node that starts without its database begins that count at 0. If the database appears later, the node's
+//! clock cannot jump, since all parts of the node hold times of it. Instead, the database's thread converts
+//! each time that goes in or out.
 
 use crate::{
     base::model::dating::{LONGEST, Steady},
@@ -17,11 +21,13 @@ use crate::{
 pub(super) struct Skew(pub(super) Steady);
 
 impl Skew {
-    /// Converts a time of the node. The values that mean "always" and "never" stay.
+    /// Converts a time of the node to one of the database. The extreme values that mean "always" and "never"
+    /// are unchanged.
     pub(super) fn time(self, time: Steady) -> Steady {
         if time.saturating_abs() < LONGEST { time + self.0 } else { time }
     }
 
+    /// Converts the times in a write to the database's clock.
     pub(super) fn write(self, write: &mut Write) {
         match write {
             Write::Add(entry) | Write::Replace(entry) | Write::Retain(entry) => self.entry(entry),
@@ -32,6 +38,7 @@ impl Skew {
         }
     }
 
+    /// Converts the times in a query to the database's clock.
     pub(super) fn query(self, query: &mut Query) {
         match query {
             Query::Changed { since, .. } => *since = self.time(*since),
@@ -42,6 +49,7 @@ impl Skew {
         }
     }
 
+    /// Converts the times in a query's result to the node's clock.
     pub(super) fn found(self, mut found: Found) -> Found {
         let back = Skew(-self.0);
         found.entries.iter_mut().for_each(|entry| back.entry(entry));
@@ -50,6 +58,7 @@ impl Skew {
         found
     }
 
+    /// Converts the times in a database's contents to the node's clock.
     pub(super) fn opened(self, mut opened: Opened) -> Opened {
         let back = Skew(-self.0);
         opened.steady = back.time(opened.steady);

@@ -1,4 +1,5 @@
-//! The loop's end of the database's thread. A disk that hangs holds that thread, and nothing here waits for it without a limit.
+//! The handle through which the archive sends jobs to the database's thread, and receives the answers. A disk
+//! that hangs blocks that thread, so every wait here has a time limit.
 
 use std::{
     io,
@@ -19,22 +20,24 @@ pub(super) struct Thread {
     jobs: Sender<Box<Job>>,
     done: Receiver<Box<Done>>,
     handle: io::Result<JoinHandle<()>>,
-    /// Jobs that the thread has not answered.
+    /// The number of jobs that the thread has not answered.
     running: usize,
-    /// The next look for an answer, and the number of looks since the latest answer.
+    /// The timer for the next check whether the thread has answered.
     look: Option<Delay>,
+    /// The number of checks since the latest answer.
     looks: u32,
-    /// The thread was given up, and gets no job until it has answered all.
+    /// Whether the thread has timed out. It then gets no new job until it has answered all earlier ones.
     is_silent: bool,
 }
 
 impl Thread {
+    /// Starts a thread that calls `work` for each job, in order.
     pub(super) fn start(mut work: impl FnMut(Job) -> Done + Send + 'static) -> Self {
         let ((jobs, to_do), (sender, done)) =
             (async_channel::unbounded::<Box<Job>>(), async_channel::unbounded());
         let run = move || {
             while let Ok(job) = to_do.recv_blocking() {
-                // The node may have ended.
+                // The node may have stopped.
                 let _ = sender.try_send(work(*job).into());
             }
         };
@@ -42,7 +45,7 @@ impl Thread {
         Thread { jobs, done, handle, running: 0, look: None, looks: 0, is_silent: false }
     }
 
-    /// Why the system has refused the thread.
+    /// Returns the error if the system has refused to start the thread.
     pub(super) fn refusal(&self) -> Option<&io::Error> {
         self.handle.as_ref().err()
     }
@@ -59,14 +62,14 @@ impl Thread {
         self.running > 0
     }
 
-    /// Returns whether the thread has taken the job.
+    /// Sends a job. Returns `false` if the thread has timed out or is not running.
     pub(super) fn send(&mut self, job: Job) -> bool {
         let is_sent = !self.is_silent && self.jobs.try_send(job.into()).is_ok();
         self.running += usize::from(is_sent);
         is_sent
     }
 
-    /// The next answer, if it is there.
+    /// Returns the next answer if it is ready, without waiting.
     pub(super) fn ready(&mut self) -> Option<Done> {
         let done = self.done.try_recv().ok()?;
         self.on_answer();
@@ -79,7 +82,8 @@ impl Thread {
         self.is_silent &= self.running > 0;
     }
 
-    /// Waits for the next answer. `None`: the thread is given up, since it has not answered for so many looks.
+    /// Waits for the next answer. Returns `None` if the thread has timed out, which is when the number of
+    /// checks without an answer exceeds the argument.
     pub(super) async fn next(&mut self, most_looks: u32) -> Option<Done> {
         loop {
             let done = async {
@@ -99,7 +103,8 @@ impl Thread {
                 self.on_answer();
                 return Some(done);
             }
-            // The first look may have been set for an earlier job.
+            // The timer of the first check may have been started for an earlier job, so that check is not
+            // counted.
             self.look = None;
             self.looks = self.looks + 1;
             if self.looks > most_looks {
@@ -110,7 +115,8 @@ impl Thread {
     }
 }
 
-/// Another node can open the database afterwards, unless the disk hangs. What is not committed is lost.
+/// Waits for the thread to close the database, so that another node can open it, unless the disk hangs.
+/// Uncommitted writes are lost.
 impl Drop for Thread {
     fn drop(&mut self) {
         self.jobs.close();

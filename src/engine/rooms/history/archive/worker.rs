@@ -1,4 +1,6 @@
-//! The thread that owns the database. It does its jobs in order, so a query sees each write before it.
+//! The code that runs on the database's thread. [`Worker`] owns the database, performs the archive's jobs,
+//! and opens the database again after a failure. Jobs run in order, so a query sees every write that was sent
+//! before it.
 
 use std::{io, mem, time::Instant};
 
@@ -17,56 +19,62 @@ use crate::{
     },
 };
 
-/// Each is answered by one [`Done`].
+/// A request to the thread. Each job is answered by one [`Done`].
 pub(super) enum Job {
-    /// With the bytes that they have taken while they waited.
+    /// Applies writes. The number is the memory that they take in the queue, which the answer returns.
     Write(Room, Vec<Write>, usize),
+    /// Commits the open transaction at this steady time.
     Commit(Steady),
-    /// With the time before which arrivals are of no interest to a query by offset.
+    /// Runs a query. A query by offset may skip messages that arrived before the given time.
     Query(Room, Query, Steady),
+    /// Removes some expired messages.
     Tidy(Tidy),
-    /// All that a failure has rolled back follows again, unless the failure stands. `is_urgent`: somebody waits for that.
-    Resume {
-        is_urgent: bool,
-    },
+    /// Tries to clear a failure. If that succeeds, the loop sends again all that was rolled back.
+    /// `is_urgent`: a caller is waiting, so the attempt is made even on a full disk.
+    Resume { is_urgent: bool },
 }
 
+/// The answer to a job, with the state of the database after that job.
 pub(super) struct Done {
     pub(super) outcome: Outcome,
-    /// Why nothing is written since the latest commit.
+    /// The reason why nothing has been written since the latest commit, if there is a failure.
     pub(super) failure: Option<String>,
-    /// The open transaction is as large as it should get.
+    /// Whether the open transaction is so large that it should be committed.
     pub(super) is_due: bool,
-    /// The failure may end at once, since the database is opened anew.
+    /// Whether the database was or will be opened again, so that the failure may be over at once.
     pub(super) may_pass: bool,
     pub(super) extents: Vec<(Room, Extent)>,
 }
 
+/// The result of the corresponding [`Job`].
 pub(super) enum Outcome {
     Written(usize),
     Committed,
+    /// `None` if the query has failed.
     Found(Option<Found>),
-    /// `Some`: more has expired than one job removes.
+    /// `Some` if more may have expired than one job removes. The job should then be repeated.
     Tidied(Option<Tidy>),
-    /// `Some`: the database is another one than the node has counted its offsets with.
+    /// `Some` if the database is not the one by which the node has counted its offsets. It holds the contents
+    /// of that database.
     Resumed(Option<Opened>),
 }
 
 pub(super) struct Worker {
     opener: Opener,
-    /// `None`: it cannot be opened.
+    /// `None` while the database cannot be opened.
     database: Option<Database>,
+    /// The reason of the current failure. Writes are skipped while it is set.
     failure: Option<String>,
-    /// When writing was last tried again.
+    /// When the latest attempt to clear a failure was made.
     attempted: Instant,
-    /// The trace of the database that was closed last.
+    /// Identifies the database that was closed last.
     trace: Option<Trace>,
-    /// The contents of another database, until the loop is told.
+    /// The contents of a different database that has been opened, until they are sent to the loop.
     other: Option<Opened>,
-    /// The database was opened anew during this job.
+    /// Whether the database was opened again during this job.
     is_reopened: bool,
     skew: Skew,
-    /// The node's time at the latest commit.
+    /// The node's steady time at the latest commit.
     steady: Steady,
 }
 
@@ -131,7 +139,8 @@ impl Worker {
         }
     }
 
-    /// A query that fails is repeated if opening the database anew can help, so that the asker gets no gap.
+    /// Runs a query. If it fails and opening the database again can help, it is repeated, so that a reader
+    /// gets no gap.
     fn query(&mut self, room: &Room, query: &Query, since: Steady) -> Option<Found> {
         let (Some(database), None) = (&mut self.database, &self.other) else {
             return self.trace.is_none().then(Found::default);
@@ -151,7 +160,8 @@ impl Worker {
         self.query(room, query, since)
     }
 
-    /// After a failure nothing is changed, since it would build on what was rolled back.
+    /// Applies a change, and records its error as the failure. After a failure nothing is changed, since it
+    /// would build on what was rolled back.
     fn change<T>(&mut self, change: impl FnOnce(&mut Database) -> io::Result<T>) -> Option<T> {
         let database = self.database.as_mut().filter(|_| self.failure.is_none())?;
         change(database).map_err(|e| self.failure = Some(e.to_string())).ok()
@@ -163,6 +173,7 @@ impl Worker {
         })
     }
 
+    /// Closes the database if it is detached or damaged, and opens it if it is closed.
     fn reopen(&mut self) -> io::Result<()> {
         if self.must_reopen() {
             let is_damaged = self.database.as_ref().is_some_and(Database::is_damaged);
@@ -187,7 +198,8 @@ impl Worker {
     }
 }
 
-/// The first page from an offset on that has an arrival since a time. The steps double, so years are skipped with a few dozen pages.
+/// Returns the first page at or after the offset `from` that has a message which arrived at or after `since`,
+/// or else the last page. The steps double, so that a few dozen pages skip years.
 fn arrived_since(database: &mut Database, room: &Room, mut from: u64, since: Steady) -> io::Result<Found> {
     let mut step = 0;
     loop {

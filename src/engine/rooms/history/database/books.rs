@@ -1,4 +1,8 @@
-//! The options and counters of the history. They are in memory, and a commit writes those that have changed to one table.
+//! The options and counters of the database, which it calls its *books*. They are kept in memory, and a
+//! commit writes those that have changed to the table `books`.
+//!
+//! The [`Head`] applies to all rooms, and each room has a [`Tally`]. A [`Share`] counts the messages of one
+//! class (chat, data or deletions) of one author in a room.
 
 use std::{path::Path, time::Duration};
 
@@ -21,36 +25,38 @@ use crate::{
     },
 };
 
+/// The options and counters, and their state before the open transaction.
 #[derive(Default)]
 pub(super) struct Books {
     pub(super) head: Head,
-    /// The head before the open transaction.
+    /// The head as it was before the open transaction.
     committed: Head,
-    /// The start and the time in the head as it was loaded, last committed, and last written.
+    /// The start number and the steady time in the head as it was loaded, last committed, and last written.
     stamps: [(i64, Steady); 3],
     rooms: FlatMap<RoomId, Tally>,
-    /// The tallies that the open transaction has touched, as they were before.
+    /// The tallies that the open transaction has touched, as they were before. `None` for a new room.
     before: Vec<(RoomId, Option<Tally>)>,
-    /// The open transaction has changed a row of any table.
+    /// Whether the open transaction has changed a row of any table.
     pub(super) is_changed: bool,
-    /// The file has other options than the head.
+    /// Whether the head has options that are not in the file yet.
     pub(super) are_options_new: bool,
-    /// This start keeps messages for a shorter time than the previous one, or fewer bytes of them.
+    /// Whether this start keeps messages for a shorter time than the previous one.
     pub(super) is_shortened: bool,
+    /// Whether this start has a lower size limit than the previous one.
     is_shrunk: bool,
-    /// This start has `--keep`.
+    /// Whether this start has `--keep`.
     pub(super) is_age_given: bool,
-    /// What the files may take if `--keep-disk` was never given.
+    /// The size limit of the files if `--keep-disk` was never given.
     default_bytes: u64,
 }
 
-/// What holds for all rooms.
+/// The options and counters that apply to all rooms.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Head {
-    /// Counts the starts that have written anything, this one included.
+    /// The number of this start. It counts the starts that have written anything.
     #[prost(int64, tag = "1")]
     pub(super) start: i64,
-    /// The latest that it has heard of.
+    /// The latest steady time that the database has seen.
     #[prost(int64, tag = "2")]
     pub(super) steady: Steady,
     /// The latest `--keep`. `u64::MAX` is `forever`.
@@ -59,56 +65,61 @@ pub(super) struct Head {
     /// The latest `--keep-disk`.
     #[prost(uint64, optional, tag = "4")]
     pub(super) bytes: Option<u64>,
-    /// Runs without a message.
+    /// The number of runs without a message.
     #[prost(uint64, tag = "5")]
     pub(super) empty_runs: u64,
 }
 
-/// What is counted and noted of one room.
+/// The counters and the state of one room.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Tally {
-    /// Empty if the room is forgotten, until its rows are removed.
+    /// The room's name. Empty if the room is forgotten, and its rows are still being removed.
     #[prost(string, tag = "1")]
     pub(super) name: String,
+    /// The length of the room's log. This field and the next two belong to the room's ledger.
     #[prost(uint64, tag = "2")]
     pub(super) length: u64,
     #[prost(uint64, tag = "3")]
     pub(super) changes: u64,
     #[prost(bytes = "vec", tag = "4")]
     pub(super) state: Vec<u8>,
+    /// Whether the room's chat is exempt from expiry, unless `--keep` is given.
     #[prost(bool, tag = "5")]
     pub(super) keeps_conversation: bool,
-    /// Messages that were ever added.
+    /// The number of messages that were ever added.
     #[prost(int64, tag = "6")]
     pub(super) added: i64,
-    /// The sum of the shares.
+    /// The sum of all shares.
     #[prost(message, required, tag = "7")]
     pub(super) total: Share,
-    /// How many shares have a message.
+    /// The number of shares that have a message.
     #[prost(uint64, tag = "8")]
     pub(super) shares: u64,
-    /// The shares that have changed last. Their rows are out of date.
+    /// The most recently changed shares. Their rows in the table `shares` are out of date.
     #[prost(message, repeated, tag = "9")]
     hot: Vec<Share>,
+    /// The earliest shown time of a message, in milliseconds since 1970.
     #[prost(uint64, optional, tag = "10")]
     pub(super) oldest_ms: Option<u64>,
-    /// The latest shown time of an evicted message, and the latest arrival of one.
+    /// The latest shown time of an evicted message.
     #[prost(uint64, optional, tag = "11")]
     pub(super) evicted_ms: Option<u64>,
+    /// The latest arrival time of an evicted message.
     #[prost(int64, tag = "12")]
     pub(super) evicted: Steady,
-    /// Since when the node runs without being in the room.
+    /// Since when the node has been running without being in the room.
     #[prost(int64, optional, tag = "13")]
     pub(super) left: Option<Steady>,
     #[prost(message, repeated, tag = "14")]
     pub(super) denials: Vec<Denial>,
-    /// A bit for each kind of message that it has had. Most rooms have one or two, and no query seeks the others.
+    /// A bit for each `kind` (see `rows.rs`) of message that the room has had. Most rooms have one or two,
+    /// and queries skip the others.
     #[prost(uint32, tag = "15")]
     pub(super) kinds: u32,
-    /// What remains of the runs that were pruned.
+    /// The summary of the runs that were pruned.
     #[prost(message, required, tag = "16")]
     pub(super) floors: Floors,
-    /// The room has lines of this node that no other member has yet.
+    /// Whether the room has lines of this node that no other member has yet.
     #[prost(bool, tag = "17")]
     pub(super) has_queue: bool,
     /// For each author, the latest shown time of an evicted line without a number. 0.4 has only `evicted_ms`.
@@ -116,29 +127,30 @@ pub(super) struct Tally {
     pub(super) unnumbered: Option<Floors>,
 }
 
-/// The messages of one class of one author.
+/// The number and size of the messages of one class of one author.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub(super) struct Share {
     #[prost(sfixed64, tag = "1")]
     pub(super) id: ShareId,
     #[prost(int64, tag = "2")]
     pub(super) count: i64,
-    /// Bytes that they would take of a budget in memory.
+    /// Bytes that the messages would take of a budget in memory.
     #[prost(int64, tag = "3")]
     pub(super) cost: i64,
 }
 
-/// A share whose data is being removed. Queries give none of it.
+/// A share of a denied author, whose envelopes are being removed step by step. Queries return none of them.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub(super) struct Denial {
     #[prost(sfixed64, tag = "1")]
     pub(super) share: ShareId,
-    /// The data before this `time` is gone.
+    /// The envelopes before this value of the column `time` have been removed.
     #[prost(sfixed64, tag = "2")]
     pub(super) from: i64,
 }
 
 impl Books {
+    /// Reads the books, applies the options of this start, and gives the start its number.
     pub(super) fn load(sql: &Sql<'_>, keep: DiskKeep, path: &Path) -> Result<Self> {
         let default_bytes = super::file::default_bytes(path);
         let mut books = Books { is_age_given: keep.age.is_some(), default_bytes, ..Books::default() };
@@ -185,7 +197,8 @@ impl Books {
         Trace { start: self.head.start, commits: [self.stamps[1], self.stamps[2]] }
     }
 
-    /// Goes on with the start that has left a trace, if the file is as that start has left it. Returns whether it is.
+    /// Continues the start that has left a trace, if the file is as that start has left it. Returns whether
+    /// it is.
     pub(super) fn resume(&mut self, trace: Trace) -> bool {
         let is_same = trace.commits.contains(&self.stamps[0]);
         if is_same {
@@ -195,6 +208,7 @@ impl Books {
         is_same
     }
 
+    /// Returns the age at which messages expire.
     pub(super) fn age(&self) -> Duration {
         match self.head.age_ms {
             None => HISTORY_AGE,
@@ -203,11 +217,12 @@ impl Books {
         }
     }
 
+    /// Returns the size limit of the files.
     pub(super) fn bytes(&self) -> u64 {
         self.head.bytes.unwrap_or(self.default_bytes).max(limits::DISK_BYTES_LEAST)
     }
 
-    /// Takes a bound as if `--keep-disk` had given it.
+    /// Sets the size limit as if `--keep-disk` had given it.
     pub(super) fn set_bytes(&mut self, bytes: u64) {
         self.head.bytes = Some(bytes);
         self.committed.bytes = Some(bytes);
@@ -218,12 +233,13 @@ impl Books {
         self.head.steady = self.head.steady.max(steady);
     }
 
-    /// The number of messages in all rooms.
+    /// Returns the number of messages in all rooms.
     pub(super) fn count_all(&self) -> i64 {
         self.rooms.values().map(|tally| tally.total.count).sum()
     }
 
-    /// Forgets the counts of messages and of empty runs. Returns all rooms.
+    /// Resets the counts of messages and of empty runs, so that a rebuild can count them again. Returns all
+    /// rooms.
     pub(super) fn clear_counts(&mut self) -> Vec<RoomId> {
         self.head.empty_runs = 0;
         self.is_changed = true;
@@ -235,11 +251,12 @@ impl Books {
         rooms
     }
 
-    /// All rooms, forgotten ones too.
+    /// Returns all rooms, including forgotten ones.
     pub(super) fn all(&self) -> impl Iterator<Item = (RoomId, &Tally)> {
         self.rooms.iter().map(|(id, tally)| (*id, tally))
     }
 
+    /// Returns the rooms that are not forgotten.
     pub(super) fn named(&self) -> impl Iterator<Item = (RoomId, Room, &Tally)> {
         self.all().filter_map(|(id, tally)| Some((id, tally.name.parse().ok()?, tally)))
     }
@@ -248,6 +265,7 @@ impl Books {
         self.all().find(|(_, tally)| tally.name == name).map(|(id, _)| id)
     }
 
+    /// Returns the ID of a room. A new room gets the lowest free ID.
     pub(super) fn find_or_add(&mut self, room: &Room) -> RoomId {
         self.find(room.as_str()).unwrap_or_else(|| {
             let id = 1 + self.rooms.keys().zip(1..).take_while(|(id, nth)| *id == nth).count() as RoomId;
@@ -256,11 +274,13 @@ impl Books {
         })
     }
 
-    /// The number has to come from these books.
+    /// Returns the tally of a room. Panics unless the ID comes from these books.
     pub(super) fn tally(&self, room: RoomId) -> &Tally {
         self.rooms.get(&room).unwrap_or_else(|| unreachable!("the ID is from these books"))
     }
 
+    /// Returns the tally of a room for a change, and saves a copy for a rollback. Creates the tally if
+    /// necessary.
     pub(super) fn edit(&mut self, room: RoomId) -> &mut Tally {
         if !self.before.iter().any(|(touched, _)| *touched == room) {
             self.before.push((room, self.rooms.get(&room).cloned()));
@@ -283,7 +303,7 @@ impl Books {
         Ok(Share { id, count, cost })
     }
 
-    /// The `most` largest shares of a room and perhaps a few others, the largest first.
+    /// Returns the `most` largest shares of a room and perhaps a few others, the largest first.
     pub(super) fn largest_shares(&self, sql: &Sql<'_>, room: RoomId, most: usize) -> Result<Vec<Share>> {
         let hot = &self.tally(room).hot;
         let text =
@@ -317,7 +337,7 @@ impl Books {
         Ok(())
     }
 
-    /// Writes what has changed. The passing of time alone is not worth a write to flash.
+    /// Writes the records that have changed. If only time has passed, nothing is written, to spare the flash.
     pub(super) fn save(&mut self, sql: &Sql<'_>, steady: Steady) -> Result<()> {
         const SAVE: &str = "REPLACE INTO books VALUES(?, ?)";
         self.advance(steady);
@@ -369,7 +389,7 @@ impl Tally {
         Extent { reach, unnumbered: self.unnumbered.clone().unwrap_or(self.shared_floor()) }
     }
 
-    /// What stands in for `unnumbered` in a record that lacks it.
+    /// Returns the substitute for `unnumbered` in a record that lacks it: one floor for all authors.
     pub(super) fn shared_floor(&self) -> Floors {
         Floors::shared(self.evicted_ms.map(|ms| ms as i64))
     }

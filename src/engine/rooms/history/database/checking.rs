@@ -1,7 +1,8 @@
-//! Looks for damage in a history's database, which a running node may have open.
+//! Checks a history's database for damage. A running node may have the database open meanwhile.
 //!
-//! The packages' SQLite has no `integrity_check`, which would not notice changed bytes of a message either. So this reads every
-//! table and index, and verifies the checksums that `schema.sql` describes.
+//! The SQLite in warren's packages has no `integrity_check`, which would not notice changed bytes of a
+//! message either. So this module reads every table and index, and verifies the checksums that `schema.sql`
+//! describes.
 
 use std::path::Path;
 
@@ -10,7 +11,8 @@ use rusqlite::Row;
 use super::{failure::Result, file, rows::unsealed};
 use crate::base::{hash::sha256, logs};
 
-/// Writes nothing, and takes no lock. The caller keeps the node from changing the main file.
+/// Whether the database is free of damage. It writes nothing and takes no lock, so the caller has to keep the
+/// node from changing the main file.
 pub(crate) fn is_sound(path: &Path) -> bool {
     scan(path).map_err(|failure| logs::debug!("{}", failure.explain(path))).unwrap_or(false)
 }
@@ -37,6 +39,8 @@ fn scan(path: &Path) -> Result<bool> {
     Ok(true)
 }
 
+/// Whether the checksums of a row are valid. `columns` has the indices of `id`, `data` and `record`, if the
+/// table has them.
 fn is_whole(row: &Row<'_>, columns: [Option<usize>; 3]) -> bool {
     let [id, data, record] = columns.map(|column| row.get_ref(column?).ok()?.as_blob().ok());
 

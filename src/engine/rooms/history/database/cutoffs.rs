@@ -1,7 +1,10 @@
-//! Which messages do not fit into the budget of another member.
+//! Determines which stored messages do not fit into the budget of another member, so that an exchange can
+//! leave them out. They are the oldest messages of the largest *shares*. A share is the messages of one class
+//! of one author.
 //!
-//! The result is that of `log/shares.rs`, which goes through the messages that do not fit. This goes through those that do, the
-//! latest first, so that its cost depends on the budget and not on the length of the history.
+//! The result is that of `log/shares.rs`, which iterates over the messages that do not fit. This module
+//! iterates over those that do, the latest first, so that its cost depends on the budget and not on the
+//! length of the history.
 
 use super::{
     View,
@@ -20,9 +23,10 @@ use crate::engine::{
     },
 };
 
-/// The `time` up to which messages do not fit.
+/// The value of the column `time` up to which messages do not fit.
 #[derive(Clone)]
 pub(super) enum Cut {
+    /// One time for all shares.
     Common(i64),
     /// One mark for each share of the room.
     ByShare(Vec<Mark>),
@@ -41,7 +45,7 @@ struct Cached {
     /// The room's counts when the cut was computed.
     added: i64,
     total: Share,
-    /// How many messages fit.
+    /// The number of rows that the computation has counted, which is about the number of messages that fit.
     rows: u64,
 }
 
@@ -49,8 +53,9 @@ struct Cached {
 struct Budget {
     room: RoomId,
     most: i64,
-    /// The budget counts messages, as 0.2 does, and not bytes.
+    /// Whether the budget counts messages, as 0.2 does, and not bytes.
     is_count: bool,
+    /// Whether each share gets a cutoff of its own.
     has_shares: bool,
 }
 
@@ -63,7 +68,7 @@ impl Cutoffs {
         self.latest = None;
     }
 
-    /// The cut for a member with these terms. A member with 0.2 sends no terms.
+    /// Returns the cut for a member with these terms. A member with 0.2 sends no terms.
     pub(super) fn cut(&mut self, view: &View<'_, '_>, room: RoomId, terms: Option<Terms>) -> Result<Cut> {
         let tally = view.books.tally(room);
         let added = tally.added;
@@ -101,6 +106,7 @@ impl Budget {
         if self.is_count { 1 } else { cost_of(size) }
     }
 
+    /// Returns the cut that keeps the latest messages of any author, and [`Cached::rows`].
     fn cut_in_common(self, view: &View<'_, '_>) -> Result<(Cut, u64)> {
         let mut left = self.most;
         let mut cutoff = i64::MIN;
@@ -116,10 +122,11 @@ impl Budget {
         Ok((Cut::Common(cutoff), rows))
     }
 
+    /// Returns the cut that limits the largest shares, and [`Cached::rows`].
     fn cut_by_share(self, view: &View<'_, '_>) -> Result<(Cut, u64)> {
         let Budget { room, most, .. } = self;
         let shares = view.books.largest_shares(view.sql, room, limits::COMPARED_SHARES as usize)?;
-        // The largest share with which all would fit.
+        // A binary search for the largest size to which the shares can be capped so that all fit.
         let mut level = 0;
         for bit in (0..=most.max(1).ilog2()).rev() {
             let tried = level | 1 << bit;
@@ -154,7 +161,7 @@ impl Budget {
             left -= kept;
             marks.push(Mark::before(cutoff, share.id));
         }
-        // What the shares leave unused goes to the latest of the other messages.
+        // The budget that the shares leave unused goes to the latest of the remaining messages.
         let mut last = Mark::before(i64::MIN, 0);
         let step = |mark: &Mark| view.next_of_share(room, mark, Direction::Back);
         let mut fitted = Vec::new();

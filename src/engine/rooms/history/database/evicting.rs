@@ -1,4 +1,6 @@
-//! Makes room at the bound: the largest room drops the oldest messages of its largest share, so a flooder evicts nobody else.
+//! Evicts messages when the database has reached its size limit. The largest room drops the oldest messages
+//! of its largest *share* (the messages of one class of one author), so that a flooder evicts nobody else's
+//! messages.
 
 use super::{
     Work,
@@ -12,13 +14,13 @@ use super::{
 use crate::{base::model::dating::Steady, engine::rooms::history::limits::HISTORY_EVICTED};
 
 impl Work<'_> {
-    /// Makes room for a row with so much data.
+    /// Evicts messages until a row with `data` bytes fits.
     pub(super) fn make_room(&mut self, data: usize) -> Result<()> {
         while !self.space.reserve(&self.sql, data)? {
             if self.books.all().any(|(_, tally)| tally.has_queue) && self.space.stretch_for_queue() {
                 continue;
             }
-            // With so little space, each message would push out one that was just acknowledged.
+            // With so little space, each message would evict one that was just acknowledged.
             let is_cramped = self.space.ceiling < self.space.least;
             let has_evicted = !is_cramped && self.evict(limits::EVICTED_ROWS.min(self.space.step_rows()))?;
             if !has_evicted && !self.space.stretch() {
@@ -28,7 +30,8 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// Removes what is worth least, and no more than `most` messages that are wanted. Returns `false` if nothing can go.
+    /// Frees some space. It removes unwanted data or surplus runs if there are any, and otherwise up to
+    /// `most` messages. Returns `false` if nothing can be removed.
     pub(super) fn evict(&mut self, most: usize) -> Result<bool> {
         if self.remove_unwanted()? || self.prune_runs(Steady::MIN)? {
             return Ok(true);
@@ -47,9 +50,9 @@ impl Work<'_> {
         Ok(!victims.is_empty())
     }
 
-    /// The numbered lines with a share's highest timestamps, if they were here before the line with its lowest timestamp was
-    /// said. That happens when a clock that was days ahead is corrected. Also returns the shown time of that line, which
-    /// stands in for their wrong times.
+    /// Returns the `seq` of a share's numbered lines with the highest timestamps, if they arrived before the
+    /// line with the lowest timestamp was written. That happens when a clock that was days ahead is
+    /// corrected. Also returns the shown time of that line, as a substitute for their wrong times.
     fn dated_ahead(&self, room: RoomId, share: &Share, most: usize) -> Result<(Vec<[i64; 1]>, i64)> {
         let text =
             "SELECT said, shown FROM messages INDEXED BY by_share WHERE room = ? AND share = ? ORDER BY time";
@@ -66,6 +69,7 @@ impl Work<'_> {
         Ok((lines, shown))
     }
 
+    /// Returns the `seq` of up to `most` old messages to evict, given the room's two largest shares.
     fn oldest(
         &self,
         room: RoomId,
@@ -75,7 +79,8 @@ impl Work<'_> {
     ) -> Result<Vec<[i64; 1]>> {
         let tally = self.books.tally(room);
         let mut victims = Vec::new();
-        // In a crowd of authors with a message or two, the largest share is no flooder's. The oldest of the crowd go.
+        // Among many authors with a message or two, the largest share is not a flooder's. Then the room's
+        // oldest messages are evicted, except those of very small shares.
         if largest.cost < tally.total.cost / HISTORY_EVICTED as i64 {
             let mean = tally.total.cost / tally.shares.max(1) as i64;
             let mut seen = 0;

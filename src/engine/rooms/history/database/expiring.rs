@@ -1,5 +1,5 @@
-//! Removes what is too old, forgotten or denied. It goes in steps, since whatever a transaction removes passes through the
-//! write-ahead log.
+//! Removes expired messages, forgotten rooms, and the envelopes of denied authors. The work is done in small
+//! steps, since everything that a transaction removes passes through the write-ahead log.
 
 use super::{
     Work,
@@ -14,7 +14,8 @@ use crate::{
     engine::rooms::history::record::Tidy,
 };
 
-/// What has arrived before one of these times is too old.
+/// The limit of expiry, by the steady clock and by the wall clock. A message that arrived before either time
+/// has expired.
 #[derive(Clone, Copy)]
 struct Horizon {
     steady: Steady,
@@ -22,7 +23,7 @@ struct Horizon {
 }
 
 impl Work<'_> {
-    /// Takes one step. Returns `false` if there was nothing to do.
+    /// Performs one step. Returns `false` if there was nothing to do.
     pub(super) fn tidy(&mut self, now: &Tidy) -> Result<bool> {
         self.books.advance(now.steady);
         let age = millis(self.books.age());
@@ -36,10 +37,12 @@ impl Work<'_> {
             self.books.named().map(|(id, room, _)| (id, now.joined.contains(&room))).collect();
         for (room, is_joined) in rooms {
             let tally = self.books.edit(room);
-            // A message that was dated ahead has been said by now.
+            // An evicted message may have had a timestamp in the future, but it was written no later than
+            // now.
             tally.evicted_ms = tally.evicted_ms.map(|ms| ms.min(now.confirmed_ms.unwrap_or(u64::MAX)));
             tally.left = (!is_joined).then(|| tally.left.unwrap_or(now.steady));
-            // One start without the room must not cost it the values that it has retained for years.
+            // Retained values expire only after the node has run without the room for the whole age limit.
+            // One start without the room must not delete values that are years old.
             let left = tally.left.unwrap_or(Steady::MAX);
             if self.expire_messages(room, horizon)?
                 || left < horizon.steady && self.expire_retained(room, horizon)?
@@ -56,6 +59,7 @@ impl Work<'_> {
             || is_beyond && self.evict(self.space.step_rows())?)
     }
 
+    /// Removes some expired messages of a room. Returns whether there were any.
     fn expire_messages(&mut self, room: RoomId, horizon: Horizon) -> Result<bool> {
         let keeps_chat = self.books.tally(room).keeps_conversation && !self.books.is_age_given;
         let tally = self.books.edit(room);
@@ -79,6 +83,7 @@ impl Work<'_> {
         Ok(!old.is_empty())
     }
 
+    /// Removes some expired retained values of a room. Returns whether there were any.
     fn expire_retained(&mut self, room: RoomId, horizon: Horizon) -> Result<bool> {
         let text =
             "SELECT subject, ifnull(size, 0) FROM retained WHERE room = ? AND (arrived < ? OR wall < ?)";
@@ -104,7 +109,8 @@ impl Work<'_> {
             || self.sql.number("SELECT 1 FROM runs WHERE room = ?", &[&room])?.is_some())
     }
 
-    /// Goes on with a forgotten room or a denied author. Returns `false` if there is none.
+    /// Continues the removal of a forgotten room, or of a denied author's envelopes. Returns `false` if there
+    /// is neither.
     pub(super) fn remove_unwanted(&mut self) -> Result<bool> {
         let denying = self.books.all().find(|(_, tally)| !tally.denials.is_empty()).map(|(room, _)| room);
         match (self.books.find(""), denying) {
@@ -114,7 +120,7 @@ impl Work<'_> {
         }
     }
 
-    /// Removes some rows of a room, and with the last ones its tally.
+    /// Removes some rows of a room. After the last ones, it also removes the room's tally.
     pub(super) fn purge(&mut self, room: RoomId) -> Result<()> {
         let start = lane_start(room, 0);
         let end = lane_start(room, LANES.end);
@@ -136,7 +142,7 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// Removes some data of the share that was denied last.
+    /// Removes some envelopes of the share that was denied last.
     pub(super) fn strip(&mut self, room: RoomId) -> Result<()> {
         let Some(Denial { share, from }) = self.books.edit(room).denials.pop() else { return Ok(()) };
         let text = "SELECT seq, time, size, run FROM messages INDEXED BY by_share \
@@ -162,8 +168,9 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// Removes the first of these messages, and as many others as fit into a step. An eviction gives `said_by`, the latest
-    /// time at which they can have been said. The history then counts as whole only after them.
+    /// Removes the messages with these `seq` until a step is full, but at least one. An eviction passes
+    /// `said_by`, the latest shown time at which they can have been written. The history then counts as
+    /// complete only after them.
     pub(super) fn remove(&mut self, room: RoomId, messages: &[[i64; 1]], said_by: Option<i64>) -> Result<()> {
         let mut left = self.space.step_bytes();
         let mut runs = Vec::new();
@@ -194,7 +201,8 @@ impl Work<'_> {
         runs.into_iter().try_for_each(|run| self.note_emptiness(run).map(drop))
     }
 
-    /// Takes removed data from the bytes that are left of a step. Returns whether the step goes on.
+    /// Subtracts the size of removed data from the bytes that are `left` of a step. Returns whether the step
+    /// may continue.
     fn spend(&mut self, left: &mut u64, size: i64) -> bool {
         self.space.touch(size as u64);
         *left = left.saturating_sub(size as u64);

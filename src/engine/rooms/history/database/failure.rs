@@ -1,4 +1,5 @@
-//! What goes wrong with the database, and how a user is told.
+//! The errors of the database, and their messages for users. SQLite's errors and those of the disk are
+//! converted to a [`Failure`], which the public methods of the database turn into an `io::Error`.
 
 use std::{io, path::Path};
 
@@ -9,12 +10,15 @@ pub(super) type Result<T> = std::result::Result<T, Failure>;
 #[derive(Debug)]
 pub(super) enum Failure {
     Damaged,
-    /// Damage has cost the name of a room, and nothing here can read the room's messages.
+    /// Damage has destroyed the name of a room, and the caller cannot read the room's messages to recover it.
     Nameless,
+    /// The file is another program's, or is too damaged to be recognised.
     Foreign,
+    /// A later version of warren has written the file.
     Later,
+    /// Another process has the database open.
     InUse,
-    /// Its name no longer leads to the open file.
+    /// The path no longer leads to the open file.
     Gone,
     DiskFull,
     /// `--keep-disk` is reached, and no message is left to evict.
@@ -27,6 +31,7 @@ impl Failure {
         matches!(self, Failure::Damaged | Failure::Foreign)
     }
 
+    /// Returns an error with a message that names the file, and a remedy where there is one.
     pub(super) fn explain(&self, path: &Path) -> io::Error {
         use io::ErrorKind::{InvalidData, ResourceBusy, StorageFull};
         let name = path.display();

@@ -1,13 +1,17 @@
-//! Opens, creates and closes the files of the database.
+//! Opens, creates and closes the files of the database: the main file, and SQLite's write-ahead log ("the
+//! log").
 //!
-//! The exclusive lock keeps a second node out, and lets the write-ahead log do without shared memory, which jffs2 lacks. Only
-//! SQLite may open the main file once it exists: closing any other descriptor of it would give up that lock.
+//! The exclusive lock keeps a second node out, and lets the log work without shared memory, which jffs2
+//! lacks. Only SQLite may open the main file once it exists: closing any other descriptor of it would release
+//! that lock.
 //!
-//! FAT stores the size of a file apart from the list of its clusters, and a power cut between the two breaks the file. So there
-//! the write-ahead log gets its whole size once and keeps it, and a commit changes nothing but its contents.
+//! FAT stores the size of a file apart from the list of its clusters, and a power cut between the two writes
+//! breaks the file. So on FAT the log gets its whole size once and keeps it, and a commit changes only its
+//! contents.
 //!
-//! `warren backup` holds a shared flock(2) on the log while it copies both files. The main file is written only under an exclusive
-//! one, unless the log has no more space. The backup notices that, and fails.
+//! `warren backup` holds a shared flock(2) on the log while it copies both files. The main file is written
+//! only under an exclusive flock, unless the log has run out of space. The backup notices that case, and
+//! fails.
 
 use std::{
     cell::Cell,
@@ -32,6 +36,7 @@ use crate::base::{
     memory, store,
 };
 
+/// The name of the main file.
 pub(super) const NAME: &str = "history.db";
 
 /// SQLite's `application_id`.
@@ -40,37 +45,39 @@ pub(super) const APPLICATION: u64 = u32::from_be_bytes(*b"wrrn") as u64;
 /// SQLite's `user_version`.
 pub(super) const VERSION: u64 = 1;
 
-/// What statfs(2) calls vfat and exFAT.
+/// The values of `f_type` in statfs(2) for vfat and exFAT.
 const FAT_TYPES: [i128; 2] = [0x4d44, 0x2011_bab0];
 
-/// The same for tmpfs.
+/// The value of `f_type` for tmpfs.
 const TMPFS_TYPE: i128 = 0x0102_1994;
 
+/// The connection to the database, and the state of its files.
 pub(super) struct File {
     pub(super) connection: Connection,
     pub(super) path: PathBuf,
-    /// Its device and inode.
+    /// The device and inode of the main file when it was opened.
     identity: Option<(u64, u64)>,
     pub(super) is_on_fat: bool,
-    /// It has been read, and has shown no damage. Otherwise nothing is written to it.
+    /// Whether the file has been read without finding damage. Otherwise nothing is written to it.
     pub(super) is_sound: bool,
-    /// The bound of the log in bytes, and the number of its pages at which a commit moves it into the main file.
+    /// The size limit of the log in bytes, and the number of pages in it at which a commit runs a checkpoint.
     wal_limits: Cell<(u64, u64)>,
-    /// Commits do not do that, because of a backup.
+    /// Whether those automatic checkpoints are suspended because of a backup.
     is_held: Cell<bool>,
-    /// A backup has kept the log from being emptied.
+    /// Whether a backup has kept the log from being emptied.
     owes_checkpoint: Cell<bool>,
     pub(super) faults: FaultList,
-    /// Keeps transfers from opening the file.
+    /// Keeps file transfers from opening the main file.
     _locked: files::locked::Locked,
 }
 
-/// The exclusive lock on the log. Closing would not end it while a program that another thread starts has the descriptor.
+/// The exclusive flock on the log. It is released explicitly, because closing the file would not release it
+/// while a program that another thread is starting has a copy of the descriptor.
 struct LogLock(fs::File);
 
 impl Drop for LogLock {
     fn drop(&mut self) {
-        // A file system without locks has none to end.
+        // A file system without locks has none to release.
         let _ = rustix::fs::flock(&self.0, rustix::fs::FlockOperation::Unlock);
     }
 }
@@ -78,11 +85,11 @@ impl Drop for LogLock {
 impl File {
     pub(super) fn open(path: &Path, wants_small_pages: bool, faults: &FaultList) -> Result<Self> {
         provide(path)?;
-        // SQLite would take a relative path that begins with `file:` for a URI.
+        // The `./` keeps SQLite from treating a relative path that begins with `file:` as a URI.
         let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
         let connection = Connection::open_with_flags(Path::new(".").join(path), flags)?;
         connection.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;
-        // Otherwise new values can make SQLite prepare a statement again.
+        // Without this, new parameter values can make SQLite prepare a statement again.
         connection.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_QPSG, true)?;
         connection.busy_timeout(limits::LOCK_PATIENCE)?;
         let is_on_fat = rustix::fs::statfs(path).is_ok_and(|disk| FAT_TYPES.contains(&disk.f_type.into()));
@@ -125,7 +132,8 @@ impl File {
         sql.pragma("journal_mode=WAL")?;
         let allowed_kib = memory::budget() / memory::limits::BUFFER_PART / 1024;
         sql.pragma(&format!("cache_size=-{}", limits::CACHE_KIB.min(allowed_kib as u64)))?;
-        // A read creates the log. One that a killed node has left may hold a commit that is not synced yet.
+        // A read creates the log. The log of a killed node may hold a commit that is not synced yet, so it is
+        // synced here.
         sql.pragma("schema_version")?;
         let wal = wal_of(&self.path);
         Ok(durable::settle(&files::open(&wal)?, &wal)?)
@@ -142,7 +150,8 @@ impl File {
         ))
     }
 
-    /// Returns whether the log has commits that SQLite could not reach. To be called before the first write overwrites them.
+    /// Returns whether damage has cut commits off from the log. Call this before the first write overwrites
+    /// them.
     pub(super) fn check_wal(&self) -> Result<bool> {
         let path = wal_of(&self.path);
         let lost = wal::lost_commits(&files::open(&path)?);
@@ -155,20 +164,20 @@ impl File {
             faults!(self.faults, Kind::Damaged).occur(&name, message);
         }
         if lost > 0 {
-            // The log begins anew, so that no later start finds the same commits.
+            // The log is emptied, so that no later start finds the same commits.
             self.checkpoint(true);
         }
         Ok(lost > 0)
     }
 
-    /// Keeps the write-ahead log within so many bytes, if no transaction has more than three quarters of them.
+    /// Limits the log to `bytes`. The limit holds if no transaction takes more than three quarters of it.
     pub(super) fn limit_wal(&self, bytes: u64, page_bytes: u64) -> Result<()> {
         let sql = Sql::new(&self.connection);
         self.wal_limits.set((bytes, bytes / 4 / page_bytes));
         self.set_held(false)?;
         if self.is_on_fat {
             let mut wal = fs::OpenOptions::new().append(true).open(wal_of(&self.path))?;
-            // A full disk can still be read.
+            // The error is ignored, since a database on a full disk can still be read.
             let _ = io::copy(&mut io::repeat(0).take(bytes.saturating_sub(self.wal_bytes())), &mut wal);
             durable::sync(&wal)?;
         }
@@ -179,12 +188,13 @@ impl File {
         length(&wal_of(&self.path))
     }
 
-    /// Bytes of both files.
+    /// Returns the size of both files together.
     pub(super) fn bytes(&self) -> u64 {
         length(&self.path) + self.wal_bytes()
     }
 
-    /// Whether the next start would find it. An open file takes writes even if it was removed.
+    /// Whether both files are still at their paths, so that the next start would find them. An open file
+    /// accepts writes even after it was removed.
     pub(super) fn is_in_place(&self) -> bool {
         files::locked::identity(&self.path) == self.identity && store::exists(&wal_of(&self.path))
     }
@@ -214,7 +224,7 @@ impl File {
         self.owes_checkpoint.get()
     }
 
-    /// Moves the write-ahead log into the main file, unless a backup is under way.
+    /// Copies the log into the main file, unless a backup is under way.
     pub(super) fn checkpoint(&self, empties_wal: bool) {
         let pragma =
             if empties_wal && !self.is_on_fat { "wal_checkpoint(TRUNCATE)" } else { "wal_checkpoint" };
@@ -229,13 +239,15 @@ impl File {
     }
 
     pub(super) fn roll_back(&self) {
-        // It fails if no transaction is open, as after SQLite's own rollback.
+        // This fails if no transaction is open, as after SQLite's own rollback.
         let _ = self.connection.execute_batch("ROLLBACK");
-        // On a full disk, the next transaction can then use the space that the log has.
+        // On a full disk, this lets the next transaction reuse the space of the log.
         self.checkpoint(false);
     }
 
-    /// Fails if the main file has to stay as it is for a backup.
+    /// Takes the flock under which the main file may be written. Fails while a backup needs the file
+    /// unchanged. Returns `Ok(None)` if writing has to go ahead without the lock, as when the log cannot grow
+    /// any further.
     fn lock_main_file(&self) -> std::result::Result<Option<LogLock>, store::InUse> {
         store::lock(&wal_of(&self.path), Duration::ZERO).map(|file| file.map(LogLock)).or_else(|in_use| {
             let (bytes, (bound, _)) = (self.wal_bytes(), self.wal_limits.get());
@@ -244,6 +256,7 @@ impl File {
         })
     }
 
+    /// Suspends or resumes automatic checkpoints.
     fn set_held(&self, is_held: bool) -> Result<()> {
         let pages = if is_held { 0 } else { self.wal_limits.get().1 };
         Sql::new(&self.connection).pragma(&format!("wal_autocheckpoint={pages}"))?;
@@ -256,13 +269,13 @@ impl Drop for File {
     fn drop(&mut self) {
         self.roll_back();
         let keeps_wal = !self.is_sound || self.is_on_fat || self.lock_main_file().is_err();
-        // A log that stays is read by the next start.
+        // If the log stays, the next start reads it.
         let _ = self.connection.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, keeps_wal);
     }
 }
 
-/// Opens the files for reading, without a lock. Beside a running node, a statement may fail. That node's own process must not
-/// call this.
+/// Opens the files for reading, without a lock. Beside a running node, a statement may fail. That node's own
+/// process must not call this, since closing the connection would release the node's lock.
 pub(super) fn peek(path: &Path) -> Result<Connection> {
     let name: String =
         path.as_os_str().as_encoded_bytes().iter().map(|byte| format!("%{byte:02x}")).collect();
@@ -277,7 +290,8 @@ pub(super) fn peek(path: &Path) -> Result<Connection> {
     Ok(connection)
 }
 
-/// The bound without `--keep-disk`. Files in a tmpfs, such as OpenWrt's `/tmp`, take memory.
+/// Returns the size limit without `--keep-disk`. It may be lower in a tmpfs such as OpenWrt's `/tmp`, where
+/// files take memory.
 pub(super) fn default_bytes(path: &Path) -> u64 {
     match rustix::fs::statfs(path).is_ok_and(|disk| i128::from(disk.f_type) == TMPFS_TYPE) {
         true => limits::DISK_BYTES.min((memory::budget() / memory::limits::KEEP_TIMES) as u64),
@@ -285,12 +299,13 @@ pub(super) fn default_bytes(path: &Path) -> u64 {
     }
 }
 
-/// Makes an empty file for the owner only, unless there is one. SQLite gives its other files the same mode.
+/// Creates an empty main file that only the owner can access, unless the file exists. SQLite gives its other
+/// files the same mode. Fails for a file that SQLite would mishandle, or cannot write.
 fn provide(path: &Path) -> Result<()> {
     files::make_private_dir(durable::dir_of(path))?;
     let wal = wal_of(path);
     if !store::exists(path) {
-        // It belongs to a database that the user has moved away.
+        // A log without a main file belongs to a database that the user has moved away.
         if length(&wal) > 0 {
             store::set_aside(&wal)?;
         }
@@ -299,7 +314,7 @@ fn provide(path: &Path) -> Result<()> {
         durable::settle(&file, path)?;
     }
     let file = fs::metadata(path)?;
-    // SQLite would take the missing end of a page for zeros. After a crash the log has that page.
+    // SQLite would treat the missing end of a page as zeros. After a crash the log has that page.
     if file.is_file()
         && file.len() % limits::SMALL_PAGE_BYTES != 0
         && length(&wal) == 0
@@ -311,14 +326,14 @@ fn provide(path: &Path) -> Result<()> {
     if !file.is_file() || file.len() == 1 || file.len() == 0 && length(&wal) > 0 {
         return Err(Failure::Foreign);
     }
-    // SQLite would not tell why it cannot write.
+    // SQLite would not report why it cannot write.
     for path in [path, durable::dir_of(path)] {
         rustix::fs::access(path, rustix::fs::Access::WRITE_OK).map_err(io::Error::from)?;
     }
     Ok(())
 }
 
-/// SQLite follows a symbolic link, and keeps the log beside its target.
+/// Returns the path of the log. SQLite follows a symbolic link, and keeps the log beside its target.
 pub(super) fn wal_of(path: &Path) -> PathBuf {
     match path.is_symlink().then(|| path.canonicalize()) {
         Some(Ok(mut target)) => {
@@ -329,6 +344,7 @@ pub(super) fn wal_of(path: &Path) -> PathBuf {
     }
 }
 
+/// Returns the size of a file, or 0 if it is missing.
 pub(super) fn length(path: &Path) -> u64 {
     fs::metadata(path).map_or(0, |file| file.len())
 }

@@ -1,4 +1,5 @@
-//! What `tests/fuzz` does to `history.db`. SQLite reads the pages, so the input only says which bytes of a valid file change.
+//! The fuzz target of `tests/fuzz` for `history.db`. SQLite parses the pages, so the input only selects which
+//! bytes of a valid file are changed.
 
 use std::{fs, io, path::Path, sync::LazyLock};
 
@@ -15,10 +16,10 @@ use crate::{
 
 const NOW: Timestamp = Timestamp::from_ms(1_800_000_000_000);
 
-/// Longer than messages are kept, so that tidying has work. Unit: milliseconds.
+/// A year in milliseconds. It is longer than messages are kept, so that expiry has work.
 const YEAR: i64 = 365 * 24 * 60 * 60 * 1000;
 
-/// A valid file, and the places in it that are not padding.
+/// A valid file, and the positions of its bytes that are not zero.
 static VALID: LazyLock<(Vec<u8>, Vec<usize>)> = LazyLock::new(|| {
     let bytes = with_file(file::NAME, &[], |dir| {
         let mut database = open(dir)?;
@@ -31,7 +32,8 @@ static VALID: LazyLock<(Vec<u8>, Vec<usize>)> = LazyLock::new(|| {
     (bytes, used)
 });
 
-/// Each three bytes of the input are a place and the bits that flip there. No message that is read has changed.
+/// Damages a valid file, and checks that no message that is read from it has changed. Each three bytes of the
+/// input select a position, and the bits to flip there.
 pub(crate) fn damaged(input: &[u8]) -> bool {
     let (mut bytes, used) = (VALID.0.clone(), &VALID.1);
     for [high, low, bits] in input.as_chunks().0 {
@@ -56,7 +58,7 @@ fn open(dir: &Path) -> io::Result<Database> {
     Ok(Database::open(dir, DiskKeep::default(), NOW, &mut |_, _| Import::Never, &FaultList::default())?.0)
 }
 
-/// Stores a line of another author for each number.
+/// Stores one line, with a different author for each `number`.
 fn add(database: &mut Database, number: u8) -> io::Result<()> {
     let (author, data) = (peer(number), [number; 8]);
     let entry = Entry {

@@ -1,11 +1,12 @@
-//! Moves the files of 0.2 and 0.3 into the database.
+//! Imports the history files of 0.2 and 0.3 into the database when it is opened. `disk.rs` reads the files.
 //!
-//! The files have their messages in the order of arrival, and those releases gave them to readers in the order of time. So the
-//! import reads ahead, and always stores the oldest message that it has read.
+//! The files have their messages in the order of arrival, but those releases delivered them in the order of
+//! their timestamps. So the import reads ahead, and always stores the oldest message that it has read.
 //!
-//! A file is removed only after its messages are committed, and a message that the database has is passed over. So the import may
-//! be cut at any point. Of a file that has to stay, the database notes which messages are done: they must not come back after
-//! they have expired.
+//! A file is removed only after its messages are committed, and a message that the database has already is
+//! skipped. So the import may be interrupted at any point. A file stays if some of its messages cannot be
+//! decrypted yet. The database then records which of its messages are done, so that those are not imported
+//! again after they have expired.
 
 use std::{cmp::Reverse, fs, io, path::Path};
 
@@ -28,9 +29,10 @@ use crate::{
     engine::rooms::history::{Entry, disk, record::Import, runs::Run},
 };
 
+/// Decides what to do with an envelope from a file.
 type Describe<'a> = &'a mut dyn FnMut(&Room, &[u8]) -> Import;
 
-/// A message of a file.
+/// A message that was read from a file.
 struct Old {
     /// The [`Source::number`] of its file.
     source: usize,
@@ -45,18 +47,18 @@ struct Source<'a> {
     number: usize,
     path: &'a Path,
     hash: [u8; 32],
-    /// A bit for each message that only a later start can import.
+    /// A bit for each message, which is set if only a later start can import that message.
     open: Vec<u8>,
-    /// The database has these bits already.
+    /// Whether the database has the bits of `open` already.
     is_noted: bool,
     is_damaged: bool,
 }
 
-/// What was read, and is not in the database yet.
+/// The files and messages that were read, but are not in the database yet.
 #[derive(Default)]
 struct ReadAhead<'a> {
     sources: Vec<Source<'a>>,
-    /// The oldest last.
+    /// Sorted by timestamp, the oldest last.
     messages: Vec<Old>,
     /// The memory that the messages take.
     bytes: u64,
@@ -69,12 +71,12 @@ impl Old {
 }
 
 impl<'a> ReadAhead<'a> {
-    /// Takes the oldest message, if the messages take more than `most` bytes.
+    /// Removes and returns the oldest message, if the messages take more than `most` bytes.
     fn take_beyond(&mut self, most: u64) -> Option<Old> {
         self.messages.pop_if(|_| self.bytes > most).inspect(|old| self.bytes -= old.bytes())
     }
 
-    /// Takes a file of which all messages are taken.
+    /// Removes and returns a file that has no message left here.
     fn take_done(&mut self) -> Option<Source<'a>> {
         let is_done = |source: &Source<'_>| self.messages.iter().rev().all(|old| old.source != source.number);
         self.sources.iter().position(is_done).map(|at| self.sources.remove(at))
@@ -82,7 +84,7 @@ impl<'a> ReadAhead<'a> {
 }
 
 impl Database {
-    /// Returns whether there was a file.
+    /// Imports the files in a directory. Returns whether there were any.
     pub(super) fn import(
         &mut self,
         dir: &Path,
@@ -93,7 +95,8 @@ impl Database {
         let numbers =
             disk::own_files(dir, &self.file.faults).map_err(|e| super::Failure::from(e).explain(dir))?;
         let paths: Vec<_> = numbers.into_iter().map(|number| disk::path(dir, number)).collect();
-        // If the latest file shows that the clock is behind, the newest message stands in for it.
+        // Ages are counted back from `newest`. If the latest file shows that the clock is behind, that is the
+        // time of the newest message.
         let mut newest = now;
         for bytes in paths.iter().rev().filter_map(|path| disk::read(path, &self.file.faults)) {
             disk::decode(&bytes, &mut |room, data| {
@@ -106,7 +109,8 @@ impl Database {
             }
         }
         let may_grow = self.books.head.bytes.is_none();
-        // A database that an earlier start has written keeps its bound.
+        // A new database derives its size limit from `--keep-bytes`. One that an earlier start has written
+        // keeps its limit.
         let inherits = may_grow && self.books.head.start == 1 && !paths.is_empty();
         if inherits {
             self.books.set_bytes(self.books.bytes().min(keep.memory_bytes * limits::IMPORTED_TIMES));
@@ -139,6 +143,7 @@ impl Database {
         Ok(!paths.is_empty())
     }
 
+    /// Reads the messages of a file into `ahead`, except those that an earlier start has dealt with.
     fn read_source<'a>(
         &mut self,
         (number, path): (usize, &'a Path),
@@ -184,7 +189,8 @@ impl Database {
         Ok(())
     }
 
-    /// Imports messages until `most` bytes of them are left. Each file goes as soon as it can, since the disk may be small.
+    /// Imports messages until only `most` bytes of them are left. Each file is removed as early as possible,
+    /// since the disk may be small.
     fn import_beyond(&mut self, most: u64, may_grow: bool, ahead: &mut ReadAhead<'_>) -> io::Result<()> {
         loop {
             while let Some(source) = ahead.take_done() {
@@ -221,7 +227,8 @@ impl Database {
 }
 
 impl Work<'_> {
-    /// Imports what fits into a transaction, and evicts nothing. `may_grow`: the user has set no bound.
+    /// Imports as many messages as fit into a transaction, and evicts nothing. `may_grow`: the user has set
+    /// no size limit, so the limit is raised if necessary.
     fn import_some(&mut self, next: &mut dyn FnMut() -> Option<Old>, may_grow: bool) -> Result<()> {
         while !self.space.is_due()
             && let Some(old) = next()
@@ -235,6 +242,8 @@ impl Work<'_> {
         Ok(())
     }
 
+    /// Appends a message to its room's log, and updates the retained value of its subject and the record of
+    /// its run.
     fn import(&mut self, Old { room, mut entry, author, nick, .. }: Old) -> Result<()> {
         let room = self.books.find_or_add(&room);
 

@@ -1,4 +1,5 @@
-//! Stands in for the database in a build without `history`. There is no value of it.
+//! Replaces the database in a build without the feature `history`. Opening always fails, so no value of
+//! [`Database`] exists.
 
 use std::{io, path::Path};
 

@@ -1,4 +1,5 @@
-//! Finds the lines that a member wants by their numbers.
+//! Answers `Query::Lines`: finds the messages that a member has asked for by run and number. Each wanted
+//! range is a stretch of the index `by_number`, and `walk.rs` merges the stretches by timestamp.
 
 use super::{
     View,
@@ -66,15 +67,16 @@ impl View<'_, '_> {
             found.entries.extend(self.message(room, mark.seq, true)?);
             Ok(true)
         })?;
-        // Messages of one time stay together, unless they are all.
+        // Messages with equal timestamps stay together in one answer, unless it has no others.
         if let Some(last) = found.entries.iter().rposition(|entry| Some(entry.time) != found.next) {
             found.entries.truncate(last + 1);
         }
         Ok(found)
     }
 
-    /// The number before which a share has nothing for a want. Within a run the stamps rise with the numbers, and no line was
-    /// said later than the next one. So a bisection finds it.
+    /// Returns the first number from which a share's messages satisfy a want, or `None` if none does. Within
+    /// a run, neither the timestamps nor the times of writing fall as the numbers rise, so a binary search
+    /// finds it.
     fn first_wanted(&self, room: RoomId, share: ShareId, want: &Want, after: i64) -> Result<Option<i64>> {
         const BEFORE: &str = "SELECT number, lines FROM messages INDEXED BY by_number WHERE room = ? AND share = ? \
                               AND run = ? AND run != 0 AND size IS NOT NULL AND number <= ? ORDER BY number DESC";
@@ -89,7 +91,7 @@ impl View<'_, '_> {
         {
             low = number;
         }
-        // Most often the first line is wanted.
+        // The search begins at the first line, which is the most common result.
         let mut probe = low;
         let mut is_found = false;
         while low < high {

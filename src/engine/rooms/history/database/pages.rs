@@ -1,5 +1,7 @@
-//! Reads the rows of a damaged database page by page. SQLite reaches no row below a damaged inner page, and none at all behind a
-//! damaged header. `secure_delete` wipes freed pages, so each row that is found is a current one.
+//! Reads the rows of a damaged database page by page, for a rebuild. SQLite itself reaches no row below a
+//! damaged inner page, and none at all if the header is damaged. `secure_delete` wipes freed pages, so each
+//! row that is found is a current one.
+//!
 //! <https://sqlite.org/fileformat2.html> describes the pages in section 1.6, and the records in 2.1.
 
 use std::{collections::HashMap, fs::File, io, os::unix::fs::FileExt};
@@ -8,19 +10,21 @@ use rusqlite::types::Value;
 
 use super::{failure::Result, limits, wal};
 
-/// The kinds of pages that have records. A table without row IDs has the pages of an index.
+/// The type of an inner page of an index. This and the next two are the types of pages that have records. A
+/// table without row IDs has the pages of an index.
 const INDEX_INNER: u8 = 2;
 const INDEX_LEAF: u8 = 10;
 const TABLE_LEAF: u8 = 13;
 
+/// A reader of the pages in the main file and the write-ahead log.
 pub(super) struct Pages<'a> {
     main: &'a File,
     wal: Option<&'a File>,
-    /// The pages that the log has, with their offsets there.
+    /// The pages that the write-ahead log has, with their offsets there.
     logged: HashMap<u32, u64>,
     page_bytes: usize,
     count: u32,
-    /// Reads that the disk has refused.
+    /// The number of reads that have failed.
     errors: usize,
 }
 
@@ -31,7 +35,8 @@ impl<'a> Pages<'a> {
         Ok(Pages { main, wal, logged, page_bytes: page_bytes as usize, count, errors: 0 })
     }
 
-    /// Hands over the records of all tables and indexes. A row ID takes the place of the column that stands for it.
+    /// Calls `visit` for the records of all tables and indexes. The row ID is filled in for the column that
+    /// is its alias.
     pub(super) fn each_row(mut self, visit: &mut dyn FnMut(&[Value]) -> Result<()>) -> Result<()> {
         // The first page has only the schema.
         for number in 2..=self.count {
@@ -52,7 +57,7 @@ impl<'a> Pages<'a> {
         Ok(())
     }
 
-    /// What cannot be read is zeros.
+    /// Reads a page. Bytes that cannot be read are zero.
     fn read(&mut self, number: u32) -> Vec<u8> {
         let mut page = vec![0; self.page_bytes];
         let result = match self.wal.zip(self.logged.get(&number)) {
@@ -65,6 +70,8 @@ impl<'a> Pages<'a> {
         page
     }
 
+    /// Decodes the record in a cell of a page of the type `kind`, and follows its overflow pages. Returns
+    /// `None` if it is malformed.
     fn row(&mut self, kind: u8, cell: &[u8]) -> Option<Vec<Value>> {
         let mut cell = if kind == INDEX_INNER { cell.get(4..)? } else { cell };
         let page = self.page_bytes;
@@ -88,7 +95,8 @@ impl<'a> Pages<'a> {
     }
 }
 
-/// The history has no texts and no fractions.
+/// Decodes the columns of a record. Returns `None` for text and floating-point values, which the history does
+/// not use.
 fn values(record: &[u8]) -> Option<Vec<Value>> {
     let (mut types, mut body) = record.split_at_checked(varint(&mut &*record)? as usize)?;
     varint(&mut types)?;
@@ -109,7 +117,7 @@ fn values(record: &[u8]) -> Option<Vec<Value>> {
     Some(row)
 }
 
-/// Unlike those of protobuf, these are big-endian, and their ninth byte has 8 bits.
+/// Reads a varint of SQLite. Unlike those of protobuf, it is big-endian, and its ninth byte has 8 bits.
 fn varint(bytes: &mut &[u8]) -> Option<u64> {
     let mut number = 0;
     for _ in 0..8 {
@@ -122,6 +130,7 @@ fn varint(bytes: &mut &[u8]) -> Option<u64> {
     Some(number << 8 | u64::from(*bytes.split_off_first()?))
 }
 
+/// Reads bytes as a big-endian number.
 pub(super) fn unsigned(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0, |number, byte| number << 8 | u64::from(*byte))
 }

@@ -1,4 +1,5 @@
-//! What a start reads, and the pages that readers ask for.
+//! Reads the database: the contents that a node loads at its start, and the results of queries. The queries
+//! for pages of messages are answered here, and the others in `runs.rs`, `lines.rs` and `windows.rs`.
 
 use super::{
     View,
@@ -18,15 +19,16 @@ use crate::{
     },
 };
 
-/// An answer that is being filled.
+/// The result of a query while it is being filled.
 struct Page {
     found: Found,
-    /// The entries and bytes that the page can still take.
+    /// The number of entries and bytes that still fit into the page.
     entries: usize,
     bytes: usize,
 }
 
 impl View<'_, '_> {
+    /// Reads the part of each room that the node loads into memory.
     pub(super) fn opened(&self) -> Result<Opened> {
         const WAITING: &str = "SELECT * FROM messages INDEXED BY waiting \
                                WHERE room = ? AND turn IS NULL AND size IS NOT NULL ORDER BY time, id";
@@ -76,6 +78,7 @@ impl View<'_, '_> {
         }
     }
 
+    /// Answers [`Query::FromOffset`].
     fn page_at_offset(&self, room: RoomId, from: u64) -> Result<Found> {
         let from = signed(from);
         let text = "SELECT CASE WHEN turn + lines > ?2 THEN turn ELSE ?2 END FROM messages INDEXED BY by_turn \
@@ -87,6 +90,7 @@ impl View<'_, '_> {
         Ok(page.found)
     }
 
+    /// Answers [`Query::Page`].
     fn page(
         &self,
         room: RoomId,
@@ -94,7 +98,8 @@ impl View<'_, '_> {
         is_chat: bool,
     ) -> Result<Found> {
         let before = Mark { shown: signed(shown), time: time_column(time), id, ..Mark::default() };
-        // The same place among the messages that show their timestamps.
+        // The same position for the messages whose shown time is their timestamp. Those are read from the
+        // index by time.
         let by_time = match time_column(Timestamp::from_ms(shown)) {
             _ if shown > Timestamp::END.ms() => Mark::behind(i64::MAX, 0),
             first if shown > time.ms() => Mark::before(first, 0),
@@ -122,7 +127,7 @@ impl View<'_, '_> {
         Ok(page.found)
     }
 
-    /// The earliest time that a message of the room shows.
+    /// Returns the earliest shown time of a message in the room.
     pub(super) fn oldest_ms(&self, room: RoomId) -> Result<Option<u64>> {
         let mut oldest = None;
         for kind in self.books.tally(room).kinds() {
@@ -145,7 +150,8 @@ impl Page {
         Page { found: Found::default(), entries, bytes }
     }
 
-    /// Returns `false` if the page was full. `None` is a damaged entry.
+    /// Adds an entry, or returns `false` if the page is full. `None` stands for a damaged entry, which is
+    /// skipped.
     fn push(&mut self, entry: Option<Entry>) -> bool {
         match entry {
             None => {}

@@ -1,7 +1,8 @@
-//! Replaces a damaged database by a new one with all its sound rows. Indexes and counters are made anew, and the messages stand
-//! in for lost records of runs and rooms.
+//! Replaces a damaged database by a new one with all its intact rows, which `pages.rs` finds. Indexes and
+//! counters are computed again, and lost records of runs and rooms are restored from the messages.
 //!
-//! The new file is `history.db.part` until it is complete. The old one is then set aside, so a cut at any point loses nothing.
+//! The new file is named `history.db.part` until it is complete. Only then is the old one set aside, so an
+//! interruption at any point loses nothing.
 
 use std::{
     fs, io,
@@ -37,19 +38,20 @@ use crate::{
 };
 
 impl Database {
-    /// Whether the disk has room for a second database.
+    /// Whether the disk has space for a second database.
     pub(crate) fn can_rebuild(dir: &Path) -> bool {
         let (path, part) = paths(dir);
         let needed = file::length(&path) + file::length(&file::wal_of(&path));
         store::Disk::of(&path).is_none_or(|disk| disk.free + file::length(&part) > needed)
     }
 
-    /// This process must not have the database open. Another program's file, or that of a later warren, is an error.
+    /// Rebuilds the database in a directory. This process must not have it open. Fails for another program's
+    /// file, or for that of a later warren.
     pub(crate) fn rebuild(dir: &Path, identify: Option<Identify<'_>>, faults: &FaultList) -> io::Result<()> {
         let (path, part) = paths(dir);
         let _lock = store::lock(&path, Duration::ZERO).map_err(|_| Failure::InUse.explain(&path))?;
         let discard = || {
-            // Most often there is none.
+            // Usually these files do not exist.
             let _ = [file::wal_of(&part), part.clone()].map(fs::remove_file);
         };
         discard();
@@ -65,7 +67,7 @@ impl Database {
     }
 }
 
-/// Gives the new database its name, if the damaged one has made way.
+/// Renames a finished new database to `history.db`, if the damaged one has been set aside.
 pub(super) fn finish(dir: &Path) -> io::Result<()> {
     let (path, part) = paths(dir);
     if store::exists(&path) || !store::exists(&part) {
@@ -77,7 +79,7 @@ pub(super) fn finish(dir: &Path) -> io::Result<()> {
     durable::rename(&part, &path)
 }
 
-/// Reports a damaged database until the user has removed it.
+/// Reports a fault for as long as the damaged file that was set aside exists.
 pub(super) fn report(dir: &Path, faults: &FaultList) {
     let (path, _) = paths(dir);
     if let Some(copy) = store::damaged_copy(&path) {
@@ -91,19 +93,20 @@ pub(super) fn report(dir: &Path, faults: &FaultList) {
     }
 }
 
-/// The database behind any link, and its successor.
+/// Returns the path of the database, after following a symbolic link, and the path of its replacement.
 fn paths(dir: &Path) -> (PathBuf, PathBuf) {
     let path = dir.join(fs::read_link(dir.join(file::NAME)).unwrap_or(file::NAME.into()));
     let part = store::with_suffix(&path, ".part");
     (path, part)
 }
 
-/// Returns the number of messages that were copied, and of those that the old database has counted.
+/// Copies the intact rows into a new database at `part`. Returns the number of messages that were copied, and
+/// the number that the old database had counted.
 fn copy(path: &Path, part: &Path, identify: Option<Identify<'_>>, faults: &FaultList) -> Result<(i64, i64)> {
     let main = files::open(path)?;
     let wal = files::open(&file::wal_of(path)).ok();
     let mut header = [0; 72];
-    // A header that cannot be read is a damaged one.
+    // An unreadable header is treated as a damaged one.
     let _ = main.read_exact_at(&mut header, 0);
     let mut is_own = unsigned(&header[68..]) == file::APPLICATION;
     if is_own && unsigned(&header[60..64]) > file::VERSION {
@@ -126,7 +129,7 @@ fn copy(path: &Path, part: &Path, identify: Option<Identify<'_>>, faults: &Fault
     if !is_own {
         return Err(Failure::Foreign);
     }
-    // The default options must not delete what the lost ones have kept.
+    // If the options are lost, their defaults must not delete messages that they would have kept.
     let has_head = sql.number("SELECT 1 FROM books WHERE room = 0", &[])?.is_some();
     let bytes = Some(2 * file::length(path)).filter(|bytes| *bytes > file::default_bytes(path));
     let cautious = DiskKeep { age: Some(Duration::MAX), bytes, ..DiskKeep::default() };
@@ -139,7 +142,9 @@ fn copy(path: &Path, part: &Path, identify: Option<Identify<'_>>, faults: &Fault
     Ok((new.books.count_all(), all))
 }
 
-/// The statement that stores a sound row. No two tables or indexes have records of the same shape.
+/// Returns the statement that inserts a recovered row into its table, or `None` if the row is damaged or not
+/// needed. The row's shape identifies the table, since no two tables or indexes have records of the same
+/// shape.
 fn insertion(row: &[Value]) -> Option<&'static str> {
     let is_sealed = |record: &[u8]| rows::unsealed(record).is_some();
     let are_numbers = |values: &[Value]| values.iter().all(|value| matches!(value, Integer(_)));
@@ -181,7 +186,7 @@ fn insertion(row: &[Value]) -> Option<&'static str> {
     }
 }
 
-/// Makes the books and the runs agree with the messages.
+/// Recomputes the counters, and restores the records of runs, from the copied messages.
 fn recount(work: &mut Work<'_>, identify: Option<Identify<'_>>) -> Result<()> {
     let reader = Sql::new(&work.file.connection);
     let known = work.books.clear_counts();
@@ -218,12 +223,13 @@ fn recount(work: &mut Work<'_>, identify: Option<Identify<'_>>) -> Result<()> {
             Ok(true)
         })?;
     }
-    // The head stays that of the latest commit, so that a running node knows its database again.
+    // The head keeps the start number of the latest commit, so that a running node recognises its database.
     work.books.head.start -= 1;
     work.books.save(&work.sql, work.books.head.steady)
 }
 
-/// Members learn of a message only from the record of its run.
+/// Adds a message to the record of its run if it is missing there. Members learn of a message only from that
+/// record.
 fn restore_run(
     work: &mut Work<'_>,
     room: RoomId,
@@ -247,6 +253,7 @@ fn restore_run(
     work.merge_run(room, run, stored.as_ref())
 }
 
+/// Returns the offset after the entry's last line, or 0 if the entry has no offset.
 fn end_of(entry: &Entry) -> u64 {
     entry.offset.map_or(0, |(offset, _)| offset.saturating_add(entry.lines.into()))
 }

@@ -1,4 +1,8 @@
-//! Of the versions of a line, the database has the latest one, and only the IDs of the others.
+//! Applies edits and deletions to the history on disk.
+//!
+//! An edited line has several versions with the same author, timestamp and number. The database keeps the
+//! envelope of the latest version, and only the IDs of the others. `log/replacing.rs` does the same in
+//! memory.
 
 use super::{
     Work,
@@ -9,11 +13,12 @@ use super::{
 use crate::engine::rooms::history::{Entry, limits::VERSIONS};
 
 impl Work<'_> {
-    /// Takes a message that the room does not have, if it is another version of a stored line. Returns whether it is.
+    /// Stores a message that the room does not have yet, if it is another version of a stored line. Returns
+    /// whether it is.
     pub(super) fn replace(&mut self, room: RoomId, entry: &Entry) -> Result<bool> {
         let Some((seq, current, count)) = self.current_version(room, entry)? else { return Ok(false) };
         let outdated = if entry.replaces(&current) {
-            // The row stays, so that the line keeps its offset and its age.
+            // The row is updated in place, so that the line keeps its offset and its age.
             let text = "UPDATE messages SET id = ?, version = ?, large = 0, size = ?, data = ? WHERE seq = ?";
             let size = entry.size() as i64;
             let data = entry.data.as_deref();
@@ -35,7 +40,7 @@ impl Work<'_> {
         Ok(true)
     }
 
-    /// The latest stored version of a line with its `seq`, and the number of versions.
+    /// Returns the `seq` and the entry of the latest stored version of a line, and the number of versions.
     fn current_version(&self, room: RoomId, line: &Entry) -> Result<Option<(i64, Entry, usize)>> {
         if !line.is_chat() || line.place.run == 0 {
             return Ok(None);

@@ -1,13 +1,14 @@
-//! Entries as rows. Most columns are the fields of [`Entry`]; these are the others:
+//! Converts between an [`Entry`] and its row in the table `messages` or `retained`. A *start* is one start of
+//! the node, by its number. Most columns are fields of the entry. These are the others:
 //!
 //! | column | |
 //! |---|---|
-//! | `seq` | The room, a lane, and a count of arrivals. The messages of one lane expire in this order, without an index. |
-//! | `kind` | Divides the index by time, so that it also serves as the index of chat and of messages without numbers. |
-//! | `wall` | The arrival in milliseconds since 1970, if the message is dated. |
+//! | `seq` | The room, a [lane](LANES), and a count of arrivals. A lane expires in this order, without an index. |
+//! | `kind` | Flags that partition the index `by_time`, so that it also finds chat and unnumbered messages. |
+//! | `wall` | The arrival in milliseconds since 1970, if the message is [dated](Dating::is_dated). |
 //! | `size` | Bytes of `data`, or null. |
 //! | `exact` | The start for which `said` is exact, or 0. |
-//! | `version` | Of an edited or deleted line, the negative of its revision. |
+//! | `version` | The version of a retained value. For an edited or deleted line, the negative of its revision. |
 //! | `turn` | The offset of the message in the room's log, or null. |
 //! | `start` | The start in which the message was appended, and for which `origin` holds. |
 
@@ -33,28 +34,31 @@ use crate::{
 /// The number of a room in the database, from 1.
 pub(super) type RoomId = i64;
 
-/// An author and a class, as in an entry.
+/// An author, with a [`Class`] in the lowest two bits, as in an entry.
 pub(super) type ShareId = i64;
 
-/// A bit of a kind and of a lane.
+/// The bit of a kind and of a lane that marks messages other than chat.
 pub(super) const NOT_CHAT: i64 = 1;
 
-/// The other bits of a kind.
+/// The bit of a kind that marks messages without a number.
 pub(super) const UNNUMBERED: i64 = 2;
+/// The bit of a kind that marks messages whose timestamp is ahead of their shown time.
 pub(super) const AHEAD: i64 = 4;
+/// All values of the column `kind`.
 pub(super) const KINDS: Range<i64> = 0..8;
 
-/// The other bit of a lane.
+/// The bit of a lane that marks dated messages, which can also expire by the wall clock.
 const DATED: i64 = 2;
+/// All lanes. The messages of one lane expire by the same rules, and so in the order of their arrival.
 pub(super) const LANES: Range<i64> = 0..4;
 
 /// Bits of `seq` that count a room's arrivals: enough for 50 years at 10,000 a second.
 const ARRIVAL_BITS: u32 = 44;
 
-/// The column of `time`, with which the fields of an entry begin.
+/// The index of the column `time`, with which the fields of an entry begin.
 const FIELDS: usize = 6;
 
-/// A timestamp as a signed number of the same order.
+/// Converts a timestamp to a signed number that sorts in the same order.
 pub(super) fn time_column(time: Timestamp) -> i64 {
     time.bits() as i64 ^ i64::MIN
 }
@@ -63,22 +67,22 @@ pub(super) fn time_of(column: i64) -> Timestamp {
     Timestamp::from_bits((column ^ i64::MIN) as u64)
 }
 
-/// For counts, which only a query takes beyond `i64::MAX`.
+/// Converts a count to a column. It saturates, but only the arguments of a query can exceed `i64::MAX`.
 pub(super) fn signed(count: u64) -> i64 {
     i64::try_from(count).unwrap_or(i64::MAX)
 }
 
-/// What a message with so much data takes of a budget.
+/// Returns the bytes of a budget that a message with an envelope of this size takes.
 pub(super) fn cost_of(size: i64) -> i64 {
     size.clamp(0, i32::MAX.into()) + HISTORY_ENTRY_BYTES as i64
 }
 
-/// Chat comes first.
+/// Returns the shares of an author, that of chat first.
 pub(super) fn shares_of(author: Author) -> [ShareId; 3] {
     [Class::Chat, Class::Data, Class::Deletion].map(|class| (author | class as Author) as ShareId)
 }
 
-/// The `seq` with which a lane begins.
+/// Returns the `seq` with which a lane begins.
 pub(super) fn lane_start(room: RoomId, lane: i64) -> i64 {
     (room.wrapping_mul(LANES.end) + lane) << ARRIVAL_BITS
 }
@@ -116,25 +120,25 @@ fn origin_of(column: i64) -> Origin {
     }
 }
 
-/// A record behind its checksum.
+/// Encodes a record, with a checksum in front.
 pub(super) fn seal(record: &impl prost::Message) -> Vec<u8> {
     let bytes = record.encode_to_vec();
     [&sha256(&bytes)[..4], &bytes].concat()
 }
 
-/// `None`: it is damaged.
+/// Decodes the sealed record in a column. Returns `None` if it is damaged.
 pub(super) fn unseal<T: prost::Message + Default>(row: &Row<'_>, column: usize) -> Option<T> {
     T::decode(unsealed(row.get_ref(column).ok()?.as_blob().ok()?)?).ok()
 }
 
-/// A record without its checksum, if that is right.
+/// Returns a record without its checksum, or `None` if the checksum is wrong.
 pub(super) fn unsealed(record: &[u8]) -> Option<&[u8]> {
     let (sum, bytes) = record.split_at_checked(4)?;
     sha256(bytes).starts_with(sum).then_some(bytes)
 }
 
 impl View<'_, '_> {
-    /// A message by its `seq`. `None`: it is damaged.
+    /// Reads a message by its `seq`, with its envelope if `has_data` is set. Returns `None` if it is damaged.
     pub(super) fn message(&self, room: RoomId, seq: i64, has_data: bool) -> Result<Option<Entry>> {
         let text = match has_data {
             true => "SELECT * FROM messages WHERE seq = ?",
@@ -147,14 +151,15 @@ impl View<'_, '_> {
         Ok(self.unless_damaged(entry).flatten())
     }
 
-    /// The entry of a whole row. `None`: it is damaged.
+    /// Decodes a whole row, and leaves out the envelope of a denied author. Returns `None` if the row is
+    /// damaged.
     pub(super) fn entry(&self, room: RoomId, row: &Row<'_>) -> Option<Entry> {
         let mut entry = self.unless_damaged(decode(row, self.books.head.start))?;
         entry.data.take_if(|_| self.books.tally(room).is_denied(entry.author as ShareId));
         Some(entry)
     }
 
-    /// Reports a fault for `None`.
+    /// Returns `read` unchanged, and reports a fault if it is `None`.
     pub(super) fn unless_damaged<T>(&self, read: Option<T>) -> Option<T> {
         if read.is_none() {
             let name = self.path.display();
@@ -165,6 +170,7 @@ impl View<'_, '_> {
     }
 }
 
+/// Decodes a whole row. `start` is the number of the current start.
 fn decode(row: &Row<'_>, start: i64) -> Option<Entry> {
     let number = |field: usize| row.get::<_, i64>(FIELDS + field).ok();
     let small = |field| u32::try_from(number(field)?).ok();

@@ -1,4 +1,8 @@
-//! The runs of authors, which outlive their messages.
+//! Reads and writes the table `runs`. A *run* is the series of lines that an author numbers from 0 after a
+//! start.
+//!
+//! The record of a run outlives its messages, so that they are not fetched again. Records of runs that have
+//! long been empty, or are too many, are pruned and leave only a floor (see `floors.rs`).
 
 use std::collections::BinaryHeap;
 
@@ -20,7 +24,7 @@ use crate::{
     },
 };
 
-/// A [`Run`] in the file.
+/// The stored form of a [`Run`].
 #[derive(Clone, PartialEq, prost::Message)]
 struct Record {
     #[prost(bytes = "vec", tag = "1")]
@@ -67,19 +71,20 @@ impl View<'_, '_> {
         Ok(found?.flatten())
     }
 
-    /// Those of these runs that the room has.
+    /// Returns the runs with these IDs, and skips the unknown ones.
     pub(super) fn runs(&self, room: RoomId, ids: &mut dyn Iterator<Item = RunId>) -> Result<Vec<Run>> {
         ids.filter_map(|id| self.run(room, id).transpose()).collect()
     }
 
-    /// The runs that have changed last, in the order of their changes.
+    /// Returns the most recently changed runs, in the order of their changes.
     pub(super) fn latest_runs(&self, room: RoomId) -> Result<Vec<Run>> {
         let text = "SELECT author, run FROM runs INDEXED BY by_change WHERE room = ? ORDER BY changed DESC";
         let ids = self.sql.numbers(text, &[&room], RUNS)?;
         self.runs(room, &mut ids.into_iter().rev().map(|[author, run]| (author as u64, run as u64)))
     }
 
-    /// Either condition may exclude nearly all runs. So the index of each is tried in turn, with more and more patience.
+    /// Answers `Query::Changed`. Either of its two conditions may exclude nearly all runs. So the indexes for
+    /// the two are tried in turn, and the number of rows that an attempt may read doubles each time.
     pub(super) fn changed_runs(&self, room: RoomId, after: u64, since: Steady) -> Result<Found> {
         const BY_CHANGE: &str = "SELECT changed, said, author, run FROM runs INDEXED BY by_change \
                                  WHERE room = ? AND changed > ? ORDER BY changed";
@@ -118,7 +123,7 @@ impl View<'_, '_> {
 }
 
 impl Work<'_> {
-    /// Writes a run. `stored` is the record that the room has of that run already.
+    /// Writes a run, merged with `stored`, the record that the room has of that run already.
     pub(super) fn merge_run(&mut self, room: RoomId, mut new: Run, stored: Option<&Run>) -> Result<()> {
         if let Some(stored) = stored {
             new.merge(stored);
@@ -144,7 +149,7 @@ impl Work<'_> {
         self.note_emptiness([room, author, run]).map(drop)
     }
 
-    /// Notes whether a run is without a message, and returns that.
+    /// Updates the column `emptied` of a run, and returns whether the run has no message left.
     pub(super) fn note_emptiness(&mut self, [room, author, run]: [i64; 3]) -> Result<bool> {
         let text = "SELECT 1 FROM messages INDEXED BY by_number \
                     WHERE room = ? AND share = ? AND run = ? AND run != 0 AND size IS NOT NULL";
@@ -161,7 +166,8 @@ impl Work<'_> {
         Ok(is_empty)
     }
 
-    /// Removes some runs that have been empty since before a time, or are too many. Returns whether it has met any.
+    /// Removes some runs that have been empty since before a time, or the longest empty ones if there are too
+    /// many. Returns whether it has found any.
     pub(super) fn prune_runs(&mut self, before: Steady) -> Result<bool> {
         let surplus = self.books.head.empty_runs.saturating_sub(self.space.ceiling / limits::EMPTY_RUN_BYTES);
         let (before, most) = if surplus > 0 { (Steady::MAX, surplus) } else { (before, u64::MAX) };
@@ -176,7 +182,7 @@ impl Work<'_> {
         Ok(!runs.is_empty())
     }
 
-    /// Returns whether the run was empty.
+    /// Removes a run if it has no message left, and returns whether it had none.
     pub(super) fn remove_run_if_empty(&mut self, [room, author, run]: [i64; 3]) -> Result<bool> {
         let is_empty = self.note_emptiness([room, author, run])?;
         if is_empty {

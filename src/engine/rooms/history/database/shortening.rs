@@ -1,11 +1,12 @@
-//! Warns of a `--keep` that deletes most of a history, as when `6m` was meant as six months.
+//! Warns of a new `--keep` that deletes most of a history, as when `6m` was meant as six months.
 
 use std::path::Path;
 
 use super::{books::Books, file, rows::time_column, sql::Sql};
 use crate::base::model::{DiskKeep, Timestamp};
 
-/// The warning that a start with these options would give. Changes no file, and also works beside a running node.
+/// Returns the warning that a start with these options would give. It changes no file, and also works beside
+/// a running node.
 pub(crate) fn check_keep(dir: &Path, keep: DiskKeep, now: Timestamp) -> Option<String> {
     let path = dir.join(file::NAME);
     let connection = file::peek(&path).ok()?;
@@ -13,7 +14,8 @@ pub(crate) fn check_keep(dir: &Path, keep: DiskKeep, now: Timestamp) -> Option<S
     warning(&sql, &Books::load(&sql, keep, &path).ok()?, &path, now)
 }
 
-/// The count goes by the times of the messages, since their arrivals have no index.
+/// Returns a warning if the age limit was shortened, and more than half of the messages exceed it. The count
+/// uses their timestamps, since their arrival times have no index.
 pub(super) fn warning(sql: &Sql<'_>, books: &Books, path: &Path, now: Timestamp) -> Option<String> {
     if !books.is_shortened {
         return None;

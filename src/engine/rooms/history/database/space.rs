@@ -1,6 +1,8 @@
-//! How large the files may get, by `--keep-disk` and by what is free on the disk.
+//! Decides how large the database's files may get, by `--keep-disk` and by the free space on the disk. It
+//! also estimates the size of the open transaction, so that the write-ahead log stays within its part.
 //!
-//! A disk that others fill stops the database from growing, and does not shrink it: one large download would erase the history.
+//! When other programs fill the disk, the database stops growing but does not shrink. Otherwise one large
+//! download would erase the history.
 
 use super::{failure::Result, file::File, limits, sql::Sql};
 use crate::base::{
@@ -8,33 +10,35 @@ use crate::base::{
     store::Disk,
 };
 
-/// All sizes are bytes.
+/// The size limits of the files, and the space that the open transaction uses. All sizes are in bytes.
 #[derive(Default)]
 pub(super) struct Space {
     page: u64,
-    /// What each file needs to be of use.
+    /// The minimum size that each file needs to be of use.
     pub(super) least: u64,
-    /// Set aside for the write-ahead log.
+    /// The part of the limit that is set aside for the write-ahead log.
     wal: u64,
     is_on_fat: bool,
-    /// Of the main file, by `--keep-disk`.
+    /// The size limit of the main file, by `--keep-disk`.
     pub(super) bound: u64,
-    /// What its pages in use may take during this transaction. After the bound was lowered it is above that, so that no single
-    /// write has to evict all the difference.
+    /// The limit for the used pages of the main file during this transaction. After `bound` was lowered, the
+    /// ceiling stays above it, so that no single write has to evict the whole difference.
     pub(super) ceiling: u64,
-    /// The ceiling for retained values, which cannot be evicted. They may take half of the headroom.
+    /// The ceiling when only retained values are left, which cannot be evicted. They may take half of the
+    /// headroom.
     utmost: u64,
-    /// The ceiling while lines are queued.
+    /// The ceiling while the database has lines of this node that no other member has yet.
     for_queue: u64,
-    /// The disk sets the ceiling.
+    /// Whether the disk's free space determines the ceiling, and not `--keep-disk`.
     pub(super) is_disk_short: bool,
-    /// At least so much is left below the ceiling.
+    /// A lower bound of the space that is left below the ceiling.
     spare: u64,
-    /// An estimate of what the transaction has changed.
+    /// An estimate of how much the transaction has changed.
     touched: u64,
-    /// The transaction has dropped messages before their age.
+    /// Whether the transaction has evicted messages that had not expired.
     pub(super) has_evicted: bool,
-    /// The transaction has removed what should not stay in the write-ahead log, or has shrunk the main file.
+    /// Whether the transaction has removed data that should not stay in the write-ahead log, or has shrunk
+    /// the main file.
     pub(super) wants_checkpoint: bool,
 }
 
@@ -49,6 +53,7 @@ impl Space {
         Ok(Space { page, least, wal, is_on_fat: file.is_on_fat, ..Space::default() })
     }
 
+    /// Computes the limits for a transaction that has just begun. `bytes` is the limit of both files.
     pub(super) fn on_begun(&mut self, file: &File, bytes: u64) -> Result<()> {
         let (size, used) = self.measure(&Sql::new(&file.connection))?;
         let disk = Disk::of(&file.path);
@@ -65,12 +70,13 @@ impl Space {
         Ok(())
     }
 
-    /// Nothing can be evicted. Returns whether the ceiling has risen.
+    /// Raises the ceiling to its maximum, because nothing can be evicted. Returns whether it has risen.
     pub(super) fn stretch(&mut self) -> bool {
         std::mem::replace(&mut self.ceiling, self.utmost) < self.utmost
     }
 
-    /// An eviction may cost the only copy of a line. Returns whether the ceiling has risen.
+    /// Raises the ceiling because an eviction might remove the only copy of a line. Returns whether it has
+    /// risen.
     pub(super) fn stretch_for_queue(&mut self) -> bool {
         let rises = self.ceiling < self.for_queue;
         self.ceiling = self.ceiling.max(self.for_queue);
@@ -96,7 +102,8 @@ impl Space {
         self.on_ended();
     }
 
-    /// A transaction that was too large for the disk must not keep it full.
+    /// Empties an oversized log, so that a transaction that was too large for the disk does not keep the disk
+    /// full.
     pub(super) fn on_rolled_back(&mut self, file: &File) {
         if file.wal_bytes() > self.wal {
             file.checkpoint(true);
@@ -110,13 +117,13 @@ impl Space {
         self.wants_checkpoint = false;
     }
 
-    /// The size of the main file, and that of its pages in use.
+    /// Returns the size of the main file, and the size of its used pages.
     pub(super) fn measure(&self, sql: &Sql<'_>) -> Result<(u64, u64)> {
         let pages = sql.pragma("page_count")?;
         Ok((pages * self.page, pages.saturating_sub(sql.pragma("freelist_count")?) * self.page))
     }
 
-    /// Sets space aside for a row with so much data. Returns `false` if there is none.
+    /// Reserves space for a row with `data` bytes. Returns `false` if there is not enough.
     pub(super) fn reserve(&mut self, sql: &Sql<'_>, data: usize) -> Result<bool> {
         let needed = data as u64 + limits::ROW_PAGES * self.page;
         if self.spare < needed {
@@ -125,26 +132,30 @@ impl Space {
         Ok(self.spare.checked_sub(needed).map(|left| self.spare = left).is_some())
     }
 
-    /// A row with so much data was added, changed or removed. Most of its index pages are those of its neighbours.
+    /// Records that a row with `data` bytes was added, changed or removed. The estimate adds only half a
+    /// page, since a row shares most index pages with its neighbours.
     pub(super) fn touch(&mut self, data: u64) {
         self.touched = self.touched.saturating_add(data).saturating_add(self.page / 2);
     }
 
+    /// Whether the transaction is so large that it should be committed.
     pub(super) fn is_due(&self) -> bool {
         self.touched >= self.step_bytes()
     }
 
-    /// Data that one step of tidying or eviction removes.
+    /// Returns the bytes of data that one step of expiry or eviction removes.
     pub(super) fn step_bytes(&self) -> u64 {
         self.wal / limits::WAL_PART
     }
 
-    /// Rows that such a step removes. The log has room even if no two of them share a page.
+    /// Returns the number of rows that such a step removes. They fit into the log even if no two of them
+    /// share a page.
     pub(super) fn step_rows(&self) -> usize {
         (self.step_bytes() / self.page).max(1) as usize
     }
 
-    /// Gives some free pages back to the file system, if they are many. Returns whether it has.
+    /// Returns some free pages to the file system, if there are many or the file exceeds its bound. The
+    /// result is whether the file has shrunk.
     pub(super) fn shrink(&mut self, sql: &Sql<'_>) -> Result<bool> {
         let (size, used) = self.measure(sql)?;
         let are_many = size - used > (size / limits::UNUSED_PART).max(self.least);
@@ -158,11 +169,11 @@ impl Space {
     }
 }
 
-/// What the disk allows for both files.
+/// The bytes that the disk allows for both files together.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Allowed {
     pub(super) usual: u64,
-    /// When only retained values are left.
+    /// The limit when only retained values are left.
     pub(super) utmost: u64,
 }
 
@@ -170,7 +181,7 @@ fn allowed(disk: Option<Disk>, taken: u64) -> Allowed {
     disk.map_or(Allowed { usual: u64::MAX, utmost: u64::MAX }, |disk| allowed_of(disk, taken))
 }
 
-/// A router's flash has nothing to spare.
+/// Returns the bytes that the disk allows while lines are queued. A router's flash has nothing to spare.
 fn allowed_for_queue(disk: Disk, taken: u64) -> u64 {
     let free = disk.size / limits::QUEUE_FREE_PART + limits::HEADROOM_BYTES;
     if disk.size < limits::SMALL_DISK_BYTES {
@@ -180,6 +191,7 @@ fn allowed_for_queue(disk: Disk, taken: u64) -> u64 {
     }
 }
 
+/// Returns what a disk allows for files that take `taken` bytes of it already.
 pub(super) fn allowed_of(disk: Disk, taken: u64) -> Allowed {
     let usable = disk.free.saturating_add(taken);
     let granted = (disk.size / limits::GRANTED_PART).min(usable / 2);

@@ -1,4 +1,5 @@
-//! Runs statements, and prepares each only once for a call. rusqlite's own cache needs a feature that its older versions lack.
+//! A thin layer over rusqlite that runs statements, and prepares each only once during a call of the
+//! database. rusqlite's own cache needs a feature that its older versions lack.
 
 use std::cell::{Cell, RefCell};
 
@@ -8,8 +9,10 @@ use super::failure::Result;
 
 pub(super) type Values<'a> = &'a [&'a dyn ToSql];
 
+/// A connection with a cache of prepared statements.
 pub(super) struct Sql<'a> {
     connection: &'a Connection,
+    /// The statements, each identified by the address of its text.
     prepared: RefCell<Vec<(&'static str, Statement<'a>)>>,
     has_changed: Cell<bool>,
 }
@@ -19,7 +22,8 @@ impl<'a> Sql<'a> {
         Sql { connection, prepared: RefCell::default(), has_changed: Cell::new(false) }
     }
 
-    /// Hands over rows for as long as `visit` returns `true`. It may run other statements.
+    /// Runs a statement, and calls `visit` for each row until it returns `false`. `visit` may run other
+    /// statements.
     pub(super) fn each(
         &self,
         text: &'static str,
@@ -42,7 +46,7 @@ impl<'a> Sql<'a> {
         Ok(())
     }
 
-    /// The first row.
+    /// Returns the first row, converted by `read`.
     pub(super) fn first<T>(
         &self,
         text: &'static str,
@@ -57,12 +61,12 @@ impl<'a> Sql<'a> {
         Ok(first)
     }
 
-    /// The first column of the first row.
+    /// Returns the first column of the first row.
     pub(super) fn number(&self, text: &'static str, values: Values<'_>) -> Result<Option<i64>> {
         self.first(text, values, |row| Ok(row.get(0)?))
     }
 
-    /// The first rows, which consist of numbers. `most` is 1 at least.
+    /// Returns up to `most` rows, which consist of numbers. `most` has to be at least 1.
     pub(super) fn numbers<const N: usize>(
         &self,
         text: &'static str,
@@ -77,7 +81,7 @@ impl<'a> Sql<'a> {
         Ok(rows)
     }
 
-    /// Inserts, updates or deletes. Returns whether that has met a row.
+    /// Runs an insertion, update or deletion. Returns whether it has affected a row.
     pub(super) fn change(&self, text: &'static str, values: Values<'_>) -> Result<bool> {
         self.each(text, values, &mut |_| Ok(true))?;
         let has_changed = self.connection.changes() > 0;
@@ -85,6 +89,7 @@ impl<'a> Sql<'a> {
         Ok(has_changed)
     }
 
+    /// Whether any call of [`Self::change`] has affected a row.
     pub(super) fn has_changed(&self) -> bool {
         self.has_changed.get()
     }
@@ -94,7 +99,7 @@ impl<'a> Sql<'a> {
         Ok(self.connection.execute_batch(text)?)
     }
 
-    /// Runs a pragma to its end. Returns its last number, or 0.
+    /// Runs a pragma to completion. Returns the number in its last row, or 0.
     pub(super) fn pragma(&self, text: &str) -> Result<u64> {
         let mut statement = self.connection.prepare(&format!("PRAGMA {text}"))?;
         let mut rows = statement.query(&[] as Values<'_>)?;
@@ -106,6 +111,7 @@ impl<'a> Sql<'a> {
     }
 }
 
+/// Reads the first `N` columns of a row as numbers.
 pub(super) fn numbers_of<const N: usize>(row: &Row<'_>) -> Result<[i64; N]> {
     let mut numbers = [0; N];
     for (column, number) in numbers.iter_mut().enumerate() {

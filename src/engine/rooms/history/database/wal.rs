@@ -1,11 +1,14 @@
-//! Finds the commits that damage has cut off from the write-ahead log. SQLite takes the first bad frame for the end of the log,
-//! and reports nothing. <https://sqlite.org/fileformat2.html> describes the file; its numbers are big-endian, of 4 bytes each.
+//! Reads SQLite's write-ahead log, to find the commits that damage has cut off, and the pages that a rebuild
+//! needs. SQLite treats the first bad frame as the end of the log, and reports nothing.
+//!
+//! <https://sqlite.org/fileformat2.html> describes the file. Its numbers are big-endian, of 4 bytes each.
 //!
 //! ```text
 //! header = magic, version, page size, sequence, salt (2), checksum (2)
 //! frame  = page number, not 0 if it ends a commit, salt (2), checksum (2), page
 //! ```
-//! Each checksum goes on from the one before. The salt changes when the log begins anew, and outdated frames keep the old one.
+//! Each checksum continues the previous one. The salt changes when the log restarts, and outdated frames keep
+//! the old salt.
 
 use std::{collections::HashMap, fs::File, os::unix::fs::FileExt};
 
@@ -17,16 +20,17 @@ const FRAME_HEADER_BYTES: usize = 24;
 /// The magic numbers of logs whose checksums read the data as little-endian and as big-endian.
 const MAGIC: [u32; 2] = [0x377f_0682, 0x377f_0683];
 
-/// Counts the commits that end behind the first damage.
+/// Counts the commits that end after the first damage.
 pub(super) fn lost_commits(wal: &File) -> usize {
-    // A damaged header does not tell the size of a page. With the wrong size, no commit is found.
+    // A damaged header does not give the page size, so both are tried. The wrong size finds no commit.
     [limits::PAGE_BYTES, limits::SMALL_PAGE_BYTES]
         .into_iter()
         .map(|page| scan(wal, page as usize, &mut |_, _| {}))
         .sum()
 }
 
-/// Where the log has the latest committed version of each page, and the number of the database's pages at the last commit.
+/// Returns the offset in the log of the latest committed version of each page, and the database's number of
+/// pages at the last commit.
 pub(super) fn pages(wal: &File, page_bytes: usize) -> (HashMap<u32, u64>, Option<u32>) {
     let mut pages = HashMap::new();
     let mut open = Vec::new();
@@ -41,7 +45,8 @@ pub(super) fn pages(wal: &File, page_bytes: usize) -> (HashMap<u32, u64>, Option
     (pages, count)
 }
 
-/// `sound` gets the first two numbers of each frame before the first damage, and the offset of its page.
+/// Reads all frames, and returns the number of commits after the first damage. For each frame before that
+/// damage, `sound` gets the frame's first two numbers and the offset of its page.
 fn scan(wal: &File, page_bytes: usize, sound: &mut dyn FnMut([u32; 2], u64)) -> usize {
     let mut header = [0; HEADER_BYTES];
     let mut frame = vec![0; FRAME_HEADER_BYTES + page_bytes];
@@ -70,7 +75,7 @@ fn scan(wal: &File, page_bytes: usize, sound: &mut dyn FnMut([u32; 2], u64)) -> 
                 sound(pair(&frame), offset + FRAME_HEADER_BYTES as u64);
             }
         } else if pair(&frame)[1] != 0 {
-            // Without a header the salt is unknown, so any sound commit counts.
+            // Without a header the salt is unknown, so any commit with a valid checksum counts.
             lost += usize::from(if has_header { has_salt } else { follows() });
         }
         previous = stored;
@@ -88,7 +93,7 @@ fn checksum([mut first, mut second]: [u32; 2], bytes: &[u8], is_big_endian: bool
     [first, second]
 }
 
-/// The first two numbers of some bytes.
+/// Returns the first two big-endian numbers of `bytes`.
 fn pair(bytes: &[u8]) -> [u32; 2] {
     let both = bytes.first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes));
     [(both >> 32) as u32, both as u32]

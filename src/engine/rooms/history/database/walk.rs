@@ -1,4 +1,5 @@
-//! Walks several stretches of an index as one sorted sequence. It holds one key of each, and seeks once for each step.
+//! Merges several *stretches* (ranges) of an index into one sorted sequence of messages, so that no statement
+//! has to sort. A walk holds one key of each stretch in memory, and seeks once for each step.
 
 use std::{cmp::Reverse, collections::BinaryHeap};
 
@@ -12,7 +13,7 @@ use super::{
 };
 use crate::base::model::MessageId;
 
-/// Where a message stands. The fields are columns, and those that a walk does not need are 0.
+/// The position of a message in an index. The fields are columns, and those that a walk does not need are 0.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Mark {
     pub(super) shown: i64,
@@ -21,7 +22,7 @@ pub(super) struct Mark {
     pub(super) seq: i64,
     pub(super) size: i64,
     pub(super) number: i64,
-    /// Which stretch it is from: a kind, a share, or a position in a list.
+    /// The stretch that the message is from: a kind, a share, or an index into the caller's list.
     pub(super) stretch: i64,
 }
 
@@ -31,7 +32,7 @@ pub(super) enum Direction {
     Back,
 }
 
-/// The next message of a stretch. The greatest one is visited first.
+/// The next message of a stretch. It is ordered so that the greatest head is the one to visit first.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Head {
     Forward(Reverse<Mark>),
@@ -41,10 +42,10 @@ enum Head {
 /// Finds the message that follows a mark in its stretch.
 pub(super) type Step<'a> = &'a dyn Fn(&Mark) -> Result<Option<Mark>>;
 
-/// Takes a message, and returns whether it wants another one.
+/// Handles a message, and returns whether the walk should continue.
 pub(super) type Visit<'a> = &'a mut dyn FnMut(&Mark) -> Result<bool>;
 
-/// Visits what follows the `starts`, of which each stretch has one.
+/// Visits the messages after the `starts`, in order. Each stretch has one start.
 pub(super) fn walk(starts: Vec<Mark>, direction: Direction, step: Step<'_>, visit: Visit<'_>) -> Result<()> {
     let head_of = |mark| match direction {
         Direction::Forward => Head::Forward(Reverse(mark)),
@@ -75,17 +76,17 @@ pub(super) fn walk(starts: Vec<Mark>, direction: Direction, step: Step<'_>, visi
 }
 
 impl Mark {
-    /// Before all messages of a time. No data has a hash of zeros.
+    /// Returns a position before all messages with this `time`. No envelope has a hash of zeros.
     pub(super) fn before(time: i64, stretch: i64) -> Self {
         Mark { time, stretch, ..Mark::default() }
     }
 
-    /// Behind all messages of a time.
+    /// Returns a position after all messages with this `time`.
     pub(super) fn behind(time: i64, stretch: i64) -> Self {
         Mark { id: [u8::MAX; 32], ..Mark::before(time, stretch) }
     }
 
-    /// Another mark of the same stretch, from the columns `shown, time, seq, size, number, id`.
+    /// Reads another position in the same stretch from the columns `shown, time, seq, size, number, id`.
     pub(super) fn read(&self, row: &Row<'_>) -> Result<Mark> {
         let [shown, time, seq, size, number] = numbers_of(row)?;
         Ok(Mark { shown, time, id: row.get(5)?, seq, size, number, stretch: self.stretch })
@@ -93,7 +94,7 @@ impl Mark {
 }
 
 impl View<'_, '_> {
-    /// Visits the messages of the kinds that have all bits of `mask`, by time and ID, from a time on.
+    /// Visits the messages whose kind has all bits of `mask`, by time and ID, beginning at the time `from`.
     pub(super) fn walk_kinds(
         &self,
         room: RoomId,
@@ -108,6 +109,7 @@ impl View<'_, '_> {
         walk(starts, direction, &|mark| self.next_of_kind(room, mark, direction), visit)
     }
 
+    /// Returns the next message of the kind `mark.stretch`.
     pub(super) fn next_of_kind(
         &self,
         room: RoomId,
@@ -127,7 +129,8 @@ impl View<'_, '_> {
         self.sql.first(text, &[&room, &mark.stretch, &mark.time, &mark.id], |row| mark.read(row))
     }
 
-    /// An author gives no two messages the same stamp. Of one that does, this finds only one for each stamp.
+    /// Returns the next message of the share `mark.stretch`. An honest author gives no two messages the same
+    /// timestamp. If an author does, this finds only one message for each timestamp.
     pub(super) fn next_of_share(
         &self,
         room: RoomId,

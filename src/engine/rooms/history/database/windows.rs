@@ -1,4 +1,6 @@
-//! The messages of a window by time, for members that do not compare numbers.
+//! Answers `Query::Window`: selects the messages in a span of timestamps, for an exchange that compares by
+//! time. It follows the rules of `log/comparing.rs`, and `cutoffs.rs` determines which messages exceed the
+//! peer's budget.
 
 use super::{
     View,
@@ -37,14 +39,15 @@ impl View<'_, '_> {
             }
             left = left.saturating_sub(mark.size);
             if left < 0 || marks.len() >= count {
-                // Messages of one time stay together, unless they are all.
+                // The window ends before this timestamp, so that messages with equal timestamps stay
+                // together. It covers at least one timestamp, though.
                 next = Some(mark.time.max(from.saturating_add(1)));
                 return Ok(false);
             }
             marks.push(*mark);
             Ok(true)
         };
-        // The time of the first message that is left out.
+        // The timestamp of the first message that is left out because of the budget.
         let mut thinned = i64::MAX;
         match if is_rest { None } else { Some(cutoffs.cut(self, room, window.terms)?) } {
             None => self.walk_kinds(room, UNNUMBERED, since, Forward, &mut take)?,
@@ -72,7 +75,8 @@ impl View<'_, '_> {
             }
         }
         let until = next.unwrap_or(until);
-        // The one window of 0.2 may have more than an answer holds. Its latest messages get their data.
+        // The single window of 0.2 may have more data than an answer holds. Only its latest messages get
+        // their envelopes then.
         let mut entries = Vec::with_capacity(marks.len());
         let mut left = limits::ANSWER_BYTES as i64;
         for mark in marks.iter().rev().filter(|mark| mark.time < until) {

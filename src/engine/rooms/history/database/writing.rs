@@ -1,4 +1,5 @@
-//! Applies the changes that a node hands over.
+//! Applies each [`Write`] from the node to the tables, within the open transaction. The counters of
+//! `books.rs` are updated with the rows, and `evicting.rs` frees space first where that is needed.
 
 use std::collections::HashMap;
 
@@ -46,7 +47,7 @@ impl<'sql> Work<'sql> {
                 Write::Offset(time, id, offset) => self.set_offset(room, time, &id, offset)?,
                 Write::Retain(entry) => {
                     let text = "SELECT ifnull(size, 0) FROM retained WHERE room = ? AND subject = ?";
-                    // A full history still takes a value in place of one that is as large.
+                    // A full history still accepts a value that is no larger than the one that it replaces.
                     if self.sql.number(text, &[&room, &(entry.subject as i64)])? < Some(entry.size() as i64) {
                         self.make_room(entry.size())?;
                     }
@@ -79,7 +80,8 @@ impl<'sql> Work<'sql> {
         Ok(())
     }
 
-    /// The `seq` and the subject of a message. Its kind depends on whether the node could read it.
+    /// Returns the `seq` and the subject of a stored message. All kinds are searched, because a message's
+    /// kind depends on whether the node could read it.
     pub(super) fn find(&self, room: RoomId, time: Timestamp, id: &MessageId) -> Result<Option<[i64; 2]>> {
         let text = "SELECT seq, subject FROM messages INDEXED BY by_time WHERE room = ? AND kind = ? AND time = ? AND id = ?";
         for kind in self.books.tally(room).kinds() {
@@ -99,7 +101,7 @@ impl<'sql> Work<'sql> {
         tally.added += 1;
         tally.kinds |= 1 << kind_of(entry);
         tally.oldest_ms = Some(tally.oldest_ms.unwrap_or(u64::MAX).min(entry.shown_ms()));
-        // With data, its author is wanted again.
+        // A message with an envelope shows that its author is no longer denied.
         tally.denials.retain(|denial| denial.share != id || entry.data.is_none());
         let seq = lane_start(room, lane_of(entry)) + tally.added;
         self.insert(
@@ -108,13 +110,14 @@ impl<'sql> Work<'sql> {
             room,
             entry,
         )?;
-        // Known cutoffs would hide a new share.
+        // The cached cutoffs do not list a new share, and so would hide its messages.
         if self.cutoffs.is_cached() && self.books.share(&self.sql, room, id)?.count == 0 {
             self.cutoffs.clear();
         }
         self.books.count(&self.sql, room, Share { id, count: 1, cost: cost_of(entry.size() as i64) })
     }
 
+    /// Stores the retained value of a subject.
     pub(super) fn retain(&mut self, room: RoomId, entry: &Entry, is_imported: bool) -> Result<()> {
         let text = "REPLACE INTO retained VALUES(?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)";
         self.insert(text, is_imported.into(), room, entry)
@@ -157,11 +160,13 @@ impl<'sql> Work<'sql> {
         Ok(())
     }
 
+    /// Removes the retained value of a subject.
     pub(super) fn release(&mut self, room: RoomId, subject: i64) -> Result<()> {
         self.space.touch(0);
         self.sql.change("DELETE FROM retained WHERE room = ? AND subject = ?", &[&room, &subject]).map(drop)
     }
 
+    /// Sets the offset of a message and of its copy as a retained value, unless they have one.
     fn set_offset(
         &mut self,
         room: RoomId,
@@ -185,6 +190,7 @@ impl<'sql> Work<'sql> {
         Ok(())
     }
 
+    /// Removes the envelopes of an author's retained values, and begins to remove those of its messages.
     fn deny(&mut self, room: RoomId, author: Author) -> Result<()> {
         for share in shares_of(author) {
             let text = "UPDATE retained SET data = NULL, size = NULL WHERE room = ? AND share = ? AND size IS NOT NULL";
@@ -199,7 +205,8 @@ impl<'sql> Work<'sql> {
     }
 }
 
-/// Gives messages the offsets that follow in the same batch, so that their rows are written once.
+/// Copies the offset from each [`Write::Offset`] into the earlier writes of the same message, so that its row
+/// is written only once.
 fn anticipate_offsets(writes: &mut [Write]) {
     let mut offsets = HashMap::new();
     for write in writes.iter_mut().rev() {

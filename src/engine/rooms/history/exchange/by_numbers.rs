@@ -1,4 +1,5 @@
-//! The first part of an exchange between members of 0.4: see [`numbers`].
+//! The I/O of the first part of an exchange, in which members with 0.4 or later compare the numbers of their
+//! lines. Both sides run [`compare`]. [`numbers`] describes the protocol.
 
 use std::io;
 
@@ -20,24 +21,27 @@ use crate::{
     },
 };
 
-/// What `handled` says in a step with lines.
+/// The value of `handled` in a step with lines if another such step follows.
 const ANOTHER_STEP: u32 = 1;
+/// The value of `handled` in the last step with lines if more lines are left for the next exchange.
 const ANOTHER_EXCHANGE: u32 = 2;
 
-/// How far that part has come.
+/// The outcome of a comparison by numbers.
 #[derive(Default)]
 pub(crate) struct ByNumbers {
-    /// Of the first envelopes of the exchange, as [`numbers::decode_dating`] takes them.
+    /// The encoded age of each envelope that was received by numbers, for [`numbers::decode_dating`]. Those
+    /// envelopes come first in [`Ended::envelopes`].
     pub(crate) datings: Vec<u64>,
-    /// Behind the peer's runs, if it has sent all that is wanted of them.
+    /// The checkpoint after the runs that the peer has listed, if it has sent all their wanted lines.
     pub(crate) checkpoint: Option<Checkpoint>,
-    /// The peer has more runs or lines.
+    /// Whether the peer has more runs or lines.
     pub(crate) has_more: bool,
-    /// The peer was sent all that it wants.
+    /// Whether the peer was sent all that it wants.
     pub(crate) has_served: bool,
 }
 
-/// Exchanges runs, wants and lines. `window`: that of the initiator. Returns the IDs of the retained values that were sent.
+/// Exchanges runs, wants and lines. `request` is the peer's, and `window` is the initiator's. Returns the IDs
+/// of the retained values that were sent.
 pub(super) async fn compare(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     link: &Link,
@@ -55,6 +59,7 @@ pub(super) async fn compare(
     let wanted = swap(stream, link.get(room, peer, Need::Wants(offered)).await?.bytes).await?;
     let most = |is_pushed| if is_pushed { limits::HISTORY_PUSH_BYTES } else { window.step() };
     let lines = link.get(room, peer, Need::Lines(wanted, most(is_initiator))).await?;
+    // The responder sends first.
     for sends in [!is_initiator, is_initiator] {
         if sends {
             send(stream, &lines).await?;
@@ -69,12 +74,13 @@ pub(super) async fn compare(
     Ok(lines.found.entries.iter().filter(|entry| entry.subject != 0).map(|entry| entry.id).collect())
 }
 
-/// Sends a part, and returns the same part of the peer.
+/// Sends this node's runs or wants, and returns those of the peer.
 async fn swap(stream: &mut (impl AsyncRead + AsyncWrite + Unpin), ranges: Vec<u8>) -> io::Result<Vec<u8>> {
     write(stream, Step { ranges, ..Step::default() }).await?;
     Ok(read_soon::<Step>(stream).await?.ranges)
 }
 
+/// Sends the wanted lines, in as many steps as they need.
 async fn send(stream: &mut (impl AsyncWrite + Unpin), lines: &Supply) -> io::Result<()> {
     let mut entries = lines.found.entries.iter();
     loop {
@@ -94,7 +100,7 @@ async fn send(stream: &mut (impl AsyncWrite + Unpin), lines: &Supply) -> io::Res
     }
 }
 
-/// Takes up to `most` bytes of messages. Returns whether the peer has left some for the next exchange.
+/// Receives up to `most` bytes of lines. Returns whether the peer has left some for the next exchange.
 async fn receive(
     stream: &mut (impl AsyncRead + Unpin),
     mut most: usize,

@@ -1,4 +1,4 @@
-//! What `tests/fuzz` sends when members compare the numbers of their lines, and stores as the state of a ledger.
+//! The fuzz target of `tests/fuzz` for the comparison by numbers, and for the stored state of a ledger.
 
 use crate::{
     engine::rooms::history::{
@@ -9,7 +9,8 @@ use crate::{
     net::fuzzing::round_trip,
 };
 
-/// Reads the input as each part of the exchange. A node wants only lines that were offered.
+/// Decodes the input as a stored state and as each part of the comparison. Checks that a node wants only
+/// lines that were offered.
 pub(crate) fn part(input: &[u8]) -> bool {
     let ledger = Ledger::restore(Counts::default(), input, Vec::new());
     assert_eq!(ledger.writes(Counts::default()).count(), 1);

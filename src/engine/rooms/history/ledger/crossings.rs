@@ -1,4 +1,9 @@
-//! How far lines have crossed between a hub and its leaves. The ledger has this, so that a commit stores it with the lines.
+//! The progress of the links between a hub and its leaves. A *leaf* is a device that reaches a room only
+//! through its *hub*, and each of the two copies lines from the other's log. A *command* is a line that goes
+//! down to a leaf, and a *gap* reports that lines may be lost.
+//!
+//! `engine/leaves` updates this state. It is a part of the ledger, so that one commit stores it together with
+//! the lines.
 
 use super::{late_commands::LateCommands, prefixes::UsedPrefixes};
 use crate::base::{
@@ -9,35 +14,37 @@ use crate::base::{
     },
 };
 
+/// The link state of one room, at a hub or at a leaf.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Crossings {
-    /// One for each leaf, or one for the hub. They are sorted by their peers.
+    /// The state for each leaf, or for the hub, sorted by peer.
     #[prost(message, repeated, tag = "1")]
     pub(crate) all: Vec<Crossing>,
-    /// Sealed envelopes with received lines that are not in the log yet. A start after a crash publishes them.
+    /// Sealed envelopes with received lines that are not in the log yet. After a crash, the next start
+    /// publishes them.
     #[prost(bytes = "vec", repeated, tag = "2")]
     pub(crate) staged: Vec<Vec<u8>>,
     /// At a hub: the subject prefixes that members use. `None`: the hub has not begun to track them.
     #[prost(message, optional, tag = "3")]
     pub(crate) prefixes: Option<UsedPrefixes>,
-    /// This node's latest run whose last lines may be lost, or 0. The file `runs` forgets a run after a few more starts, but
-    /// a far end has to get its gap however long it is away.
+    /// This node's latest run whose last lines may be lost, or 0. The file `runs` forgets a run after a few
+    /// more starts, but the other end of a link has to get its gap however long it is away.
     #[prost(uint64, tag = "4")]
     pub(crate) cut_run: u64,
     /// The run that stands for this node's latest restore, or 0. It is kept here for the same reason.
     #[prost(uint64, tag = "5")]
     pub(crate) restore_run: u64,
-    /// At a hub that has had late commands: where they are.
+    /// At a hub that has had late commands: their offsets.
     #[prost(message, optional, tag = "6")]
     pub(crate) late: Option<LateCommands>,
 }
 
-/// This node's positions towards one other end.
+/// The progress of the link to one leaf, or to the hub.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Crossing {
     #[prost(fixed64, tag = "1")]
     pub(crate) peer: Author,
-    /// The point in the other end's log up to which this node has stored the lines.
+    /// The ID of the other end's log, and the offset up to which this node has stored that log's lines.
     #[prost(fixed64, tag = "2")]
     log: u64,
     #[prost(uint64, tag = "3")]
@@ -51,25 +58,27 @@ pub(crate) struct Crossing {
     /// At a hub: the hash of the scope `to/NAME`.
     #[prost(fixed32, tag = "6")]
     pub(crate) scope: u32,
-    /// The latest contact, in seconds since 1970.
+    /// The time of the latest contact, in seconds since 1970.
     #[prost(uint32, tag = "7")]
     pub(crate) seen: u32,
-    /// The lines that waited at the other end then.
+    /// The number of lines that waited at the other end at that time.
     #[prost(uint64, tag = "8")]
     pub(crate) backlog: u64,
-    /// The offsets just after the latest large values that the leaf got a gap for.
+    /// The offsets just after the latest large values for which the leaf got a gap.
     #[prost(uint64, repeated, tag = "9")]
     pub(crate) missed: Vec<u64>,
-    /// At a leaf: the present hub, and the offset of the first line that is for this hub.
+    /// At a leaf: the current hub.
     #[prost(fixed64, tag = "10")]
     pub(crate) hub: Author,
+    /// At a leaf: the offset of the first line that is for the current hub.
     #[prost(uint64, tag = "11")]
     pub(crate) first: u64,
-    /// The latest run that a crash or a restore has cut short, and for which the other end has a gap.
+    /// The latest run that a crash or a restore has cut short, and for which the other end has got a gap.
     #[prost(uint64, tag = "12")]
     pub(crate) cut_run: u64,
-    /// The two starts of this node that the other end's mark can name: the one in its latest greeting, and the one that
-    /// received this greeting. The ledger remembers where they ended. Each is the lower half of a ledger's ID.
+    /// The two starts of this node that the other end's mark (its position in this node's log) can name: the
+    /// start in its latest greeting, and the start that received this greeting. The ledger remembers where
+    /// they ended. Each is the lower half of a ledger's ID.
     #[prost(fixed32, tag = "13")]
     greeted_start: u32,
     #[prost(fixed32, tag = "14")]
@@ -77,19 +86,21 @@ pub(crate) struct Crossing {
     /// At a hub: the number of commands that the leaf has not acknowledged, without retained ones and those with QoS 0.
     #[prost(uint32, tag = "15")]
     pub(crate) commands: u32,
-    /// At a hub: the leaf has been owed its commands since before its first call, so `cut_run` holds from then on.
+    /// At a hub: whether commands were kept for the leaf even before it first connected, so that `cut_run`
+    /// applies from then on.
     #[prost(bool, tag = "16")]
     pub(crate) is_expected: bool,
-    /// At a hub: the leaf has a new name, and lacks the retained values for that name.
+    /// At a hub: whether the leaf has a new name, and lacks the retained values for that name.
     #[prost(bool, tag = "17")]
     pub(crate) is_renamed: bool,
-    /// At a hub: the leaf is owed a gap for commands to its former name, or for those that it may have had before a restart.
+    /// At a hub: whether the leaf is owed a gap, for commands to its former name or for commands that it may
+    /// have had before a restart.
     #[prost(bool, tag = "18")]
     pub(crate) has_dropped_commands: bool,
     /// At a hub: the offset up to which commands may have reached a leaf without a disk.
     #[prost(uint64, tag = "19")]
     pub(crate) handed: u64,
-    /// The gap with which the latest link has begun, until the other end is known to have stored it.
+    /// The gap with which the latest link began, until the other end is known to have stored it.
     #[prost(message, optional, tag = "20")]
     reported: Option<ReportedGap>,
     /// The number of gaps from the other end that this node has stored.
@@ -97,13 +108,14 @@ pub(crate) struct Crossing {
     pub(crate) stored_gaps: u32,
 }
 
-/// A gap takes no offset, so a mark cannot show whether the other end has stored it. Its count of gaps does.
+/// A gap that was sent, but is not confirmed yet. A gap takes no offset, so a mark cannot show whether the
+/// other end has stored it. The other end's count of gaps does.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 struct ReportedGap {
     /// The other end's [`Crossing::stored_gaps`] before this gap.
     #[prost(uint32, tag = "1")]
     gaps_before: u32,
-    /// The value that [`Crossing::cut_run`] gets.
+    /// The value that [`Crossing::cut_run`] gets once the gap is confirmed.
     #[prost(uint64, tag = "2")]
     cut_run: u64,
 }
@@ -117,7 +129,7 @@ impl Crossings {
         self.find(peer).ok().map(|at| &mut self.all[at])
     }
 
-    /// The crossing of a peer, which may be new.
+    /// Returns the state for a peer, and creates it if necessary.
     pub(crate) fn entry(&mut self, peer: Author) -> &mut Crossing {
         let at = self.find(peer).unwrap_or_else(|at| {
             self.all.insert(at, Crossing { peer, ..Crossing::default() });
@@ -126,7 +138,8 @@ impl Crossings {
         &mut self.all[at]
     }
 
-    /// Notes a command at an offset, for the leaves of a scope or else for all. `is_counted`: see [`Crossing::commands`].
+    /// Records a command at an offset, for the leaves with this scope or else for all leaves. `is_counted`:
+    /// see [`Crossing::commands`].
     pub(crate) fn on_command(&mut self, offset: u64, scope: Option<u32>, is_counted: bool) {
         for crossing in
             self.all.iter_mut().filter(|crossing| scope.is_none_or(|scope| scope == crossing.scope))
@@ -136,7 +149,8 @@ impl Crossings {
         }
     }
 
-    /// Notes the latest cut run and the run of the latest restore. A 0 leaves the earlier value. Returns whether one is new.
+    /// Records the latest run that was cut short, and the run of the latest restore. A 0 keeps the earlier
+    /// value. Returns whether a value has changed.
     pub(crate) fn note_cuts(&mut self, cut_run: u64, restore_run: u64) -> bool {
         let mut has_changed = false;
         for (known, run) in [(&mut self.cut_run, cut_run), (&mut self.restore_run, restore_run)] {
@@ -148,7 +162,7 @@ impl Crossings {
         has_changed
     }
 
-    /// Returns whether the mark of some far end can name the start of this node that has the ID `log`.
+    /// Whether the mark of some linked peer can name the start of this node that has the ID `log`.
     pub(crate) fn needs_start(&self, log: u64) -> bool {
         self.all
             .iter()
@@ -159,7 +173,7 @@ impl Crossings {
         self.all.iter().any(|one| one.peer != Crossing::HUB)
     }
 
-    /// Whether this node is a hub, and a subject goes down to some leaf.
+    /// Whether this node is a hub, and a message with this subject goes down to one of its leaves.
     pub(crate) fn has_leaf_for(&self, subject: &str) -> bool {
         let scope = (leaf::scope(subject) != leaf::ALL).then(|| scope_hash(subject));
         leaf::is_downward(subject) && self.all.iter().any(|one| scope.is_none_or(|scope| scope == one.scope))
@@ -171,9 +185,10 @@ impl Crossings {
 }
 
 impl Crossing {
-    /// Stands for the hub at a leaf, whichever peer that is.
+    /// The key under which a leaf stores the state for its hub, whichever peer that is.
     pub(crate) const HUB: Author = 1;
 
+    /// Returns the position in the other end's log up to which this node has stored the lines.
     pub(crate) fn received(&self) -> Mark {
         Mark { log: self.log, offset: self.offset }
     }
@@ -183,13 +198,13 @@ impl Crossing {
         self.offset = mark.offset;
     }
 
-    /// Notes a new link, and what the other end's greeting says about lines that it has not acknowledged. The mark names the
-    /// same start until that end stores a line of the start `present`.
+    /// Records a new link, with the mark and the count of stored gaps from the other end's greeting. That
+    /// end's mark keeps naming the same start until it stores a line of `present`, this node's current start.
     pub(crate) fn on_linked(&mut self, mark: Mark, stored_gaps: u32, present: u64) {
         if self.reported.is_some_and(|gap| gap.gaps_before < stored_gaps) {
             self.on_gap_stored();
         }
-        // A leaf that has forgotten its mark may have carried these commands out.
+        // A leaf that has forgotten its mark may already have executed these commands.
         if mark.log == 0 && self.due.is_some_and(|due| due < self.handed) {
             self.due = Some(self.handed);
             self.drop_commands();
@@ -198,13 +213,14 @@ impl Crossing {
         self.linked_start = present as u32;
     }
 
-    /// Notes that a leaf is owed a gap for commands. A gap that was sent before does not cover them.
+    /// Records that a leaf is owed a gap for commands. A gap that was sent before does not cover them.
     pub(crate) fn drop_commands(&mut self) {
         self.has_dropped_commands = true;
         self.reported = None;
     }
 
-    /// Notes the present hub of a leaf. Another hub gets only the lines that the former one has not acknowledged.
+    /// Records the current hub of a leaf. A new hub gets only the lines that the former one has not
+    /// acknowledged.
     pub(crate) fn set_hub(&mut self, hub: Author) {
         if self.hub != hub {
             self.hub = hub;
@@ -213,7 +229,8 @@ impl Crossing {
         }
     }
 
-    /// Returns whether a new link has to begin with a gap, and remembers that. `cut_run`: the run for which a gap is owed.
+    /// Returns whether a new link has to begin with a gap, and remembers that gap until it is confirmed.
+    /// `cut_run`: the run for which a gap is owed. `gaps_before`: the other end's count of stored gaps.
     pub(crate) fn report_gap(&mut self, cut_run: Option<u64>, gaps_before: u32) -> bool {
         let is_owed = cut_run.is_some() || self.has_dropped_commands;
         let cut_run = cut_run.unwrap_or(self.cut_run);
@@ -221,7 +238,8 @@ impl Crossing {
         is_owed
     }
 
-    /// The other end has stored the first line of the latest link, which may have been a gap.
+    /// Records that the other end has stored the first line of the latest link, which confirms a gap if one
+    /// was sent.
     pub(crate) fn on_gap_stored(&mut self) {
         if let Some(gap) = self.reported.take() {
             self.cut_run = gap.cut_run;
@@ -230,7 +248,7 @@ impl Crossing {
     }
 }
 
-/// The hash of a [scope](leaf::scope). A collision costs only a read in vain.
+/// Returns the hash of a subject's [scope](leaf::scope). A collision costs only a needless read.
 pub(crate) fn scope_hash(subject: &str) -> u32 {
     sha256(leaf::scope(subject)).first_chunk().map_or(0, |bytes| u32::from_be_bytes(*bytes))
 }

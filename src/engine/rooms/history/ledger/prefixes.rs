@@ -1,11 +1,14 @@
-//! The first levels of the subjects under which members have published. A hub admits no leaf of such a name by itself. The
-//! ledger stores them, so that a large history is searched only once. Pure.
+//! The subject prefixes (first levels) under which the members of a room have published. A hub does not admit
+//! a leaf with such a name automatically. The ledger stores the prefixes, so that a large history is searched
+//! only once.
 
 use std::ops::Range;
 
-/// Prefixes that a hub remembers for each room. Each commit stores 4 bytes for each, and a home uses about ten.
+/// Maximum number of prefixes that a hub remembers for each room. Each commit stores 4 bytes for each, and a
+/// home uses about ten.
 const PREFIXES: usize = 4096;
 
+/// The known prefixes of a room, and the progress of the search for more.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct UsedPrefixes {
     /// The lower halves of the [keys](crate::base::model::leaf::name_key), with the most recently used one last. A collision
@@ -39,18 +42,18 @@ impl UsedPrefixes {
         self.keys.len() >= PREFIXES
     }
 
-    /// Notes that the messages at some offsets have entered the log unseen.
+    /// Records that the messages at these offsets have entered the log without being checked for prefixes.
     pub(crate) fn require_search(&mut self, offsets: Range<u64>) {
         self.search_from = self.next_to_search().map_or(offsets.start, |next| next.min(offsets.start));
         self.search_end = self.search_end.max(offsets.end);
     }
 
-    /// The offset at which the search goes on. `None`: the search is complete.
+    /// Returns the offset at which the search continues, or `None` if it is complete.
     pub(crate) fn next_to_search(&self) -> Option<u64> {
         (self.search_from < self.search_end).then_some(self.search_from)
     }
 
-    /// Notes that the log has been searched up to an offset, or else to its end.
+    /// Records that the log has been searched up to an offset. `None` completes the search.
     pub(crate) fn on_searched(&mut self, until: Option<u64>) {
         self.search_from = until.unwrap_or(self.search_end);
     }

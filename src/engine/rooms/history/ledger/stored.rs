@@ -1,5 +1,5 @@
-//! Converts a ledger to and from its form in the database. Each run is a row, and the other fields are encoded in the room's
-//! `state`. Pure.
+//! Converts a ledger to and from its form in the database. Each run is a row, and the other fields are
+//! encoded in the room's `state`.
 
 use prost::Message as _;
 
@@ -14,12 +14,13 @@ use crate::{
     },
 };
 
+/// The stored form of a ledger, without its runs. Most fields are those of [`Ledger`].
 #[derive(Clone, PartialEq, prost::Message)]
 struct State {
-    /// ID, log length and changes of each start, the latest last.
+    /// The ID, log length and number of changes of each start, the oldest first.
     #[prost(uint64, repeated, tag = "1")]
     starts: Vec<u64>,
-    /// Neighbour, ID and changes of each checkpoint.
+    /// The neighbour, start ID and number of changes of each checkpoint.
     #[prost(uint64, repeated, tag = "2")]
     checkpoints: Vec<u64>,
     #[prost(sint64, optional, tag = "3")]
@@ -32,7 +33,8 @@ struct State {
     late_offset: u64,
     #[prost(bool, tag = "7")]
     is_public: bool,
-    /// Makes a stop change the state, so that the database notes for how long the node has run.
+    /// Whether the node has left the room. It is never read: it only makes a stop change the state, so that
+    /// the database records for how long the node has run.
     #[prost(bool, tag = "8")]
     has_left: bool,
     #[prost(fixed64, repeated, tag = "9")]
@@ -43,8 +45,8 @@ struct State {
     queued_since: Option<i64>,
     #[prost(message, required, tag = "12")]
     crossings: super::crossings::Crossings,
-    /// The length of the log for which `late_offset` holds. An import extends the log without a ledger, in the order of its
-    /// files, so any of its lines may be late. 0.4 did not note that.
+    /// The length of the log for which `late_offset` is valid. An import extends the log without a ledger, in
+    /// the order of its files, so any of its lines may be late. 0.4 did not record that.
     #[prost(uint64, tag = "13")]
     length: u64,
 }
@@ -71,7 +73,8 @@ impl Ledger {
             ledger.forgotten_end = runs.iter().map(|run| run.end_offset).min().unwrap_or_default().max(1);
         }
         runs.into_iter().for_each(|run| ledger.merge(run));
-        // An imported history has no state. The node has listened at least since the latest imported message.
+        // An imported history has no state. The node has been in the room at least since the latest imported
+        // message.
         let latest = ledger.runs().map(|run| (run.said, run.time.ms())).max().unwrap_or((0, u64::MAX));
         let joined =
             state.joined.map(|steady| (steady, state.joined_ms)).or(starts.is_empty().then_some(latest));
@@ -95,7 +98,7 @@ impl Ledger {
         State::decode(state).is_ok_and(|state| state.is_public)
     }
 
-    /// Converts a stored state for a steady clock that is so far ahead.
+    /// Converts a stored state to a steady clock that is `by` milliseconds ahead.
     pub(crate) fn shift_state(bytes: &mut Vec<u8>, by: Steady) {
         if by != 0
             && let Ok(state) = State::decode(&bytes[..])
@@ -105,7 +108,8 @@ impl Ledger {
         }
     }
 
-    /// Continues a restored ledger with the one that the node has kept while it lacked this one.
+    /// Appends `later`, the ledger that the node has kept while the disk was away, to this restored ledger.
+    /// The offsets and changes of `later` are shifted to follow the restored ones.
     pub(crate) fn append(&mut self, later: &Ledger) {
         let Counts { length, changes } = self.counts;
         for mut run in later.runs().cloned() {
@@ -125,7 +129,7 @@ impl Ledger {
         }
         self.floors.clone_from(&later.floors);
         self.queued += later.queued;
-        // No link runs without the disk, so the later lines were never searched for commands.
+        // No link to a leaf runs without the disk, so the later lines were never searched for commands.
         self.crossings.on_command(length, None, false);
         if let Some(late) = &mut self.crossings.late {
             late.on_timely();
@@ -140,7 +144,7 @@ impl Ledger {
         self.is_ending = later.is_ending;
     }
 
-    /// Counts each run as changed, so that it is written again, and neighbours look at it again.
+    /// Marks every run as changed, so that it is written again, and neighbours compare it again.
     pub(crate) fn renew_runs(&mut self) {
         let mut runs: Vec<_> = self.runs.values_mut().collect();
         runs.sort_unstable_by_key(|run| run.changed);
@@ -150,11 +154,12 @@ impl Ledger {
         }
     }
 
+    /// Returns the ID and the start time of each run, sorted by ID.
     fn beginnings(&self) -> Vec<(RunId, Steady)> {
         self.runs().map(|run| (run.id(), run.began)).collect()
     }
 
-    /// The writes that store what has changed since the ledger had the counts `since`.
+    /// Returns the writes that store what has changed since the ledger had the counts `since`.
     pub(crate) fn writes(&self, since: Counts) -> impl Iterator<Item = Write> {
         let starts = self.starts.iter().copied().chain([(self.id, self.counts)]);
         let state = State {
@@ -173,7 +178,7 @@ impl Ledger {
             unsearched_ms: self.unsearched_ms,
         };
         let Counts { length, changes } = self.counts;
-        // A goodbye changes a run without taking an offset.
+        // A goodbye, which reports the end of a run, changes the run without taking an offset.
         let runs = self
             .runs
             .values()

@@ -1,4 +1,5 @@
-//! The answers of the log in memory to queries. Pure.
+//! Answers a [`Query`] from the history in memory. `database/reading.rs` answers the same queries from the
+//! disk.
 
 use super::Log;
 use crate::{
@@ -9,10 +10,11 @@ use crate::{
     },
 };
 
+/// Maximum number of entries and bytes in a page.
 const PAGE: (usize, usize) = (limits::QUERY_ENTRIES, limits::QUERY_BYTES);
 
 impl History {
-    /// As [`Query::Page`], for the last values of subjects.
+    /// Like [`Query::Page`], but for retained values.
     pub(crate) fn retained_page(&self, room: &Room, before: (u64, Timestamp, MessageId)) -> Found {
         self.retained
             .get(room)
@@ -20,8 +22,9 @@ impl History {
             .unwrap_or_default()
     }
 
-    /// Answers a query for entries with those that have arrived since a time. Runs are in the room's ledger. Only
-    /// [`Self::window`] fits a window to a budget.
+    /// Answers a query for entries, and leaves out those that arrived before `since`. Queries for runs find
+    /// nothing here, since the room's ledger has the runs. A window is not fitted to a budget, which only
+    /// [`Self::window`] does.
     pub(crate) fn answer(&self, room: &Room, query: &Query, since: Steady) -> Found {
         let Some(log) = self.logs.get(room) else { return Found::default() };
 
@@ -52,17 +55,20 @@ impl History {
 }
 
 impl Log {
+    /// Returns the entry with this offset and timestamp.
     pub(super) fn at_offset(&self, offset: u64, time: Timestamp) -> Option<&Entry> {
         let mut of_time = self.since(time).take_while(|entry| entry.time == time);
         of_time.find(|entry| entry.offset.is_some_and(|(other, _)| other == offset))
     }
 
-    /// At least a page and one more of the entries before a key, by their shown times, the latest first.
+    /// Returns the entries whose [`Entry::page_key`] is below `before`, the latest first. They are limited to
+    /// a page and one more entry, which shows that the page is not the last.
     fn before(&self, before: (u64, Timestamp, MessageId), is_chat: bool) -> impl Iterator<Item = &Entry> {
         let is_before = |entry: &Entry| entry.time.shown_ms(self.lead) <= before.0;
         let mut latest: Vec<&Entry> = Vec::new();
         for entry in self.entries.range(..self.entries.partition_point(is_before)).rev() {
-            // No entry is shown later than its timestamp.
+            // An entry's shown time is never later than its timestamp, so no earlier entry can belong to the
+            // page.
             if latest.get(limits::QUERY_ENTRIES).is_some_and(|last| entry.time.ms() < last.shown_ms()) {
                 break;
             }
@@ -75,6 +81,7 @@ impl Log {
     }
 }
 
+/// Whether one of the sorted `wants` asks for a line of the entry.
 fn is_wanted(wants: &[Want], entry: &Entry) -> bool {
     let run = entry.run();
     let numbers = entry.span().numbers();
@@ -83,7 +90,7 @@ fn is_wanted(wants: &[Want], entry: &Entry) -> bool {
     touched.any(|want| entry.said.at >= want.since && (entry.is_chat() || !want.is_chat))
 }
 
-/// The first entries that have arrived since a time, up to a count and a number of bytes.
+/// Collects the first entries that arrived at or after `since`, up to `count` entries and `most` bytes.
 fn take(entries: &mut dyn Iterator<Item = &Entry>, since: Steady, (count, most): (usize, usize)) -> Found {
     let mut found = Found::default();
     let mut bytes = 0;

@@ -1,4 +1,7 @@
-//! What a member brings to an exchange with another one. Pure.
+//! Selects the messages that this node compares with a neighbour in one exchange by time.
+//!
+//! An exchange covers a [`Window`] of timestamps. Both sides have to select by the same rules, since every
+//! message that only one side lists is sent to the other.
 
 use super::{Entry, History, Log, shares::Measure, size};
 use crate::{
@@ -6,37 +9,39 @@ use crate::{
     engine::rooms::history::{limits, query::Found, window::Window},
 };
 
-/// What a member compares with another one.
+/// The messages and retained values that one side of an exchange compares.
 #[derive(Clone, Debug, Default)]
 pub struct Remembered {
-    /// Those of the window, the oldest first.
+    /// The messages in the window, the oldest first.
     messages: Vec<Entry>,
-    /// The last values of the window: some of them, and others.
+    /// The retained values in the window. Some of them are in `messages` too.
     retained: Vec<Entry>,
-    /// Authors of which this node has dropped last values, in ascending order, each with the time of the latest one: 8 bytes for
-    /// each, big-endian.
+    /// The authors whose retained values this node has evicted, in ascending order. Each is followed by the
+    /// timestamp of its latest evicted value. Both are big-endian numbers of 8 bytes.
     pub(crate) evicted: Vec<u8>,
-    /// The last values of subjects are wanted.
+    /// Whether retained values are compared.
     pub has_last: bool,
     pub(crate) window: Window,
-    /// What the whole room takes: a peer with a smaller budget would not compare the same messages.
+    /// Bytes of the budget that the whole room takes. A peer with a smaller budget would not compare the same
+    /// messages.
     pub(crate) cost: usize,
-    /// 0.2 would compare the same messages.
+    /// Whether a peer with 0.2, which has no windows, would compare the same messages.
     pub(crate) is_whole: bool,
 }
 
 impl History {
-    /// What to compare with a member of 0.2.
+    /// Returns the messages to compare with a member that runs 0.2.
     pub fn remembered(&self, room: &Room, since: Timestamp, has_last: bool) -> Remembered {
         self.window(room, Window { from: since, ..Window::decode(&[], since) }, usize::MAX, has_last)
     }
 
-    /// The messages of a window, which ends early if they are too many, or have more than `most` bytes.
+    /// Returns the messages of a window. The window is shortened if they are too many, or have more than
+    /// `most` bytes.
     pub(crate) fn window(&self, room: &Room, window: Window, most: usize, has_last: bool) -> Remembered {
         self.window_of(room, self.logs.get(room).unwrap_or(&Log::default()), (window, most), has_last)
     }
 
-    /// The same for the messages that a query has found.
+    /// Like [`Self::window`], but takes the messages from the result of a query.
     pub(crate) fn window_with(
         &self,
         room: &Room,
@@ -49,7 +54,7 @@ impl History {
             window.until =
                 window.until.min(next.max(Timestamp::from_bits(window.from.bits().saturating_add(1))));
         }
-        // Without shares, nothing is left out again.
+        // This log has no shares, so the budget, which the query has applied, is not applied again.
         let log = Log { entries: found.entries.into(), ..Log::default() };
         let remembered = self.window_of(room, &log, (window, most), has_last);
         Remembered {
@@ -91,6 +96,7 @@ impl History {
         let mut retained = Vec::new();
         let mut count = 0;
         window.bytes = 0;
+        // Merges the messages and the retained values by timestamp, until the window is full.
         loop {
             let [message, value] = [&of_log, &of_last].map(|rest| rest.clone().next().map(Entry::place));
             let is_last = message.is_none() || value.is_some() && value < message;
@@ -107,7 +113,8 @@ impl History {
             if messages.last().is_none_or(|message| message.id != entry.id) {
                 let is_full = count >= limits::HISTORY_WINDOW || window.bytes + size(entry) > most;
                 if is_full && window.terms.is_some() {
-                    // Messages of one time stay together, unless they are all.
+                    // The window ends before this timestamp, so that messages with equal timestamps stay
+                    // together. It covers at least one timestamp, though.
                     window.until = entry.time.max(Timestamp::from_bits(window.from.bits() + 1));
                     is_whole = false;
                     break;
@@ -130,7 +137,8 @@ impl History {
         remembered
     }
 
-    /// Bytes of a room's messages that this node would keep. A full room leaves out what it may drop in a moment.
+    /// Returns how many bytes of a room's messages this node would keep. A full room reports a little less,
+    /// to leave out what it is about to evict.
     pub(crate) fn budget(&self, room: &Room) -> usize {
         let others = self.logs.iter().filter(|(other, _)| *other != room).map(|(_, log)| log.cost());
         let all = self.message_bytes();
@@ -141,13 +149,15 @@ impl History {
 }
 
 impl Remembered {
-    /// Without the entries of its window.
+    /// Creates a value that only names a window. The exchange reads the entries later.
     pub(crate) fn naming(window: Window, has_last: bool) -> Self {
         Remembered { window, has_last, ..Remembered::default() }
     }
 
-    /// What both members compare, if the other one remembers messages since `time`: as one that returns after a month needs the
-    /// last values, age does not count for them, if both want them.
+    /// Returns the sorted entries that both members compare, if the other one keeps messages since `time`.
+    ///
+    /// `has_last`: both want retained values. Those are included whatever their age, since a member that
+    /// returns after a month needs them.
     pub fn since(self, time: Timestamp, has_last: bool) -> Vec<Entry> {
         let Remembered { mut messages, mut retained, .. } = self;
         messages.drain(..messages.partition_point(|entry| entry.time < time));
@@ -160,7 +170,8 @@ impl Remembered {
         messages
     }
 
-    /// Leaves out the last values that the other side has dropped: `evicted` is its [`Self::evicted`].
+    /// Leaves out the retained values that the other side has evicted. `evicted` is the other side's
+    /// [`Self::evicted`].
     pub(crate) fn leave_out(&mut self, evicted: &[u8]) {
         let (evicted, _) = evicted.as_chunks::<16>();
         self.retained.retain(|entry| {
@@ -171,21 +182,21 @@ impl Remembered {
         });
     }
 
-    /// Leaves out the last values that the peer gets in the order of their numbers: those that it has just been sent, and those that
-    /// have arrived since the exchange `began`.
+    /// Leaves out the retained values that the peer gets as numbered lines, in their order: the values that
+    /// it has just been sent, and the numbered values that have arrived since the exchange `began`.
     pub(crate) fn leave_out_sent(&mut self, sent: &[MessageId], began: Steady) {
         self.retained
             .retain(|entry| !sent.contains(&entry.id) && (entry.arrived < began || entry.place.run == 0));
     }
 
-    /// Leaves out what is later than a time.
+    /// Leaves out the entries from `time` on, without shortening the window.
     pub(crate) fn leave_out_after(&mut self, time: Timestamp) {
         let until = self.window.until;
         self.end_at(time);
         self.window.until = until;
     }
 
-    /// The other side ends the window at this time.
+    /// Shortens the window so that it ends before `until`, and drops the entries beyond it.
     pub(crate) fn end_at(&mut self, until: Timestamp) {
         self.window.until = self.window.until.min(until);
         for entries in [&mut self.messages, &mut self.retained] {

@@ -1,7 +1,9 @@
-//! The last values of subjects. Only bytes limit them. Pure.
+//! The retained values in memory. Each subject has at most one, its *last value*. Only a budget in bytes
+//! limits them.
 //!
-//! When those are used up, the largest room drops its deletions, and then the oldest values of the authors that have most. It
-//! tells its neighbours up to which time it has dropped each author's, so that they do not send them again.
+//! When that budget is used up, the largest room evicts its deletions, and then the oldest values of its
+//! largest authors. Exchanges report up to which timestamp each author's values were evicted, so that
+//! neighbours do not send them again.
 
 use std::collections::vec_deque::Iter;
 
@@ -18,37 +20,38 @@ use crate::{
 };
 
 impl History {
-    /// The last values of the subjects of a room.
+    /// Returns the retained values of a room.
     pub fn retained(&self, room: &Room) -> Iter<'_, Entry> {
         self.retained_behind(room, &Bookmark::default())
     }
 
+    /// Returns the retained values of a room that follow a bookmark.
     pub(crate) fn retained_behind(&self, room: &Room, bookmark: &Bookmark) -> Iter<'_, Entry> {
         self.retained.get(room).map(|log| log.behind(bookmark)).unwrap_or_default()
     }
 
-    /// The subjects of a room that have a last value or a deletion, in ascending order.
+    /// Returns the subjects of a room that have a retained value or a deletion, in ascending order.
     pub(crate) fn subjects(&self, room: &Room) -> Vec<u64> {
         self.retained.get(room).map(|log| log.subjects.keys().copied().collect()).unwrap_or_default()
     }
 
-    /// Bytes that the last values of all rooms take of their budget.
+    /// Returns the bytes of their budget that the retained values of all rooms take.
     pub(super) fn retained_cost(&self) -> usize {
         self.retained.values().map(Log::cost).sum()
     }
 
-    /// The last value of a subject, or its deletion.
+    /// Returns the retained value of a subject, or its deletion.
     pub(crate) fn last(&self, room: &Room, subject: u64) -> Option<&Entry> {
         let log = self.retained.get(room)?;
         log.entries.get(log.find_subject(subject, *log.subjects.get(&subject)?)?)
     }
 
-    /// The version that the next value of a subject has to exceed.
+    /// Returns the version that the next value of a subject has to exceed.
     pub(crate) fn version(&self, room: &Room, subject: u64) -> Version {
         self.last(room, subject).map(|last| last.version.unless_void(self.now)).unwrap_or_default()
     }
 
-    /// What has become of a value of a subject.
+    /// Returns how the value with this ID ranks against the subject's current retained value.
     pub(crate) fn standing(&self, room: &Room, subject: u64, id: &MessageId) -> Standing {
         let next = u64::from(self.laps) << 32 | u64::from(self.serial);
         let Some(last) = self.last(room, subject) else {
@@ -61,7 +64,8 @@ impl History {
         Standing { rank: 2 * serial + u64::from(!has_lost), winner_offset }
     }
 
-    /// Keeps the message if it [beats](rivals) the last value of its subject.
+    /// Stores the entry as the retained value of its subject if it [wins](rivals) against the current one.
+    /// Returns whether it was stored.
     pub(crate) fn retain(&mut self, room: &Room, mut entry: Entry) -> bool {
         let log = self.retained.get_or_insert(room.clone(), Log::default());
         let subject = entry.subject;
@@ -74,10 +78,10 @@ impl History {
                 return false;
             }
             entry.first_serial = log.entries[at].first_serial;
-            // Also if the later one is refused.
+            // The old value is removed even if the new one is refused below.
             log.remove(at);
         }
-        // An author's values at or below its floor were evicted, unless its stamps have gone back since.
+        // An author's values at or below its floor were evicted, unless its timestamps have gone back since.
         let floor = log.floor(entry.author);
         let has_gone_back = time.ahead(CLOCK_FOLLOWED) < floor
             && (entry.said.is_exact || time.is_near(self.now, CLOCK_FOLLOWED));
@@ -105,12 +109,12 @@ impl History {
         true
     }
 
-    /// Last values have no age in the rooms that this node is in.
+    /// Expires the retained values of the rooms that this node has not joined.
     pub(super) fn expire_retained(&mut self, since: Timestamp, is_joined: &dyn Fn(&Room) -> bool) {
         let has_room = self.retained_cost() < self.keep.retained_bytes() / 2;
         self.retained.retain(|room, log| {
             if has_room {
-                // What was dropped may come back.
+                // There is space again, so evicted values may come back.
                 log.authors.values_mut().for_each(|share| share.removed = Timestamp::default());
             }
             if !is_joined(room) {
@@ -123,12 +127,14 @@ impl History {
 }
 
 impl Log {
+    /// Returns the index of a subject's value, which has the timestamp `time`.
     fn find_subject(&self, subject: u64, time: Timestamp) -> Option<usize> {
         let from = self.count_before(time);
         let mut of_time = self.entries.range(from..).take_while(|entry| entry.time == time);
         Some(from + of_time.position(|entry| entry.subject == subject)?)
     }
 
+    /// Forgets the subjects whose value has been removed, and adds them to `released`.
     fn prune_subjects(&mut self, room: &Room, released: &mut Vec<(Room, u64)>) {
         let mut subjects = std::mem::take(&mut self.subjects);
         subjects.retain(|subject, time| {

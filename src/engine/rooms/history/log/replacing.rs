@@ -1,10 +1,13 @@
-//! Of the versions of a line, the log has the latest one, and only the IDs of the others. Pure.
+//! Applies edits and deletions to the history in memory.
+//!
+//! An edited line has several versions with the same author, timestamp and number. The log keeps the envelope
+//! of the latest version, and only the IDs of the others. `database/replacing.rs` does the same on disk.
 
 use super::{Entry, History};
 use crate::{base::model::Room, engine::rooms::history::limits};
 
 impl History {
-    /// Takes another version of a line. Nothing changes if the log does not have that line.
+    /// Stores another version of a line. Does nothing if the log does not have that line.
     pub(crate) fn replace(&mut self, room: &Room, mut entry: Entry) {
         let Some(log) = self.logs.get_mut(room) else { return };
         let mut current = None::<(usize, &Entry)>;

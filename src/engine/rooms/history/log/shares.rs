@@ -1,6 +1,8 @@
-//! Which messages of a room do not fit into a budget: the oldest ones of the authors that have most. Pure.
+//! Decides which messages of a room do not fit into a budget: the oldest messages of the authors that take
+//! most space. An author's part of the log is its *share*.
 //!
-//! A log drops them. Members with different budgets both leave them out for the smaller one, and so compare the same messages.
+//! The history uses this to evict messages. Exchanges use it too: two members with different budgets both
+//! leave out what exceeds the smaller one, and so compare the same messages.
 
 use super::{Class, Log, Share, size};
 use crate::{
@@ -11,20 +13,21 @@ use crate::{
     engine::rooms::history::{Entry, limits},
 };
 
-/// What counts against a budget.
+/// How messages are counted against a budget.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Measure {
-    /// Memory, in a share for each author.
+    /// Bytes of memory, with a share for each author.
     Bytes,
-    /// The same without shares: a keeper does not know the authors.
+    /// Bytes of memory without shares. A keeper stores a private room that it cannot read, so it does not
+    /// know the authors.
     AllBytes,
-    /// Memory again, but only deletions make way.
+    /// Bytes of memory, but only deletions are selected for eviction.
     Deletions,
-    /// Messages, as 0.2 limits them.
+    /// The number of messages, which is what 0.2 limits.
     Count,
 }
 
-/// What each author has to give up. Empty if all messages fit.
+/// For each share, the messages that do not fit. Empty if all messages fit.
 pub(super) struct Cutoffs {
     authors: FlatMap<Author, Cutoff>,
     measure: Measure,
@@ -32,11 +35,11 @@ pub(super) struct Cutoffs {
 
 #[derive(Default)]
 struct Cutoff {
-    /// How much the author keeps.
+    /// How much of the share is kept, in the unit of the [`Measure`].
     kept: usize,
-    /// Its messages up to this time do not fit.
+    /// The share's messages up to this timestamp do not fit.
     time: Timestamp,
-    /// When its message with the highest timestamp arrived. Only [`Log::evict`] sets this.
+    /// When the share's message with the highest timestamp arrived. Only [`Log::evict`] sets this.
     highest_arrived: Steady,
 }
 
@@ -51,17 +54,19 @@ impl Measure {
 }
 
 impl Cutoffs {
+    /// Returns the timestamp up to which an author's messages do not fit.
     pub(super) fn of(&self, author: Author) -> Timestamp {
         self.authors.get(&self.measure.share_of(author)).map_or(Timestamp::default(), |cutoff| cutoff.time)
     }
 }
 
 impl Log {
-    /// Bytes that it takes of the budget.
+    /// Returns the bytes of the budget that the log takes.
     pub(super) fn cost(&self) -> usize {
         Measure::Bytes.of(self.entries.len(), self.bytes)
     }
 
+    /// Determines which messages have to be left out so that the rest takes at most `most`.
     pub(super) fn cutoffs(&self, measure: Measure, most: usize) -> Cutoffs {
         let mut authors = FlatMap::default();
         let mut total = measure.of(self.entries.len(), self.bytes);
@@ -69,7 +74,7 @@ impl Log {
             authors.get_or_insert(measure.share_of(*author), Cutoff::default()).kept +=
                 measure.of(share.entries, share.bytes);
         }
-        // The largest share with which all would fit.
+        // A binary search for the largest size to which the shares can be capped so that all fit.
         let mut level = 0;
         for bit in (0..=most.max(1).ilog2()).rev().filter(|_| measure != Measure::Deletions) {
             let tried = level | 1 << bit;
@@ -94,10 +99,11 @@ impl Log {
         Cutoffs { authors, measure }
     }
 
-    /// Drops messages until the rest takes `most` bytes. They do not come back.
+    /// Evicts messages until the rest takes at most `most` bytes. They are not accepted again.
     ///
-    /// Timestamps start lower again when a clock that was days ahead is corrected. A numbered line is therefore spared if it
-    /// was said after its author's highest timestamp had arrived. Another call may then be needed.
+    /// Timestamps start lower again when a clock that was days ahead is corrected. A numbered line is
+    /// therefore spared if it was written after its author's highest timestamp had arrived. Another call may
+    /// then be needed.
     pub(super) fn evict(&mut self, measure: Measure, most: usize) {
         let mut cutoffs = self.cutoffs(measure, most).authors;
         let mut evicted = self.evicted;
@@ -122,7 +128,7 @@ impl Log {
         self.evicted = evicted;
     }
 
-    /// Returns how many entries go.
+    /// Removes the entries for which the callback returns `true`, and returns their number.
     pub(super) fn remove_if(&mut self, goes: &mut dyn FnMut(&Entry, &mut Share) -> bool) -> usize {
         let Log { entries, authors, bytes, .. } = self;
         let before = entries.len();
@@ -141,7 +147,8 @@ impl Log {
         before - self.entries.len()
     }
 
-    /// Forgets the authors without a message, if they are many. What was removed of theirs may come back once.
+    /// Forgets the authors that have no message left, if there are many. Their evicted messages may then be
+    /// accepted once more.
     pub(super) fn forget_authors(&mut self) {
         if self.authors.len() > self.entries.len() + limits::HISTORY_FORMER_AUTHORS {
             self.authors.retain(|_, share| share.entries > 0);

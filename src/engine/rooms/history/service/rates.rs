@@ -1,4 +1,8 @@
-//! How many exchanges peers may begin: each costs this node some milliseconds, and a slot for a while. Pure.
+//! Rate limits for the exchanges that peers begin. Each exchange costs this node some milliseconds, and a
+//! slot for a while.
+//!
+//! There are token buckets for each peer, for each network (the *owner* of a range of addresses), and for all
+//! peers together.
 
 use std::time::Instant;
 
@@ -17,44 +21,50 @@ use crate::{
     net::{protocols::Caller, relay::limits::CONNECTIONS, scope::Prefix},
 };
 
-/// Of the exchanges that one peer begins.
+/// The rate of exchanges that one peer may begin.
 const PEER: Rate = Rate { burst: limits::HISTORY_BURST, interval: HISTORY_PACE };
 
-/// Of those that the peers of one network begin, and all peers.
+/// The rate of exchanges that the peers of one network may begin.
 const OWNER: Rate = Rate { burst: limits::HISTORY_BURST_ALL, interval: limits::HISTORY_PACE_PER_OWNER };
+/// The rate of exchanges that all peers together may begin.
 const ALL: Rate = Rate { burst: limits::HISTORY_BURST_ALL, interval: limits::HISTORY_PACE_ALL };
 
-/// More than five networks that keep asking take each token of [`ALL`] as it comes, since their shares fill again faster. This
-/// fills so slowly that it is left to networks that have not asked for long.
+/// A network's rate in the reserve pool. More than five networks that keep asking take each token of [`ALL`]
+/// as it comes, since their own buckets refill faster. This rate is so slow that the reserve is left to
+/// networks that have not asked for a long time.
 const RESERVE: Rate = Rate { burst: limits::HISTORY_RESERVE, interval: limits::HISTORY_PACE_RESERVE };
 
+/// The state of all rate limits.
 #[derive(Default)]
 pub(super) struct SyncRates {
     peers: FlatMap<PeerId, Bucket>,
     usual: Pool,
+    /// The pool for networks that get no token from `usual`.
     reserve: Pool,
-    /// The latest last.
+    /// The peers that are in the middle of a sweep, the most recently served one last.
     sweeps: Vec<Served>,
 }
 
-/// Tokens that come at the rate [`ALL`], and that networks share.
+/// Tokens that refill at the rate [`ALL`], and that networks share.
 #[derive(Default)]
 struct Pool {
     owners: FlatMap<Prefix, Bucket>,
     all: Option<Bucket>,
 }
 
-/// A peer that was served a full window. A sweep counts once in the shares of networks, or a siege would leave a newcomer one
-/// window in [`limits::HISTORY_PACE_PER_OWNER`].
+/// A peer that was served a full window, and is expected to ask for the next one. Such a series of windows, a
+/// *sweep*, counts only once against the limits of networks. Otherwise a newcomer would get only one window
+/// per [`limits::HISTORY_PACE_PER_OWNER`] while the node is flooded with requests.
 struct Served {
     peer: PeerId,
+    /// The end of the window.
     until: Timestamp,
-    /// It has begun its next exchange.
+    /// Whether the peer has begun its next exchange.
     is_back: bool,
 }
 
 impl SyncRates {
-    /// Whether a peer may begin an exchange.
+    /// Returns whether a peer may begin an exchange, and takes the tokens for it.
     pub(super) fn admit(&mut self, caller: Caller, now: Instant) -> bool {
         if !PEER.admit_key(&mut self.peers, CONNECTIONS as usize, caller.peer, now) {
             return false;
@@ -68,7 +78,8 @@ impl SyncRates {
         self.usual.take(owner, &OWNER, now) || self.reserve.take(owner, &RESERVE, now)
     }
 
-    /// A peer is answered with this window. It may go on only forwards, so a sweep ends with the history.
+    /// Records that a peer is served this window. A sweep may only move forwards, so its exemption ends with
+    /// the history.
     pub(super) fn on_served(&mut self, peer: PeerId, window: &Window) {
         let before =
             self.sweeps.iter().position(|served| served.peer == peer).map(|at| self.sweeps.remove(at));
@@ -83,7 +94,7 @@ impl SyncRates {
 }
 
 impl Pool {
-    /// Whether a network, whose own rate is `rate`, gets a token.
+    /// Takes a token for a network whose own rate is `rate`. Returns `false` if it gets none.
     fn take(&mut self, owner: Prefix, rate: &Rate, now: Instant) -> bool {
         let of_owner = self.owners.get(&owner).copied();
         if !rate_limit::has_share((rate, of_owner), (&ALL, self.all), now) {
