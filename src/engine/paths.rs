@@ -1,14 +1,14 @@
-//! Judges each path by what it carries, and tries the others.
+//! Tries other network paths to a peer when the present one carries little or nothing.
 //!
-//! | The path carries | Then | See |
+//! | Problem | Remedy | See |
 //! |---|---|---|
-//! | no handshake | the other transport, and the HTTP proxy | [`detours`] |
-//! | little of much | a comparison with TCP; if that wins, QUIC counts as blocked | [`trial`] |
-//! | nothing any more | knocks, until it does again | [`outages`] |
-//! | only through a relay | the private addresses of a contact | [`Paths::on_introduced`] |
+//! | A handshake gets no answer | Try the other transport, and then the HTTP proxy | [`detours`] |
+//! | QUIC is slow under load | Compare it with TCP, and treat QUIC as blocked if TCP wins | [`trial`] |
+//! | A host is lost | *Knock* by TCP until it answers again | [`outages`] |
+//! | A contact is only relayed | Dial its private addresses | [`Paths::on_introduced`] |
 //!
-//! The regular dials and their back-offs are those of `peering` and of the relay client. Dials here come on top, and
-//! their failures count against nobody.
+//! A *host* is a bootstrap peer or a relay. The regular dials and their back-offs belong to `peering` and to the relay
+//! client. The dials here are additional, and their failures do not increase any back-off.
 
 mod detours;
 mod limits;
@@ -60,7 +60,7 @@ use crate::{
     },
 };
 
-/// A build with one transport has few paths, and no room.
+/// Whether the build has this subsystem. A build with one transport has few paths to choose from, and has to stay small.
 pub(crate) const IS_BUILT: bool = features::QUIC.is_built;
 
 pub(crate) struct Paths {
@@ -69,22 +69,25 @@ pub(crate) struct Paths {
     replacing: Replacing,
     /// Relayed peers, and their private addresses that were not dialled yet.
     nearby: Vec<(PeerId, Vec<Multiaddr>)>,
-    /// Dials under way, which the swarm limits. One through the proxy has the address that it stands for.
+    /// The dials under way, whose number the swarm limits. A dial through the proxy has the host's own address.
     dials: Vec<(ConnectionId, Option<Multiaddr>)>,
-    /// The host of the latest dial through the proxy, if that has failed, and why.
+    /// The host and the error of the latest dial through the proxy, if that has failed.
     proxy_failure: Option<(Multiaddr, String)>,
-    /// Without TCP there are no knocks, and nothing to compare QUIC with.
+    /// Whether TCP is enabled. Without it there are no knocks, and nothing to compare QUIC with.
     has_tcp: bool,
+    /// The QUIC transport's reports of connections that carry too little.
     strains: Strains,
     resolved: ResolvedNames,
     streams: Streams,
-    /// One trial, a knock for each lost host, and nudges while there is room.
+    /// The running tasks: one trial, a knock for each lost host, and [nudges](Self::nudge) while there is room.
     tasks: Protocol<Option<Event>>,
     outbound: Outbound,
 }
 
 pub(crate) enum Event {
+    /// A QUIC connection carries too little.
     Strain(Strain),
+    /// A trial has finished.
     Verdict(Verdict),
     /// A lost host has answered a knock.
     Answer(PeerId),
@@ -115,7 +118,7 @@ impl Paths {
         }
     }
 
-    /// Waits for the next event, which is for [`Self::on_event`].
+    /// Waits for the next event, which must be passed to [`Self::on_event`].
     pub(crate) async fn next(&mut self) -> Event {
         let done = async {
             loop {
@@ -154,7 +157,7 @@ impl Paths {
         all.into_iter().flatten().min()
     }
 
-    /// Does what is due.
+    /// Starts the dials and knocks that are due, and lifts expired blocks of QUIC.
     pub(crate) fn poll(
         &mut self,
         connections: &Connections,
@@ -192,12 +195,12 @@ impl Paths {
         self.replacing.poll(&connections.table, now);
     }
 
-    /// A regular dial of a bootstrap peer or relay is under way.
+    /// Notes that a regular dial of a bootstrap peer or relay is under way.
     pub(crate) fn on_dialing(&mut self, id: ConnectionId, addrs: &[Multiaddr], now: Instant) {
         self.detours.on_dial(id, addrs, &self.outages, now);
     }
 
-    /// There is a new connection. If it leads through the proxy, `addr` becomes the peer's own.
+    /// Handles a new connection. If it leads through the proxy, `addr` is replaced by the peer's own address.
     pub(crate) fn on_connected(
         &mut self,
         (peer, id): (PeerId, ConnectionId),
@@ -224,7 +227,7 @@ impl Paths {
         }
     }
 
-    /// Returns whether the dial was one of this subsystem.
+    /// Handles a failed dial, and returns whether this subsystem had started it.
     pub(crate) fn on_dial_failure(&mut self, id: ConnectionId, error: &DialError) -> bool {
         let Some(proxied) = self.take_dial(id) else { return false };
         let why = describe(error);
@@ -235,14 +238,16 @@ impl Paths {
         true
     }
 
-    /// Why the proxy does not help, for a user whose bootstrap peer or relay is down.
+    /// Returns why the proxy does not help, for a user whose bootstrap peer or relay is down.
     pub(crate) fn advice(&self) -> Option<String> {
         let (addr, why) = self.proxy_failure.as_ref()?;
         Some(format!("{addr} is not reached directly, nor through the HTTP proxy: {why}"))
     }
 
-    /// A peer has told its addresses. A private one in no network of this machine may be behind the next router. It is
-    /// dialled once, if the peer is relayed and is or becomes a contact: strangers must not aim this node there.
+    /// Handles the addresses that a peer has announced.
+    ///
+    /// A private address outside this machine's networks may be behind the next router. It is dialled once, if the peer
+    /// is relayed and is or becomes a contact. A stranger must not be able to direct this node's dials there.
     pub(crate) fn on_introduced(&mut self, peer: PeerId, addrs: &[Multiaddr], connections: &Connections) {
         if !connections.table.is_relayed(&peer) || self.nearby.iter().any(|(other, _)| *other == peer) {
             return;
@@ -265,7 +270,7 @@ impl Paths {
         self.nearby.push((peer, nearby));
     }
 
-    /// The last connection to a peer is closed, and the table still has it.
+    /// Handles the loss of the last connection to a peer, before the peer is removed from the connection table.
     pub(crate) fn on_lost(
         &mut self,
         peer: PeerId,
@@ -294,7 +299,7 @@ impl Paths {
         Some((scope::ip_of(&addr).filter(|ip| !ip.is_loopback())?, addr))
     }
 
-    /// `addrs`: of one peer.
+    /// Dials one peer at `addrs`. `proxied` is the host's own address if `addrs` lead through the proxy.
     fn dial(&mut self, addrs: Vec<Multiaddr>, proxied: Option<Multiaddr>, network: &mut dyn Network) {
         let Some(first) = addrs.first() else { return };
         logs::debug!("trying another path: {addrs:?}");
@@ -308,6 +313,7 @@ impl Paths {
         }
     }
 
+    /// Removes a dial from `dials`. Returns `None` if it was not started here, and otherwise its `proxied` address.
     fn take_dial(&mut self, id: ConnectionId) -> Option<Option<Multiaddr>> {
         let at = self.dials.iter().position(|(dial, _)| *dial == id)?;
         Some(self.dials.swap_remove(at).1)

@@ -1,5 +1,7 @@
-//! The other ways to a bootstrap peer or relay whose dial has not connected: first the other transport at the same port,
-//! then the HTTP proxy. Pure.
+//! Schedules other ways to reach a *host* (a bootstrap peer or a relay) whose regular dial has not connected.
+//!
+//! Each regular dial starts a *round* of two steps: first the other transport at the same port, then the HTTP proxy.
+//! This module does no I/O and takes the time as an argument.
 
 use std::time::Instant;
 
@@ -14,13 +16,15 @@ pub(super) struct Detours(Vec<Host>);
 /// A host that was dialled, and has not been connected since.
 struct Host {
     addr: Multiaddr,
+    /// The address of the other transport at the same port.
     twin: Multiaddr,
     /// The regular dial that began the latest round.
     dial: ConnectionId,
+    /// The number of earlier rounds.
     rounds: u32,
-    /// The next step of that round.
+    /// The next step of the latest round, or `None` if the round is over.
     step: Option<Step>,
-    /// When that is due, or else when another round may begin.
+    /// When that step is due, or else when another round may begin.
     due: Instant,
 }
 
@@ -31,7 +35,7 @@ pub(super) enum Step {
 }
 
 impl Detours {
-    /// A regular dial of one host at these addresses is under way. It may be reported any number of times.
+    /// Starts a round for a regular dial of one host at `addrs`. The same dial may be reported any number of times.
     pub(super) fn on_dial(
         &mut self,
         dial: ConnectionId,
@@ -67,7 +71,7 @@ impl Detours {
         }
     }
 
-    /// There is a direct connection.
+    /// Forgets a host, because there is a direct connection to it.
     pub(super) fn on_connected(&mut self, peer: PeerId, addr: &Multiaddr) {
         self.0.retain(|host| {
             scope::peer_of(&host.addr) != Some(peer)
@@ -80,7 +84,7 @@ impl Detours {
         self.0.iter().filter(|host| host.step.is_some()).map(|host| host.due).min()
     }
 
-    /// A step that is due, and the address for it.
+    /// Returns a step that is due, and the address to dial. For the proxy, that is the host's TCP address.
     pub(super) fn poll(&mut self, now: Instant) -> Option<(Step, Multiaddr)> {
         let host = self.0.iter_mut().find(|host| host.step.is_some() && host.due <= now)?;
         let step = host.step?;
@@ -93,7 +97,8 @@ impl Detours {
     }
 }
 
-/// The address of the other transport at the same host and port, where a relay has it. Nothing blocks one on loopback.
+/// Returns the address of the other transport (TCP or QUIC) at the same host and port, which is where a relay listens.
+/// Returns `None` for loopback, where nothing blocks a transport.
 pub(super) fn twin(addr: &Multiaddr) -> Option<Multiaddr> {
     let mut parts = addr.iter();
     let host = Multiaddr::empty().with(parts.next().filter(|host| match host {

@@ -1,7 +1,8 @@
-//! The end of an outage is noticed within a second, however long the pauses between dials have grown. Pure.
+//! Detects the end of an outage within a second, however long the pauses between regular dials have grown.
 //!
-//! A lost bootstrap peer or relay gets *knocks*: the first packet of TCP, to which a refusal is an answer, too. When the
-//! host is back, the neighbours that were lost with it are dialled.
+//! A lost *host* (a bootstrap peer or a relay) gets *knocks*: TCP connection attempts, for which a refusal counts as an
+//! answer, too. When the host is back, the neighbours that were lost with it are dialled. This module only schedules
+//! that work; it does no I/O and takes the time as an argument.
 
 use std::{net::SocketAddr, time::Instant};
 
@@ -10,20 +11,22 @@ use libp2p::{Multiaddr, PeerId};
 use super::limits;
 use crate::net::gossip::limits::DEAD_LINK;
 
-/// The oldest first.
+/// The lost hosts and neighbours, the oldest first.
 #[derive(Default)]
 pub(super) struct Outages(Vec<Lost>);
 
 struct Lost {
     peer: PeerId,
     since: Instant,
-    /// For a host: where it is knocked at, and where it is dialled.
+    /// For a host: the address at which to knock, and the address at which to dial. `None` for a neighbour.
     door: Option<(SocketAddr, Multiaddr)>,
     /// When to knock at a host, or to dial a neighbour.
     due: Option<Instant>,
+    /// The number of knocks or dials so far.
     tries: u8,
 }
 
+/// The work that [`Outages::poll`] returns.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Due {
     Knock(PeerId, SocketAddr),
@@ -31,7 +34,7 @@ pub(super) enum Due {
 }
 
 impl Outages {
-    /// A host with its door, or a neighbour.
+    /// Notes the loss of a host with its addresses, or of a neighbour. A full table evicts a neighbour first.
     pub(super) fn on_lost(&mut self, peer: PeerId, door: Option<(SocketAddr, Multiaddr)>, now: Instant) {
         if self.0.len() == limits::ENTRIES {
             self.0.remove(self.0.iter().position(|lost| lost.door.is_none()).unwrap_or(0));
@@ -40,18 +43,20 @@ impl Outages {
         self.0.push(Lost { peer, since: now, door, due, tries: 0 });
     }
 
-    /// Ends the knocks, and returns where to dial. A host that answers the first knock is left to the regular dials.
+    /// Stops the knocks at a host that has answered, and returns the address to dial. A host that answers the first
+    /// knock is left to the regular dials.
     pub(super) fn on_answer(&mut self, peer: PeerId) -> Option<Multiaddr> {
         let lost = self.0.iter_mut().find(|lost| lost.peer == peer)?;
         lost.due.take().filter(|_| lost.tries > 1)?;
         Some(lost.door.as_ref()?.1.clone())
     }
 
+    /// Forgets a peer that is back. If it is a host, schedules dials of the neighbours that were lost with it.
     pub(super) fn on_connected(&mut self, peer: PeerId, now: Instant) {
         let Some(at) = self.0.iter().position(|lost| lost.peer == peer) else { return };
         let back = self.0.remove(at);
         for lost in &mut self.0 {
-            // Connections notice one outage at different times.
+            // Different connections notice the same outage at different times.
             if back.door.is_some() && lost.door.is_none() && lost.since + DEAD_LINK >= back.since {
                 lost.due = Some(now);
                 lost.tries = 0;
@@ -59,7 +64,7 @@ impl Outages {
         }
     }
 
-    /// Whether the host at this address gets knocks, none of which it has answered.
+    /// Whether the host at this address is getting knocks, and has answered none of them.
     pub(super) fn is_knocking(&self, addr: &Multiaddr) -> bool {
         let is_there = |lost: &Lost| lost.door.as_ref().is_some_and(|(_, dialled)| dialled.starts_with(addr));
         self.0.iter().any(|lost| lost.due.is_some() && is_there(lost))

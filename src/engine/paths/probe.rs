@@ -1,4 +1,6 @@
-//! Measures what a path carries, by many pings at once. Every libp2p peer returns those.
+//! Measures the throughput of a path by sending many pings at once, which every libp2p peer echoes.
+//!
+//! This is the I/O behind the decisions in `trial.rs`.
 
 use std::{
     future::poll_fn,
@@ -33,18 +35,20 @@ use crate::{
     },
 };
 
+/// The measurements of one trial.
 pub(super) struct Probes {
     pub(super) streams: Streams,
+    /// The peer and the connection on trial, unless that is closed already.
     pub(super) suspect: (PeerId, Option<ConnectionId>),
     pub(super) witness: Option<Witness>,
     pub(super) outbound: Outbound,
 }
 
-/// A host that this node can dial.
+/// A host that this node can dial by both transports, to compare them.
 pub(super) struct Witness {
     pub(super) quic: Multiaddr,
     pub(super) tcp: Multiaddr,
-    /// QUIC has reached it, so a handshake that fails is evidence.
+    /// Whether QUIC has reached the host before, so that a failed handshake counts against QUIC.
     pub(super) has_quic: bool,
 }
 
@@ -59,7 +63,7 @@ impl Measure for Probes {
 
     async fn witness(&mut self) -> Option<(u32, u32)> {
         let Witness { quic, tcp, has_quic } = self.witness.take()?;
-        // With this node's key, the witness would take them for replacements of the connection that it has.
+        // Use a new key, or the witness would take these connections for replacements of the existing one.
         let (mut transport, driver) =
             transport::beside_node(&Keypair::generate_ed25519(), TransportSet::All, &self.outbound).ok()?;
         self.streams.spawn(driver);
@@ -72,7 +76,8 @@ impl Measure for Probes {
     }
 }
 
-/// `None` if this node has stood still meanwhile. That would count against whichever transport had not finished.
+/// Runs a measurement, but returns `None` if this node was stalled meanwhile. A stall would count against whichever
+/// transport had not finished.
 async fn unless_stalled<T>(measuring: impl Future<Output = T>) -> Option<T> {
     let mut measuring = pin!(measuring);
     loop {
@@ -85,7 +90,7 @@ async fn unless_stalled<T>(measuring: impl Future<Output = T>) -> Option<T> {
     }
 }
 
-/// The rate of a new connection, if there is one.
+/// Dials a new connection and measures its rate. Returns `None` if the connection fails.
 fn anew(transport: &mut Authenticated, addr: Multiaddr) -> BoxFuture<'static, Option<u32>> {
     let dial = transport.dial(addr, DialOpts { role: Endpoint::Dialer, port_use: PortUse::New });
     Box::pin(async move {
@@ -99,7 +104,8 @@ fn anew(transport: &mut Authenticated, addr: Multiaddr) -> BoxFuture<'static, Op
     })
 }
 
-/// The bytes a second that come back within `time`. A peer that knows no pings cannot be found slow.
+/// Returns the bytes per second that are echoed within `time`. A peer that does not support pings gets `u32::MAX`, so
+/// that it never counts as slow.
 async fn rate(stream: BoxFuture<'static, io::Result<Unsecured>>, time: Duration) -> u32 {
     let began = Instant::now();
     let mut sent = 0;
@@ -117,7 +123,7 @@ async fn rate(stream: BoxFuture<'static, io::Result<Unsecured>>, time: Duration)
                 {
                     sent += count;
                 }
-                // Reading must go on while that is pending.
+                // Reading must go on while the flush is pending.
                 let _ = stream.as_mut().poll_flush(cx)?;
                 match ready!(stream.as_mut().poll_read(cx, &mut bytes))? {
                     0 => break,

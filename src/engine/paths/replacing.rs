@@ -1,7 +1,7 @@
-//! Begins trials, and carries out their verdicts.
+//! Starts a *trial* (see `trial.rs`) when a QUIC connection carries too little, and carries out its verdict.
 //!
-//! To *shun* an address is to refuse QUIC to it and from it. Dials, relays and hole punches then find TCP as they do
-//! where UDP is blocked, also with a peer of an earlier release.
+//! If TCP is better, the peer's address is *shunned*: the transport refuses QUIC to it and from it. Dials, relays and
+//! hole punches then fall back to TCP as they do where UDP is blocked, even with a peer of an earlier release.
 
 use std::{net::IpAddr, sync::atomic::Ordering::Relaxed, time::Instant};
 
@@ -29,33 +29,37 @@ use crate::{
 };
 
 pub(super) struct Replacing {
-    /// One at a time, or they would measure each other.
+    /// The running trial. There is only one at a time, or they would measure each other.
     trial: Option<Trial>,
     rests: Rests,
-    /// The oldest first.
+    /// The shunned addresses, the oldest first.
     shuns: Vec<Shun>,
-    /// Tells the transport.
+    /// Passes the shunned addresses to the transport.
     handshakes: Handshakes,
 }
 
 struct Trial {
     strain: Strain,
-    /// `None`: it is closed already.
+    /// The connection on trial, or `None` if it is closed already.
     connection: Option<ConnectionId>,
+    /// The host at which the two transports are compared.
     witness: Option<(PeerId, IpAddr)>,
-    /// The witness's address of TCP.
+    /// The TCP address of the witness.
     tcp: Option<Multiaddr>,
 }
 
+/// An address with which QUIC is refused.
 struct Shun {
     peer: PeerId,
     ip: IpAddr,
     until: Instant,
-    /// When to look whether the peer is connected.
+    /// When to check whether the peer is connected.
     due: Instant,
 }
 
 impl Paths {
+    /// Starts a trial for a connection with a symptom, unless a trial is running, the peer is on a local network, or
+    /// the symptom is being ignored.
     pub(super) fn on_strain(
         &mut self,
         strain: Strain,
@@ -71,7 +75,8 @@ impl Paths {
             return;
         }
         let connection = quic_connections(table, peer).max();
-        // A peer that is no host may be behind a NAT, which admits no new connection.
+        // Prefer a bootstrap peer or relay as the witness. Any other peer may be behind a NAT that admits no new
+        // connection.
         let is_host = |peer: &PeerId| connections.bootstraps.has(peer) || network.is_relay_in_use(peer);
         let hosts = std::iter::once(&peer).chain(table.peers.keys()).filter(|peer| is_host(peer));
         let (host, witness) = hosts.chain([&peer]).find_map(|host| self.witness(*host, connections)).unzip();
@@ -88,14 +93,17 @@ impl Paths {
         }
     }
 
-    /// A peer that comes through a relay may have given up its QUIC connection. Any packet there brings the reset that
-    /// tells so, and the next keep-alive is many seconds away.
+    /// Sends a packet on the direct QUIC connection to a peer that has just connected through a relay.
+    ///
+    /// That peer may have given up the direct connection. Any packet then provokes a reset, whereas the next keep-alive
+    /// is many seconds away.
     pub(super) fn nudge(&mut self, peer: PeerId, table: &ConnectionTable) {
         if let Some(connection) = quic_connections(table, peer).max().filter(|_| self.tasks.has_room()) {
             self.tasks.spawn(self.streams.open_on(peer, connection, PING).map(|_| None));
         }
     }
 
+    /// Returns a peer as a witness, if this node has dialled it directly outside its local networks.
     fn witness(&self, peer: PeerId, connections: &Connections) -> Option<((PeerId, IpAddr), Witness)> {
         let book = &connections.book;
         let (ip, addr) = self
@@ -115,7 +123,8 @@ impl Replacing {
         Replacing { trial: None, rests: Rests::new(now), shuns: Vec::new(), handshakes }
     }
 
-    /// Returns where to dial a witness that loses its connection.
+    /// Carries out the verdict of the running trial. Returns the TCP address to dial if the witness loses its QUIC
+    /// connection.
     pub(super) fn on_verdict(
         &mut self,
         verdict: Verdict,
@@ -156,6 +165,7 @@ impl Replacing {
         self.shuns.iter().map(|shun| shun.due).min()
     }
 
+    /// Lifts the shuns that have expired, or whose peer is not connected.
     pub(super) fn poll(&mut self, table: &ConnectionTable, now: Instant) {
         while let Some(at) = self.shuns.iter().position(|shun| shun.due <= now) {
             let shun = &mut self.shuns[at];
@@ -165,7 +175,7 @@ impl Replacing {
                 self.shuns.remove(at);
                 self.tell_transport();
             }
-            // The verdict has not helped, so the next one must wait.
+            // Shunning has not helped, so the next trial must wait.
             if is_lost {
                 self.rests.on_slow(now);
             }
@@ -177,7 +187,7 @@ impl Replacing {
     }
 }
 
-/// The direct ones of a peer.
+/// Returns the direct QUIC connections to a peer.
 fn quic_connections(table: &ConnectionTable, peer: PeerId) -> impl Iterator<Item = ConnectionId> {
     let all = table.peers.get(&peer).into_iter().flat_map(|entry| &entry.connections);
     all.filter(|(_, one)| scope::is_quic(&one.addr) && !scope::is_circuit(&one.addr)).map(|(id, _)| *id)

@@ -1,6 +1,7 @@
-//! Whether a QUIC connection with a symptom is to be replaced. Pure: the caller measures.
+//! The *trial* of a QUIC connection that carries too little: decides whether to replace or close the connection. The
+//! caller does the I/O, through [`Measure`].
 //!
-//! A slow connection alone proves nothing, since its peer may be busy or its line slow. So two new connections to one
+//! A slow connection alone proves nothing, since its peer may be busy or its link slow. So two new connections to one
 //! host, the *witness*, are measured at the same time. They differ only in their transport.
 
 use std::time::{Duration, Instant};
@@ -10,24 +11,25 @@ use crate::net::transport::{gauge::Symptom, limits::SLOW_RATE};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// Nothing better is known.
+    /// The connection is fast enough, or nothing better is known.
     Keep,
-    /// It is slow, and TCP is no remedy.
+    /// The connection is slow, and TCP is no remedy.
     Slow,
-    /// The line carries far more by TCP.
+    /// The network link carries far more by TCP.
     TcpIsBetter,
     /// The connection has returned nothing at all.
     Silent,
 }
 
-/// Rates are in bytes per second.
+/// The measurements that a trial needs. Rates are in bytes per second.
 pub(super) trait Measure {
-    /// The rate of the connection on trial, within this time.
+    /// Measures the rate of the connection on trial, for at most `time`.
     async fn suspect(&mut self, time: Duration) -> u32;
-    /// The rates of QUIC and of TCP at the witness, if both are known.
+    /// Measures the rates of QUIC and of TCP at the witness. Returns `None` unless both are known.
     async fn witness(&mut self) -> Option<(u32, u32)>;
 }
 
+/// Runs a trial.
 pub(super) async fn judge(mut measure: impl Measure) -> Verdict {
     let rate = measure.suspect(limits::PROBE).await;
     if rate >= SLOW_RATE {
@@ -40,7 +42,7 @@ pub(super) async fn judge(mut measure: impl Measure) -> Verdict {
     if !is_worse && rate > 0 {
         return if compared.is_some() { Verdict::Slow } else { Verdict::Keep };
     }
-    // An outage may have ended meanwhile, just in time for TCP.
+    // Measure again: an outage may have ended meanwhile, just in time to favour TCP.
     match measure.suspect(if is_worse { limits::PROBE } else { limits::LAST_PROBE }).await {
         again if is_worse && is_beaten(again) => Verdict::TcpIsBetter,
         0 => Verdict::Silent,
@@ -49,8 +51,8 @@ pub(super) async fn judge(mut measure: impl Measure) -> Verdict {
     }
 }
 
-/// For each symptom, when a trial last found nothing, and for how long it is ignored. A mild one that is always there
-/// does not hide a grave one.
+/// For each symptom: when a trial last found no remedy, and for how long the symptom is ignored from then on. They are
+/// separate, so that a mild and permanent symptom does not hide a severe one.
 pub(super) struct Rests([(Instant, Duration); 3]);
 
 impl Rests {
@@ -58,12 +60,13 @@ impl Rests {
         Rests([(now, Duration::ZERO); _])
     }
 
+    /// Whether a symptom may start a trial now.
     pub(super) fn allows(&self, symptom: Symptom, now: Instant) -> bool {
         let (since, rest) = self.0[symptom as usize];
         now >= since + rest
     }
 
-    /// Such a path has each symptom now and then.
+    /// Ignores all symptoms for a while, since a path that is slow by itself shows each of them now and then.
     pub(super) fn on_slow(&mut self, now: Instant) {
         for symptom in [Symptom::Trickle, Symptom::Loss, Symptom::Void] {
             self.on_kept(symptom, now);
@@ -72,6 +75,7 @@ impl Rests {
         }
     }
 
+    /// Ignores a symptom for a time that grows while the symptom keeps coming back.
     pub(super) fn on_kept(&mut self, symptom: Symptom, now: Instant) {
         let (since, rest) = &mut self.0[symptom as usize];
         let has_lasted = now < *since + *rest + limits::TRIAL_REST.most;
