@@ -1,5 +1,8 @@
-//! Which peers a node connects to for its rooms: dials the candidates, closes connections, and records what it learns
-//! from each. The table of connections and the address book are in `net/connections`.
+//! The connection manager: decides which peers a node connects to for its rooms, and which connections it closes.
+//!
+//! [`Connections`] owns the connection table and the address book from `net/connections`, and acts on the swarm
+//! through [`Network`]. This file handles the events of connections. The submodules add its methods for dialling
+//! ([`dialer`], [`leases`]), for checking that connections are alive ([`liveness`]), and for closing them ([`pruner`]).
 
 pub(crate) mod candidates;
 mod comebacks;
@@ -49,45 +52,50 @@ use crate::{
     },
 };
 
-/// The manager's access to the swarm.
+/// The connection manager's access to the swarm.
 pub trait Network {
+    /// Starts a dial.
+    ///
     /// # Errors
-    /// The swarm's, if the dial cannot even begin.
+    /// The swarm's error, if the dial cannot even begin.
     fn dial(&mut self, opts: DialOpts) -> Result<(), DialError>;
     /// Closes all connections to a peer.
     fn disconnect(&mut self, peer: PeerId);
+    /// Closes one connection.
     fn close(&mut self, connection: ConnectionId);
-    /// Peers in the gossipsub mesh of any room.
+    /// Returns the peers in the gossipsub mesh of any room.
     fn mesh(&self) -> Vec<PeerId>;
-    /// Whether a peer has taken many messages lately, over this connection.
+    /// Whether much data has moved over this connection lately, so that a ping may be waiting behind more.
     fn is_taking(&self, peer: &PeerId, connection: ConnectionId) -> bool;
-    /// Whether a peer has sent gossip since the latest message of this node, which makes a check needless.
+    /// Whether a peer has sent gossip since this node's latest message, which makes a check unnecessary.
     #[doc(hidden)]
     fn is_heard(&self, _: &PeerId) -> bool {
         false
     }
-    /// Asks a peer for a sign of life on its gossip stream, which costs less than a check. Returns whether that is possible.
+    /// Asks a peer for a sign of life on its gossip stream, which costs less than a check. Returns whether that is
+    /// possible.
     #[doc(hidden)]
     fn ask(&mut self, _: PeerId) -> bool {
         false
     }
-    /// The peers that have sent nothing since they were asked.
+    /// Returns the peers that have sent nothing since [`Self::ask`].
     #[doc(hidden)]
     fn take_silent(&mut self) -> Vec<PeerId> {
         Vec::new()
     }
     /// Whether this node has a reservation at a relay, or has requested one.
     fn is_relay_in_use(&self, peer: &PeerId) -> bool;
-    /// Whether a peer has a reservation or a circuit at this relay.
+    /// Whether this node is a relay at which a peer has a reservation or a circuit.
     fn is_served(&self, peer: &PeerId) -> bool;
-    /// The number of such peers.
+    /// Returns the number of peers that have a reservation or a circuit at this relay.
     fn served(&self) -> usize;
     /// Whether a circuit of this relay leads over a connection.
     fn has_circuit_over(&self, peer: PeerId, connection: ConnectionId) -> bool;
-    /// How many connections there are above the limit.
+    /// Returns by how many connections the limit is exceeded.
     fn excess(&self) -> usize;
 }
 
+/// The connection manager.
 pub struct Connections {
     local: PeerId,
     pub table: ConnectionTable,
@@ -97,13 +105,14 @@ pub struct Connections {
     candidates: Candidates,
     /// Limits the dials at addresses that may be those of third parties.
     pub hearsay: Hearsay,
-    /// Networks that the operator named with `--lan`.
+    /// Networks that the user has named with `--lan`.
     lan: Vec<Prefix>,
-    /// Only peers that the operator named are dialled.
+    /// Whether only the peers that the user has named are dialled.
     pub(crate) is_static: bool,
-    /// This node or its neighbours are short of CPU. A late ping closes no connection then, since a new one costs even more.
+    /// Whether this node or its neighbours are short of CPU. A late ping then closes no connection, since a new one
+    /// would cost even more.
     pub(crate) is_strained: bool,
-    /// For [`limits::STRAINED_DIALS`].
+    /// The token bucket for [`limits::STRAINED_DIALS`].
     strained_dials: Option<Bucket>,
     /// Dials of candidates that are under way.
     dialing: Dialing,
@@ -112,44 +121,47 @@ pub struct Connections {
     due: Option<Instant>,
     /// When to look for unused connections.
     prune_due: Instant,
+    /// The pings that test whether connections are alive.
     checks: Checks,
     network: NetworkWatch,
     /// When to check all connections, if the network of this machine has changed.
     check_due: Option<Instant>,
-    /// Or if it has not.
+    /// Whether that check is needed even without a change, as after sleep.
     has_slept: bool,
-    /// When they were last checked.
+    /// When all connections were last checked.
     checked: Option<Instant>,
     /// When bootstrap peers and relays may be checked again.
     named_due: Option<Instant>,
-    /// At most one for each connected relay.
+    /// Connections to relays that are being replaced after a change of uplink, at most one for each relay.
     replacements: Vec<liveness::Replacement>,
     comebacks: comebacks::Comebacks,
     talk: Talk,
+    /// Detects two nodes that run with the same key.
     pub(crate) same_key: SameKey,
     streams: Streams,
     /// When to dial a leased peer.
     lease_due: Option<Instant>,
-    /// The transport resets the connections in this list when they are closed.
+    /// Dead connections, which the transport resets when they are closed.
     given_up: tcp::GivenUp,
 }
 
-/// The smallest builds have no room for [`comebacks`].
+/// Whether the build has [`comebacks`]. The smallest builds omit them to save space.
 const HAS_COMEBACKS: bool = features::STUN.is_built;
 
-/// The messages of this node, as far as the checks of the connections that carry them depend on them.
+/// The state of the periodic check of the connections that carry this node's messages.
 #[derive(Default)]
 struct Talk {
-    /// How many there were at the last check.
+    /// The number of messages that this node had sent at the last check.
     sent: u32,
+    /// When the last check was.
     checked: Option<Instant>,
-    /// When to check again, if there are new ones, or when to look for answers.
+    /// When to check again because there are new messages, or when to look for the answers of asked peers.
     due: Option<Instant>,
-    /// Peers were asked for a sign of life at the last check.
+    /// Whether peers were asked for a sign of life at the last check.
     has_asked: bool,
 }
 
-/// What tasks of the manager bring.
+/// An event that [`Connections::next`] returns and [`Connections::on_event`] handles.
 pub enum Event {
     /// Addresses or routes of this machine have changed.
     Network,
@@ -157,7 +169,7 @@ pub enum Event {
     Saved(io::Result<()>),
     Checked(Checked),
     SameKey(same_key::Event),
-    /// A subsystem needs a peer.
+    /// A subsystem needs a connection to a peer.
     Lease,
 }
 
@@ -174,7 +186,7 @@ struct Dial {
 pub struct Established {
     pub peer: PeerId,
     pub id: ConnectionId,
-    /// Its address, with the peer ID at the end if it leads through a relay.
+    /// The remote address, with the peer ID at the end if it leads through a relay.
     pub addr: Multiaddr,
     pub is_inbound: bool,
 }
@@ -186,11 +198,11 @@ pub enum Change {
     Connected,
     /// The peer was connected through relays only.
     Direct,
-    /// One more connection.
+    /// The peer was already connected, and has one more connection.
     None,
 }
 
-/// What the candidates read.
+/// The state that [`Candidates`] reads.
 struct View<'a> {
     book: &'a Book,
     dialing: &'a Dialing,
@@ -229,14 +241,15 @@ impl ConnectionView for View<'_> {
     }
 
     fn is_member(&self, room: &Room, peer: &PeerId) -> bool {
-        // A full table may have forgotten the peer: that is no reason to dial it.
+        // A full table of members may have forgotten the peer, which is no reason to dial it.
         let members = self.rooms.membership().members(room);
         members.is_some_and(|members| members.is_full() || members.member(peer).is_some())
     }
 }
 
 impl Connections {
-    /// Begins with the address book of an earlier run. `bootstrap`: the operator's peers, without this node.
+    /// Creates the manager, and loads the saved address book. `bootstrap` are the configured bootstrap peers, without
+    /// this node.
     pub(crate) fn from_settings(
         settings: Settings<'_>,
         local: PeerId,
@@ -281,8 +294,8 @@ impl Connections {
         }
     }
 
-    /// The networks of this machine have changed. `local_networks`: the addresses at which this node listens, with the
-    /// lengths of their networks' prefixes. `listeners`: the same addresses with their ports.
+    /// Updates the networks of this machine. `local_networks` are the addresses at which this node listens, with the
+    /// lengths of their prefixes. `listeners` are the same addresses with their ports.
     pub fn set_networks<'a>(
         &mut self,
         local_networks: impl IntoIterator<Item = (std::net::IpAddr, u8)>,
@@ -296,7 +309,7 @@ impl Connections {
         networks
     }
 
-    /// Dials the peers of a book that could not be read at the start.
+    /// Loads the address book if it has become readable since the start, and schedules dials of its peers.
     pub(crate) fn take_returned(&mut self, now: Instant) {
         if let Some(peers) = self.store.take_returned(&mut self.book, now) {
             self.candidates.saved = peers;
@@ -304,18 +317,18 @@ impl Connections {
         }
     }
 
-    /// Takes effect with the next [`Self::set_networks`].
+    /// Sets the networks of `--lan`. This takes effect with the next [`Self::set_networks`].
     pub fn set_lan(&mut self, lan: Vec<Prefix>) {
         self.lan = lan;
     }
 
-    /// The operator names other bootstrap peers.
+    /// Replaces the bootstrap peers.
     pub fn set_bootstrap(&mut self, addrs: impl Iterator<Item = Multiaddr>, now: Instant) {
         let table = &self.table;
         self.bootstraps.replace(addrs, |peer: &_| table.has(peer), now);
     }
 
-    /// When [`Self::poll`] has something to do.
+    /// Returns when [`Self::poll`] has something to do.
     pub fn next_timeout(&self) -> Option<Instant> {
         let always = [Some(self.prune_due), self.store.next_timeout(), self.bootstraps.next_due()];
         let comeback = if HAS_COMEBACKS { self.comebacks.next_timeout() } else { None };
@@ -323,7 +336,8 @@ impl Connections {
         always.into_iter().chain(others).flatten().chain(self.due.filter(|_| !self.is_static)).min()
     }
 
-    /// Does what is due. `messages`: how many this node has sent and shown.
+    /// Dials, checks and closes connections as far as that is due. `messages` are the numbers of messages that this
+    /// node has sent and shown.
     pub fn poll(&mut self, rooms: &Rooms, messages: (u32, u32), network: &mut dyn Network, now: Instant) {
         if features::PRIVATE.is_built {
             self.hurry_key_holders(rooms, now);
@@ -380,7 +394,7 @@ impl Connections {
         }
     }
 
-    /// mDNS found a peer on the local network.
+    /// Handles a peer that mDNS has found on the local network.
     pub fn on_lan_peer(
         &mut self,
         peer: PeerId,
@@ -392,23 +406,24 @@ impl Connections {
         self.book.learn(peer, addrs, Source::Mdns, now);
         self.hurry_lease(&peer);
         self.candidates.lan(peer, now);
-        // Since an earlier run it may have other ports, at which it is being dialled in vain.
+        // A dial at saved addresses may be under way in vain, since the peer may have other ports now.
         self.dial_new_addresses(peer, network, now);
         self.schedule_dials(now);
     }
 
-    /// The peers that mDNS has found, connected or not.
+    /// Returns the peers that mDNS has found, connected or not.
     pub(crate) fn lan_peers(&self) -> impl Iterator<Item = &PeerId> {
         self.candidates.lan.keys()
     }
 
-    /// A peer has left the local network.
+    /// Forgets a peer that has left the local network.
     pub fn on_lan_peer_gone(&mut self, peer: PeerId) {
         logs::debug!("{peer} has left the local network");
         self.book.forget_source(peer, None, Source::Mdns);
         self.candidates.remove_lan_peer(&peer);
     }
 
+    /// Records a new connection, and closes others if there are too many.
     pub fn on_established(
         &mut self,
         Established { peer, id, addr, is_inbound }: Established,
@@ -436,7 +451,8 @@ impl Connections {
         if !is_inbound && !entry.dialled.as_ref().is_some_and(is_direct_name) {
             entry.dialled = Some(addr.clone());
         }
-        // One of the two ends decides, or each might close the connection that the other one keeps.
+        // Only the end with the greater peer ID closes surplus connections, or each might close the one that the other
+        // keeps.
         if entry.connections.len() > 1 && self.local > peer {
             let due = now + limits::SURPLUS_GRACE;
             let surplus = self.table.surplus.get_or_insert(Surplus { due, messages: None });
@@ -457,7 +473,8 @@ impl Connections {
         }
     }
 
-    /// The connection that was just passed to [`Self::on_established`] was dialled by name. The book keeps the name, too.
+    /// Notes that the connection just passed to [`Self::on_established`] was dialled by host name, and stores that name
+    /// in the address book.
     pub(crate) fn on_resolved(
         &mut self,
         peer: PeerId,
@@ -475,19 +492,19 @@ impl Connections {
         }
     }
 
-    /// One of several connections is closed. Returns a relayed address if no direct connection is left of those that there
-    /// were.
+    /// Handles the close of one of several connections to a peer. Returns a relayed address if the peer has just lost
+    /// its last direct connection.
     pub fn on_closed(&mut self, peer: PeerId, id: ConnectionId) -> Option<Multiaddr> {
         let was_relayed = self.table.is_relayed(&peer);
         let entry = self.table.peers.get_mut(&peer)?;
-        // If the peer is gone, the others are dead, too, and some transports notice that late.
+        // If the peer is gone, its other connections are dead, too, and some transports notice that late.
         if entry.connections.remove(&id).is_some_and(|closed| closed.is_identified) {
             self.checks.request_all(peer, entry);
         }
         self.table.relayed_at(&peer).filter(|_| !was_relayed).cloned()
     }
 
-    /// The last connection to a peer is closed.
+    /// Handles the close of the last connection to a peer.
     pub fn on_disconnected(&mut self, peer: PeerId, now: Instant) {
         if HAS_COMEBACKS && self.book.addresses(peer).any(|(addr, _)| scope::is_circuit(addr)) {
             self.comebacks.on_lost(peer, now);
@@ -501,7 +518,7 @@ impl Connections {
         self.schedule_dials(now);
     }
 
-    /// Waits for the next event, which is for [`Self::on_event`].
+    /// Waits for the next event, which must be passed to [`Self::on_event`].
     pub async fn next(&mut self) -> Event {
         let Self { checks, network, same_key, streams, .. } = self;
         let leased = future::poll_fn(|cx| streams.leases.poll_changed(cx).map(|()| Event::Lease));
@@ -520,17 +537,18 @@ impl Connections {
             Event::Network => self.schedule_check(now),
             Event::Checked(checked) => self.on_checked(checked, network),
             Event::SameKey(event) => self.same_key.on_event(event),
-            // The next `poll` dials it.
+            // The next `poll` dials the peer.
             Event::Lease => {}
         }
     }
 
+    /// Handles the result of a ping, and closes the connection if it is dead.
     fn on_checked(&mut self, checked: Checked, network: &mut dyn Network) {
         let Checked { peer, connection: id, is_alive, is_echoed } = checked;
         let Some(entry) = self.table.peers.get_mut(&peer) else { return };
         let is_alive = is_alive || entry.may_sleep();
         let Some(connection) = entry.connections.get_mut(&id).filter(|open| !open.is_closing) else { return };
-        // A ping waits behind what fills a slow link. While that moves, the link is not dead.
+        // A ping waits behind the data that fills a slow link. While that data moves, the link is not dead.
         if !is_alive && (self.is_strained || network.is_taking(&peer, id)) {
             return self.checks.request(peer, id, entry.rtt);
         }
@@ -551,7 +569,7 @@ impl Connections {
         }
     }
 
-    /// Identify has received information from a peer, over this connection.
+    /// Handles the information that the identify protocol has received from a peer over the connection `id`.
     pub(crate) fn on_introduced(
         &mut self,
         peer: PeerId,
@@ -565,7 +583,7 @@ impl Connections {
             connection.boot_id = boot_id(&info.agent_version);
             is_new = !std::mem::replace(&mut connection.is_identified, true);
         }
-        // The peer may have made it because an older one is dead.
+        // The peer may have opened this connection because an older one is dead.
         for (older, connection) in entry.connections.iter_mut().filter(|(other, _)| is_new && **other < id) {
             connection.is_alive = false;
             self.checks.request(peer, *older, entry.rtt);
@@ -599,12 +617,13 @@ impl Connections {
         View { book: &self.book, dialing: &self.dialing, table: &self.table, rooms, now }
     }
 
-    /// A candidate may be due after this change.
+    /// Makes the next poll look for candidates to dial.
     fn schedule_dials(&mut self, now: Instant) {
         self.due = (!self.is_static).then_some(now);
     }
 }
 
+/// Whether an address has a host name, and does not lead through a relay.
 fn is_direct_name(addr: &Multiaddr) -> bool {
     scope::has_name(addr) && !scope::is_circuit(addr)
 }
@@ -614,7 +633,7 @@ fn has_surplus(rooms: &Rooms) -> bool {
     rooms.membership().iter().any(|(_, members)| members.neighbours() > ROOM_LINKS)
 }
 
-/// The peer that all of these addresses lead to, if they name one.
+/// Returns the peer that these addresses lead to, if they name one. They must all belong to one peer.
 fn target(addrs: &[Multiaddr]) -> Option<PeerId> {
     addrs.first().and_then(peer_of)
 }

@@ -1,13 +1,13 @@
-//! The candidates for dials: peers to which a connection is useful. Whether and where they can be dialled is known to
-//! the address book. Pure.
+//! Chooses the next peer to dial among the *candidates*: the peers to which a connection is useful.
 //!
-//! In order:
+//! The address book knows whether and where they can be dialled. This module does no I/O and takes the time as an
+//! argument. The candidates are, in order of priority:
 //! 1. members of rooms that have fewer than [`limits::ROOM_NEIGHBOURS`] neighbours, chosen at random, so that the
 //!    connections of a room form a random graph, which stays connected;
 //! 2. peers that were reported as members of a room for [`limits::SILENT_CANDIDATE`] without any message from them in
 //!    that room: the room may be partitioned;
 //! 3. peers of the local network, to find out their rooms;
-//! 4. while a room is empty, peers to which this node was connected in an earlier run.
+//! 4. while a room is empty, peers to which this node was connected before its restart.
 
 use std::time::Instant;
 
@@ -20,7 +20,7 @@ use crate::base::{
     model::{Room, limits::ROOMS},
 };
 
-/// What the candidates need to know of connections and rooms.
+/// The state of connections and rooms that [`Candidates`] reads.
 pub trait ConnectionView {
     /// Whether a peer is connected.
     fn is_connected(&self, peer: &PeerId) -> bool;
@@ -42,21 +42,21 @@ pub trait ConnectionView {
 /// Peers to which a connection may be useful.
 #[derive(Default)]
 pub struct Candidates {
-    /// Reported members of this node's rooms, and since when. Boxed, since a full table has 2.5 kB.
+    /// The reported members of this node's rooms, and when each was first reported. Boxed, since a full table has 2.5 kB.
     rooms: Box<LinearMap<Room, FlatMap<PeerId, Instant>, { ROOMS }>>,
     /// Peers of the local network, and until when their rooms need not be checked again.
     pub(super) lan: FlatMap<PeerId, Instant>,
-    /// Peers of an earlier run, the best first.
+    /// Peers from the saved address book, the best first.
     pub(super) saved: Vec<PeerId>,
 }
 
 impl Candidates {
-    /// `saved`: peers of an earlier run, the best first.
+    /// Creates the list with the peers from the saved address book, the best first.
     pub fn new(saved: Vec<PeerId>) -> Self {
         Candidates { saved, ..Candidates::default() }
     }
 
-    /// This node joined a room: all peers of the local network may be members.
+    /// Adds a room that this node has joined. All peers of the local network are checked again, since they may be members.
     pub fn joined(&mut self, room: &Room, now: Instant) {
         // The table has room for all rooms of a node, which joins each one once.
         let _ = self.rooms.insert(room.clone(), FlatMap::default());
@@ -67,8 +67,8 @@ impl Candidates {
         self.rooms.remove(room);
     }
 
-    /// A peer is reported to be in a room. In a full table, it replaces a peer that cannot be dialled now, and no other
-    /// one.
+    /// Adds a peer that is reported to be in a room. In a full table, it can only replace a peer that is not connected
+    /// and cannot be dialled now.
     pub fn candidate(&mut self, room: &Room, peer: PeerId, view: &impl ConnectionView, now: Instant) {
         let Some(candidates) = self.rooms.get_mut(room) else { return };
         if candidates.contains_key(&peer) {
@@ -82,14 +82,14 @@ impl Candidates {
         candidates.insert(peer, now);
     }
 
-    /// A member left a room.
+    /// Removes a member that has left a room.
     pub fn gone(&mut self, room: &Room, peer: &PeerId) {
         if let Some(candidates) = self.rooms.get_mut(room) {
             candidates.remove(peer);
         }
     }
 
-    /// A dial of a peer failed. A room with enough neighbours forgets the peer: if it is there after all, the next
+    /// Handles a failed dial. A room with enough neighbours forgets the peer. If the peer is there after all, the next
     /// lookup or its own announcement reports it again.
     pub fn missed(&mut self, peer: &PeerId, view: &impl ConnectionView) {
         for (room, candidates) in self.rooms.iter_mut() {
@@ -99,7 +99,7 @@ impl Candidates {
         }
     }
 
-    /// A peer of the local network.
+    /// Adds a peer of the local network.
     pub fn lan(&mut self, peer: PeerId, now: Instant) {
         if self.lan.len() < limits::LAN_KNOWN {
             self.lan.get_or_insert(peer, now);
@@ -110,14 +110,14 @@ impl Candidates {
         self.lan.remove(peer);
     }
 
-    /// A peer is in no room of this node: it need not be checked again soon.
+    /// Notes that a peer of the local network is of no use at present, so that it is not dialled again soon.
     pub fn unused(&mut self, peer: &PeerId, now: Instant) {
         if let Some(next_check) = self.lan.get_mut(peer) {
             *next_check = now + limits::UNUSED_BACKOFF;
         }
     }
 
-    /// The peer to dial now. `pick`: a random number, which decides between equal candidates.
+    /// Returns the peer to dial now. `pick` is a random number, which decides between equal candidates.
     pub fn next(&self, view: &impl ConnectionView, now: Instant, pick: usize) -> Option<PeerId> {
         let free = |peer: &&PeerId| !view.is_connected(peer) && view.is_due(peer);
         self.room_candidate(view, now, pick)
@@ -134,7 +134,7 @@ impl Candidates {
             })
     }
 
-    /// When [`Self::next`] may have a new result without another event.
+    /// Returns when [`Self::next`] may have a new result without another event.
     pub fn next_due(&self, view: &impl ConnectionView, now: Instant) -> Option<Instant> {
         let due_at = |(peer, next_check): (&PeerId, &Instant)| {
             let due = view.due(peer).filter(|_| !view.is_connected(peer))?;
@@ -151,7 +151,8 @@ impl Candidates {
         next
     }
 
-    /// A room of this node is empty; or it is in none, and serves only other peers.
+    /// Whether this node looks for more peers: one of its rooms has no neighbour, or it is in no room and only serves
+    /// other peers.
     pub fn is_seeking(&self, view: &impl ConnectionView) -> bool {
         self.rooms.is_empty() || self.rooms.keys().any(|room| view.neighbours(room) == 0)
     }
@@ -161,6 +162,7 @@ impl Candidates {
         view.connected() < limits::UNDER_CONNECTED && self.is_seeking(view)
     }
 
+    /// Returns a useful candidate of a room, preferring the room with the fewest neighbours.
     fn room_candidate(&self, view: &impl ConnectionView, now: Instant, pick: usize) -> Option<PeerId> {
         let mut rooms: Vec<_> =
             self.rooms.iter().map(|(room, c)| (neighbours(room, c, view), room, c)).collect();
@@ -180,7 +182,7 @@ impl Candidates {
         None
     }
 
-    /// When candidates of a room may be due.
+    /// Returns the times at which candidates of a room may become due.
     fn candidates_due(&self, room: &Room, view: &impl ConnectionView, now: Instant) -> Vec<Instant> {
         let Some(candidates) = self.rooms.get(room) else { return Vec::new() };
         let certain = view.neighbours(room);
@@ -206,7 +208,7 @@ impl Candidates {
     }
 }
 
-/// The neighbours of a room, including those that it may have soon.
+/// Returns the number of neighbours in a room, including the peers that may soon be neighbours.
 fn neighbours(room: &Room, candidates: &FlatMap<PeerId, Instant>, view: &impl ConnectionView) -> usize {
     view.neighbours(room) + candidates.keys().filter(|peer| view.is_pending_neighbour(room, peer)).count()
 }

@@ -1,7 +1,8 @@
-//! Peers that were lost a moment ago, and may be back at their relays before a dial of them has ended.
+//! Extra dials of peers that were lost a moment ago, and may be back at their relays while a regular dial still hangs.
 //!
-//! A dial ends when all of its addresses have failed. A circuit is refused at once while the peer has no reservation,
-//! but a silent address takes ten seconds, and the next dial waits for that. So the circuits are tried again meanwhile.
+//! A dial fails only when all of its addresses have failed. A circuit is refused at once while the peer has no
+//! reservation, but a silent address takes ten seconds, and the next dial waits for that. So the circuits are tried
+//! again meanwhile.
 
 use std::time::Instant;
 
@@ -14,15 +15,16 @@ use super::{
 };
 use crate::{base::logs, net::scope};
 
-/// The oldest first.
+/// The recently lost peers, the oldest first.
 #[derive(Default)]
 pub(super) struct Comebacks(Vec<Comeback>);
 
 struct Comeback {
     peer: PeerId,
     due: Instant,
-    /// How often it is still looked at.
+    /// The number of remaining attempts.
     left: u8,
+    /// The extra dials so far.
     dials: Vec<ConnectionId>,
 }
 
@@ -47,6 +49,7 @@ impl Comebacks {
 }
 
 impl Connections {
+    /// Dials the lost peers through their relays if that is due and their regular dial hangs.
     pub(super) fn poll_comebacks(&mut self, network: &mut dyn Network, now: Instant) {
         let Self { comebacks, book, table, dialing, .. } = self;
         comebacks.0.retain_mut(|comeback| {

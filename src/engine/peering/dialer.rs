@@ -1,4 +1,5 @@
-//! Dials: of bootstrap peers, of what a frontend names, and of candidates at the addresses of the book.
+//! The dials of the connection manager: of bootstrap peers, of addresses that a frontend names, and of candidates at
+//! the addresses in the address book. This module also records failed dials, which determine the back-offs.
 
 use std::time::Instant;
 
@@ -51,7 +52,7 @@ impl Connections {
         }
     }
 
-    /// The peers that are being dialled, have just answered a dial, or have yet to identify themselves.
+    /// Returns the peers that are being dialled, have just answered a dial, or have yet to identify themselves.
     pub(crate) fn pending_peers(&self, now: Instant) -> Vec<PendingPeer> {
         let mut pending = Vec::new();
         let named = self.bootstraps.dials().filter_map(|(_, addrs)| target(addrs));
@@ -74,8 +75,8 @@ impl Connections {
         pending
     }
 
-    /// Ends the back-off of the peers that are likely to know of a new key, while this node waits to confirm its own. These
-    /// are the room's owners, and the members whose connections have just closed.
+    /// Cancels the back-off of the peers that are likely to know of a private room's new key, while this node waits to
+    /// confirm its own key. These are the room's owners, and the members whose connections have just closed.
     pub(super) fn hurry_key_holders(&mut self, rooms: &Rooms, now: Instant) {
         let private = rooms.membership().private();
         if !private.is_settling() {
@@ -93,7 +94,7 @@ impl Connections {
         }
     }
 
-    /// A lookup found members of a room.
+    /// Adds the members of a room that a DHT lookup has found as candidates.
     pub fn on_found(
         &mut self,
         room: &Room,
@@ -114,7 +115,7 @@ impl Connections {
         }
     }
 
-    /// Whether this node has a reservation at a relay.
+    /// Sets whether this node has a reservation at a relay.
     pub(crate) fn set_findable(&mut self, is_findable: bool, now: Instant) {
         if features::KAD.is_built && self.book.set_findable(is_findable, now) {
             self.schedule_dials(now);
@@ -145,6 +146,7 @@ impl Connections {
         }
     }
 
+    /// Dials the candidates that are due, as far as the limit on concurrent dials allows.
     pub(super) fn dial_candidates(&mut self, rooms: &Rooms, network: &mut dyn Network, now: Instant) {
         if self.due.is_none_or(|due| due > now) {
             return;
@@ -178,7 +180,7 @@ impl Connections {
             match network.dial(opts) {
                 Ok(()) => {
                     logs::debug!("dialling the candidate {peer} at {addrs:?}");
-                    // The swarm reports it, too, but later.
+                    // The swarm reports the dial, too, but only later.
                     self.book.dialing(peer);
                     // There is room, as was checked above.
                     let _ = self.dialing.insert(id, Dial { peer, since: now, addrs });
@@ -193,8 +195,8 @@ impl Connections {
         self.due = self.candidates.next_due(&self.view(rooms, now), now);
     }
 
-    /// Dials addresses of a peer that were learnt while it is being dialled at others: those may take long to fail, and
-    /// in the meantime the peer may have found a relay.
+    /// Dials the addresses of a peer that were learnt while it is being dialled at others. The earlier addresses may
+    /// take long to fail, and in the meantime the peer may have found a relay.
     pub(super) fn dial_new_addresses(&mut self, peer: PeerId, network: &mut dyn Network, now: Instant) {
         let under_way: Vec<&Dial> = self.dialing.values().filter(|dial| dial.peer == peer).collect();
         if under_way.is_empty() || self.table.has(&peer) || self.dialing.is_full() {
@@ -227,7 +229,7 @@ impl Connections {
         }
     }
 
-    /// A dial failed. Returns the address that a frontend had named, if it was that, and why it failed.
+    /// Handles a failed dial. If a frontend had asked for the dial, returns its address and why it failed.
     pub fn on_dial_failure(
         &mut self,
         peer: Option<PeerId>,
@@ -264,11 +266,12 @@ impl Connections {
         None
     }
 
+    /// Records a failed dial in the address book and among the candidates.
     fn note_failure(&mut self, peer: PeerId, error: &DialError, rooms: &Rooms, now: Instant) {
         let Self { book, dialing, table, candidates, .. } = self;
         match error {
             DialError::DialPeerConditionFalse(_) => return,
-            // This node has too many connections, which says nothing of the peer.
+            // This node has too many connections, which says nothing about the peer.
             DialError::Denied { .. } => book.postpone(peer, now),
             DialError::WrongPeerId { address, .. } => {
                 book.on_wrong_peer(peer, address);
@@ -292,7 +295,7 @@ impl Connections {
     }
 }
 
-/// Of the addresses through one connected relay, one is enough: each makes the same circuit.
+/// Keeps only the first address through each connected relay, since all of them would make the same circuit.
 pub(super) fn one_circuit_each(addrs: &mut Vec<Multiaddr>, table: &ConnectionTable) {
     let mut relays = FlatSet::default();
     addrs.retain(|addr| match scope::relay_of(addr) {
@@ -301,21 +304,22 @@ pub(super) fn one_circuit_each(addrs: &mut Vec<Multiaddr>, table: &ConnectionTab
     });
 }
 
-/// Dials a peer at these addresses, unless it is connected. It may be being dialled elsewhere, at what the address book
-/// remembers: that may take long to fail, and what the operator named does not wait for it. An unknown peer has one
-/// address.
+/// Returns the options to dial a peer at `addrs` unless it is connected. An unknown peer must have exactly one address.
+///
+/// The dial starts even if the peer is being dialled at addresses from the address book. Those may take long to fail,
+/// and an address that the user has named should not wait for them.
 pub(super) fn dial_opts(addrs: &[Multiaddr]) -> DialOpts {
     match (target(addrs), addrs) {
         (None, [addr]) => DialOpts::unknown_peer_id().address(addr.clone()).build(),
         (Some(peer), _) => {
             DialOpts::peer_id(peer).addresses(addrs.to_vec()).condition(PeerCondition::Disconnected).build()
         }
-        // There is no such target. Dialling an empty address results in an error.
+        // Callers never pass such a list. Dialling an empty address results in an error.
         (None, _) => DialOpts::unknown_peer_id().address(Multiaddr::empty()).build(),
     }
 }
 
-/// The addresses of one peer, for a log line. `status` shows them all.
+/// Formats the addresses of one peer for a log line. `status` shows them all.
 fn list(addrs: &[Multiaddr]) -> String {
     match addrs {
         [] => String::new(),

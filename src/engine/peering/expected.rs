@@ -1,5 +1,7 @@
-//! Peers that are not connected, but probably will be soon. A node that confirms a room's key waits for their answers,
-//! since the first peer that answers may have been removed from the room.
+//! Tracks the peers that are not connected, but probably will be soon.
+//!
+//! A node that confirms the key of a private room waits for the answers of these peers, since the first peer that
+//! answers may have been removed from the room.
 
 use std::time::{Duration, Instant};
 
@@ -7,12 +9,13 @@ use libp2p::PeerId;
 
 use crate::base::flat::FlatMap;
 
-/// For how long a peer is expected after a sign of it. The next dial of either end comes within a few seconds.
+/// How long a peer is expected after a sign of it. The next dial of either end comes within a few seconds.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// The peers that are remembered. A node has fewer neighbours than that in a room, and the oldest entry makes way.
+/// Maximum number of remembered peers. A node has fewer neighbours than that in a room. The oldest entry is evicted.
 const PEERS: usize = 16;
 
+/// The reason why a peer is expected.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Sign {
     /// The peer has answered a dial, although no connection came of it. So it is online.
@@ -23,7 +26,7 @@ pub(super) enum Sign {
 
 #[derive(Default)]
 pub(super) struct ExpectedPeers {
-    /// The oldest sign comes first.
+    /// The latest sign of each peer, the oldest first.
     signs: Vec<(PeerId, Sign, Instant)>,
     /// The peers whose back-off was cut short during the present wait for a key, and when that happened.
     hurried: FlatMap<PeerId, Instant>,
@@ -45,7 +48,8 @@ impl ExpectedPeers {
         recent.map(|(peer, ..)| *peer)
     }
 
-    /// Returns whether a peer may be dialled at once. That holds only once during each wait for a key.
+    /// Returns whether a peer may be dialled without waiting for its back-off. That is allowed only once during each
+    /// wait for a key.
     pub(super) fn may_hurry(&mut self, peer: PeerId, now: Instant) -> bool {
         let is_first = !self.hurried.contains_key(&peer);
         if is_first {
@@ -58,6 +62,7 @@ impl ExpectedPeers {
         self.hurried.get(peer).copied()
     }
 
+    /// Notes that the wait for a key is over.
     pub(super) fn end_wait(&mut self) {
         self.hurried = FlatMap::default();
     }

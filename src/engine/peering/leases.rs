@@ -1,4 +1,7 @@
-//! Connects the peers that subsystems have leased.
+//! Connects to the peers that subsystems have leased.
+//!
+//! A *lease* is a subsystem's request for a connection to one peer, which need not be a neighbour in any room. The
+//! connection manager dials leased peers and does not prune them. `net/protocols/lease.rs` has the table of leases.
 
 use std::time::Instant;
 
@@ -15,7 +18,7 @@ use crate::{
 };
 
 impl Connections {
-    /// Tells each lease its best connection, and dials the peers that have none.
+    /// Gives each lease the best connection to its peer, and dials the peers that have none.
     pub(super) fn poll_leases(&mut self, network: &mut dyn Network, now: Instant) {
         if !features::HAS_LEASES {
             return;
@@ -33,12 +36,13 @@ impl Connections {
             }
             if leased.due().is_some_and(|due| due <= now) {
                 let mut addrs = self.addresses_of(leased.peer, now);
-                // The first circuit that is made would win. If this dial fails, the next one has all relays.
+                // The first circuit that succeeds would win, so try only the relays with ample limits first. If this
+                // dial fails, the next one uses all relays.
                 let is_ample = |addr: &Multiaddr| self.circuit_limit(addr) == Some(CircuitLimit::Ample);
                 if leased.is_first_dial() && addrs.iter().any(is_ample) {
                     addrs.retain(|addr| self.circuit_limit(addr).unwrap_or_default() == CircuitLimit::Ample);
                 }
-                // An address or a relay comes with an event, after which this runs again.
+                // A new address or relay arrives with an event, after which this runs again.
                 if addrs.is_empty() {
                     continue;
                 }
@@ -51,7 +55,7 @@ impl Connections {
         }
     }
 
-    /// Notes what relays have announced.
+    /// Notes the limits on circuits that relays have announced.
     pub(crate) fn set_circuit_limits(&mut self, announced: &[(PeerId, CircuitLimit)]) {
         for (relay, limit) in announced.iter().filter(|_| features::HAS_LEASES) {
             if let Some(relay) = self.table.peers.get_mut(relay) {
@@ -60,14 +64,15 @@ impl Connections {
         }
     }
 
-    /// That of the relay in an address, if it is known. A warren's is ample unless it has announced another one.
+    /// Returns the circuit limit of the relay in an address, if it is known. A relay that runs warren has an ample
+    /// limit unless it has announced another one.
     fn circuit_limit(&self, addr: &Multiaddr) -> Option<CircuitLimit> {
         let relay = self.table.peers.get(&scope::relay_of(addr)?)?;
         let is_warren = relay.agent.as_ref().is_some_and(|agent| agent.starts_with(AGENT));
         relay.circuit_limit.or(is_warren.then_some(CircuitLimit::Ample))
     }
 
-    /// A peer has announced its addresses, so it is probably there.
+    /// Dials a leased peer sooner, because it has announced its addresses and is probably online.
     pub(super) fn hurry_lease(&self, peer: &PeerId) {
         if features::HAS_LEASES
             && let Some(leased) = self.streams.leases.lock().get(peer)
@@ -80,7 +85,8 @@ impl Connections {
         features::HAS_LEASES && self.streams.leases.lock().get(peer).is_some()
     }
 
-    /// Those of the book, and circuits through connected relays: two peers with the same relay need no room to find each other.
+    /// Returns the addresses at which to dial a peer: those in the address book, and circuits through connected relays.
+    /// So two peers with the same relay find each other without a common room.
     pub(crate) fn addresses_of(&self, peer: PeerId, now: Instant) -> Vec<Multiaddr> {
         let mut addrs = self.book.dialable(peer);
         self.hearsay.limit(&mut addrs, |addr| self.book.is_confirmed(peer, addr), now);

@@ -1,4 +1,4 @@
-//! Limits of the choice of peers to dial and to keep.
+//! Limits on which peers the connection manager dials and keeps.
 
 use std::time::Duration;
 
@@ -14,108 +14,111 @@ use crate::{
     },
 };
 
-/// Lost peers that get extra dials. Unit: peers. A further one displaces the oldest.
+/// Maximum number of lost peers that get extra dials. A further one evicts the oldest.
 pub(crate) const COMEBACKS: usize = 3;
 
-/// Extra dials of one peer, at most. Unit: dials. They last for two dials that hang.
+/// Maximum number of extra dials of one peer. Together they last as long as two dials that hang.
 pub(crate) const COMEBACK_TRIES: u8 = 7;
 
-/// Between two of them. Unit: time.
+/// Pause between two extra dials.
 pub(crate) const COMEBACK_PAUSE: Duration = Duration::from_secs(3);
 
-/// A dial that has lasted this long is taken to hang. Unit: time. A circuit takes some five round trips.
+/// A dial that has lasted this long is considered to hang. A circuit takes about five round trips.
 pub(crate) const DIAL_HANGS: Duration = Duration::from_millis(1500);
 
-// A relay still has requests to spare for regular dials.
+// A relay's rate limit must leave room for regular dials.
 const _: () = assert!(COMEBACKS * (COMEBACK_TRIES as usize) < RELAY_BURST_PER_PEER as usize);
 
 const _: () = assert!(DHT_PROVIDERS_PER_KEY > 4 * ROOM_NEIGHBOURS);
 
-/// Connected relays through which a leased peer is dialled on the chance that it has a reservation there. Unit: relays.
+/// Maximum number of connected relays through which a leased peer is dialled in case it has a reservation there.
 pub const LEASE_RELAYS: usize = 3;
 
 const _: () = assert!(MESH[1] < MESH[0] && MESH[0] <= ROOM_NEIGHBOURS && MESH[2] <= ROOM_LINKS);
 
 // ---- connections --------------------------------------------------------------------------------
 
-/// How long two connections to one peer are both kept: identify and the exchange of subscriptions are done by then.
+/// How long two connections to one peer are both kept. Identify and the exchange of subscriptions are done by then.
 pub const SURPLUS_GRACE: Duration = Duration::from_secs(5);
 
-/// How long no message must have been sent or received before the worse of two connections is closed, where the peer
-/// cannot be asked for the messages lost by that: longer than any message is in flight.
+/// How long no message must have been sent or received before the worse of two connections is closed, if the peer
+/// cannot be asked for lost messages. This is longer than any message is in flight.
 pub const SURPLUS_QUIET: Duration = Duration::from_secs(2);
 
-/// How long two connections to one peer are both kept while the worse one carries an exchange. A pairing or a direct message
-/// takes at most 10 s for each step. Longer exchanges, such as that of a history, go on over the better connection.
+/// How long two connections to one peer are both kept while the worse one carries an exchange. A pairing or a direct
+/// message takes at most 10 s for each step. Longer exchanges, such as that of a history, continue over the better
+/// connection.
 pub(crate) const SURPLUS_EXCHANGE: Duration = Duration::from_secs(30);
 
-/// A second connection that carries circuits stays. This is how often a node looks whether they have ended.
+/// Interval at which a second connection that is kept for its circuits is checked for whether they have closed.
 pub const SURPLUS_CIRCUIT: Duration = Duration::from_secs(30);
 
-/// The least time between two checks of all connections, each a ping of some 200 bytes. Unit: time. Container hosts add
-/// and remove interfaces all the time.
+/// Minimum interval between two checks of all connections, each a ping of about 200 bytes. Container hosts add and
+/// remove interfaces all the time.
 pub const CHECK_PAUSE: Duration = Duration::from_secs(1);
 
-/// Delay of such a check after a change: addresses and routes change one after the other. Unit: time.
+/// Delay of the check of all connections after a change of the network, since addresses and routes change one after
+/// the other.
 pub const CHECK_SETTLE: Duration = Duration::from_millis(250);
 
-/// The least time between two checks of the connections that carry this node's messages, while it sends some. Unit: time. The
-/// transports may take `DEAD_LINK` to notice that nothing arrives any more; with this it is half as long.
+/// Minimum interval between two checks of the connections that carry this node's messages, while it sends some. The
+/// transports may take `DEAD_LINK` to notice that nothing arrives any more. These checks halve that time.
 pub const TALK_CHECK: Duration = Duration::from_secs(12);
 
-/// How long such a check waits for a sign of life on the gossip stream, before it sends a ping, which costs 650 bytes. Unit: time.
-/// It is longer than a round trip over a mobile network. The ping has that much less time, so a dead link is noticed as soon.
+/// How long a check waits for a sign of life on the gossip stream before it sends a ping, which costs 650 bytes. This
+/// is longer than a round trip over a mobile network. The ping gets that much less time, so a dead link is noticed just
+/// as soon.
 pub(crate) const TALK_ANSWER: Duration = Duration::from_millis(500);
 
-/// The least time between two checks of bootstrap peers and relays while a user asks for their state. Unit: time.
+/// Minimum interval between two checks of bootstrap peers and relays while a user asks for their state.
 pub const NAMED_CHECK: Duration = Duration::from_secs(2);
 
 const _: () = assert!(2 * CHECK_TIMEOUT.as_millis() < SURPLUS_GRACE.as_millis());
 
 // ---- dial candidates ----------------------------------------------------------------------------
 
-/// Members of a room that a node wants as neighbours. Unit: peers. One more than its mesh has ([`MESH`]).
+/// Number of members of a room that a node wants as neighbours. That is one more than its mesh has ([`MESH`]).
 pub const ROOM_NEIGHBOURS: usize = 6;
 
-/// Peers remembered per room as dial candidates. Unit: peers, of about 60 bytes.
+/// Maximum number of dial candidates that are remembered for each room, at about 60 bytes each.
 pub const CANDIDATES: usize = 64;
 
-/// Peers of the local network that a node connects to, whatever rooms they are in. Unit: peers.
+/// Maximum number of peers of the local network that a node connects to, whatever rooms they are in.
 pub const LAN_PEERS: usize = 16;
 
-/// Peers of the local network that are remembered. Unit: peers.
+/// Maximum number of peers of the local network that are remembered.
 pub const LAN_KNOWN: usize = 256;
 
-/// How long a peer of the local network that shares no room with us is not dialled again. Unit: time.
+/// How long a peer of the local network that shares no room with this node is not dialled again.
 pub const UNUSED_BACKOFF: Duration = Duration::from_secs(15 * 60);
 
-/// How long a peer that is dialled or newly connected counts as a neighbour in a room, although it has not subscribed
-/// yet. After that another peer is dialled instead. Unit: time.
+/// How long a peer that is being dialled or is newly connected counts as a neighbour in a room, although it has not
+/// subscribed yet. After that, another peer is dialled instead.
 ///
 /// A handshake and a subscription take three round trips.
 pub const PENDING_NEIGHBOUR: Duration = Duration::from_secs(2);
 
-/// How long a peer may be reported as a member of a room without a message from it, before it is dialled although there
-/// are enough neighbours: the room may be split in two parts. Unit: time.
+/// How long a peer may be reported as a member of a room without sending a message there, before it is dialled although
+/// there are enough neighbours. Its silence may mean that the room is split in two.
 ///
-/// When 30 nodes start together, none has received a message of the others yet: each dialled all of its room. Members
-/// announce themselves every [`PRESENCE_INTERVAL`] at most while others join.
+/// Without this delay, 30 nodes that started together each dialled their whole room, since none had received a message
+/// from the others yet. Members announce themselves at most every [`PRESENCE_INTERVAL`] while others join.
 pub const SILENT_CANDIDATE: Duration = Duration::from_secs(30);
 
-/// Dials of candidates in progress. Unit: dials.
+/// Maximum number of concurrent dials of candidates.
 pub const CANDIDATE_DIALS: usize = 8;
 
-/// Dials of candidates while nodes are short of CPU, unless a room is empty. Handshakes and members are late then, and each would
-/// look like a reason for one more dial.
+/// Rate limit for dials of candidates while nodes are short of CPU, unless a room is empty. Handshakes and members are
+/// late then, and each delay would look like a reason for one more dial.
 pub(crate) const STRAINED_DIALS: Rate = Rate { burst: 2, interval: SILENT_CANDIDATE };
 
-/// Connections wanted while a room has no known members: any peer may lead to them. Unit: peers.
+/// Number of connections that a node wants while a room has no known members, since any peer may lead to them.
 pub const UNDER_CONNECTED: usize = 8;
 
-/// How long a connection is kept that this node dialled to a peer without a common room. Unit: time.
+/// How long this node keeps a connection that it has dialled to a peer without a common room.
 ///
-/// Long enough for identify, subscriptions and a lookup that asks the peer again; keeping a connection until the next
-/// lookup costs more than dialling again.
+/// That is long enough for identify, subscriptions and a lookup that asks the peer again. Keeping a connection until the
+/// next lookup costs more than dialling again.
 pub const UNUSED_PEER: Duration = Duration::from_secs(60);
 
 const _: () = assert!(SILENT_CANDIDATE.as_secs() > PRESENCE_INTERVAL.as_secs() + PRESENCE_DELAY.as_secs());

@@ -1,4 +1,7 @@
-//! Decides when connections are checked: after sleep, after a change of the network, and while they carry messages.
+//! Decides when the connection manager *checks* connections by pinging them: after sleep, after a change of the
+//! network, and while they carry this node's messages.
+//!
+//! It also replaces connections when this machine switches to another uplink.
 
 use std::time::{Duration, Instant};
 
@@ -16,15 +19,16 @@ use crate::{
     net::{connections::limits::DIAL_ADDRESSES, gossip::link, scope},
 };
 
-/// A connection to a relay has moved to another uplink. A relay attests only the address at which a connection began, which
-/// the handshake has validated, so a new connection replaces it.
+/// A connection to a relay that has migrated to another uplink, and the new connection that replaces it. A relay
+/// attests only the address at which a connection began, since the handshake has validated that address.
 pub(super) struct Replacement {
     relay: PeerId,
     old: ConnectionId,
-    /// `None`: it is established, and the old one is closing.
+    /// The new connection while it is being dialled. `None` once it is established and the old one is closing.
     new: Option<ConnectionId>,
 }
 
+/// Whether an address is a public IPv4 address, which a change of uplink affects.
 fn is_outside(ip: std::net::IpAddr) -> bool {
     ip.is_ipv4() && scope::is_public(ip)
 }
@@ -37,20 +41,23 @@ fn redial(peer: PeerId, addrs: Vec<Multiaddr>, network: &mut dyn Network) -> Opt
 }
 
 impl Connections {
-    /// This machine has slept, or the program was stopped. Peers have given its connections up, and its router the mappings.
+    /// Schedules a check of all connections, because this machine has slept or the program was stopped. Peers may have
+    /// dropped its connections, and its router the NAT mappings.
     pub fn on_wake(&mut self, now: Instant) {
         self.has_slept = true;
         self.schedule_check(now);
     }
 
-    /// Packets leave by another uplink. QUIC connections to relays and public peers follow with the first ping. The NAT of
-    /// any other peer does not admit the new address, so neighbours are dialled again without waiting for the checks.
+    /// Handles a switch to another uplink.
+    ///
+    /// QUIC connections to relays and public peers migrate with the first ping. The NAT of any other peer does not admit
+    /// the new address, so neighbours are dialled again without waiting for the checks.
     pub fn on_other_uplink(&mut self, network: &mut dyn Network, now: Instant) {
         self.has_slept = true;
         self.check_due = Some(now);
         self.bootstraps.hurry(now);
         self.replacements.clear();
-        // Their circuits survive the move, and would not survive a replacement.
+        // Skip the relays that carry circuits, which survive the migration but would not survive a replacement.
         let busy = self.table.relays_in_use();
         for (relay, entry) in &self.table.peers {
             if entry.is_relay
@@ -68,8 +75,8 @@ impl Connections {
         self.dial_neighbours(None, network, now);
     }
 
-    /// Closes a moved connection as soon as the new one is there. Left to the pruner, it would take the circuits along that
-    /// carry messages and punches by then.
+    /// Closes a migrated connection as soon as its replacement is established. If the pruner closed it later, that would
+    /// also close the circuits that carry messages and hole punches by then.
     pub(super) fn poll_replacements(&mut self, network: &mut dyn Network, now: Instant) {
         for mut one in std::mem::take(&mut self.replacements) {
             let Some(entry) = self.table.peers.get(&one.relay) else { continue };
@@ -92,7 +99,7 @@ impl Connections {
         }
     }
 
-    /// Dials the neighbours whose connections the change of uplink concerns; only through `relay`, if there is one.
+    /// Redials the mesh neighbours that are affected by the change of uplink, only through `relay` if that is given.
     fn dial_neighbours(&mut self, relay: Option<PeerId>, network: &mut dyn Network, now: Instant) {
         let mesh = network.mesh();
         for (peer, entry) in &self.table.peers {
@@ -113,7 +120,7 @@ impl Connections {
         }
     }
 
-    /// Returns the round-trip time.
+    /// Handles the result of a regular ping, and returns the round-trip time if it has succeeded.
     pub fn on_ping(&mut self, event: ping::Event, network: &mut dyn Network) -> Option<Duration> {
         let ping::Event { peer, connection, result } = event;
         match result {
@@ -123,9 +130,9 @@ impl Connections {
                 }
                 return Some(rtt);
             }
-            // Then only QUIC detects a peer that hangs. The transport detects a dead link.
+            // Only QUIC then detects a peer that hangs. The transport still detects a dead link.
             Err(ping::Failure::Unsupported) => logs::debug!("{peer} does not answer pings"),
-            // It waited for the CPU, or behind what fills a slow link.
+            // The ping has waited for the CPU, or behind the data that fills a slow link.
             Err(_) if self.is_strained || network.is_taking(&peer, connection) => {}
             Err(e) => {
                 logs::info!("{peer} does not answer, closing the connection: {e}");
@@ -135,14 +142,14 @@ impl Connections {
         None
     }
 
-    /// Addresses and routes change one after the other.
+    /// Schedules a check of all connections after a short delay, since addresses and routes change one after the other.
     pub(super) fn schedule_check(&mut self, now: Instant) {
         let earliest = self.checked.map_or(now, |checked| checked + limits::CHECK_PAUSE);
         self.check_due.get_or_insert(earliest.max(now + limits::CHECK_SETTLE));
     }
 
-    /// Checks all connections if this machine has slept, or has other addresses or gateways than before. A change of inner
-    /// addresses concerns only the peers nearby.
+    /// Checks all connections if that is due and this machine has slept, or has other addresses or gateways than before.
+    /// If the change does not affect other networks, only the peers on local networks are checked.
     pub(super) fn check_all(&mut self, now: Instant) {
         if self.check_due.take_if(|due| *due <= now).is_none() {
             return;
@@ -162,7 +169,8 @@ impl Connections {
         }
     }
 
-    /// Checks the connections that carry the messages of this node, `sent` so far, now and then while there are new ones.
+    /// Periodically checks the connections that carry this node's messages, as long as it sends new ones. `sent` is the
+    /// number of messages so far.
     pub(super) fn check_mesh(&mut self, sent: u32, network: &mut dyn Network, now: Instant) {
         if link::IS_BUILT && self.talk.has_asked {
             if self.talk.due.take_if(|due| *due <= now).is_none() {
@@ -198,7 +206,7 @@ impl Connections {
         }
     }
 
-    /// Checks the bootstrap peers and relays that are connected, since a user asks for their state.
+    /// Checks the connected bootstrap peers and relays, because a user asks for their state.
     pub fn check_named(&mut self, network: &dyn Network, now: Instant) {
         if self.named_due.is_some_and(|due| now < due) {
             return;
@@ -211,7 +219,7 @@ impl Connections {
         }
     }
 
-    /// Pings the peers that take messages from this node, behind what was sent to them.
+    /// Pings the mesh peers, with each ping queued behind the messages that were sent to that peer.
     pub fn follow_messages(&mut self, network: &dyn Network) {
         for peer in network.mesh() {
             if let Some(entry) = self.table.peers.get(&peer) {
@@ -221,7 +229,7 @@ impl Connections {
         self.checks.poll();
     }
 
-    /// Whether there is a result for each of these pings, and of other checks.
+    /// Whether the pings of [`Self::follow_messages`] and all other checks have finished.
     pub fn is_checked(&mut self) -> bool {
         self.checks.poll();
         self.checks.is_done()

@@ -1,4 +1,7 @@
-//! What the meeting by the mainline DHT needs of the connections.
+//! The methods of the connection manager for `engine/meeting`, which finds the address records of peers in the mainline
+//! DHT.
+//!
+//! The addresses in a record are *hearsay*: they may be those of a third party, so packets to them are rate-limited.
 
 use std::time::Instant;
 
@@ -18,7 +21,7 @@ use crate::{
 };
 
 impl Connections {
-    /// Whether a lease waits for a connection to a peer.
+    /// Whether a subsystem has leased a peer, and waits for a connection to it.
     pub(crate) fn awaits(&self, peer: &PeerId) -> bool {
         self.streams.leases.lock().get(peer).is_some_and(|leased| leased.due().is_some())
     }
@@ -31,7 +34,8 @@ impl Connections {
         }
     }
 
-    /// Dials the addresses on a peer's card. Of those to be `punched`, it leaves the ones that may get packets.
+    /// Dials the addresses `addrs` from a peer's address record. `punched` are the targets of a hole punch; those that
+    /// must not get packets are set to `None`.
     pub(crate) fn on_card(
         &mut self,
         peer: PeerId,
@@ -56,10 +60,10 @@ impl Connections {
     }
 }
 
-/// The addresses of a card that may get packets now. They are hearsay, and count as one dial.
+/// Returns the addresses from a record that may get packets now. They are hearsay, and together count as one dial.
 ///
-/// The punch of a member or a contact has a budget of its own. No dial is answered by a home behind a NAT, so dials use up
-/// the budget of its network within a minute, and only a punch can end that.
+/// The hole punch of a member or a contact has a budget of its own. A home behind a NAT answers no dial, so dials use
+/// up the budget of its network within a minute, and only a punch can end that.
 fn allowed(
     book: &Book,
     hearsay: &Hearsay,
@@ -73,7 +77,7 @@ fn allowed(
     let mut all: Vec<Multiaddr> = punched.iter().flatten().filter(is_public).cloned().collect();
     let mut trusted = all.clone();
     trusted.retain(|addr| is_trusted && scope::ip_of(addr).is_some_and(|ip| hearsay.take_punch(ip, now)));
-    // The first two of a network are left in, and a router may forward only TCP.
+    // Put a TCP address first: only the first two addresses of a network are kept, and a router may forward only TCP.
     let at = dialled.iter().position(|addr| !scope::is_quic(addr));
     all.extend(at.into_iter().chain(0..dialled.len()).map(|at| dialled[at].clone()));
     all.retain(|addr| book.networks().may_dial_peer(addr));

@@ -1,4 +1,7 @@
-//! Closes connections: unused ones, those that a room does not need, and second ones to the same peer.
+//! Closes the connections that a node does not need: unused ones, those beyond the needs of a room or beyond the limit,
+//! and second connections to the same peer.
+//!
+//! The rules that choose among peers are in `net/connections/pruning.rs`. This module rates each peer and applies them.
 
 use std::time::Instant;
 
@@ -69,7 +72,7 @@ impl Connections {
         self.prune_by(verdict.again);
     }
 
-    /// Closes a connection for this new one if there are more than the limit, or the new one itself: see
+    /// If a new connection exceeds the limit, closes either another connection or the new one. See
     /// [`pruning::displaced`].
     pub(super) fn make_room(
         &mut self,
@@ -87,7 +90,8 @@ impl Connections {
             if is_newcomer {
                 newcomer = Some(link.clone());
             }
-            // The relay has its own limits for one connection of such a peer.
+            // Do not count the new connection, nor one connection of a peer that this relay serves, for which the relay
+            // has its own limits.
             let others = usize::from(is_newcomer) + usize::from(network.is_served(&link.peer));
             link.count = link.count.saturating_sub(others);
         }
@@ -98,6 +102,7 @@ impl Connections {
         }
         let victim = displaced.unwrap_or(peer);
         let Some(entry) = self.table.peers.get_mut(&victim) else { return };
+        // Of the newcomer's own connections, close the new one if nothing is displaced, and otherwise an older one.
         let open = entry.connections.iter_mut().filter(|(other, connection)| {
             !connection.is_closing && (victim != peer || displaced.is_none() == (**other == id))
         });
@@ -108,16 +113,19 @@ impl Connections {
         }
     }
 
-    /// Checks for connections to close at that time at the latest.
+    /// Makes the next pruning happen no later than `time`.
     pub(super) fn prune_by(&mut self, time: Option<Instant>) {
         self.prune_due = time.map_or(self.prune_due, |time| self.prune_due.min(time));
     }
 
-    /// Closes the connections to a peer that has a better one. Messages in transit on a closed connection are lost, and
-    /// gossip does not always repeat them: the peers compare what they remember ([`crate::engine::rooms::history`]). A peer
-    /// without that protocol, which is another program or version 0.1, keeps both connections until no message was sent or received for a
-    /// while. A connection that may carry a circuit stays: the relayed connection would end with it. One that
-    /// carries an exchange stays until that has ended, within [`limits::SURPLUS_EXCHANGE`].
+    /// Closes the connections to each peer that has a better one.
+    ///
+    /// Messages in transit on a closed connection are lost, and gossip does not always repeat them. Peers recover them by
+    /// comparing their histories ([`crate::engine::rooms::history`]). For a peer without that protocol, which is another
+    /// program or version 0.1, both connections are kept until no message was sent or received for a while.
+    ///
+    /// A connection that may carry a circuit is kept, since the relayed connection would close with it. One that carries
+    /// an exchange is kept until that has finished, for at most [`limits::SURPLUS_EXCHANGE`].
     pub(super) fn close_surplus(&mut self, messages: (u32, u32), network: &mut dyn Network, now: Instant) {
         let Some(surplus) = self.table.surplus.as_mut().filter(|surplus| surplus.due <= now) else { return };
         let messages = Some(messages);
@@ -156,7 +164,7 @@ impl Connections {
         }
     }
 
-    /// All connected peers, and their value.
+    /// Returns all connected peers, each with its value to this node.
     fn links(&self, rooms: &Rooms, network: &dyn Network) -> Vec<Link> {
         let mesh: FlatSet<PeerId> = network.mesh().into_iter().collect();
         let in_rooms: FlatSet<PeerId> =

@@ -1,4 +1,4 @@
-//! The part of the configuration that concerns connections.
+//! The part of the configuration that the connection manager needs.
 
 use std::path::Path;
 
@@ -7,12 +7,12 @@ use crate::{
     net::{connections::access::AccessLists, scope::Prefix},
 };
 
-/// What the operator sets for the connections of a node.
+/// The user's settings for the connections of a node.
 pub(crate) struct Settings<'a> {
     pub(crate) access: AccessLists,
     /// Local networks in addition to those of the interfaces.
     pub(crate) lan: &'a [Prefix],
-    /// Dial only the peers that the operator named.
+    /// Dial only the peers that the user has named.
     pub(crate) is_static: bool,
     pub(crate) is_metered: bool,
     /// Where the address book is kept.
