@@ -17,7 +17,7 @@ use libp2p::PeerId;
 
 use super::{
     epoch::Epoch,
-    frame::{Frame, SALT_BYTES, SIGNATURE_BYTES, Seal},
+    frame::{Frame, SALT_BYTES, SIGNATURE_BYTES, UnsignedFrame},
 };
 use crate::{
     base::protobuf::{Fields, take, write_bytes},
@@ -54,7 +54,10 @@ impl Abridger for Epoch {
         let mut message = Vec::new();
         write_bytes(&mut message, ENVELOPE, &Envelopes.join(&parts)?);
         let sealed = self.encrypt(time, salt, &message).ok()?;
-        Some(Seal { time, salt, sealed: &sealed, keep: keep != 0 }.encode(self.topic(), signature.to_vec()))
+        Some(
+            UnsignedFrame { time, salt, sealed: &sealed, keep: keep != 0 }
+                .encode(self.topic(), signature.to_vec()),
+        )
     }
 }
 

@@ -21,7 +21,7 @@ use prost::Message as _;
 use zeroize::Zeroizing;
 
 use self::forks::Fork;
-pub(super) use self::forks::News;
+pub(super) use self::forks::NoticeBundle;
 pub(crate) use self::{amendment::Amendment, forks::Hold};
 use super::{
     Admission, FrameError,
@@ -30,10 +30,10 @@ use super::{
     expiries::Expiries,
     frame::{Frame, public_key, verifier},
     key_ring::KeyRing,
-    keys::{self, Identity, Party, public, random, signer},
+    keys::{self, Identity, PartyKeys, public, random, signer},
     limits,
     lineage::Lineage,
-    notice::{Draft, Invited, Member, Notice, Revision, State},
+    notice::{Draft, InvitationEntry, Member, Notice, Revision, State},
 };
 use crate::{
     base::{
@@ -108,7 +108,7 @@ struct MemberKeys {
 
 /// The plaintext of a frame.
 #[derive(Clone, PartialEq, prost::Message)]
-struct Letter {
+struct FramePlaintext {
     #[prost(bytes = "vec", tag = "1")]
     envelope: Vec<u8>,
     #[prost(message, optional, tag = "2")]
@@ -178,7 +178,7 @@ impl Access {
         let room = random()?;
         let member = Member {
             peer: own.peer.to_bytes(),
-            seal: Party::of_member(own, &room)?.seal_key().to_vec(),
+            seal: PartyKeys::of_member(own, &room)?.seal_key().to_vec(),
             is_owner: true,
             changed: time.bits(),
             ..Member::default()
@@ -206,7 +206,7 @@ impl Access {
         ticket: Option<Ticket>,
     ) -> Result<Self, Denied> {
         let id = notice.room().ok_or(Denied::Forged)?;
-        let invited = ticket.as_ref().map(|ticket| Party::new(&ticket.seed)).transpose()?;
+        let invited = ticket.as_ref().map(|ticket| PartyKeys::new(&ticket.seed)).transpose()?;
         if let Some(keeper) = &invited
             && ticket.is_some_and(|ticket| ticket.is_keeper())
         {
@@ -216,7 +216,7 @@ impl Access {
             let keys = Keys::Keeper(Box::new(KeeperKeys { topic, past: Vec::new(), signer }));
             return Ok(Access::new(id, notice, data, ticket, keys));
         }
-        let member = Party::of_member(own, &id)?;
+        let member = PartyKeys::of_member(own, &id)?;
         let by_invitation = || notice.open(BoxContent::Epoch, &invited.as_ref()?.seal);
         let secret = notice.open(BoxContent::Epoch, &member.seal).or_else(by_invitation);
         let epoch = Epoch::new(&secret.ok_or(Denied::NotInvited)?)?;
@@ -308,7 +308,7 @@ impl Access {
         self.keepers().next().is_some()
     }
 
-    fn keepers(&self) -> impl Iterator<Item = &Invited> {
+    fn keepers(&self) -> impl Iterator<Item = &InvitationEntry> {
         let invitations = self.member().into_iter().flat_map(|keys| keys.state.open_invitations());
         invitations.filter(|invited| invited.is(Role::Keeper))
     }
@@ -445,15 +445,15 @@ impl Access {
     /// Encrypts an envelope for the current topic. `keep` says whether keepers should store it.
     pub fn seal(&self, time: Timestamp, keep: bool, envelope: Vec<u8>) -> Result<Vec<u8>, FrameError> {
         let keys = self.member().ok_or(FrameError::Keeper)?;
-        let letter = Letter { envelope, admission: keys.admission.clone() };
-        keys.ring.present().seal(time, keep, &letter.encode_to_vec())
+        let plaintext = FramePlaintext { envelope, admission: keys.admission.clone() };
+        keys.ring.present().seal(time, keep, &plaintext.encode_to_vec())
     }
 
     /// Like [`Self::seal`], without the proof that this node was invited. For tests.
     #[doc(hidden)]
     pub fn seal_plainly(&self, time: Timestamp, envelope: Vec<u8>) -> Result<Vec<u8>, FrameError> {
         let keys = self.member().ok_or(FrameError::Keeper)?;
-        keys.ring.present().seal(time, true, &Letter { envelope, admission: None }.encode_to_vec())
+        keys.ring.present().seal(time, true, &FramePlaintext { envelope, admission: None }.encode_to_vec())
     }
 
     /// Verifies and decrypts a frame of the current or an earlier epoch.
@@ -466,8 +466,9 @@ impl Access {
         let epoch = keys.ring.iter().find(|epoch| epoch.is_key_of(&frame)).ok_or(FrameError::Unknown)?;
         let frame = if source == Source::Memory { frame } else { epoch.verify(frame)? };
         let time = frame.time();
-        let letter = epoch.open(frame)?;
-        let Letter { envelope, admission } = Letter::decode(&*letter).map_err(|_| FrameError::Sealed)?;
+        let plaintext = epoch.open(frame)?;
+        let FramePlaintext { envelope, admission } =
+            FramePlaintext::decode(&*plaintext).map_err(|_| FrameError::Sealed)?;
         Ok(Opened { topic: epoch.topic().clone(), time, envelope, admission })
     }
 
@@ -526,8 +527,8 @@ impl Access {
 
     /// Builds a pass that accepts the proofs of keepers, and those by `room_key`.
     fn pass_by(&self, room_key: Option<PublicKey>, own: &PeerId, peer: &PeerId) -> Pass {
-        let to_peer = self.passed(own, peer);
-        let from_peer = self.passed(peer, own);
+        let to_peer = self.pass_message(own, peer);
+        let from_peer = self.pass_message(peer, own);
         let proof = match &self.keys {
             Keys::Member(keys) => keys.ring.present().sign(&to_peer),
             Keys::Keeper(keys) => keys.signer.sign(&to_peer).map_err(FrameError::from),
@@ -539,7 +540,7 @@ impl Access {
     }
 
     /// Returns the bytes that the proof of a pass signs.
-    fn passed(&self, from: &PeerId, to: &PeerId) -> Vec<u8> {
+    fn pass_message(&self, from: &PeerId, to: &PeerId) -> Vec<u8> {
         [b"warren-pass:", self.topic().as_str().as_bytes(), &from.to_bytes(), &to.to_bytes()].concat()
     }
 }

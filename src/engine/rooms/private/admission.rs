@@ -5,9 +5,9 @@ use libp2p::PeerId;
 use super::{
     FrameError,
     boxes::is_recipient,
-    keys::{Party, public},
+    keys::{PartyKeys, public},
     lineage::is_signed,
-    notice::{Invited, Member, State, number},
+    notice::{InvitationEntry, Member, State, number},
 };
 use crate::base::model::{
     Role, Secret,
@@ -32,8 +32,8 @@ pub struct Admission {
 impl Admission {
     pub(super) fn new(
         room: &RoomId,
-        invited: &Party,
-        member: &Party,
+        invited: &PartyKeys,
+        member: &PartyKeys,
         peer: &PeerId,
     ) -> Result<Self, FrameError> {
         let seal = member.seal_key().to_vec();
@@ -55,9 +55,9 @@ impl Admission {
         room: &RoomId,
         peer: &PeerId,
         state: &'a State,
-    ) -> Option<&'a Invited> {
+    ) -> Option<&'a InvitationEntry> {
         let signed = Self::signed(room, &self.seal, peer);
-        let is_it = |invited: &&Invited| {
+        let is_it = |invited: &&InvitationEntry| {
             invited.number() == self.invitation
                 && !invited.is(Role::Keeper)
                 && is_signed(&invited.sign, &signed, &self.signature)
@@ -74,7 +74,7 @@ impl Admission {
 
 /// Returns the ID under which a room lists the invitation with this secret.
 pub(crate) fn invitation_id(secret: &Secret) -> Result<InvitationId, FrameError> {
-    Ok(InvitationId(number(&public(&Party::new(&secret.seed)?.signer)?)))
+    Ok(InvitationId(number(&public(&PartyKeys::new(&secret.seed)?.signer)?)))
 }
 
 fn is_sealable(key: &[u8]) -> bool {

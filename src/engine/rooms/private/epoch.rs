@@ -7,7 +7,7 @@ use libp2p::{PeerId, identity::Keypair};
 use zeroize::Zeroizing;
 
 use super::{
-    frame::{Frame, FrameError, SALT_BYTES, Seal, epoch_of},
+    frame::{Frame, FrameError, SALT_BYTES, UnsignedFrame, epoch_of},
     keys::{Derivation, KeyBytes, decrypt, encrypt, public, random},
 };
 use crate::{
@@ -27,7 +27,7 @@ pub(super) struct Epoch {
     topic: Room,
     /// The value of the field `epoch` in this epoch's frames. It is cached, since a search compares each
     /// frame with each earlier epoch.
-    mark: u32,
+    key_id: u32,
 }
 
 impl Epoch {
@@ -39,7 +39,7 @@ impl Epoch {
         let keys = Derivation::new(b"warren-epoch", secret);
         let signer = keys.signer()?;
         let topic = topic_of(&public(&signer)?)?;
-        Ok(Epoch { secret: Zeroizing::new(*secret), keys, signer, mark: epoch_of(&topic), topic })
+        Ok(Epoch { secret: Zeroizing::new(*secret), keys, signer, key_id: epoch_of(&topic), topic })
     }
 
     pub(super) fn secret(&self) -> &KeyBytes {
@@ -53,7 +53,7 @@ impl Epoch {
 
     /// Whether a frame claims to belong to this epoch.
     pub(super) fn is_key_of(&self, frame: &Frame) -> bool {
-        frame.epoch() == self.mark
+        frame.epoch() == self.key_id
     }
 
     /// Signs arbitrary bytes with the epoch's key.
@@ -69,7 +69,7 @@ impl Epoch {
     pub(super) fn seal(&self, time: Timestamp, keep: bool, message: &[u8]) -> Result<Vec<u8>, FrameError> {
         let salt: [u8; SALT_BYTES] = random()?;
         let sealed = self.encrypt(time, &salt, message)?;
-        let seal = Seal { time, salt: &salt, sealed: &sealed, keep };
+        let seal = UnsignedFrame { time, salt: &salt, sealed: &sealed, keep };
         let signature = self.sign(&seal.signed(&self.topic))?;
         Ok(seal.encode(&self.topic, signature))
     }

@@ -8,7 +8,7 @@
 
 use std::time::Duration;
 
-use super::notice::{Invited, State};
+use super::notice::{InvitationEntry, State};
 use crate::base::model::{
     Timestamp,
     dating::{Steady, millis},
@@ -138,7 +138,7 @@ impl Tracked {
     }
 
     /// Updates the status from a reading of the clocks.
-    fn update(&mut self, invited: &Invited, clock: ClockReading) {
+    fn update(&mut self, invited: &InvitationEntry, clock: ClockReading) {
         if invited.expires > self.expires {
             // An owner has signed a later end.
             *self = Tracked::new(self.invitation, invited.expires, Status::Valid);
@@ -194,12 +194,12 @@ mod tests {
     type Step = (i64, u64, bool, bool);
 
     fn state(expires: u64) -> State {
-        let invited = Invited {
+        let invited = InvitationEntry {
             sign: vec![0; 32],
             expires: expires as u32,
             lifetime: LIFETIME as u32,
             is_ephemeral: true,
-            ..Invited::default()
+            ..InvitationEntry::default()
         };
         State { invitations: vec![invited], ..State::default() }
     }

@@ -51,24 +51,24 @@ struct Wire {
 }
 
 /// The fields of a frame that the signature covers, besides the topic.
-pub(super) struct Seal<'a> {
+pub(super) struct UnsignedFrame<'a> {
     pub(super) time: Timestamp,
     pub(super) salt: &'a [u8],
     pub(super) sealed: &'a [u8],
     pub(super) keep: bool,
 }
 
-impl Seal<'_> {
+impl UnsignedFrame<'_> {
     /// Returns the bytes that the signature covers.
     pub(super) fn signed(&self, topic: &Room) -> Vec<u8> {
-        let Seal { time, salt, sealed, keep } = self;
+        let UnsignedFrame { time, salt, sealed, keep } = self;
         let topic = topic.as_str().as_bytes();
         [b"warren-frame:", topic, &time.bits().to_be_bytes(), salt, sealed, &[u8::from(*keep)]].concat()
     }
 
     /// Encodes the frame with its signature.
     pub(super) fn encode(self, topic: &Room, signature: Vec<u8>) -> Vec<u8> {
-        let Seal { time, salt, sealed, keep } = self;
+        let UnsignedFrame { time, salt, sealed, keep } = self;
         let time = time.bits();
         let salt = salt.to_vec();
         let sealed = sealed.to_vec();
@@ -147,7 +147,7 @@ impl Frame {
     /// Like [`Self::verify`], with the topic's key already decoded, since decoding it is costly.
     pub(super) fn verify_by(self, key: &PublicKey, topic: &Room) -> Result<Self, FrameError> {
         let Wire { salt, sealed, keep, .. } = &self.0;
-        let signed = Seal { time: self.time(), salt, sealed, keep: *keep }.signed(topic);
+        let signed = UnsignedFrame { time: self.time(), salt, sealed, keep: *keep }.signed(topic);
         if !self.is_for(topic) || !key.verify(&signed, &self.0.signature) {
             return Err(FrameError::Forged);
         }

@@ -7,10 +7,10 @@ use prost::Message as _;
 
 use super::{
     Access, Identity,
-    access::News,
-    keys::{CodeKeys, Party, public, signer},
+    access::NoticeBundle,
+    keys::{CodeKeys, PartyKeys, public, signer},
     lineage::Lineage,
-    notice::{Draft, Invited, Member, State},
+    notice::{Draft, InvitationEntry, Member, State},
 };
 use crate::base::model::{Timestamp, recovery_code::RecoveryCode, roster_name::RosterName};
 
@@ -43,14 +43,15 @@ fn recover_from(Input { state, lineage: offered, epoch, time }: Input) -> Option
     let mut access = Access::open(&notice(first_state()?, 1, TIME)?, &own, None).ok()?;
     access.restore(lineage()?, &[], &own);
     let stolen = notice(state, epoch, Timestamp::from_bits(time))?;
-    let is_taken =
-        access.receive(News { notice: &stolen, lineage: &offered, ..News::default() }, &own).is_ok();
+    let is_taken = access
+        .receive(NoticeBundle { notice: &stolen, lineage: &offered, ..NoticeBundle::default() }, &own)
+        .is_ok();
 
     let mut amendment = access.amend(&own, TIME, &|_| None).ok()?;
     amendment.recover(&code, [&[], &[]]).ok()?;
     access.listed().iter().for_each(|peer| amendment.remove(peer));
     let issued = amendment.issue().ok()??;
-    let news = News { notice: &issued.notice, lineage: &issued.lineage, ..News::default() };
+    let news = NoticeBundle { notice: &issued.notice, lineage: &issued.lineage, ..NoticeBundle::default() };
     assert!(access.receive(news, &own).is_ok() && access.may_amend(&own.peer) && access.hold().is_none());
     assert!(Access::open(&issued.notice, &thief, None).is_err());
     Some(is_taken)
@@ -67,11 +68,11 @@ fn inputs() -> Option<Vec<Vec<u8>>> {
     let mut hidden = first_state()?;
     let thief = member(&identity(4)?)?;
     hidden.code.clone_from(&thief.seal);
-    hidden.invitations.push(Invited {
+    hidden.invitations.push(InvitationEntry {
         sign: vec![5; 32],
         seal: thief.seal.clone(),
         name: "ada".into(),
-        ..Invited::default()
+        ..InvitationEntry::default()
     });
     hidden.members.extend([Member { peer: vec![9], ..thief.clone() }, Member { changed: u64::MAX, ..thief }]);
     let input = |(state, epoch, time)| Input { state, lineage: lineage.clone(), epoch, time }.encode_to_vec();
@@ -100,7 +101,7 @@ fn identity(secret: u8) -> Option<Identity> {
 }
 
 fn member(own: &Identity) -> Option<Member> {
-    let seal = Party::of_member(own, &ROOM).ok()?.seal_key().into();
+    let seal = PartyKeys::of_member(own, &ROOM).ok()?.seal_key().into();
     Some(Member {
         peer: own.peer.to_bytes(),
         seal,

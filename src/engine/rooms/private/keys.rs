@@ -113,15 +113,15 @@ pub(super) fn shared(secret: &KeyBytes, public: &[u8; 32]) -> Option<Zeroizing<K
 }
 
 /// The keys of an invitation, a keeper, or a member: one to sign, and one to which others encrypt.
-pub(super) struct Party {
+pub(super) struct PartyKeys {
     pub(super) signer: Keypair,
     pub(super) seal: Zeroizing<KeyBytes>,
 }
 
-impl Party {
+impl PartyKeys {
     pub(super) fn new(seed: &[u8]) -> Result<Self, FrameError> {
         let keys = Derivation::new(b"warren-party", seed);
-        Ok(Party { signer: keys.signer()?, seal: keys.secret(b"seal", &[])? })
+        Ok(PartyKeys { signer: keys.signer()?, seal: keys.secret(b"seal", &[])? })
     }
 
     /// Derives a member's keys for one room from its identity, so they need not be stored.
@@ -154,13 +154,13 @@ impl CodeKeys {
         let keys = Derivation::new(b"warren-recovery", &Zeroizing::new([code.room, *code.seed].concat()));
         let signer = keys.signer()?;
         let reader: Seed = *keys.bytes(&[b"read"])?;
-        Ok(CodeKeys { key: public(&signer)?, signer, reader, seal: Party::new(&reader)?.seal_key() })
+        Ok(CodeKeys { key: public(&signer)?, signer, reader, seal: PartyKeys::new(&reader)?.seal_key() })
     }
 
     /// Binds `reader` to a room whose first owners' key is `root`. The signing key stays the same.
     pub(super) fn bind(self, root: &[u8]) -> Result<Self, FrameError> {
         let reader = bound_reader(&self.reader, root)?;
-        Ok(CodeKeys { reader, seal: Party::new(&reader)?.seal_key(), ..self })
+        Ok(CodeKeys { reader, seal: PartyKeys::new(&reader)?.seal_key(), ..self })
     }
 }
 
@@ -173,7 +173,7 @@ pub(super) fn bound_reader(reader: &Seed, root: &[u8]) -> Result<Seed, FrameErro
 
 /// Whether `seal` is the X25519 public key of a seed.
 pub(super) fn is_seal_of(seed: &Seed, seal: &[u8]) -> bool {
-    Party::new(seed).is_ok_and(|party| party.seal_key() == seal)
+    PartyKeys::new(seed).is_ok_and(|party| party.seal_key() == seal)
 }
 
 /// This node's key pair and peer ID.

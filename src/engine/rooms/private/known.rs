@@ -23,8 +23,8 @@ use crate::{
 const BY_CODE: u32 = 1;
 
 /// A private room that this node knows.
-pub(super) struct Known {
-    pub(super) entrance: Entrance,
+pub(super) struct KnownRoom {
+    pub(super) status: RoomStatus,
     /// Whether this node is in the room now.
     pub(super) is_joined: bool,
     /// Whether this node, an owner, has tried to get rid of the room: it has left it twice, or left it to
@@ -53,14 +53,14 @@ pub(super) struct Proven {
 }
 
 /// Whether this node has access to a room.
-pub(super) enum Entrance {
+pub(super) enum RoomStatus {
     Open(Box<Access>),
     /// No notice has opened the room yet, or this node is no longer a member.
-    Closed(Lock),
+    Closed(ClosedRoom),
 }
 
 /// The state of a room that this node cannot read.
-pub(super) struct Lock {
+pub(super) struct ClosedRoom {
     /// The invitation or recovery code that may open the room. Its issue date is 0 after a removal.
     pub(super) secret: Secret,
     /// The revision of the latest notice that does not open the room.
@@ -75,14 +75,14 @@ pub(super) struct Lock {
     pub(super) notice: Option<Arc<[u8]>>,
 }
 
-impl Lock {
+impl ClosedRoom {
     pub(super) fn new(secret: Secret, refused: Revision) -> Self {
-        Lock { secret, refused, unread: None, former: None, notice: None }
+        ClosedRoom { secret, refused, unread: None, former: None, notice: None }
     }
 
     /// Creates the state of a room that a recovery code is to open.
     pub(super) fn of_code(room: RoomId, code: &CodeKeys) -> Self {
-        Lock::new(Secret::new(Role::Member, BY_CODE, room, code.reader, &code.key), Revision::default())
+        ClosedRoom::new(Secret::new(Role::Member, BY_CODE, room, code.reader, &code.key), Revision::default())
     }
 
     pub(super) fn is_of_code(&self) -> bool {
@@ -92,7 +92,7 @@ impl Lock {
     /// Creates the state of a stored room of which this node can use nothing but the name.
     pub(super) fn lost(stored: StoredRoom) -> Self {
         let secret = Secret::new(Role::Member, 0, [0; 16], [0; 16], &[]);
-        Lock {
+        ClosedRoom {
             secret,
             refused: Revision { time: 1, ..Revision::default() },
             unread: Some(Box::new(stored)),
@@ -134,10 +134,10 @@ impl Lock {
     }
 }
 
-impl Known {
-    pub(super) fn new(entrance: Entrance) -> Self {
-        Known {
-            entrance,
+impl KnownRoom {
+    pub(super) fn new(status: RoomStatus) -> Self {
+        KnownRoom {
+            status,
             is_joined: false,
             is_given_up: false,
             is_left: false,
@@ -149,31 +149,31 @@ impl Known {
     }
 
     pub(super) fn into_access(self) -> Option<Access> {
-        match self.entrance {
-            Entrance::Open(access) => Some(*access),
-            Entrance::Closed(_) => None,
+        match self.status {
+            RoomStatus::Open(access) => Some(*access),
+            RoomStatus::Closed(_) => None,
         }
     }
 
     pub(super) fn access(&self) -> Option<&Access> {
-        match &self.entrance {
-            Entrance::Open(access) => Some(access),
-            Entrance::Closed(_) => None,
+        match &self.status {
+            RoomStatus::Open(access) => Some(access),
+            RoomStatus::Closed(_) => None,
         }
     }
 
     /// Returns the current access, or else the room as this node could last read it.
     pub(super) fn last_access(&self) -> Option<&Access> {
-        match &self.entrance {
-            Entrance::Open(access) => Some(access),
-            Entrance::Closed(lock) => lock.former.as_deref(),
+        match &self.status {
+            RoomStatus::Open(access) => Some(access),
+            RoomStatus::Closed(closed) => closed.former.as_deref(),
         }
     }
 
     pub(super) fn last_access_mut(&mut self) -> Option<&mut Access> {
-        match &mut self.entrance {
-            Entrance::Open(access) => Some(access),
-            Entrance::Closed(lock) => lock.former.as_deref_mut(),
+        match &mut self.status {
+            RoomStatus::Open(access) => Some(access),
+            RoomStatus::Closed(closed) => closed.former.as_deref_mut(),
         }
     }
 
@@ -197,10 +197,10 @@ impl Known {
 
     /// Whether the keys may be deleted when the user leaves the room for good.
     pub(super) fn may_forget(&self, was_joined: bool) -> bool {
-        match &self.entrance {
-            Entrance::Open(access) => !was_joined && !access.is_owner(),
+        match &self.status {
+            RoomStatus::Open(access) => !was_joined && !access.is_owner(),
             // Another identity may own the room.
-            Entrance::Closed(lock) => !was_joined || lock.unread.is_none(),
+            RoomStatus::Closed(closed) => !was_joined || closed.unread.is_none(),
         }
     }
 
@@ -216,7 +216,7 @@ impl Known {
 
     /// Whether this node can use nothing but the room's name.
     pub(super) fn is_lost(&self) -> bool {
-        matches!(&self.entrance, Entrance::Closed(lock) if lock.is_lost())
+        matches!(&self.status, RoomStatus::Closed(closed) if closed.is_lost())
     }
 
     /// Whether this node knows that a peer is a member.
@@ -246,24 +246,24 @@ impl Known {
     }
 
     pub(super) fn id(&self) -> &RoomId {
-        match &self.entrance {
-            Entrance::Open(access) => access.id(),
-            Entrance::Closed(lock) => &lock.secret.room,
+        match &self.status {
+            RoomStatus::Open(access) => access.id(),
+            RoomStatus::Closed(closed) => &closed.secret.room,
         }
     }
 
     /// Returns the latest notice that this node has.
     pub(super) fn notice(&self) -> Option<&Arc<[u8]>> {
-        match &self.entrance {
-            Entrance::Open(access) => Some(access.notice()),
-            Entrance::Closed(lock) => lock.notice.as_ref(),
+        match &self.status {
+            RoomStatus::Open(access) => Some(access.notice()),
+            RoomStatus::Closed(closed) => closed.notice.as_ref(),
         }
     }
 
     pub(super) fn revision(&self) -> &Revision {
-        match &self.entrance {
-            Entrance::Open(access) => access.revision(),
-            Entrance::Closed(lock) => &lock.refused,
+        match &self.status {
+            RoomStatus::Open(access) => access.revision(),
+            RoomStatus::Closed(closed) => &closed.refused,
         }
     }
 }
@@ -302,7 +302,7 @@ pub(super) struct StoredRoom {
     pub(super) forks: Vec<Vec<u8>>,
     #[prost(message, repeated, tag = "13")]
     pub(super) sightings: Vec<Sighting>,
-    /// See [`Lock::notice`].
+    /// See [`ClosedRoom::notice`].
     #[prost(bytes = "vec", tag = "14")]
     pub(super) refused: Vec<u8>,
     /// The ephemeral invitations that have expired, and that no owner has closed yet.

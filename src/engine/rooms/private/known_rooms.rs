@@ -6,7 +6,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use super::{
     Access, Identity,
     access::relations::of_invitation,
-    known::{Entrance, Known},
+    known::{KnownRoom, RoomStatus},
 };
 use crate::{
     base::{
@@ -22,30 +22,30 @@ use crate::{
 };
 
 #[derive(Default)]
-pub(super) struct KnownRooms(FlatMap<Room, Known>);
+pub(super) struct KnownRooms(FlatMap<Room, KnownRoom>);
 
 impl KnownRooms {
     pub(super) fn len(&self) -> usize {
         self.0.len()
     }
 
-    pub(super) fn get(&self, name: &Room) -> Option<&Known> {
+    pub(super) fn get(&self, name: &Room) -> Option<&KnownRoom> {
         self.0.get(name)
     }
 
     /// Looks up a room to change it. In a build without private rooms this is always `None`, so the compiler
     /// drops the callers' code.
     #[inline(always)]
-    pub(super) fn get_mut(&mut self, name: &Room) -> Option<&mut Known> {
+    pub(super) fn get_mut(&mut self, name: &Room) -> Option<&mut KnownRoom> {
         if features::PRIVATE.is_built { self.0.get_mut(name) } else { None }
     }
 
     /// Returns the room with this ID, and its local name.
-    pub(super) fn find_mut(&mut self, id: &RoomId) -> Option<(&Room, &mut Known)> {
+    pub(super) fn find_mut(&mut self, id: &RoomId) -> Option<(&Room, &mut KnownRoom)> {
         self.0.iter_mut().find(|(_, known)| known.id() == id)
     }
 
-    pub(super) fn insert(&mut self, name: Room, known: Known) {
+    pub(super) fn insert(&mut self, name: Room, known: KnownRoom) {
         self.0.insert(name, known);
     }
 
@@ -62,35 +62,35 @@ impl KnownRooms {
         }
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&Room, &Known)> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&Room, &KnownRoom)> {
         self.0.iter()
     }
 
-    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (&Room, &mut Known)> {
+    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (&Room, &mut KnownRoom)> {
         self.0.iter_mut()
     }
 
     /// Returns the rooms that this node is in now.
-    pub(super) fn joined(&self) -> impl Iterator<Item = (&Room, &Known)> {
+    pub(super) fn joined(&self) -> impl Iterator<Item = (&Room, &KnownRoom)> {
         self.iter().filter(|(_, known)| known.is_joined)
     }
 
     /// Returns the names of the rooms that match a predicate.
-    pub(super) fn names_of(&self, is_meant: &dyn Fn(&Known) -> bool) -> Vec<Room> {
-        self.iter().filter(|(_, known)| is_meant(known)).map(|(name, _)| name.clone()).collect()
+    pub(super) fn names_of(&self, predicate: &dyn Fn(&KnownRoom) -> bool) -> Vec<Room> {
+        self.iter().filter(|(_, known)| predicate(known)).map(|(name, _)| name.clone()).collect()
     }
 
     pub(super) fn into_readable(self) -> Vec<Access> {
-        self.0.into_values().filter_map(Known::into_access).collect()
+        self.0.into_values().filter_map(KnownRoom::into_access).collect()
     }
 
     /// Returns a hash that changes whenever the result of [`Self::relations`] may change.
     pub(super) fn relations_stamp(&self) -> u64 {
         let mut hasher = DefaultHasher::new();
         for (_, known) in self.joined() {
-            let seed = match &known.entrance {
-                Entrance::Open(access) => access.ticket().map(|ticket| ticket.seed),
-                Entrance::Closed(lock) => Some(lock.secret.seed),
+            let seed = match &known.status {
+                RoomStatus::Open(access) => access.ticket().map(|ticket| ticket.seed),
+                RoomStatus::Closed(closed) => Some(closed.secret.seed),
             };
             (known.id(), known.revision().time, known.access().map(|access| access.hold().is_some()), seed)
                 .hash(&mut hasher);
@@ -105,10 +105,12 @@ impl KnownRooms {
         let mut all = Vec::new();
         for (name, known) in self.joined() {
             let mut relations = Vec::new();
-            match &known.entrance {
-                Entrance::Open(access) => access.relations(own, &mut relations),
-                Entrance::Closed(lock) if lock.is_refused() => {}
-                Entrance::Closed(lock) => relations.extend(of_invitation(&lock.secret.seed, With::Host)),
+            match &known.status {
+                RoomStatus::Open(access) => access.relations(own, &mut relations),
+                RoomStatus::Closed(closed) if closed.is_refused() => {}
+                RoomStatus::Closed(closed) => {
+                    relations.extend(of_invitation(&closed.secret.seed, With::Host))
+                }
             }
             all.extend(relations.into_iter().enumerate().map(|(turn, relation)| (turn, name, relation)));
         }

@@ -82,7 +82,7 @@ pub(super) struct State {
     #[prost(message, repeated, tag = "2")]
     pub(super) members: Vec<Member>,
     #[prost(message, repeated, tag = "3")]
-    pub(super) invitations: Vec<Invited>,
+    pub(super) invitations: Vec<InvitationEntry>,
     #[prost(bytes = "vec", repeated, tag = "4")]
     pub(super) past: Vec<Vec<u8>>,
     #[prost(bytes = "vec", tag = "5")]
@@ -105,7 +105,7 @@ pub(super) struct Member {
     /// The X25519 public key to which others encrypt.
     #[prost(bytes = "vec", tag = "2")]
     pub(super) seal: Vec<u8>,
-    /// The [number](Invited::number) of the invitation that admitted the member.
+    /// The [number](InvitationEntry::number) of the invitation that admitted the member.
     #[prost(fixed32, tag = "3")]
     pub(super) via: u32,
     #[prost(bool, tag = "4")]
@@ -128,7 +128,7 @@ pub(super) struct Member {
 
 /// The entry of one invitation in a notice. A keeper is listed only by its invitation.
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct Invited {
+pub(super) struct InvitationEntry {
     /// Its Ed25519 public key.
     #[prost(bytes = "vec", tag = "1")]
     pub(super) sign: Vec<u8>,
@@ -310,7 +310,7 @@ impl State {
         })
     }
 
-    pub(super) fn open_invitations(&self) -> impl Iterator<Item = &Invited> {
+    pub(super) fn open_invitations(&self) -> impl Iterator<Item = &InvitationEntry> {
         self.invitations.iter().filter(|invited| !invited.is_closed)
     }
 
@@ -340,17 +340,17 @@ impl State {
     }
 
     /// Whether all readers and keepers of this state are still readers or keepers in `later`.
-    pub(super) fn is_within(&self, later: &State) -> bool {
+    pub(super) fn retains_readers_in(&self, later: &State) -> bool {
         self.readers().all(|key| later.readers().any(|other| other == key))
             && self.keepers().all(|key| later.keepers().any(|other| other == key))
     }
 
     /// Whether both states have the same entries and keys, ignoring timestamps.
-    pub(super) fn is_like(&self, other: &State) -> bool {
+    pub(super) fn is_equivalent(&self, other: &State) -> bool {
         fn member(entry: &Member) -> impl PartialEq {
             (&entry.peer, &entry.seal, &entry.name, entry.is_owner, entry.is_removed)
         }
-        fn invited(entry: &Invited) -> impl PartialEq {
+        fn invited(entry: &InvitationEntry) -> impl PartialEq {
             (
                 &entry.sign,
                 &entry.name,
@@ -367,7 +367,7 @@ impl State {
     /// Closes the expired invitations. `now` is in seconds since 1970, and `changed` is the timestamp of the
     /// change.
     pub(super) fn expire(&mut self, now: u32, changed: u64) {
-        let has_expired = |invited: &&mut Invited| !invited.is_closed && invited.has_expired(now);
+        let has_expired = |invited: &&mut InvitationEntry| !invited.is_closed && invited.has_expired(now);
         for invited in self.invitations.iter_mut().filter(has_expired) {
             invited.close(changed);
         }
@@ -382,7 +382,7 @@ impl State {
     }
 
     /// Adds an invitation, or replaces an earlier entry for it.
-    pub(super) fn set_invitation(&mut self, new: Invited) {
+    pub(super) fn set_invitation(&mut self, new: InvitationEntry) {
         match self.invitations.binary_search_by(|invited| invited.sign.cmp(&new.sign)) {
             Ok(at) if self.invitations[at].changed < new.changed => self.invitations[at] = new,
             Ok(_) => {}
@@ -426,7 +426,7 @@ impl Member {
     }
 }
 
-impl Invited {
+impl InvitationEntry {
     pub(super) fn close(&mut self, time: u64) {
         self.is_closed = true;
         self.changed = time.max(self.changed.saturating_add(1));

@@ -32,7 +32,7 @@ use self::{
 use super::{
     Access, Admission, Change, Frame, Hold, Identity, Opened, OwnershipChange, Source,
     access::seconds,
-    known::{Entrance, Known, Lock},
+    known::{ClosedRoom, KnownRoom, RoomStatus},
     known_rooms::KnownRooms,
     limits,
     notice::Revision,
@@ -129,7 +129,7 @@ impl PrivateRooms {
 
     /// Looks up a room. In a build without private rooms this is always `None`, so the compiler drops the callers' code.
     #[inline(always)]
-    fn known(&self, room: &Room) -> Option<&Known> {
+    fn known(&self, room: &Room) -> Option<&KnownRoom> {
         if features::PRIVATE.is_built { self.rooms.get(room) } else { None }
     }
 
@@ -208,7 +208,7 @@ impl PrivateRooms {
         admission: Option<&Admission>,
         time: Timestamp,
     ) -> bool {
-        let Some(Known { entrance: Entrance::Open(access), .. }) = self.rooms.get_mut(room) else {
+        let Some(KnownRoom { status: RoomStatus::Open(access), .. }) = self.rooms.get_mut(room) else {
             return false;
         };
         let is_admitted = access.admits(peer, admission, time);
@@ -290,19 +290,19 @@ impl PrivateRooms {
         if let Some((name, known)) = same {
             let name = name.clone();
             known.choose(secret);
-            match &mut known.entrance {
-                Entrance::Open(access) if is_expired && access.would_gain(secret.role, time) => {
+            match &mut known.status {
+                RoomStatus::Open(access) if is_expired && access.would_gain(secret.role, time) => {
                     return Err(Refusal::Expired(name));
                 }
-                Entrance::Open(_) if is_expired => return Ok(name),
-                Entrance::Open(access)
+                RoomStatus::Open(_) if is_expired => return Ok(name),
+                RoomStatus::Open(access)
                     if access.would_gain(secret.role, time) && access.has_closed(secret) =>
                 {
                     return Err(Refusal::NotAdmitted(format!(
                         "the invitation to '{name}' was revoked or is used up; ask for a new one"
                     )));
                 }
-                Entrance::Open(access) => {
+                RoomStatus::Open(access) => {
                     let before = access.own_invitation();
                     access.add_ticket(secret.ticket(), &self.own);
                     if before.is_some() && access.own_invitation() != before {
@@ -310,11 +310,13 @@ impl PrivateRooms {
                     }
                 }
                 // The texts are compared, since the stored secret has no lifetime.
-                Entrance::Closed(lock) if lock.secret.to_string() == secret.to_string() => return Ok(name),
-                Entrance::Closed(_) if is_expired => return Err(Refusal::Expired(name)),
-                Entrance::Closed(lock) => {
-                    lock.secret = secret.clone();
-                    lock.refused = Revision::default();
+                RoomStatus::Closed(closed) if closed.secret.to_string() == secret.to_string() => {
+                    return Ok(name);
+                }
+                RoomStatus::Closed(_) if is_expired => return Err(Refusal::Expired(name)),
+                RoomStatus::Closed(closed) => {
+                    closed.secret = secret.clone();
+                    closed.refused = Revision::default();
                 }
             }
             self.file.on_change();
@@ -328,14 +330,14 @@ impl PrivateRooms {
         if is_expired {
             return Err(Refusal::Expired(name.clone()));
         }
-        self.lock(name, Lock::new(secret.clone(), Revision::default()))?;
+        self.add_closed(name, ClosedRoom::new(secret.clone(), Revision::default()))?;
         Ok(name.clone())
     }
 
     /// Adds a room that is closed until a peer sends its notice.
-    fn lock(&mut self, name: &Room, lock: Lock) -> Result<(), Refusal> {
+    fn add_closed(&mut self, name: &Room, closed: ClosedRoom) -> Result<(), Refusal> {
         let is_joined = self.rooms.get(name).is_some_and(|known| known.is_joined);
-        self.insert(name, Known { is_joined, ..Known::new(Entrance::Closed(lock)) })?;
+        self.insert(name, KnownRoom { is_joined, ..KnownRoom::new(RoomStatus::Closed(closed)) })?;
         self.ask_all(name, None);
         Ok(())
     }
@@ -352,10 +354,13 @@ impl PrivateRooms {
             logs::warn!("'{name}' is private only until this node ends; --state-dir keeps its keys");
         }
         let access = Access::found(name, &self.own, time).map_err(|e| Refusal::Private(e.to_string()))?;
-        self.insert(name, Known { is_confirmed: true, ..Known::new(Entrance::Open(Box::new(access))) })
+        self.insert(
+            name,
+            KnownRoom { is_confirmed: true, ..KnownRoom::new(RoomStatus::Open(Box::new(access))) },
+        )
     }
 
-    fn insert(&mut self, name: &Room, known: Known) -> Result<(), Refusal> {
+    fn insert(&mut self, name: &Room, known: KnownRoom) -> Result<(), Refusal> {
         if self.rooms.len() >= limits::PRIVATE_ROOMS {
             return Err(Refusal::TooManyRooms);
         }
@@ -367,8 +372,8 @@ impl PrivateRooms {
     /// Explains to the user why a room does not admit this node. Returns `None` if the room does admit it, or
     /// if no member was reached yet.
     pub fn why_refused(&self, name: &Room) -> Option<String> {
-        let Entrance::Closed(lock) = &self.known(name)?.entrance else { return None };
-        lock.is_refused().then(|| lock.why(name))
+        let RoomStatus::Closed(closed) = &self.known(name)?.status else { return None };
+        closed.is_refused().then(|| closed.why(name))
     }
 
     /// Records that this node has joined a room, and asks the peers for the room's latest notice.
@@ -534,7 +539,7 @@ impl PrivateRooms {
 
     /// Classifies how a question has ended, which decides whether it is repeated.
     fn end_question(&mut self, peer: &PeerId, name: &Room, answer: &io::Result<Message>, now: Instant) {
-        let matters = |known: &Known| !known.is_confirmed || known.lists(peer);
+        let matters = |known: &KnownRoom| !known.is_confirmed || known.lists(peer);
         let outcome = match answer {
             Ok(_) => Outcome::Answered,
             // The peer does not know the room, or is busy.
@@ -580,7 +585,7 @@ impl PrivateRooms {
         let is_untidy = |access: &Access| access.is_untidy(seconds(time)) && access.may_amend(&self.own.peer);
         // Wait for a confirmed key, since another owner may have updated the notice already. Forks and guests do not wait,
         // because this node may be the only one that knows of them.
-        let is_due = |known: &Known| {
+        let is_due = |known: &KnownRoom| {
             known.is_joined
                 && known.access().is_some_and(|access| {
                     (known.is_confirmed || access.has_forks() || access.has_guests(&self.own.peer))

@@ -61,7 +61,7 @@ impl Sightings {
         let mut sightings = Sightings::default();
         for sighting in stored {
             if let Ok(peer) = PeerId::from_bytes(&sighting.peer) {
-                sightings.of(&peer).clone_from(sighting);
+                sightings.entry_mut(&peer).clone_from(sighting);
             }
         }
         sightings
@@ -72,7 +72,7 @@ impl Sightings {
     }
 
     /// Finds or adds the entry of a peer. A full table drops the peer that has been away longest.
-    fn of(&mut self, peer: &PeerId) -> &mut Sighting {
+    fn entry_mut(&mut self, peer: &PeerId) -> &mut Sighting {
         if self.0.len() >= limits::SIGHTINGS
             && !self.0.contains_key(peer)
             && let Some((&oldest, _)) = self.0.iter().min_by_key(|(_, sighting)| sighting.seen)
@@ -85,17 +85,17 @@ impl Sightings {
     /// Records a message of a device, at a time in seconds since 1970. Returns whether the change should be
     /// stored soon, because the device had no nickname before, or has taken that of another device.
     pub(super) fn on_heard(&mut self, peer: &PeerId, nick: &Nick, seconds: u32) -> bool {
-        let entry = self.of(peer);
+        let entry = self.entry_mut(peer);
         entry.seen = seconds;
         if entry.nick == nick.as_str() {
             return false;
         }
         let before = std::mem::replace(&mut entry.nick, nick.as_str().into());
         if look(&before) != look(nick.as_str()) {
-            let is_namesake = self.called(nick).any(|(other, _)| other != peer);
-            self.of(peer).is_namesake = is_namesake;
+            let is_namesake = self.with_nick_like(nick).any(|(other, _)| other != peer);
+            self.entry_mut(peer).is_namesake = is_namesake;
         }
-        before.is_empty() || self.of(peer).is_namesake
+        before.is_empty() || self.entry_mut(peer).is_namesake
     }
 
     /// Whether a device took its nickname after another device that `is_member` had a similar one.
@@ -111,19 +111,19 @@ impl Sightings {
         let is_contradicted =
             self.0.get(peer).is_some_and(|own| own.is_namesake != by_presence && own.nick == nick.as_str())
                 && self
-                    .called(nick)
+                    .with_nick_like(nick)
                     .any(|(other, sighting)| sighting.is_namesake == by_presence && is_member(other));
         by_presence != is_contradicted
     }
 
     /// Returns the devices whose nicknames look like `nick`.
-    fn called(&self, nick: &Nick) -> impl Iterator<Item = (&PeerId, &Sighting)> {
+    fn with_nick_like(&self, nick: &Nick) -> impl Iterator<Item = (&PeerId, &Sighting)> {
         let wanted = look(nick.as_str());
         self.0.iter().filter(move |(_, sighting)| look(&sighting.nick) == wanted)
     }
 
     pub(super) fn on_announced(&mut self, peer: &PeerId, version: &str, backlog: u64) {
-        let entry = self.of(peer);
+        let entry = self.entry_mut(peer);
         entry.version = label::version(version).unwrap_or_default();
         entry.backlog = backlog;
     }
@@ -131,7 +131,7 @@ impl Sightings {
     /// Records an exchange of notices with a device. `keeper` is the number of a keeper's invitation, and 0
     /// for a member.
     pub(super) fn on_exchange(&mut self, peer: &PeerId, keeper: u32, release: Release, seconds: u32) {
-        let entry = self.of(peer);
+        let entry = self.entry_mut(peer);
         entry.keeper = keeper;
         entry.seen = seconds;
         entry.is_old = release.is_old;

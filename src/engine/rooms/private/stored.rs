@@ -6,7 +6,7 @@ use prost::Message as _;
 use super::{
     Access, Identity,
     expiries::Expiries,
-    known::{Entrance, Known, Lock, StoredRoom},
+    known::{ClosedRoom, KnownRoom, RoomStatus, StoredRoom},
     known_rooms::KnownRooms,
     limits,
     lineage::Lineage,
@@ -55,11 +55,11 @@ pub(super) fn decode(bytes: &[u8], own: &Identity) -> (KnownRooms, bool, Option<
         let is_given_up = room.is_given_up;
         let sightings = Sightings::decode(&room.sightings);
         let is_left = room.is_left;
-        let entrance = entrance(&room, own).unwrap_or_else(|| {
+        let status = status(&room, own).unwrap_or_else(|| {
             logs::info!("the file of private rooms has no key of this node for the room '{name}'");
-            Entrance::Closed(Lock::lost(room))
+            RoomStatus::Closed(ClosedRoom::lost(room))
         });
-        rooms.insert(name, Known { is_given_up, is_left, sightings, ..Known::new(entrance) });
+        rooms.insert(name, KnownRoom { is_given_up, is_left, sightings, ..KnownRoom::new(status) });
     }
     (rooms, is_whole, cut)
 }
@@ -87,15 +87,15 @@ fn name_at(bytes: &[u8]) -> Option<Room> {
 }
 
 /// Restores a room as open or closed. Returns `None` if this identity cannot use the record.
-fn entrance(room: &StoredRoom, own: &Identity) -> Option<Entrance> {
+fn status(room: &StoredRoom, own: &Identity) -> Option<RoomStatus> {
     if room.secret.is_empty() {
-        return access(room, own).map(Entrance::Open);
+        return access(room, own).map(RoomStatus::Open);
     }
     let revision = Revision { epoch: room.epoch, time: room.time, sender: room.sender.clone() };
-    Some(Entrance::Closed(Lock {
+    Some(RoomStatus::Closed(ClosedRoom {
         former: access(room, own),
         notice: (!room.refused.is_empty()).then(|| room.refused[..].into()),
-        ..Lock::new(room.secret.parse().ok()?, revision)
+        ..ClosedRoom::new(room.secret.parse().ok()?, revision)
     }))
 }
 
@@ -113,7 +113,7 @@ fn access(room: &StoredRoom, own: &Identity) -> Option<Box<Access>> {
 
 /// Encodes the file.
 pub(super) fn encode(rooms: &KnownRooms) -> Vec<u8> {
-    let stored = |(name, known): (&Room, &Known)| {
+    let stored = |(name, known): (&Room, &KnownRoom)| {
         let name = name.as_str().to_owned();
         let sightings = known.sightings.encode();
         let mut room = StoredRoom { name, sightings, ..StoredRoom::default() };
@@ -128,16 +128,16 @@ pub(super) fn encode(rooms: &KnownRooms) -> Vec<u8> {
                 room.seed = ticket.seed.to_vec();
             }
         }
-        match &known.entrance {
-            Entrance::Closed(Lock { unread: Some(unread), .. }) => room = StoredRoom::clone(unread),
-            Entrance::Closed(lock) => {
-                room.epoch = lock.refused.epoch;
-                room.time = lock.refused.time;
-                room.sender = lock.refused.sender.clone();
-                room.refused = lock.notice.as_deref().unwrap_or_default().into();
-                room.secret = lock.secret.to_string();
+        match &known.status {
+            RoomStatus::Closed(ClosedRoom { unread: Some(unread), .. }) => room = StoredRoom::clone(unread),
+            RoomStatus::Closed(closed) => {
+                room.epoch = closed.refused.epoch;
+                room.time = closed.refused.time;
+                room.sender = closed.refused.sender.clone();
+                room.refused = closed.notice.as_deref().unwrap_or_default().into();
+                room.secret = closed.secret.to_string();
             }
-            Entrance::Open(_) => room.is_given_up = known.is_given_up,
+            RoomStatus::Open(_) => room.is_given_up = known.is_given_up,
         }
         room.is_left = known.is_left;
         room

@@ -24,10 +24,10 @@ use crate::{
         rooms::limits::CLOCK_AHEAD,
         rooms::private::{
             FrameError,
-            keys::{CodeKeys, Derivation, Identity, KeyBytes, Party, public, random, signer},
+            keys::{CodeKeys, Derivation, Identity, KeyBytes, PartyKeys, public, random, signer},
             limits,
             lineage::Lineage,
-            notice::{Draft, Invited, Member, State},
+            notice::{Draft, InvitationEntry, Member, State},
             sightings::Sightings,
         },
     },
@@ -35,7 +35,7 @@ use crate::{
 
 /// Timestamps from this one on are about 4,000 years ahead. Only a thief writes them, in order to keep any
 /// later change from following.
-const FAR: u64 = 1 << 63;
+const FAR_FUTURE: u64 = 1 << 63;
 
 /// The next notice of a room, while it is being prepared.
 pub(crate) struct Amendment<'a> {
@@ -88,7 +88,7 @@ impl Access {
             .members
             .iter()
             .flat_map(|member| [member.changed, member.named])
-            .filter(|time| *time < FAR)
+            .filter(|time| *time < FAR_FUTURE)
             .max();
         let listed = self.after_revision(now).max(next(Timestamp::from_bits(latest.unwrap_or(0))));
         let mut amendment =
@@ -99,7 +99,7 @@ impl Access {
             }
         }
         amendment.close_used();
-        for (peer, newcomer) in keys.to_list() {
+        for (peer, newcomer) in keys.awaiting_listing() {
             amendment.list(peer, Member { changed: listed.bits(), ..newcomer.clone() }, nick_of(peer));
         }
         // A guest that is no owner is not among its own newcomers. It issues a notice only to recover the
@@ -115,10 +115,10 @@ impl Access {
     /// Returns a notice in which invitations that are dated in the future expire as if they were made at
     /// `time`. Returns `None` if there are none, or this node is no owner.
     pub(in crate::engine::rooms::private) fn shorten_invitations(&self, time: Timestamp) -> Option<Vec<u8>> {
-        let end = |invited: &Invited, made| {
+        let end = |invited: &InvitationEntry, made| {
             seconds(made).saturating_add(Lifetime::new(invited.lifetime.into()).unwrap_or_default().seconds())
         };
-        let is_far = |invited: &Invited| invited.expires > end(invited, time.ahead(CLOCK_AHEAD));
+        let is_far = |invited: &InvitationEntry| invited.expires > end(invited, time.ahead(CLOCK_AHEAD));
         self.move_expiries(time, &|invited| is_far(invited).then(|| end(invited, time)))
     }
 
@@ -134,7 +134,11 @@ impl Access {
 
     /// Returns a notice that only changes when invitations expire, or `None` if `new_end` applies to no open
     /// one.
-    fn move_expiries(&self, time: Timestamp, new_end: &dyn Fn(&Invited) -> Option<u32>) -> Option<Vec<u8>> {
+    fn move_expiries(
+        &self,
+        time: Timestamp,
+        new_end: &dyn Fn(&InvitationEntry) -> Option<u32>,
+    ) -> Option<Vec<u8>> {
         let keys = self.member().filter(|keys| keys.hold.is_none())?;
         let owner = keys.owner.as_ref()?;
         keys.state.open_invitations().find_map(new_end)?;
@@ -183,8 +187,8 @@ impl Amendment<'_> {
     pub(crate) fn apply(&mut self, change: &Change, name: Option<&RosterName>) -> Result<(), Denied> {
         match change {
             Change::Invite(secret) => {
-                let party = Party::new(&secret.seed)?;
-                self.state.set_invitation(Invited {
+                let party = PartyKeys::new(&secret.seed)?;
+                self.state.set_invitation(InvitationEntry {
                     sign: public(&party.signer)?.to_vec(),
                     seal: party.seal_key().to_vec(),
                     expires: secret.expires(),
@@ -288,7 +292,7 @@ impl Amendment<'_> {
         let key = self.change_owners_key(Zeroizing::new(random()?))?;
         self.lineage.recover(&self.access.id, code, &key)?;
         let peer = self.own.peer.to_bytes();
-        let seal = Party::of_member(self.own, &self.access.id)?.seal_key().into();
+        let seal = PartyKeys::of_member(self.own, &self.access.id)?.seal_key().into();
         let listed = self.state.entry(&peer).cloned().unwrap_or_default();
         self.state.set_member(Member { peer, seal, is_owner: true, ..listed });
         for peer in pardoned.iter().chain([&self.own.peer]) {
@@ -347,7 +351,7 @@ impl Amendment<'_> {
     /// former key may have planted: far-future timestamps, pardons, a recovery key, and invitations except
     /// keepers'.
     fn change_owners_key(&mut self, secret: Zeroizing<KeyBytes>) -> Result<[u8; 32], FrameError> {
-        let reset = |time: &mut u64| *time = if *time < FAR { *time } else { 0 };
+        let reset = |time: &mut u64| *time = if *time < FAR_FUTURE { *time } else { 0 };
         for member in &mut self.state.members {
             reset(&mut member.changed);
             reset(&mut member.named);
@@ -355,7 +359,7 @@ impl Amendment<'_> {
         }
         reset(&mut self.state.forgotten);
         self.state.code.clear();
-        if self.time.bits() >= FAR {
+        if self.time.bits() >= FAR_FUTURE {
             self.time = self.now;
         }
         self.close(&|invited| !invited.is(Role::Keeper));
@@ -374,14 +378,15 @@ impl Amendment<'_> {
         }
         if successor.is_none()
             && keys.forks.is_empty()
-            && state.is_like(&keys.state)
+            && state.is_equivalent(&keys.state)
             && !keys.lacks_code(&lineage)
         {
             return Ok(None);
         }
         // A peer that has lost its access still knows the current key.
-        let needs_key =
-            successor.is_some() || !keys.state.is_within(&state) || !keys.roster().is_within(&state);
+        let needs_key = successor.is_some()
+            || !keys.state.retains_readers_in(&state)
+            || !keys.roster().retains_readers_in(&state);
         let secret = Zeroizing::new(if needs_key { random()? } else { *keys.ring.present().secret() });
         if needs_key {
             state.past.insert(0, keys.ring.present().secret().to_vec());
@@ -426,7 +431,7 @@ impl Amendment<'_> {
     /// device stays, and so do owners, since only a user may start a succession.
     fn close_used(&mut self) {
         let single = self.state.invitations.iter().filter(|invited| invited.is_once);
-        for via in single.map(Invited::number).collect::<Vec<_>>() {
+        for via in single.map(InvitationEntry::number).collect::<Vec<_>>() {
             let guests = self.state.all_present().filter(|member| member.via == via);
             let Some(first) = guests.min_by_key(|member| member.changed).map(|member| member.peer.clone())
             else {
@@ -449,9 +454,9 @@ impl Amendment<'_> {
     }
 
     /// Closes the open invitations that match a predicate.
-    fn close(&mut self, is_meant: &dyn Fn(&Invited) -> bool) {
+    fn close(&mut self, predicate: &dyn Fn(&InvitationEntry) -> bool) {
         for invited in
-            self.state.invitations.iter_mut().filter(|invited| !invited.is_closed && is_meant(invited))
+            self.state.invitations.iter_mut().filter(|invited| !invited.is_closed && predicate(invited))
         {
             invited.close(self.time.bits());
         }

@@ -17,7 +17,7 @@ use crate::{
         Frame,
         boxes::BoxContent,
         epoch::Epoch,
-        keys::{Identity, KeyBytes, Party, signer},
+        keys::{Identity, KeyBytes, PartyKeys, signer},
         limits,
         lineage::Lineage,
         notice::{Member, Notice, State},
@@ -38,7 +38,7 @@ pub(super) struct Fork {
 
 /// A room's encoded notice, lineage and forks, as they are passed on and stored. Each part may be empty.
 #[derive(Clone, Copy, Default)]
-pub(in crate::engine::rooms::private) struct News<'a> {
+pub(in crate::engine::rooms::private) struct NoticeBundle<'a> {
     pub(in crate::engine::rooms::private) notice: &'a [u8],
     pub(in crate::engine::rooms::private) lineage: &'a [u8],
     /// For each fork, the secret of its epoch followed by its notice.
@@ -99,7 +99,7 @@ impl Access {
     /// [`Denied::NotInvited`]: this node is no longer a member.
     pub(in crate::engine::rooms::private) fn receive(
         &mut self,
-        news: News<'_>,
+        news: NoticeBundle<'_>,
         own: &Identity,
     ) -> Result<Update, Denied> {
         let digest = self.digest();
@@ -107,7 +107,7 @@ impl Access {
         self.lineage.absorb(&self.id, &offered);
         self.lineage.settled = self.lineage.settled.max(news.settled);
         let updated = self.update(news.notice, own);
-        self.learn_past(&offered);
+        self.adopt_past(&offered);
         if self.digest() != digest {
             self.review();
         }
@@ -135,7 +135,7 @@ impl Access {
     /// A notice contains the lineage, where no peer can change or drop a link. The code comes from the
     /// lineage that a peer has `offered` only if an older version has written the notice, or this node is a
     /// keeper.
-    pub(in crate::engine::rooms::private) fn learn_past(&mut self, offered: &Lineage) -> bool {
+    pub(in crate::engine::rooms::private) fn adopt_past(&mut self, offered: &Lineage) -> bool {
         let (signed, seal) = match self.member() {
             Some(keys) => (Lineage::read(&keys.state.lineage), &keys.state.code[..]),
             None => Default::default(),
@@ -174,12 +174,12 @@ impl Access {
         self.take_forks(forks, true, own);
     }
 
-    /// Encodes the lineage for [`News::lineage`].
+    /// Encodes the lineage for [`NoticeBundle::lineage`].
     pub(in crate::engine::rooms::private) fn encode_lineage(&self) -> Vec<u8> {
         self.lineage.shared().encode_under(&self.owner)
     }
 
-    /// Encodes the forks for [`News::forks`].
+    /// Encodes the forks for [`NoticeBundle::forks`].
     pub(in crate::engine::rooms::private) fn encode_forks(&self) -> Vec<Vec<u8>> {
         self.forks().iter().map(|fork| [&fork.secret[..], &fork.notice].concat()).collect()
     }
@@ -219,7 +219,7 @@ impl Access {
                 merged.intersect(&fork.state);
             }
             merged.merge_keys(keys.ring.present().secret(), &fork.state, &*fork.secret);
-            is_rival || !merged.is_like(&before)
+            is_rival || !merged.is_equivalent(&before)
         });
         let seal = self.lineage.verified_seal(&self.owner, &[&keys.state.code, &keys.code_seal]);
         keys.code_seal = seal.unwrap_or_default().into();
@@ -253,7 +253,7 @@ impl Access {
         let mut merged = keys.roster().clone();
         merged.merge_removals(rival, self.lineage.recovery_number());
         merged.intersect(rival);
-        merged.is_like(keys.roster()) && rival.past.iter().all(|key| keys.ring.has(key))
+        merged.is_equivalent(keys.roster()) && rival.past.iter().all(|key| keys.ring.has(key))
     }
 
     /// Adds encoded forks. Any peer may send a fork under the current owners' key, since no removed owner can
@@ -276,8 +276,8 @@ impl Access {
         }
         let notice = Notice::read(data).filter(|notice| notice.room() == Some(self.id))?;
         self.lineage.recovery_before(&notice.owner)?;
-        let party = Party::of_member(own, &self.id).ok()?;
-        let by_ticket = || notice.open(BoxContent::Epoch, &Party::new(&self.ticket?.seed).ok()?.seal);
+        let party = PartyKeys::of_member(own, &self.id).ok()?;
+        let by_ticket = || notice.open(BoxContent::Epoch, &PartyKeys::new(&self.ticket?.seed).ok()?.seal);
         let secret = Zeroizing::new(
             secret.or_else(|| notice.open(BoxContent::Epoch, &party.seal)).or_else(by_ticket)?,
         );

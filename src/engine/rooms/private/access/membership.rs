@@ -13,7 +13,7 @@ use crate::{
         Admission, ClockReading,
         expiries::Review,
         invitation_id, limits,
-        notice::{Invited, Member},
+        notice::{InvitationEntry, Member},
     },
 };
 
@@ -33,13 +33,13 @@ impl Access {
         };
         let Some(admission) = admission.filter(is_news) else { return is_admitted };
         let is_full = listed.is_none() && keys.is_full();
-        let is_open = |invited: &&Invited| {
+        let is_open = |invited: &&InvitationEntry| {
             let has_expired = self.expiries.has_expired(invited.number());
             !invited.is_closed && !has_expired.unwrap_or_else(|| invited.has_expired(seconds(now)))
         };
         let invited = admission.invitation(&self.id, peer, keys.roster()).filter(is_open);
         if let Some(invited) =
-            invited.filter(|invited| invited.is_ephemeral || !is_full && !keys.is_promised(invited))
+            invited.filter(|invited| invited.is_ephemeral || !is_full && !keys.is_reserved(invited))
         {
             // A listed member needs an invitation only to become an owner.
             if listed.is_none() || invited.is(Role::Owner) {
@@ -158,7 +158,7 @@ impl Access {
     /// Whether a peer was allowed to send a message at `time`.
     pub fn admitted(&self, peer: &PeerId, admission: Option<&Admission>, time: Timestamp) -> bool {
         let Some(keys) = self.member() else { return false };
-        let was_over = |invited: &Invited| {
+        let was_over = |invited: &InvitationEntry| {
             let is_over = invited.is_closed || self.expiries.has_expired(invited.number()) == Some(true);
             invited.is_ephemeral && is_over && invited.has_expired(seconds(time))
         };
@@ -177,7 +177,7 @@ impl Access {
     /// invitations, merge forks, or add the recovery code. `time` is in seconds since 1970.
     pub fn is_untidy(&self, time: u32) -> bool {
         self.member().filter(|keys| keys.owner.is_some()).is_some_and(|keys| {
-            keys.to_list().next().is_some()
+            keys.awaiting_listing().next().is_some()
                 || keys.roster().open_invitations().any(|invited| invited.has_expired(time))
                 || !keys.forks.is_empty()
                 || keys.roster().unnamed().next().is_some()
@@ -187,7 +187,7 @@ impl Access {
 
     /// Whether any peer other than this node waits to be listed.
     pub(crate) fn has_guests(&self, own: &PeerId) -> bool {
-        self.member().is_some_and(|keys| keys.to_list().any(|(peer, _)| peer != own))
+        self.member().is_some_and(|keys| keys.awaiting_listing().any(|(peer, _)| peer != own))
     }
 
     /// Returns all members that owners have listed.
@@ -286,7 +286,7 @@ impl Access {
 
 impl MemberKeys {
     /// Returns the newcomers that wait for an owner to list them.
-    pub(super) fn to_list(&self) -> impl Iterator<Item = (&PeerId, &Member)> {
+    pub(super) fn awaiting_listing(&self) -> impl Iterator<Item = (&PeerId, &Member)> {
         self.newcomers.iter().filter(|(_, new)| !self.roster().is_ephemeral(new.via))
     }
 
@@ -297,7 +297,7 @@ impl MemberKeys {
 
     /// Whether this node, as an owner, has reserved a single-use invitation for a newcomer. Other members
     /// cannot know whom an owner will choose, and have to forward the messages of all holders.
-    fn is_promised(&self, invited: &Invited) -> bool {
+    fn is_reserved(&self, invited: &InvitationEntry) -> bool {
         invited.is_once
             && self.owner.is_some()
             && self.newcomers.values().any(|new| new.via == invited.number())
@@ -306,7 +306,7 @@ impl MemberKeys {
     /// Whether the room has reached its limit of members. Removed members do not count. Their entries remain
     /// only so that no merge brings them back.
     fn is_full(&self) -> bool {
-        let unlisted = self.to_list().filter(|(peer, _)| self.state.present(peer).is_none());
+        let unlisted = self.awaiting_listing().filter(|(peer, _)| self.state.present(peer).is_none());
         self.state.all_present().count() + unlisted.count() >= limits::PRIVATE_MEMBERS
     }
 }

@@ -16,14 +16,14 @@ use crate::{
     },
     engine::{
         limits,
-        rooms::private::keys::{self, Identity, Party},
+        rooms::private::keys::{self, Identity, PartyKeys},
     },
 };
 
 /// Derives the seed of the invitation that this node adds to a room at the time `changed`. The node can
 /// derive the seed again, so it need not store it.
 pub(super) fn seed(own: &Identity, room: &RoomId, changed: Timestamp) -> Option<Seed> {
-    let keys = keys::Derivation::new(b"warren-seed", &*Party::of_member(own, room).ok()?.seal);
+    let keys = keys::Derivation::new(b"warren-seed", &*PartyKeys::of_member(own, room).ok()?.seal);
     keys.secret(b"invitation", &changed.bits().to_be_bytes()).ok()?.first_chunk().copied()
 }
 
@@ -40,14 +40,14 @@ impl Access {
     /// members. Owners are chosen first, then the members with the nearest keys, since nearness is mutual.
     pub(in crate::engine::rooms::private) fn relations(&self, own: &Identity, all: &mut Vec<Relation>) {
         all.extend(self.ticket.iter().filter_map(|ticket| of_invitation(&ticket.seed, With::Host)));
-        let (Some(member), Ok(party)) = (self.member(), Party::of_member(own, &self.id)) else { return };
+        let (Some(member), Ok(party)) = (self.member(), PartyKeys::of_member(own, &self.id)) else { return };
         let mut invitations: Vec<_> =
             if self.is_owner() { member.state.open_invitations().collect() } else { Vec::new() };
         // The inverted time sorts the latest invitation first.
         invitations.sort_by_key(|invited| !invited.changed);
         let seeds = invitations.into_iter().filter_map(|invited| {
             let seed = seed(own, &self.id, Timestamp::from_bits(invited.changed))?;
-            (Party::new(&seed).ok()?.seal_key() == *invited.seal).then_some(seed)
+            (PartyKeys::new(&seed).ok()?.seal_key() == *invited.seal).then_some(seed)
         });
         all.extend(seeds.take(limits::RELATIONS).filter_map(|seed| of_invitation(&seed, With::Guests)));
         let own_key = party.seal_key();

@@ -13,7 +13,7 @@ use crate::{
         api::roster::{Device, OpenInvitation, RecoveryKey, Roster},
         rooms::private::{
             lineage::is_signed,
-            notice::{Invited, Member, State},
+            notice::{InvitationEntry, Member, State},
             ownership::Ownership,
             sightings::Sightings,
         },
@@ -76,8 +76,9 @@ impl Access {
         let keepers = self.keepers().flat_map(|invited| seen.keepers(invited.number()));
         devices.extend(keepers.map(|peer| seen.device(peer, Role::Keeper)));
         // An owner lists an expired invitation until it has closed it, so that it can be revoked.
-        let is_shown =
-            |invited: &&Invited| self.is_owner() || self.expiries.has_expired(invited.number()) != Some(true);
+        let is_shown = |invited: &&InvitationEntry| {
+            self.is_owner() || self.expiries.has_expired(invited.number()) != Some(true)
+        };
         let invitations = state.open_invitations().filter(is_shown).map(|invited| OpenInvitation {
             id: InvitationId(invited.number()),
             is_once: invited.is_once,
@@ -129,9 +130,9 @@ impl Access {
         peer: &PeerId,
         proof: &[u8],
     ) -> Option<u32> {
-        let passed = self.passed(peer, own);
+        let pass_message = self.pass_message(peer, own);
         self.keepers()
-            .find(|invited| is_signed(&invited.sign, &passed, proof))
+            .find(|invited| is_signed(&invited.sign, &pass_message, proof))
             .map(|invited| invited.number())
     }
 }

@@ -226,9 +226,9 @@ fn a_guest_with_the_key_of_a_keeper_gives_nothing_away() {
     let (_, kept) = invite(&owner, &mut access, Role::Keeper);
     let (guest, opened) = invite(&owner, &mut access, Role::Member);
     let mut proof = keys_of_guest(&opened, &guest, &access);
-    let keeper = Party::new(&kept.ticket().expect("it stays").seed).expect("a key");
+    let keeper = PartyKeys::new(&kept.ticket().expect("it stays").seed).expect("a key");
     proof.seal = keeper.seal_key().to_vec();
-    let invited = Party::new(&opened.ticket().expect("not listed yet").seed).expect("a key");
+    let invited = PartyKeys::new(&opened.ticket().expect("not listed yet").seed).expect("a key");
     let signed = Admission::signed(access.id(), &proof.seal, &guest.peer);
     proof.signature = invited.signer.sign(&signed).expect("signs");
     assert!(access.admits(&guest.peer, Some(&proof), TIME));
@@ -240,8 +240,8 @@ fn a_guest_with_the_key_of_a_keeper_gives_nothing_away() {
 
 /// The proof of a peer that came by the same invitation as `guest`.
 fn keys_of_guest(guest: &Access, peer: &Identity, room: &Access) -> Admission {
-    let invited = Party::new(&guest.ticket.expect("not listed yet").seed).expect("a key");
-    let member = Party::of_member(peer, room.id()).expect("a key");
+    let invited = PartyKeys::new(&guest.ticket.expect("not listed yet").seed).expect("a key");
+    let member = PartyKeys::of_member(peer, room.id()).expect("a key");
     Admission::new(room.id(), &invited, &member, &peer.peer).expect("signs")
 }
 
@@ -372,7 +372,7 @@ fn relations_outlast_a_restart_and_a_new_key_but_no_removal() {
 #[test]
 fn a_member_keeps_more_keys_than_a_notice_has_also_over_a_restart() {
     use crate::engine::rooms::private::{
-        known::{Entrance, Known},
+        known::{KnownRoom, RoomStatus},
         known_rooms::KnownRooms,
         stored,
     };
@@ -394,7 +394,7 @@ fn a_member_keeps_more_keys_than_a_notice_has_also_over_a_restart() {
     assert_eq!(readable(&invite(&owner, &mut access, Role::Member).1), limits::PRIVATE_EPOCHS);
     assert_eq!(access.old_secrets().len(), 3 * 32);
     let mut rooms = KnownRooms::default();
-    rooms.insert("den".parse().expect("a name"), Known::new(Entrance::Open(Box::new(access))));
+    rooms.insert("den".parse().expect("a name"), KnownRoom::new(RoomStatus::Open(Box::new(access))));
     let (rooms, ..) = stored::decode(&stored::encode(&rooms), &owner);
     assert_eq!(rooms.into_readable().first().map(readable), Some(frames.len()));
 }

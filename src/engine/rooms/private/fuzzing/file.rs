@@ -5,7 +5,7 @@ use crate::{
     engine::rooms::private::{
         Access,
         frame::Frame,
-        known::{Entrance, Known},
+        known::{KnownRoom, RoomStatus},
         known_rooms::KnownRooms,
         notice::Notice,
         stored,
@@ -32,7 +32,7 @@ pub(crate) fn samples() -> Vec<Vec<u8>> {
             (identity(3)?, notice(first_state()?, 1, TIME)?, KnownRooms::default());
         let mut access = Access::open(&notice, &own, None).ok()?;
         access.restore(lineage()?, &[], &own);
-        rooms.insert(parsed("family"), Known::new(Entrance::Open(Box::new(access))));
+        rooms.insert(parsed("family"), KnownRoom::new(RoomStatus::Open(Box::new(access))));
         Some(vec![stored::encode(&rooms), notice])
     };
     make().unwrap_or_else(|| unreachable!("the keys are valid"))

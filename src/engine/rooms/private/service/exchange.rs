@@ -33,7 +33,8 @@ use crate::{
         timeout::io_timeout,
     },
     engine::rooms::private::{
-        Access, access::News, keys::random, known::Known, limits, notice::Revision, sightings::Release,
+        Access, access::NoticeBundle, keys::random, known::KnownRoom, limits, notice::Revision,
+        sightings::Release,
     },
     net::{
         protocols::{Caller, Protocol, StreamEvent, Streams, frame},
@@ -148,9 +149,9 @@ impl Message {
     }
 
     /// Returns the notice in this message with its lineage and forks, or `None` if the message has no notice.
-    pub(super) fn news<'a>(&'a self, from: &'a PeerId) -> Option<News<'a>> {
+    pub(super) fn news<'a>(&'a self, from: &'a PeerId) -> Option<NoticeBundle<'a>> {
         let Message { notice, lineage, forks, .. } = self;
-        (!notice.is_empty()).then_some(News { notice, lineage, forks, from: Some(from), settled: 0 })
+        (!notice.is_empty()).then_some(NoticeBundle { notice, lineage, forks, from: Some(from), settled: 0 })
     }
 
     /// Whether both senders know of lineages, and differ in theirs or in their forks.
@@ -316,7 +317,7 @@ impl Reply {
 
 impl Question {
     /// Prepares a question about a room. Returns `None` if the system has no random numbers.
-    pub(super) fn new(own: &PeerId, peer: PeerId, name: &Room, known: &Known) -> Option<Self> {
+    pub(super) fn new(own: &PeerId, peer: PeerId, name: &Room, known: &KnownRoom) -> Option<Self> {
         debug_assert!(known.is_joined, "peers are not asked about a room that this node has left");
         let salt = random::<16>().ok()?;
         let access = known.access();
@@ -378,7 +379,7 @@ mod tests {
     use super::*;
     use crate::{
         base::model::Timestamp,
-        engine::rooms::private::{Identity, known::Entrance},
+        engine::rooms::private::{Identity, known::RoomStatus},
     };
 
     /// A question, and the answer of a peer that has the same notice.
@@ -386,7 +387,7 @@ mod tests {
         let (key, name) = (Keypair::generate_ed25519(), "den".parse().expect("a room"));
         let (own, peer) = (Identity { peer: key.public().to_peer_id(), key }, PeerId::random());
         let access = Access::found(&name, &own, Timestamp::from_ms(1_800_000_000_000)).expect("a new room");
-        let known = Known { is_joined: true, ..Known::new(Entrance::Open(Box::new(access))) };
+        let known = KnownRoom { is_joined: true, ..KnownRoom::new(RoomStatus::Open(Box::new(access))) };
         let question = Question::new(&own.peer, peer, &name, &known).expect("a salt");
         let reply = Reply::new(&peer, &own.peer, &question.request, known.access().expect("open"));
         (question, reply.answer)

@@ -18,9 +18,9 @@ use crate::{
         api::{Refusal, roster::Device},
         rooms::private::{
             Change, ClockReading,
-            access::{News, seconds},
+            access::{NoticeBundle, seconds},
             invitation_id,
-            known::{Entrance, Known},
+            known::{KnownRoom, RoomStatus},
         },
     },
 };
@@ -70,7 +70,8 @@ impl PrivateRooms {
 
     /// Forgets a room's ephemeral members that are not online.
     pub(crate) fn release(&mut self, name: &Room, is_online: &dyn Fn(&PeerId) -> bool) {
-        if let Some(Known { entrance: Entrance::Open(access), sightings, .. }) = self.rooms.get_mut(name) {
+        if let Some(KnownRoom { status: RoomStatus::Open(access), sightings, .. }) = self.rooms.get_mut(name)
+        {
             for peer in &access.release(is_online) {
                 sightings.forget(peer);
             }
@@ -86,8 +87,8 @@ impl PrivateRooms {
     ) -> Vec<Room> {
         let mut resumed = Vec::new();
         self.next_expiry = None;
-        for (name, Known { entrance, sightings, .. }) in self.rooms.iter_mut() {
-            let Entrance::Open(access) = entrance else { continue };
+        for (name, KnownRoom { status, sightings, .. }) in self.rooms.iter_mut() {
+            let RoomStatus::Open(access) = status else { continue };
             if !access.has_expiries() {
                 continue;
             }
@@ -127,7 +128,8 @@ impl PrivateRooms {
     pub(crate) fn shorten_invitations(&mut self, time: Timestamp) {
         for name in self.rooms.names_of(&|known| known.is_joined && known.is_confirmed) {
             if let Some(notice) = self.get(&name).and_then(|access| access.shorten_invitations(time))
-                && let Some(event) = self.update(&name, News { notice: &notice, ..News::default() })
+                && let Some(event) =
+                    self.update(&name, NoticeBundle { notice: &notice, ..NoticeBundle::default() })
             {
                 self.on_update(&name, event, None);
             }
@@ -137,7 +139,8 @@ impl PrivateRooms {
     /// Keeps an invitation open until it is used, or until [`Self::shorten_invitations`] gives it a proper end.
     pub(crate) fn prolong_invitation(&mut self, name: &Room, id: InvitationId, time: Timestamp) {
         if let Some(notice) = self.get(name).and_then(|access| access.prolong_invitation(id, time))
-            && let Some(event) = self.update(name, News { notice: &notice, ..News::default() })
+            && let Some(event) =
+                self.update(name, NoticeBundle { notice: &notice, ..NoticeBundle::default() })
         {
             self.on_update(name, event, None);
         }
@@ -152,7 +155,7 @@ impl PrivateRooms {
         if before == now {
             return;
         }
-        let is_due = |known: &Known| {
+        let is_due = |known: &KnownRoom| {
             let Some(access) = known.access().filter(|access| access.has_lifetime_ended(before, now)) else {
                 return false;
             };

@@ -19,8 +19,8 @@ use crate::{
     },
     engine::rooms::private::{
         Access,
-        access::News,
-        known::{Entrance, Known},
+        access::NoticeBundle,
+        known::{KnownRoom, RoomStatus},
         limits,
     },
     net::{connections::table::PendingPeer, protocols::StreamEvent},
@@ -90,14 +90,14 @@ impl PrivateRooms {
                 self.on_notice(peer, name, news, now);
             }
             self.on_seen(name, peer, &answer);
-            if let Some(Known { entrance: Entrance::Open(access), .. }) = self.rooms.get_mut(name)
+            if let Some(KnownRoom { status: RoomStatus::Open(access), .. }) = self.rooms.get_mut(name)
                 && !answer.lost.is_empty()
             {
                 access.merge_lost(&answer.lost, &self.own);
                 self.is_untidy |= access.is_untidy(0);
             }
             self.on_proof(peer, name, &answer.proof, now);
-            if let Some(Known { proven: Some(proven), .. }) = self.rooms.get_mut(name) {
+            if let Some(KnownRoom { proven: Some(proven), .. }) = self.rooms.get_mut(name) {
                 proven.answered.push(*peer);
             }
         }
@@ -166,7 +166,7 @@ impl PrivateRooms {
     }
 
     /// Applies a notice that a peer has sent.
-    fn on_notice(&mut self, peer: &PeerId, name: &Room, news: News<'_>, now: Instant) {
+    fn on_notice(&mut self, peer: &PeerId, name: &Room, news: NoticeBundle<'_>, now: Instant) {
         let Some(event) = self.update(name, news) else { return };
         let Some(known) = self.rooms.get_mut(name) else { return };
         match event {
@@ -193,7 +193,7 @@ impl PrivateRooms {
     }
 
     /// Applies a notice, with its lineage and forks, to a room. Returns `None` if nothing is new.
-    pub(super) fn update(&mut self, name: &Room, news: News<'_>) -> Option<PrivateEvent> {
+    pub(super) fn update(&mut self, name: &Room, news: NoticeBundle<'_>) -> Option<PrivateEvent> {
         let report = |change| self.ownership_changes.push_back((name.clone(), change));
         self.rooms.get_mut(name)?.update(name, news, &self.own, report)
     }

@@ -16,9 +16,9 @@ use crate::{
         api::{Refusal, roster::Roster},
         rooms::private::{
             Access, Amendment, Change, Denied,
-            access::News,
+            access::NoticeBundle,
             keys::{CodeKeys, random},
-            known::{Known, Lock},
+            known::{ClosedRoom, KnownRoom},
             limits,
         },
     },
@@ -72,13 +72,16 @@ impl PrivateRooms {
             )));
         }
         let known = self.known(name);
-        if known.and_then(Known::last_access).is_some_and(|access| !access.is_keeper()) {
+        if known.and_then(KnownRoom::last_access).is_some_and(|access| !access.is_keeper()) {
             return self.check_code(name, code).map(drop);
         }
         if known.is_some_and(|known| *known.id() != code.room && !known.is_lost()) {
             return Err(Refusal::Private(format!("that code is of another room than '{name}'")));
         }
-        self.lock(name, Lock::of_code(code.room, &CodeKeys::new(code).map_err(|e| refusal(e.into()))?))
+        self.add_closed(
+            name,
+            ClosedRoom::of_code(code.room, &CodeKeys::new(code).map_err(|e| refusal(e.into()))?),
+        )
     }
 
     /// Makes this node an owner with the recovery code. `devices` has the devices to remove, and the removed
@@ -105,7 +108,7 @@ impl PrivateRooms {
 
     /// Whether a code is bound to the first key of its room. A code that 0.4 has made is not.
     pub(crate) fn is_code_bound(&self, name: &Room, code: &RecoveryCode) -> bool {
-        let access = self.known(name).and_then(Known::last_access);
+        let access = self.known(name).and_then(KnownRoom::last_access);
         access
             .zip(CodeKeys::new(code).ok())
             .is_some_and(|(access, keys)| access.lineage.bound_root(&keys.reader).is_some())
@@ -148,7 +151,7 @@ impl PrivateRooms {
     /// recovery repairs a link with a wrong X25519 key.
     fn check_code(&self, name: &Room, code: &RecoveryCode) -> Result<(&Access, CodeKeys), Refusal> {
         let access =
-            self.known(name).and_then(Known::last_access).ok_or_else(|| Refusal::Closed(name.clone()))?;
+            self.known(name).and_then(KnownRoom::last_access).ok_or_else(|| Refusal::Closed(name.clone()))?;
         let is_present =
             |keys: &CodeKeys| access.lineage.code().is_some_and(|present| present.to == keys.key);
         let keys = CodeKeys::new(code).ok().filter(is_present).ok_or_else(|| {
@@ -164,7 +167,7 @@ impl PrivateRooms {
         Ok((access, keys.bind(root).map_err(|e| refusal(e.into()))?))
     }
 
-    fn begin_amendment(&self, name: &Room, time: Timestamp) -> Result<(&Known, Amendment<'_>), Refusal> {
+    fn begin_amendment(&self, name: &Room, time: Timestamp) -> Result<(&KnownRoom, Amendment<'_>), Refusal> {
         let known = self.known(name).ok_or_else(|| Refusal::NotPrivate(name.clone()))?;
         let access = known.last_access().ok_or_else(|| Refusal::Closed(name.clone()))?;
         Ok((known, access.amend(&self.own, time, &|peer| known.sightings.nick(peer)).map_err(refusal)?))
@@ -183,7 +186,9 @@ impl PrivateRooms {
         let notice = &issued.notice;
         let lineage = &issued.lineage;
         let settled = issued.settled;
-        if let Some(event) = self.update(name, News { notice, lineage, settled, ..News::default() }) {
+        if let Some(event) =
+            self.update(name, NoticeBundle { notice, lineage, settled, ..NoticeBundle::default() })
+        {
             self.on_update(name, event, None);
         }
         Ok(())

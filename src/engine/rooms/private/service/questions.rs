@@ -23,7 +23,7 @@ use crate::{
         rate_limit::{Bucket, Rate},
     },
     engine::rooms::private::{
-        known::Known,
+        known::KnownRoom,
         limits::{self, NOTICE_SETTLE, NOTICE_TIMEOUT},
     },
     net::{connections::table::PendingPeer, limits::STREAMS_PER_PEER},
@@ -122,7 +122,7 @@ impl Questions {
 
     /// Returns when a room's proven key counts as confirmed, if no further peer answers until then. Returns
     /// `None` if no peer has proved the key.
-    pub(super) fn settled(&self, room: &Room, known: &Known) -> Option<Instant> {
+    pub(super) fn settled(&self, room: &Room, known: &KnownRoom) -> Option<Instant> {
         let proven = known.proven.as_ref()?;
         let mut patience = Duration::ZERO;
         for (peer, queue) in self.queues.iter() {

@@ -12,7 +12,7 @@ use self::family::{Family, room};
 use super::*;
 use crate::{
     base::model::invitation::secret::RoomId,
-    engine::rooms::private::{access::News, lineage::Lineage},
+    engine::rooms::private::{access::NoticeBundle, lineage::Lineage},
 };
 
 const LAPTOP: usize = 0;
@@ -176,7 +176,7 @@ fn the_merge_of_an_owner_that_was_removed_during_a_recovery_needs_no_code() {
     // The recovery's notice still lists Bob as an owner. He knows of the Pi's removal, and merges it as the laptop does.
     let (sent, _) = family.sent(EVE);
     for owner in [LAPTOP, BOB] {
-        let news = News { notice: &sent.notice, lineage: &sent.lineage, ..News::default() };
+        let news = NoticeBundle { notice: &sent.notice, lineage: &sent.lineage, ..NoticeBundle::default() };
         let event = family.nodes[owner].update(&room(), news).expect("a new notice");
         family.nodes[owner].on_update(&room(), event, None);
     }

@@ -1,6 +1,6 @@
 //! Applies a received *notice*, the signed state of a private room, for `PrivateRooms::update`. The notice
 //! may change the room's members or key, open the room to this node, or shut this node out. An open room has
-//! an `Access`, and a closed room has a `Lock`.
+//! an `Access`, and a closed room has a `ClosedRoom`.
 
 use super::PrivateEvent;
 use crate::{
@@ -10,20 +10,20 @@ use crate::{
     },
     engine::rooms::private::{
         Access, Denied, Identity, OwnershipChange, Update,
-        access::{News, seconds},
+        access::{NoticeBundle, seconds},
         keys::{bound_reader, is_seal_of},
-        known::{Entrance, Known, Lock},
+        known::{ClosedRoom, KnownRoom, RoomStatus},
         lineage::Lineage,
         notice::{Notice, Revision},
     },
 };
 
-impl Known {
+impl KnownRoom {
     /// Applies `news` to the room, and passes each change of its owners to `report`. Returns `None` if nothing is new.
     pub(super) fn update(
         &mut self,
         name: &Room,
-        news: News<'_>,
+        news: NoticeBundle<'_>,
         own: &Identity,
         mut report: impl FnMut(OwnershipChange),
     ) -> Option<PrivateEvent> {
@@ -41,9 +41,9 @@ impl Known {
 
     /// Ends a dispute over the recovery code if `news` comes from the side whose invitation the user has
     /// accepted. This node then adopts the lineage that a newcomer with that invitation would get.
-    fn follow_choice(&mut self, news: News<'_>, own: &Identity) -> Option<PrivateEvent> {
-        let mut lock = Lock::new(self.choice.clone()?, Revision::default());
-        let mut lineage = lock.open(news, own).ok()?.lineage;
+    fn follow_choice(&mut self, news: NoticeBundle<'_>, own: &Identity) -> Option<PrivateEvent> {
+        let mut closed = ClosedRoom::new(self.choice.clone()?, Revision::default());
+        let mut lineage = closed.open(news, own).ok()?.lineage;
         let access = self.last_access_mut()?;
         lineage.absorb(access.id(), &access.lineage);
         if lineage.is_code_disputed() || !lineage.has_rival() {
@@ -55,31 +55,31 @@ impl Known {
     }
 
     /// Applies `news`, which may open or close the room.
-    fn receive(&mut self, name: &Room, news: News<'_>, own: &Identity) -> Option<PrivateEvent> {
-        match &mut self.entrance {
-            Entrance::Open(access) => match access.receive(news, own) {
+    fn receive(&mut self, name: &Room, news: NoticeBundle<'_>, own: &Identity) -> Option<PrivateEvent> {
+        match &mut self.status {
+            RoomStatus::Open(access) => match access.receive(news, own) {
                 Ok(Update::Nothing) => None,
                 Ok(Update::State) => Some(PrivateEvent::Changed),
                 Ok(Update::Key) => Some(PrivateEvent::NewKey),
                 Err(_) => {
-                    let lock = Lock::after(access, &Notice::read(news.notice)?);
-                    let why = lock.why(name);
-                    let open = std::mem::replace(&mut self.entrance, Entrance::Closed(lock));
-                    if let (Entrance::Open(access), Entrance::Closed(lock)) = (open, &mut self.entrance) {
-                        lock.former = Some(access);
-                        lock.notice = Some(news.notice.into());
+                    let closed = ClosedRoom::after(access, &Notice::read(news.notice)?);
+                    let why = closed.why(name);
+                    let open = std::mem::replace(&mut self.status, RoomStatus::Closed(closed));
+                    if let (RoomStatus::Open(access), RoomStatus::Closed(closed)) = (open, &mut self.status) {
+                        closed.former = Some(access);
+                        closed.notice = Some(news.notice.into());
                     }
                     self.is_confirmed = false;
                     self.proven = None;
                     Some(PrivateEvent::Closed(why))
                 }
             },
-            Entrance::Closed(lock) => match lock.open(news, own) {
+            RoomStatus::Closed(closed) => match closed.open(news, own) {
                 Ok(access) => {
-                    self.entrance = Entrance::Open(access);
+                    self.status = RoomStatus::Open(access);
                     Some(PrivateEvent::Opened)
                 }
-                Err(Denied::NotInvited) => Some(PrivateEvent::Closed(lock.why(name))),
+                Err(Denied::NotInvited) => Some(PrivateEvent::Closed(closed.why(name))),
                 Err(_) => {
                     logs::debug!("a peer has sent no notice that opens '{name}'");
                     None
@@ -89,19 +89,19 @@ impl Known {
     }
 }
 
-impl Lock {
+impl ClosedRoom {
     /// Creates the state of a room whose new notice shuts this node out.
     fn after(access: &Access, notice: &Notice) -> Self {
         let (role, seed) =
             access.ticket().map_or((Role::Member, [0; 16]), |ticket| (ticket.role, ticket.seed));
-        Lock::new(Secret::new(role, 0, *access.id(), seed, &notice.owner), notice.revision())
+        ClosedRoom::new(Secret::new(role, 0, *access.id(), seed, &notice.owner), notice.revision())
     }
 
     /// Tries to open the room with a notice. A former member first tries the access that it had.
     ///
     /// # Errors
     /// [`Denied::NotInvited`] if a new notice shuts this node out. Any other error means that the notice changes nothing.
-    fn open(&mut self, mut news: News<'_>, own: &Identity) -> Result<Box<Access>, Denied> {
+    fn open(&mut self, mut news: NoticeBundle<'_>, own: &Identity) -> Result<Box<Access>, Denied> {
         let is_new = |notice: &Notice| {
             notice.room() == Some(self.secret.room)
                 && (!self.secret.is_of(&notice.owner) || notice.revision() > self.refused)
@@ -116,7 +116,7 @@ impl Lock {
                     return self.former.take().ok_or(Denied::Forged);
                 }
                 (Err(_), Some(notice)) if !is_invited => {
-                    let closed = Lock::after(former, notice);
+                    let closed = ClosedRoom::after(former, notice);
                     self.secret = closed.secret;
                     self.refused = closed.refused;
                     self.notice = Some(news.notice.into());
@@ -137,7 +137,12 @@ impl Lock {
     }
 
     /// Tries to open the room as a newcomer, which trusts only the key that its invitation or recovery code names.
-    fn open_anew(&mut self, notice: &Notice, news: News<'_>, own: &Identity) -> Result<Box<Access>, Denied> {
+    fn open_anew(
+        &mut self,
+        notice: &Notice,
+        news: NoticeBundle<'_>,
+        own: &Identity,
+    ) -> Result<Box<Access>, Denied> {
         let offered = Lineage::read(news.lineage);
         let named =
             offered.keys().chain([&notice.owner]).find(|key| self.secret.is_of(key)).ok_or(Denied::Forged)?;
@@ -155,7 +160,7 @@ impl Lock {
         access.lineage = lineage;
         // The peer has to prove the room's earlier lineage, or this node would not know the recovery code's key. A peer in a
         // dispute may be unable to do so.
-        let is_whole = access.learn_past(&offered) && access.lineage.keys().any(|key| key == named);
+        let is_whole = access.adopt_past(&offered) && access.lineage.keys().any(|key| key == named);
         access.review();
         if is_whole { Ok(Box::new(access)) } else { Err(Denied::Forged) }
     }

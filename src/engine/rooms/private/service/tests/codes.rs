@@ -18,7 +18,7 @@ fn old_notice(family: &Family, code: &[u8]) -> Vec<u8> {
 }
 
 fn access_mut(family: &mut Family, at: usize) -> &mut Access {
-    family.nodes[at].rooms.get_mut(&room()).and_then(Known::last_access_mut).expect("an open room")
+    family.nodes[at].rooms.get_mut(&room()).and_then(KnownRoom::last_access_mut).expect("an open room")
 }
 
 fn machine_with_code(family: &mut Family) -> usize {

@@ -11,7 +11,7 @@ use crate::{
     engine::rooms::private::{
         boxes::BoxContent,
         epoch::Epoch,
-        keys::{KeyBytes, Party},
+        keys::{KeyBytes, PartyKeys},
         notice::{Notice, State},
         stored,
     },
@@ -48,8 +48,9 @@ pub(super) fn node(key: &Keypair) -> PrivateRooms {
 /// The room's key and the state in a member's notice.
 pub(super) fn unseal(access: &Access, own: &Identity) -> (KeyBytes, State) {
     let notice = Notice::read(access.notice()).expect("a notice");
-    let party =
-        access.ticket().map_or_else(|| Party::of_member(own, access.id()), |ticket| Party::new(&ticket.seed));
+    let party = access
+        .ticket()
+        .map_or_else(|| PartyKeys::of_member(own, access.id()), |ticket| PartyKeys::new(&ticket.seed));
     let secret = notice.open(BoxContent::Epoch, &party.expect("keys").seal).expect("a box");
     (secret, notice.state(&Epoch::new(&secret).expect("keys")).expect("a state"))
 }
@@ -157,7 +158,8 @@ impl Family {
     /// A node as a forger. It has the founder's owners' key if it is an owner under that key.
     pub(super) fn forger(&self, at: usize) -> Forger {
         let (room, sent) = (self.code.room, self.sent(0));
-        let owner = sent.1.owner_secret(&Party::of_member(&self.nodes[at].own, &room).expect("keys").seal);
+        let owner =
+            sent.1.owner_secret(&PartyKeys::of_member(&self.nodes[at].own, &room).expect("keys").seal);
         Forger { room, peer: self.peer(at), secrets: owner.into_iter().collect(), past: vec![sent] }
     }
 

@@ -7,7 +7,7 @@ use prost::{
 
 use super::*;
 use crate::engine::rooms::private::{
-    keys::{KeyBytes, Party, public, random, signer},
+    keys::{KeyBytes, PartyKeys, public, random, signer},
     notice::{Draft, Notice, State},
 };
 
@@ -46,7 +46,7 @@ enum Field {
     Fixed32,
     Fixed64,
     Signer,
-    Seal,
+    UnsignedFrame,
     Peer,
     Link,
     Lineage,
@@ -77,8 +77,8 @@ pub(super) struct Fields(Vec<(u8, Vec<u8>)>);
 /// The secret of the signing key, and the seed of the X25519 key, that a forger wants the room to take.
 pub(super) const INTRUDER: KeyBytes = [66; 32];
 
-pub(super) fn intruder() -> Party {
-    Party { signer: signer(INTRUDER).expect("a key"), ..Party::new(&INTRUDER).expect("keys") }
+pub(super) fn intruder() -> PartyKeys {
+    PartyKeys { signer: signer(INTRUDER).expect("a key"), ..PartyKeys::new(&INTRUDER).expect("keys") }
 }
 
 pub(super) fn key_of(secret: KeyBytes) -> Vec<u8> {
@@ -90,12 +90,16 @@ impl Part {
         use Field::*;
         match self {
             Part::Lineage => &[Signer, Link, Bytes, Link, Number],
-            Part::Link => &[Number, Signer, Signer, Number, Seal, Bytes],
-            Part::Notice => &[Bytes, Number, Fixed64, Signer, Seal, Bytes, Bytes, Bytes],
-            Part::State => &[Bytes, Bytes, Bytes, Seal, Seal, Bytes, Fixed64, Seal, Lineage],
-            Part::Member => &[Peer, Seal, Fixed32, Number, Fixed64, Number, Bytes, Fixed64, Number],
-            Part::Invitation => &[Signer, Seal, Fixed32, Number, Fixed64, Number, Bytes, Number, Number],
-            Part::Admission => &[Fixed32, Seal, Bytes],
+            Part::Link => &[Number, Signer, Signer, Number, UnsignedFrame, Bytes],
+            Part::Notice => &[Bytes, Number, Fixed64, Signer, UnsignedFrame, Bytes, Bytes, Bytes],
+            Part::State => {
+                &[Bytes, Bytes, Bytes, UnsignedFrame, UnsignedFrame, Bytes, Fixed64, UnsignedFrame, Lineage]
+            }
+            Part::Member => &[Peer, UnsignedFrame, Fixed32, Number, Fixed64, Number, Bytes, Fixed64, Number],
+            Part::Invitation => {
+                &[Signer, UnsignedFrame, Fixed32, Number, Fixed64, Number, Bytes, Number, Number]
+            }
+            Part::Admission => &[Fixed32, UnsignedFrame, Bytes],
         }
     }
 }
@@ -247,7 +251,7 @@ impl Forger {
             Field::Fixed32 => (5, fastrand::u32(1..).to_le_bytes().into()),
             Field::Fixed64 => (1, fastrand::u64(1..).to_le_bytes().into()),
             Field::Signer => (2, key_of(INTRUDER)),
-            Field::Seal => (2, intruder().seal_key().into()),
+            Field::UnsignedFrame => (2, intruder().seal_key().into()),
             Field::Peer => (2, intruder().signer.public().to_peer_id().to_bytes()),
             Field::Link => (2, self.link(fastrand::u8(1..4), self.any_secret())),
             Field::Lineage => (2, self.takeover(Fields::read(&self.past[0].0.lineage)).encode()),
@@ -283,8 +287,13 @@ impl Forger {
 }
 
 impl Sent {
-    pub(super) fn news(&self) -> News<'_> {
-        News { notice: &self.notice, lineage: &self.lineage, from: Some(&self.from), ..News::default() }
+    pub(super) fn news(&self) -> NoticeBundle<'_> {
+        NoticeBundle {
+            notice: &self.notice,
+            lineage: &self.lineage,
+            from: Some(&self.from),
+            ..NoticeBundle::default()
+        }
     }
 }
 

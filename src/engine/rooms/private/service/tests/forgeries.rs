@@ -14,7 +14,7 @@ use crate::{
     engine::rooms::{
         private::{
             boxes::BoxContent,
-            keys::{Derivation, Party},
+            keys::{Derivation, PartyKeys},
             notice::{Notice, State},
             stored,
         },
@@ -111,8 +111,8 @@ impl Scene {
     fn admission(&self, at: usize) -> Admission {
         let (secret, own) =
             (self.family.secrets[at].as_ref().expect("an invitation"), &self.family.nodes[at].own);
-        let member = Party::of_member(own, &secret.room).expect("keys");
-        Admission::new(&secret.room, &Party::new(&secret.seed).expect("keys"), &member, &own.peer)
+        let member = PartyKeys::of_member(own, &secret.room).expect("keys");
+        Admission::new(&secret.room, &PartyKeys::new(&secret.seed).expect("keys"), &member, &own.peer)
             .expect("a proof")
     }
 }

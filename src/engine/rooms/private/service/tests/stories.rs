@@ -183,7 +183,7 @@ impl Story {
                 .iter()
                 .filter_map(|notice| Access::open(notice, &node.own, ticket).ok())
                 .collect();
-            for access in opened.iter().chain(node.known(&room()).and_then(Known::last_access)) {
+            for access in opened.iter().chain(node.known(&room()).and_then(KnownRoom::last_access)) {
                 if self
                     .frames
                     .values()
