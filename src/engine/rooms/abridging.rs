@@ -4,9 +4,9 @@
 //! of the [envelope](super::envelope).
 //!
 //! ```text
-//! content  = names (fields 1 to 4), stamp (5 and 6), said (7 to 12), numbers (13, and the start of 15), others
+//! content  = names (fields 1 to 4), stamp (5 and 6), payload (7 to 12), numbers (13, and the start of 15), others
 //! counters = stamp, numbers
-//! rest     = length of said u16 (big-endian), length of the signature u8, signature, said, others
+//! rest     = length of payload u16 (big-endian), length of the signature u8, signature, payload, others
 //! ```
 
 use libp2p::PeerId;
@@ -44,10 +44,10 @@ impl Abridger for Envelopes {
         let signature = Fields(data).bytes(2);
         let names = take_fields(&mut content, &[1, 2, 3, 4], usize::MAX)?;
         let stamp = take_fields(&mut content, &[5, 6], STAMP_BYTES)?;
-        let said = take_fields(&mut content, &[7, 8, 9, 10, 11, 12], usize::MAX)?;
+        let payload = take_fields(&mut content, &[7, 8, 9, 10, 11, 12], usize::MAX)?;
         let numbers = take_fields(&mut content, &[13, 15], NUMBER_BYTES)?;
-        let [high, low] = (said.len() as u16).to_be_bytes();
-        let rest = [&[high, low, signature.len() as u8], signature, said, content].concat();
+        let [high, low] = (payload.len() as u16).to_be_bytes();
+        let rest = [&[high, low, signature.len() as u8], signature, payload, content].concat();
         Some(Parts { names: names.to_vec(), counters: [stamp, numbers].concat(), rest })
     }
 
@@ -59,9 +59,9 @@ impl Abridger for Envelopes {
             return None;
         }
         let signature = take(&mut rest, length.into())?;
-        let said = take(&mut rest, u16::from_be_bytes([high, low]).into())?;
+        let payload = take(&mut rest, u16::from_be_bytes([high, low]).into())?;
         let mut data = Vec::new();
-        write_bytes(&mut data, 1, &[&parts.names, stamp, said, numbers, rest].concat());
+        write_bytes(&mut data, 1, &[&parts.names, stamp, payload, numbers, rest].concat());
         write_bytes(&mut data, 2, signature);
         Some(data)
     }
@@ -84,12 +84,12 @@ pub(super) fn padding_of(parts: &Parts) -> Option<usize> {
     Some(length.max(1).next_multiple_of(step) - length)
 }
 
-/// Splits the leading fields that have one of `tags` off `content`, but no more than `most` bytes.
-fn take_fields<'a>(content: &mut &'a [u8], tags: &[u64], most: usize) -> Option<&'a [u8]> {
+/// Splits the leading fields that have one of `tags` off `content`, but no more than `max_len` bytes.
+fn take_fields<'a>(content: &mut &'a [u8], tags: &[u64], max_len: usize) -> Option<&'a [u8]> {
     let mut fields = Fields(content);
     let mut length = 0;
     while fields.next().is_some_and(|(tag, _)| tags.contains(&tag)) {
         length = content.len() - fields.0.len();
     }
-    take(content, length.min(most))
+    take(content, length.min(max_len))
 }

@@ -22,7 +22,7 @@ pub(super) struct Authors {
     denied: FlatSet<PeerId>,
     /// The limit for each author. `None` means unlimited.
     rate: Option<Rate>,
-    paces: AuthorRates,
+    rates: AuthorRates,
     /// Number of messages above the rate since the last report.
     excess: Tally,
 }
@@ -50,24 +50,24 @@ impl Authors {
     /// Either all lines of an envelope are accepted, or none.
     pub(super) fn take(&mut self, author: &PeerId, lines: u32, now: Instant) -> bool {
         !features::MODERATION.is_built
-            || self.rate.as_ref().is_none_or(|rate| self.paces.take(rate, author, lines, now))
+            || self.rate.as_ref().is_none_or(|rate| self.rates.take(rate, author, lines, now))
     }
 
     /// Like [`Self::take`], for an envelope from a neighbour's history. The rate applies to the envelope's
     /// timestamp, not to its arrival.
     ///
-    /// `paces` has the usage of the messages that were fetched with this one, which must be passed oldest
+    /// `rates` has the usage of the messages that were fetched with this one, which must be passed oldest
     /// first. `begin` is a fixed instant that converts their timestamps to instants.
     pub(super) fn take_old(
         &self,
         author: &PeerId,
         (time, lines): (Timestamp, u32),
-        paces: &mut AuthorRates,
+        rates: &mut AuthorRates,
         begin: Instant,
     ) -> bool {
         let sent = begin + Duration::from_millis(time.ms());
         !features::MODERATION.is_built
-            || self.rate.as_ref().is_none_or(|rate| paces.take(rate, author, lines, sent))
+            || self.rate.as_ref().is_none_or(|rate| rates.take(rate, author, lines, sent))
     }
 
     /// Counts lines that exceeded the rate. If a report is due, returns the count since the last report.
@@ -126,7 +126,7 @@ mod tests {
     #[test]
     fn without_a_rate_all_is_taken() {
         let (mut authors, eve, now) = (Authors::new(&[], None), PeerId::random(), Instant::now());
-        assert!((0..10_000).all(|_| authors.take(&eve, 1, now)) && authors.paces.0.is_empty());
+        assert!((0..10_000).all(|_| authors.take(&eve, 1, now)) && authors.rates.0.is_empty());
     }
 
     #[test]
@@ -135,7 +135,7 @@ mod tests {
         while authors.take(&eve, 1, now) {}
         (0..2 * limits::PACED_AUTHORS).for_each(|_| assert!(authors.take(&PeerId::random(), 1, now)));
         assert!(!authors.take(&eve, 1, now));
-        assert!(authors.paces.0.len() <= limits::PACED_AUTHORS);
+        assert!(authors.rates.0.len() <= limits::PACED_AUTHORS);
     }
 
     #[test]
@@ -143,9 +143,9 @@ mod tests {
         let (authors, ada, begin) = (Authors::new(&[], Some(1)), PeerId::random(), Instant::now());
         let noon = 1_790_000_000_000;
         let taken = |interval_ms: u64| {
-            let mut paces = AuthorRates::default();
+            let mut rates = AuthorRates::default();
             let at = |n| Timestamp::from_ms(noon + n * interval_ms);
-            (0..1000).filter(|n| authors.take_old(&ada, (at(*n), 1), &mut paces, begin)).count()
+            (0..1000).filter(|n| authors.take_old(&ada, (at(*n), 1), &mut rates, begin)).count()
         };
         assert_eq!(taken(1000), 1000, "however fast they come now");
         assert_eq!(taken(1), limits::AUTHOR_BURST_SECONDS as usize);

@@ -114,7 +114,7 @@ impl Clock {
     /// cannot have used the rest of the reserved timestamps before its restart.
     fn resume_at(&mut self, time: Timestamp) {
         if let Some(lead) = self.earlier_lead.take_if(|lead| time >= lead.since) {
-            self.latest = self.latest.min(time.ahead(lead.most));
+            self.latest = self.latest.min(time.ahead(lead.max_ahead));
         }
     }
 
@@ -186,8 +186,8 @@ impl Clock {
         let clocks = self.neighbours.clocks(now);
         let time = self.read(wall, &clocks, now).time;
         // A time that more than half of all networks have reached, counting this node's own network.
-        let most = (clocks.len() / 2).checked_sub(1).and_then(|at| clocks.get(at)).copied();
-        let limit = most.unwrap_or_default().min(time.ahead(limits::CLOCK_AHEAD));
+        let majority = (clocks.len() / 2).checked_sub(1).and_then(|at| clocks.get(at)).copied();
+        let limit = majority.unwrap_or_default().min(time.ahead(limits::CLOCK_AHEAD));
         if other <= limit.max(time.ahead(limits::CLOCK_FOLLOWED)) {
             self.latest = self.latest.max(other);
         }
@@ -208,7 +208,7 @@ impl Clock {
         if self.is_unsure() {
             return None;
         }
-        self.upper_bound.wanted(self.latest, self.time(wall, now), self.lead(wall), now)
+        self.upper_bound.renewal(self.latest, self.time(wall, now), self.lead(wall), now)
     }
 
     /// Returns the upper bound to persist at a clean shutdown, after which only goodbyes are sent. Returns

@@ -191,7 +191,7 @@ impl Endings {
         let room = key_of(room);
         let mut bytes = Vec::new();
         for ending in self.runs.iter().filter(|ending| ending.room == room && ending.flags & OPEN == 0) {
-            write_varints(&mut bytes, &ending.words(now)[1..]);
+            write_varints(&mut bytes, &ending.to_varints(now)[1..]);
         }
         bytes
     }
@@ -199,14 +199,14 @@ impl Endings {
     fn save(&mut self, now: Steady) {
         let mut bytes = FIRST_LINE.to_vec();
         for ending in &self.runs {
-            write_varints(&mut bytes, &ending.words(now));
+            write_varints(&mut bytes, &ending.to_varints(now));
         }
         self.file.write(bytes);
     }
 }
 
 impl Ending {
-    fn words(&self, now: Steady) -> [u64; 5] {
+    fn to_varints(&self, now: Steady) -> [u64; 5] {
         [self.room, self.run, self.lines, self.flags, age(self.began, now)]
     }
 }
@@ -234,7 +234,7 @@ pub(super) fn goodbyes(post: &Post, mut endings: &[u8]) -> Vec<Post> {
 /// Returns the content of the file `runs` for a node that is restored from a backup.
 pub(crate) fn file_after_restore() -> Vec<u8> {
     let mut bytes = FIRST_LINE.to_vec();
-    write_varints(&mut bytes, &Ending { room: RESTORED, run: 0, lines: 0, flags: 0, began: 0 }.words(0));
+    write_varints(&mut bytes, &Ending { room: RESTORED, run: 0, lines: 0, flags: 0, began: 0 }.to_varints(0));
     bytes
 }
 

@@ -44,7 +44,7 @@ pub struct Members {
     /// The member that was evicted last, with its nickname, until [`Self::take_evicted`] is called.
     evicted: Option<(PeerId, Option<Nick>)>,
     /// The members that may have failed.
-    doubts: suspicion::Suspicions,
+    suspicions: suspicion::Suspicions,
     /// The nicknames of the members that have left last. They get these names back when they return.
     departed: Vec<(PeerId, UsedNames)>,
 }
@@ -316,14 +316,14 @@ impl Members {
         let has_distant = self.neighbours < self.all.len();
         let may_go = |member: &Member| !(member.neighbour && has_distant);
         let network = shares::greatest(self.all.values().filter(|member| may_go(member)).map(|m| m.from));
-        let is_there = |member: &Member| match (network, member.from) {
+        let is_in_network = |member: &Member| match (network, member.from) {
             (Some(network), Some(ip)) => network.contains(ip),
             (network, _) => network.is_none(),
         };
         let has_spoken = |member: &Member| {
             member.last_chat.is_some_and(|last| now.saturating_duration_since(last) < limits::MEMBER_SILENCE)
         };
-        let candidates = self.all.iter().filter(|(_, member)| may_go(member) && is_there(member));
+        let candidates = self.all.iter().filter(|(_, member)| may_go(member) && is_in_network(member));
         let least = candidates.min_by_key(|(_, member)| (has_spoken(member), Reverse(member.joined)));
         let (peer, nick) = least.map(|(peer, member)| (*peer, member.nick.clone()))?;
         self.forget(&peer);

@@ -11,7 +11,7 @@
 //!   [`limits::ORDER_PATIENCE`]. That is reported as a *gap*, unless the lines were written before this node
 //!   listened. Such older lines are awaited only if a resuming reader would miss them.
 //!
-//! [`Occasion::release`] decides both cases.
+//! [`Trigger::release`] decides both cases.
 
 mod author_clock;
 mod listening;
@@ -29,8 +29,8 @@ pub(crate) use self::round::Neighbours;
 use self::{
     listening::Listening,
     round::Round,
-    sequence::{Sequence, Stage},
-    waiting::Occasion,
+    sequence::{Sequence, SharedState},
+    waiting::Trigger,
 };
 use super::{
     history::{ledger::Ledger, limits::RUNS, runs::End, window::Progress},
@@ -118,20 +118,20 @@ impl Order {
             _ => now,
         };
         let is_own = post.is_own();
-        let (sequences, mut stage) = self.stage(now);
+        let (sequences, mut shared) = self.split(now);
         let Some(sequence) = sequences.get_mut(&key) else { return };
         if features::MQTT.is_built && post.origin == Origin::Gossip {
             sequence.clock.on_live(post.time, now);
         }
         let before = sequence.bytes;
-        if let Some(late) = sequence.hold(post, arrived, &stage)
+        if let Some(late) = sequence.hold(post, arrived, &shared)
             && is_new
         {
-            stage.give(late);
+            shared.append(late);
         }
-        let occasion = if is_own { Occasion::Written } else { Occasion::None };
+        let trigger = if is_own { Trigger::Written } else { Trigger::None };
         loop {
-            if occasion.release(sequence, &mut stage) {
+            if trigger.release(sequence, &mut shared) {
                 continue;
             }
             // A line that this node has just written never waits, so it overtakes the posts that still do.
@@ -196,19 +196,19 @@ impl Order {
     /// Frees memory by giving up the first hole of the author with the most held bytes. Holes that would not
     /// be reported as a gap are given up first.
     pub(crate) fn relieve(&mut self, now: Instant) {
-        let (sequences, mut stage) = self.stage(now);
+        let (sequences, mut shared) = self.split(now);
         if let Some(largest) =
             sequences.values_mut().max_by_key(|sequence| (sequence.waits_without_gap(), sequence.bytes))
         {
-            Occasion::Forced.release(largest, &mut stage);
+            Trigger::Forced.release(largest, &mut shared);
         }
-        self.release(Occasion::None, now);
+        self.release(Trigger::None, now);
     }
 
     /// Gives up all holes, because this node leaves the room.
     pub(crate) fn end(&mut self, now: Instant) {
         self.ledger.is_ending = true;
-        self.release(Occasion::Forced, now);
+        self.release(Trigger::Forced, now);
         debug_assert_eq!(self.bytes, 0, "a forced release leaves no post held");
     }
 
@@ -224,12 +224,12 @@ impl Order {
     /// Records that this node has all of a neighbour's messages from before `until`.
     pub(crate) fn on_compared(&mut self, until: Timestamp, now: Instant) {
         self.is_settled |= until == Timestamp::END;
-        self.release(Occasion::Compared(until), now);
+        self.release(Trigger::Compared(until), now);
     }
 
     /// Records that a neighbour has sent all its lines up to `until`, and has more.
     pub(crate) fn on_fetched(&mut self, until: Timestamp, now: Instant) {
-        self.release(Occasion::Fetched(until), now);
+        self.release(Trigger::Fetched(until), now);
     }
 
     /// Records a successful history exchange. `is_fetching` says that the exchange has brought something, or
@@ -237,7 +237,7 @@ impl Order {
     pub(crate) fn on_exchanged(&mut self, is_fetching: bool, now: Instant) {
         if let Some(round) = &mut self.round {
             round.active = now;
-            round.has_hope |= is_fetching;
+            round.is_spreading |= is_fetching;
         }
     }
 
@@ -253,14 +253,14 @@ impl Order {
     /// Records that a neighbour is still fetching from others, so it may soon have what it lacks now.
     pub(crate) fn on_fetching(&mut self) {
         if let Some(round) = &mut self.round {
-            round.is_early = true;
+            round.has_early_answer = true;
         }
     }
 
     /// Records that [`Self::awaits_neighbour`] is true at a neighbour.
     pub(crate) fn on_passed_on(&mut self) {
         if let Some(round) = &mut self.round {
-            round.is_passed_on = true;
+            round.neighbour_awaits_author = true;
         }
     }
 
@@ -285,14 +285,14 @@ impl Order {
     /// returns the request to send.
     pub(crate) fn poll(&mut self, neighbours: &Neighbours, now: Instant) -> Option<Question> {
         // The ledger and the readers may have changed.
-        self.release(Occasion::None, now);
+        self.release(Trigger::None, now);
         if neighbours.peers.is_empty() {
             self.round = None;
-            self.release(Occasion::Alone, now);
+            self.release(Trigger::Alone, now);
         } else if let Some(round) = self.round.take() {
             let state = round.state(neighbours, now);
-            self.is_settled |= state.has_ended && !round.is_early || state.ends_beginnings;
-            self.release(Occasion::Asked(&round, state), now);
+            self.is_settled |= state.has_ended && !round.has_early_answer || state.ends_beginnings;
+            self.release(Trigger::Asked(&round, state), now);
             if !state.has_ended && self.bytes > 0 {
                 self.round = Some(round);
             }
@@ -360,19 +360,19 @@ impl Order {
     }
 
     /// Borrows the sequences and their shared state separately.
-    fn stage(&mut self, now: Instant) -> (&mut FlatMap<Author, Box<Sequence>>, Stage<'_>) {
+    fn split(&mut self, now: Instant) -> (&mut FlatMap<Author, Box<Sequence>>, SharedState<'_>) {
         let Order { sequences, ledger, listening, ready, is_settled, .. } = self;
         let is_crowded = sequences.len() >= limits::ORDER_AUTHORS;
-        (sequences, Stage { ledger, listening, ready, is_settled: *is_settled, is_crowded, now })
+        (sequences, SharedState { ledger, listening, ready, is_settled: *is_settled, is_crowded, now })
     }
 
     /// Releases the posts that have waited enough, and the posts that follow them.
-    fn release(&mut self, occasion: Occasion<'_>, now: Instant) {
-        let (sequences, mut stage) = self.stage(now);
+    fn release(&mut self, trigger: Trigger<'_>, now: Instant) {
+        let (sequences, mut shared) = self.split(now);
         let mut waiting: Vec<_> = sequences.values_mut().filter(|sequence| sequence.is_waiting()).collect();
         // Release in the order of timestamps, so that a conversation reads as it happened.
         while let Some(at) = (0..waiting.len()).min_by_key(|at| waiting[*at].first_time()) {
-            if !occasion.release(waiting[at], &mut stage) {
+            if !trigger.release(waiting[at], &mut shared) {
                 waiting.swap_remove(at);
             }
         }
@@ -387,6 +387,6 @@ impl Order {
         let key = least.map_or(0, |(key, _)| *key);
         let Some(mut sequence) = self.sequences.remove(&key) else { return };
         self.bytes -= sequence.bytes;
-        while Occasion::Forced.release(&mut sequence, &mut self.stage(now).1) {}
+        while Trigger::Forced.release(&mut sequence, &mut self.split(now).1) {}
     }
 }

@@ -17,7 +17,7 @@ use std::{
 use libp2p::PeerId;
 
 pub(crate) use self::echoes::Echoes;
-use self::traces::{Hashed, Traces};
+use self::traces::{HashedMap, Traces};
 use super::limits;
 use crate::{base::model::Timestamp, net::shares};
 
@@ -48,13 +48,13 @@ pub struct Arrival {
 pub struct Replay {
     authors: HashMap<PeerId, Window>,
     /// See [`limits::AUTHORS`].
-    most: usize,
+    max_authors: usize,
     /// The latest timestamps of evicted authors.
     traces: Traces,
     /// The number of fresh messages so far. It shows which author has been silent longest.
     messages: u64,
     /// From this time on, a new author triggers a search for silent authors.
-    sweep: Timestamp,
+    next_sweep: Timestamp,
 }
 
 /// The replay filter for plain rooms, whose messages carry a sequence number instead of a time.
@@ -64,7 +64,7 @@ pub struct Replay {
 #[derive(Default)]
 pub struct Seen {
     /// The index of each message in the order of arrival, by author and sequence number.
-    known: Hashed,
+    known: HashedMap,
     messages: u64,
 }
 
@@ -109,8 +109,8 @@ impl Replay {
     /// Creates a filter with a window for up to `authors` authors, and a single timestamp for `traces` more.
     fn new(authors: usize, traces: usize) -> Self {
         let traces = Traces::new(traces);
-        let sweep = Timestamp::default();
-        Replay { authors: HashMap::new(), most: authors, traces, messages: 0, sweep }
+        let next_sweep = Timestamp::default();
+        Replay { authors: HashMap::new(), max_authors: authors, traces, messages: 0, next_sweep }
     }
 
     /// Checks a message of `author` at `time`, and remembers it if it is fresh. The first message of an unknown author
@@ -197,24 +197,24 @@ impl Replay {
     /// most authors, and evicts the longest-silent of those. It also evicts all authors that have been silent
     /// for [`limits::AUTHOR_SILENCE`].
     fn evict(&mut self, now: Timestamp) {
-        let is_full = self.authors.len() >= self.most;
-        if !is_full && now < self.sweep {
+        let is_full = self.authors.len() >= self.max_authors;
+        if !is_full && now < self.next_sweep {
             return;
         }
-        self.sweep = now.ahead(limits::AUTHOR_SWEEP);
+        self.next_sweep = now.ahead(limits::AUTHOR_SWEEP);
         let network = shares::greatest(self.authors.values().map(|window| Some(window.from)));
-        let is_there =
+        let is_in_network =
             |window: &Window| is_full && network.is_none_or(|network| network.contains(window.from));
         let last: Vec<u64> =
-            self.authors.values().filter(|window| is_there(window)).map(|w| w.last).collect();
+            self.authors.values().filter(|window| is_in_network(window)).map(|w| w.last).collect();
         // Evict several at once, so that a stream of new authors does not cause a search for each of them.
-        let at = (self.most / 64).min(last.len().saturating_sub(1));
+        let at = (self.max_authors / 64).min(last.len().saturating_sub(1));
         let oldest = traces::nth_lowest(last, at);
         let traces = &mut self.traces;
         let since = now.back(limits::AUTHOR_SILENCE);
         self.authors.retain(|author, window| {
             let is_silent = window.latest() < since && window.proof.is_none();
-            let stays = (window.last > oldest || !is_there(window)) && !is_silent;
+            let stays = (window.last > oldest || !is_in_network(window)) && !is_silent;
             if !stays {
                 traces.keep(author, window.latest(), now);
             }

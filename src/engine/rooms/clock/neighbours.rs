@@ -21,7 +21,7 @@ pub(super) struct Neighbours {
     all: FlatMap<PeerId, Neighbour>,
     /// A cache of [`Self::compute`]: a span of time in which no neighbour's entry expires, and the clocks at
     /// its start. Handling one message reads the time six times, and each would sort the neighbours.
-    known: Option<(Range<Instant>, Vec<Timestamp>)>,
+    cache: Option<(Range<Instant>, Vec<Timestamp>)>,
 }
 
 struct Neighbour {
@@ -49,19 +49,19 @@ impl Neighbours {
         }
         self.all.insert(peer, Neighbour { network: Prefix::of_owner(ip), time, is_borrowed, arrived: now });
         let ends = self.all.values().map(|neighbour| neighbour.arrived + limits::MEMBER_SILENCE);
-        self.known = ends.filter(|end| *end > now).min().map(|end| (now..end, self.compute(now)));
+        self.cache = ends.filter(|end| *end > now).min().map(|end| (now..end, self.compute(now)));
     }
 
     pub(super) fn on_disconnected(&mut self, peer: &PeerId) {
         if self.all.remove(peer).is_some() {
-            self.known = None;
+            self.cache = None;
         }
     }
 
     /// Returns the median clock of each IP network at `now`, in ascending order. Each network counts once,
     /// since peer IDs cost nothing. Neighbours that have stopped announcing themselves are left out.
     pub(super) fn clocks(&self, now: Instant) -> Vec<Timestamp> {
-        match &self.known {
+        match &self.cache {
             Some((span, clocks)) if span.contains(&now) => {
                 let age = now - span.start;
                 clocks.iter().map(|clock| clock.ahead(age)).collect()

@@ -7,41 +7,41 @@ use crate::{base::model::Timestamp, engine::rooms::limits};
 
 /// Marker files that are touched when NTP has set the clock, and are gone after a reboot. One belongs to
 /// systemd-timesyncd(8), and the other to warren's hotplug script on OpenWrt.
-pub(super) const NOTES: [&str; 2] =
+pub(super) const MARKER_FILES: [&str; 2] =
     ["/run/systemd/timesync/synchronized", "/var/run/warren-service/clock-set"];
 
 /// What the marker files have shown about the system clock.
 #[derive(Default)]
 pub(super) struct Ntp {
     /// The system clock and the monotonic clock when a marker file last confirmed the system clock.
-    vouched: Option<(Timestamp, Instant)>,
+    confirmed_at: Option<(Timestamp, Instant)>,
     /// When the marker files were last checked.
-    looked: Option<Instant>,
+    last_poll: Option<Instant>,
 }
 
 impl Ntp {
     /// Checks the marker files, if a check is due. A file counts only while the system clock is shortly after
     /// the file's modification time.
-    pub(super) fn look(&mut self, notes: &[&str], wall: Timestamp, now: Instant) {
-        if self.looked.is_some_and(|last| now < last + limits::NTP_LOOK) || self.confirms(wall, now) {
+    pub(super) fn poll(&mut self, markers: &[&str], wall: Timestamp, now: Instant) {
+        if self.last_poll.is_some_and(|last| now < last + limits::NTP_LOOK) || self.confirms(wall, now) {
             return;
         }
-        self.looked = Some(now);
-        for note in notes {
+        self.last_poll = Some(now);
+        for marker in markers {
             // This bypasses the C library, where a program that fakes the clock would shift this time, too.
-            let Ok(stat) = rustix::fs::stat(*note) else { continue };
+            let Ok(stat) = rustix::fs::stat(*marker) else { continue };
             let set = Timestamp::from_ms((stat.st_mtime as u64).saturating_mul(1000));
             // After the clock has jumped, only a file from the time of the jump or later confirms it.
-            let age = if self.vouched.is_some() { limits::CLOCK_STEP } else { limits::NTP_NOTE_AGE };
+            let age = if self.confirmed_at.is_some() { limits::CLOCK_STEP } else { limits::NTP_NOTE_AGE };
             if (set..=set.ahead(age)).contains(&wall) {
-                self.vouched = Some((wall, now));
+                self.confirmed_at = Some((wall, now));
             }
         }
     }
 
     /// Whether a marker file has confirmed the system clock, and the clock has not jumped since.
     pub(super) fn confirms(&self, wall: Timestamp, now: Instant) -> bool {
-        self.vouched.is_some_and(|(then, at)| wall.is_near(then.ahead(now - at), limits::CLOCK_STEP))
+        self.confirmed_at.is_some_and(|(then, at)| wall.is_near(then.ahead(now - at), limits::CLOCK_STEP))
     }
 }
 
@@ -53,20 +53,20 @@ mod tests {
 
     #[test]
     fn a_note_vouches_for_the_clock_that_wrote_it_until_that_is_set() {
-        let note = concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml");
+        let marker = concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml");
         let set =
-            Timestamp::from_wall(std::fs::metadata(note).and_then(|file| file.modified()).expect("a time"));
+            Timestamp::from_wall(std::fs::metadata(marker).and_then(|file| file.modified()).expect("a time"));
         let (now, hour) = (Instant::now(), Duration::from_secs(3600));
-        let confirms = |ntp: &mut Ntp, note, wall, now| {
-            ntp.look(&[note], wall, now);
+        let confirms = |ntp: &mut Ntp, marker, wall, now| {
+            ntp.poll(&[marker], wall, now);
             ntp.confirms(wall, now)
         };
-        for (note, wall) in [("", set), (note, set.ahead(hour)), (note, set.back(hour))] {
-            assert!(!confirms(&mut Ntp::default(), note, wall, now));
+        for (marker, wall) in [("", set), (marker, set.ahead(hour)), (marker, set.back(hour))] {
+            assert!(!confirms(&mut Ntp::default(), marker, wall, now));
         }
         let mut ntp = Ntp::default();
-        assert!(confirms(&mut ntp, note, set, now));
-        assert!(!confirms(&mut ntp, note, set.ahead(hour / 2), now + hour / 4), "set by hand");
-        assert!(confirms(&mut ntp, note, set.ahead(99 * hour), now + 99 * hour));
+        assert!(confirms(&mut ntp, marker, set, now));
+        assert!(!confirms(&mut ntp, marker, set.ahead(hour / 2), now + hour / 4), "set by hand");
+        assert!(confirms(&mut ntp, marker, set.ahead(99 * hour), now + 99 * hour));
     }
 }

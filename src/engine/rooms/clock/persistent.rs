@@ -12,7 +12,7 @@ use smol::future;
 
 use super::{
     Clock,
-    ntp::{NOTES, Ntp},
+    ntp::{MARKER_FILES, Ntp},
     reserve::{Bound, Renewal, encode, load},
 };
 use crate::{
@@ -25,7 +25,7 @@ pub struct PersistentClock {
     clock: Clock,
     file: StateFile,
     /// Whether upper bounds are persisted, so that the next start continues from them.
-    is_lasting: bool,
+    is_persistent: bool,
     /// The bound that a file would contain.
     #[cfg(test)]
     written: Option<Bound>,
@@ -50,7 +50,7 @@ impl PersistentClock {
         // This uses the system's random numbers, because `fastrand` is seeded from the time since boot.
         let random = RandomState::new().hash_one(0_u64);
         let mut this = Self::start(file, persisted.map(|(bound, _)| bound), random, wall, now);
-        this.look_for_ntp(wall, now);
+        this.poll_ntp(wall, now);
         if persisted.is_some_and(|(_, is_same_boot)| is_same_boot || this.is_confirmed()) {
             this.clock.trust(wall);
         }
@@ -64,7 +64,7 @@ impl PersistentClock {
     pub(super) fn after(former: Option<&Self>, wall: SystemTime, now: Instant) -> Self {
         let written = former.and_then(|former| former.written);
         let this = Self::start(StateFile::default(), written, fastrand::u64(..), wall, now);
-        PersistentClock { is_lasting: true, clocks: Some((wall, now)), ..this }
+        PersistentClock { is_persistent: true, clocks: Some((wall, now)), ..this }
     }
 
     /// Creates the clock. If it cannot start from the system clock, `random` offsets its first timestamp, see
@@ -78,7 +78,7 @@ impl PersistentClock {
         }
         PersistentClock {
             clock,
-            is_lasting: file.is_on_disk(),
+            is_persistent: file.is_on_disk(),
             file,
             #[cfg(test)]
             written: bound,
@@ -92,13 +92,13 @@ impl PersistentClock {
     /// Sets the readings of the system's clocks that all methods use until the next call.
     pub(crate) fn set_clocks(&mut self, wall: SystemTime, now: Instant) {
         self.clocks = Some((wall, now));
-        self.look_for_ntp(wall, now);
+        self.poll_ntp(wall, now);
     }
 
     /// Checks for NTP, but only with a file: NTP matters only for state that survives a restart.
-    fn look_for_ntp(&mut self, wall: SystemTime, now: Instant) {
+    fn poll_ntp(&mut self, wall: SystemTime, now: Instant) {
         if self.file.is_on_disk() {
-            self.ntp.look(&NOTES, Timestamp::from_wall(wall), now);
+            self.ntp.poll(&MARKER_FILES, Timestamp::from_wall(wall), now);
         }
     }
 
@@ -227,7 +227,7 @@ impl PersistentClock {
     /// Writes a higher bound if little is left of the last one. Called whenever the clock has advanced.
     fn persist_bound(&mut self) {
         let (wall, now) = self.clocks();
-        if self.is_lasting
+        if self.is_persistent
             && let Some(renewal) = self.clock.wanted_bound(wall, now)
         {
             self.persist(renewal);
@@ -241,7 +241,7 @@ impl PersistentClock {
             self.persist(Renewal { bound, is_urgent: true });
         }
         self.file = StateFile::default();
-        self.is_lasting = false;
+        self.is_persistent = false;
     }
 
     /// Writes a bound. A write to flash may take a second, so only an urgent write is awaited, with a

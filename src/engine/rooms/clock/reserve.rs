@@ -58,19 +58,20 @@ pub struct Renewal {
     pub(super) is_urgent: bool,
 }
 
-/// A guarantee that from the time `since` on, no timestamp is further ahead of the system clock than `most`.
+/// A guarantee that from the time `since` on, no timestamp is further ahead of the system clock than `max_ahead`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Lead {
     pub(super) since: Timestamp,
-    pub(super) most: Duration,
+    pub(super) max_ahead: Duration,
 }
 
 impl Lead {
     /// Returns the lead of the latest timestamp, rounded up so that it seldom has to be written again.
     /// Returns `None` if the lead is too large or the system clock is implausible.
     pub(super) fn of(latest: Timestamp, wall: Timestamp) -> Option<Self> {
-        let most = limits::CLOCK_LEADS.into_iter().find(|most| latest.ms() <= wall.ahead(*most).ms())?;
-        wall.is_plausible().then_some(Lead { since: wall, most })
+        let max_ahead =
+            limits::CLOCK_LEADS.into_iter().find(|max_ahead| latest.ms() <= wall.ahead(*max_ahead).ms())?;
+        wall.is_plausible().then_some(Lead { since: wall, max_ahead })
     }
 }
 
@@ -82,7 +83,7 @@ pub(super) struct UpperBound {
     /// from there, it uses little of the reserved range.
     counting_from: Option<Timestamp>,
     /// The number of writes that are allowed now, and when that number was last updated.
-    allowed: (u32, Instant),
+    write_budget: (u32, Instant),
 }
 
 impl UpperBound {
@@ -91,7 +92,7 @@ impl UpperBound {
         UpperBound {
             persisted: Bound::default(),
             counting_from: persisted.filter(|until| *until > wall),
-            allowed: (limits::CLOCK_SAVES, now),
+            write_budget: (limits::CLOCK_SAVES, now),
         }
     }
 
@@ -103,7 +104,7 @@ impl UpperBound {
     }
 
     /// Returns the bound to persist now, if it has to change. Call it whenever the clock has advanced.
-    pub(super) fn wanted(
+    pub(super) fn renewal(
         &mut self,
         latest: Timestamp,
         time: Timestamp,
@@ -118,9 +119,9 @@ impl UpperBound {
         let is_due = latest.ahead(left) >= old.until || is_far || old.lead.is_none() && lead.is_some();
         // If the persisted lead is exceeded, the write cannot wait for the rate limit. That happens at most
         // once for each possible lead until the next allowed write.
-        let is_broken = old.lead.is_some_and(|old| lead.is_none_or(|new| new.most > old.most));
+        let is_broken = old.lead.is_some_and(|old| lead.is_none_or(|new| new.max_ahead > old.max_ahead));
         let is_urgent = is_broken || latest >= old.until;
-        if is_broken || is_due && self.is_allowed(now) {
+        if is_broken || is_due && self.try_spend_write(now) {
             Some(Renewal { bound: self.begin(latest, time, lead), is_urgent })
         } else {
             None
@@ -154,14 +155,14 @@ impl UpperBound {
 
     /// Spends one write of the rate limit, and returns whether one was left. Peers can advance the clock, but
     /// must not be able to wear out the flash.
-    fn is_allowed(&mut self, now: Instant) -> bool {
-        let (left, then) = self.allowed;
+    fn try_spend_write(&mut self, now: Instant) -> bool {
+        let (left, then) = self.write_budget;
         let passed = now.saturating_duration_since(then).as_secs() / limits::CLOCK_SAVE_EVERY.as_secs();
         let earned = u32::try_from(passed).unwrap_or(u32::MAX);
         let left = left.saturating_add(earned).min(limits::CLOCK_SAVES);
         let counted = then + limits::CLOCK_SAVE_EVERY * earned.min(limits::CLOCK_SAVES);
         let counted = if left == limits::CLOCK_SAVES { now } else { counted };
-        self.allowed = (left.saturating_sub(1), counted);
+        self.write_budget = (left.saturating_sub(1), counted);
         left > 0
     }
 }
@@ -189,7 +190,8 @@ fn boot_id() -> String {
 }
 
 pub(in crate::engine::rooms) fn to_text(Bound { until, lead, passed }: Bound, boot_id: &str) -> String {
-    let lead = lead.map(|lead| format!("{} {} {boot_id}\n", lead.since.ms(), lead.most.as_millis() as u64));
+    let lead =
+        lead.map(|lead| format!("{} {} {boot_id}\n", lead.since.ms(), lead.max_ahead.as_millis() as u64));
     // Rounded up.
     let until = until.ms().saturating_add(1);
     format!("{HEADER}\n{EXPLANATION}{until}\n{}passed {}\n", lead.unwrap_or_default(), passed.ms())
@@ -206,8 +208,10 @@ pub(in crate::engine::rooms) fn from_text(text: &str, boot_id: &str) -> Option<(
     let until = Timestamp::from_ms(ms(lines.find(|line| !line.starts_with('#')))?);
     let mut words = lines.next().unwrap_or_default().split_ascii_whitespace();
     let lead = ms(words.next()).zip(ms(words.next()));
-    let lead = lead
-        .map(|(since, most)| Lead { since: Timestamp::from_ms(since), most: Duration::from_millis(most) });
+    let lead = lead.map(|(since, max_ahead)| Lead {
+        since: Timestamp::from_ms(since),
+        max_ahead: Duration::from_millis(max_ahead),
+    });
     let passed = ms(text.lines().find_map(|line| line.strip_prefix("passed ")));
     let passed = passed.map(Timestamp::from_ms).or(lead.map(|lead| lead.since)).unwrap_or(until);
     Some((Bound { until, lead, passed }, words.next() == Some(boot_id)))

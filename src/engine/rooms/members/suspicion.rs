@@ -34,7 +34,7 @@ const FAILURES_REMEMBERED: usize = 32;
 pub(super) struct Suspicions {
     all: Vec<Suspicion>,
     /// When a suspected member was last removed.
-    dropped: Option<Instant>,
+    last_removal: Option<Instant>,
     /// Whether members may have been removed only because this node itself was cut off.
     was_cut_off: bool,
     /// The current minimum `--offline-after` for members with a pulse. It grows while the room is overloaded.
@@ -55,10 +55,10 @@ struct Suspicion {
     /// [`Member::announced`] when the suspicion began.
     announced: Timestamp,
     /// When the member is removed unless it answers.
-    end: Instant,
+    deadline: Instant,
     /// When this node next asks the room about the member. It asks twice, since the room may still be
     /// partitioned at the first question.
-    ask: Option<Instant>,
+    ask_at: Option<Instant>,
     /// Whether any node has asked about the member. The first question sets the deadline.
     is_asked: bool,
     /// The member that has asked first, unless that was this node.
@@ -73,12 +73,12 @@ impl Member {
 
     /// Whether the member can be suspected. A neighbour without a pulse cannot: its connection shows when it
     /// is gone.
-    fn may_be_doubted(&self) -> bool {
+    fn may_be_suspected(&self) -> bool {
         !self.neighbour || self.pulse.is_some()
     }
 
     /// Returns how long the member has to answer a question.
-    fn wait(&self, patience: Option<OfflineAfter>) -> Duration {
+    fn answer_timeout(&self, patience: Option<OfflineAfter>) -> Duration {
         self.pulse.map_or(limits::MISSING_WAIT, |pulse| patience.unwrap_or(pulse).max(pulse).answer())
     }
 }
@@ -86,9 +86,9 @@ impl Member {
 impl Suspicion {
     /// Whether the member has shown no sign of life since the suspicion began. This is checked lazily, so
     /// that it adds no cost to each message.
-    fn holds(&self, member: &Member) -> bool {
-        let is_silent = member.answers() || member.last_message + limits::MISSING_WAIT <= self.end;
-        member.may_be_doubted() && member.announced == self.announced && is_silent
+    fn still_applies(&self, member: &Member) -> bool {
+        let is_silent = member.answers() || member.last_message + limits::MISSING_WAIT <= self.deadline;
+        member.may_be_suspected() && member.announced == self.announced && is_silent
     }
 }
 
@@ -112,32 +112,30 @@ impl Members {
     /// version does not answer questions.
     pub(crate) fn announced(&mut self, peer: &PeerId, time: Option<Timestamp>, pulse: Option<OfflineAfter>) {
         if let Some(member) = self.all.get_mut(peer) {
-            self.doubts.failed.retain(|(failed, _)| failed != peer);
-            let answered = self
-                .doubts
-                .all
-                .iter()
-                .find(|doubt| doubt.peer == *peer && doubt.is_asked && doubt.holds(member));
+            self.suspicions.failed.retain(|(failed, _)| failed != peer);
+            let answered = self.suspicions.all.iter().find(|suspicion| {
+                suspicion.peer == *peer && suspicion.is_asked && suspicion.still_applies(member)
+            });
             let is_asked = answered.is_some();
             // A member that receives nothing asks about all others. That is no sign of an overloaded room, so
             // its questions count only once.
-            let asker = answered.and_then(|doubt| doubt.asker);
-            let is_repeated = asker.is_some() && asker == self.doubts.needless_asker;
+            let asker = answered.and_then(|suspicion| suspicion.asker);
+            let is_repeated = asker.is_some() && asker == self.suspicions.needless_asker;
             if is_asked {
-                self.doubts.needless_asker = asker;
+                self.suspicions.needless_asker = asker;
             }
             // A newcomer just after a failure is most likely the member that was removed.
-            let is_back =
-                !member.answers() && self.doubts.dropped.is_some_and(|time| member.joined < time + DEAD_LINK);
+            let is_back = !member.answers()
+                && self.suspicions.last_removal.is_some_and(|time| member.joined < time + DEAD_LINK);
             if is_asked && !is_repeated || is_back {
-                self.doubts.needless = self.doubts.needless.saturating_add(1);
+                self.suspicions.needless = self.suspicions.needless.saturating_add(1);
             }
             // While late answers keep arriving in an overloaded room, other members' answers may still
             // follow.
-            if is_asked && member.pulse.is_some() && self.doubts.patience > member.pulse {
-                let end = member.last_message + member.wait(self.doubts.patience);
-                for doubt in &mut self.doubts.all {
-                    doubt.end = doubt.end.max(end);
+            if is_asked && member.pulse.is_some() && self.suspicions.patience > member.pulse {
+                let deadline = member.last_message + member.answer_timeout(self.suspicions.patience);
+                for suspicion in &mut self.suspicions.all {
+                    suspicion.deadline = suspicion.deadline.max(deadline);
                 }
             }
             member.announced = time.unwrap_or_default();
@@ -155,51 +153,51 @@ impl Members {
         if !self.has_pulse(silent) {
             return;
         }
-        let is_cut_off = self
-            .iter_neighbours()
-            .all(|peer| peer == silent || self.doubts.all.iter().any(|doubt| doubt.peer == *peer));
+        let is_cut_off = self.iter_neighbours().all(|peer| {
+            peer == silent || self.suspicions.all.iter().any(|suspicion| suspicion.peer == *peer)
+        });
         for (peer, member) in self.all.iter().filter(|(peer, _)| is_cut_off || *peer == silent) {
-            self.doubts.add(peer, member, now, true);
+            self.suspicions.add(peer, member, now, true);
         }
     }
 
     /// Clears the suspicion of a neighbour that has answered this node directly.
     pub(crate) fn on_alive(&mut self, peer: &PeerId) {
-        self.doubts.all.retain(|doubt| doubt.peer != *peer);
+        self.suspicions.all.retain(|suspicion| suspicion.peer != *peer);
     }
 
     /// Handles a member's question about this node. The asker may be unable to receive, so it is pinged if it
     /// is a neighbour with a pulse.
     pub(crate) fn on_missed_by(&mut self, asker: &PeerId) {
-        if self.is_neighbour(asker) && self.has_pulse(asker) && !self.doubts.to_ping.contains(asker) {
-            self.doubts.to_ping.push(*asker);
+        if self.is_neighbour(asker) && self.has_pulse(asker) && !self.suspicions.to_ping.contains(asker) {
+            self.suspicions.to_ping.push(*asker);
         }
     }
 
     /// Whether a peer has failed so recently that only an announcement makes it a member again. A line does
     /// not prove that the peer can receive.
     pub(crate) fn has_just_failed(&self, peer: &PeerId, now: Instant) -> bool {
-        self.doubts.failed.iter().any(|(failed, time)| failed == peer && now < *time + FAILURE_MEMORY)
+        self.suspicions.failed.iter().any(|(failed, time)| failed == peer && now < *time + FAILURE_MEMORY)
             && self.member(peer).is_none()
     }
 
     /// Returns the number of suspicions that have proved false since the last call.
     pub(crate) fn take_needless_doubts(&mut self) -> u8 {
-        std::mem::take(&mut self.doubts.needless)
+        std::mem::take(&mut self.suspicions.needless)
     }
 
     /// Returns the minimum time between two answers of this node to questions about it.
     pub(crate) fn answer_pause(&self) -> Duration {
-        self.doubts.patience.map_or(limits::MISSING_ANSWER, |own| own.ping().min(limits::MISSING_ANSWER))
+        self.suspicions.patience.map_or(limits::MISSING_ANSWER, |own| own.ping().min(limits::MISSING_ANSWER))
     }
 
     /// Sets the minimum `--offline-after` for members with a pulse. An increase also extends running
     /// suspicions.
     pub(crate) fn set_patience(&mut self, patience: OfflineAfter) {
-        let before = self.doubts.patience.replace(patience).unwrap_or(patience);
+        let before = self.suspicions.patience.replace(patience).unwrap_or(patience);
         let extension = patience.answer().saturating_sub(before.answer());
-        for doubt in &mut self.doubts.all {
-            doubt.end += extension;
+        for suspicion in &mut self.suspicions.all {
+            suspicion.deadline += extension;
         }
     }
 
@@ -207,7 +205,7 @@ impl Members {
     /// this node, and those that the room was asked about, since a ping may clear the suspicion sooner than
     /// gossip.
     pub(crate) fn take_doubted_neighbours(&mut self) -> Vec<PeerId> {
-        std::mem::take(&mut self.doubts.to_ping)
+        std::mem::take(&mut self.suspicions.to_ping)
     }
 
     /// Suspects a neighbour that has [disconnected](Self::disconnected). In a small room, it also suspects
@@ -217,19 +215,20 @@ impl Members {
     /// If its member is dead, the peers in that member's mesh ask about it.
     pub(crate) fn on_lost(&mut self, lost: &PeerId, was_in_mesh: bool, now: Instant) {
         let count = self.all.len();
-        let doubts = &mut self.doubts;
-        doubts.was_cut_off |=
-            self.neighbours == 0 && doubts.dropped.is_some_and(|time| now < time + DEAD_LINK);
-        doubts.all.retain(|doubt| doubt.peer != *lost);
+        let suspicions = &mut self.suspicions;
+        suspicions.was_cut_off |=
+            self.neighbours == 0 && suspicions.last_removal.is_some_and(|time| now < time + DEAD_LINK);
+        suspicions.all.retain(|suspicion| suspicion.peer != *lost);
         // Scales the delay of the question by a random factor from 1 to 3.
         let fiftieths = fastrand::u32(50..150);
         let most = if was_in_mesh { limits::WATCHED_MEMBERS } else { limits::FEW_MEMBERS };
         for (peer, member) in self.all.iter().filter(|(_, member)| count <= most && !member.neighbour) {
-            let ask = now + member.pulse.map_or(limits::MISSING_DELAY, OfflineAfter::ping) / 50 * fiftieths;
+            let ask_at =
+                now + member.pulse.map_or(limits::MISSING_DELAY, OfflineAfter::ping) / 50 * fiftieths;
             let is_lost = peer == lost;
             let is_few = count <= limits::FEW_MEMBERS;
             if is_lost && is_few || member.answers() && (is_lost || is_few) {
-                doubts.add(peer, member, if member.answers() { ask } else { now }, member.answers());
+                suspicions.add(peer, member, if member.answers() { ask_at } else { now }, member.answers());
             }
         }
     }
@@ -241,47 +240,55 @@ impl Members {
         let (asker, time) = question.unzip();
         // A neighbour's announcement may never have reached this node, although the asker has received it.
         if let Some(member) = self.all.get_mut(peer).filter(|member| !member.answers() && !member.is_older) {
-            member.pulse = self.doubts.patience;
+            member.pulse = self.suspicions.patience;
         }
         let is_open = |member: &&Member| member.answers() && time.is_none_or(|time| member.announced < time);
         let Some(member) = self.all.get(peer).filter(is_open) else { return };
-        let wait = member.wait(self.doubts.patience);
-        let Some(doubt) = self.doubts.add(peer, member, now, false) else { return };
-        if !doubt.is_asked {
-            doubt.is_asked = true;
-            doubt.asker = asker;
-            doubt.end = now + wait;
-            doubt.ask = time.is_none().then_some(now + wait / 2);
+        let answer_timeout = member.answer_timeout(self.suspicions.patience);
+        let Some(suspicion) = self.suspicions.add(peer, member, now, false) else { return };
+        if !suspicion.is_asked {
+            suspicion.is_asked = true;
+            suspicion.asker = asker;
+            suspicion.deadline = now + answer_timeout;
+            suspicion.ask_at = time.is_none().then_some(now + answer_timeout / 2);
             if member.neighbour {
-                self.doubts.to_ping.push(*peer);
+                self.suspicions.to_ping.push(*peer);
             }
         } else if time.is_none() {
-            doubt.ask = None;
+            suspicion.ask_at = None;
         }
     }
 
     /// Returns when the next question or deadline is due.
     pub(crate) fn next_doubt(&self) -> Option<Instant> {
-        self.doubts.all.iter().map(|doubt| doubt.ask.map_or(doubt.end, |ask| ask.min(doubt.end))).min()
+        self.suspicions
+            .all
+            .iter()
+            .map(|suspicion| {
+                suspicion.ask_at.map_or(suspicion.deadline, |ask_at| ask_at.min(suspicion.deadline))
+            })
+            .min()
     }
 
     /// Returns the members to ask the room about now. They are returned again after a delay, until they are
     /// passed to [`Self::on_asked`].
     pub(crate) fn take_missing(&mut self, now: Instant) -> Vec<PeerId> {
         let all = &self.all;
-        let doubts = &mut self.doubts.all;
+        let suspicions = &mut self.suspicions.all;
         let mut peers = Vec::new();
-        doubts.retain(|doubt| all.get(&doubt.peer).is_some_and(|member| doubt.holds(member)));
-        for doubt in doubts {
+        suspicions.retain(|suspicion| {
+            all.get(&suspicion.peer).is_some_and(|member| suspicion.still_applies(member))
+        });
+        for suspicion in suspicions {
             // If this node was stalled past the deadline, it must first read the answers that have queued up.
-            if let Some(pulse) = all.get(&doubt.peer).and_then(|member| member.pulse)
-                && now > doubt.end + pulse.slack()
+            if let Some(pulse) = all.get(&suspicion.peer).and_then(|member| member.pulse)
+                && now > suspicion.deadline + pulse.slack()
             {
-                doubt.end = now + pulse.answer();
+                suspicion.deadline = now + pulse.answer();
             }
-            if doubt.ask.is_some_and(|ask| ask <= now) && peers.len() < PRESENCE_ADDRESSES {
-                peers.push(doubt.peer);
-                doubt.ask = Some(now + limits::MISSING_DELAY);
+            if suspicion.ask_at.is_some_and(|ask_at| ask_at <= now) && peers.len() < PRESENCE_ADDRESSES {
+                peers.push(suspicion.peer);
+                suspicion.ask_at = Some(now + limits::MISSING_DELAY);
             }
         }
         peers
@@ -289,28 +296,28 @@ impl Members {
 
     /// Returns a member whose time to answer is over. Call it after [`Self::take_missing`].
     pub(crate) fn next_gone(&mut self, now: Instant) -> Option<PeerId> {
-        let doubts = &mut self.doubts;
-        let at = doubts.all.iter().position(|doubt| doubt.end <= now)?;
-        doubts.dropped = Some(now);
-        doubts.was_cut_off |= self.neighbours == 0;
-        let peer = doubts.all.swap_remove(at).peer;
+        let suspicions = &mut self.suspicions;
+        let at = suspicions.all.iter().position(|suspicion| suspicion.deadline <= now)?;
+        suspicions.last_removal = Some(now);
+        suspicions.was_cut_off |= self.neighbours == 0;
+        let peer = suspicions.all.swap_remove(at).peer;
         if self.has_pulse(&peer) {
-            if self.doubts.failed.len() >= FAILURES_REMEMBERED {
-                self.doubts.failed.remove(0);
+            if self.suspicions.failed.len() >= FAILURES_REMEMBERED {
+                self.suspicions.failed.remove(0);
             }
-            self.doubts.failed.push((peer, now));
+            self.suspicions.failed.push((peer, now));
         }
         Some(peer)
     }
 
     /// Makes this node ask all members to announce themselves, after its own next announcement.
     pub(crate) fn set_cut_off(&mut self) {
-        self.doubts.was_cut_off = true;
+        self.suspicions.was_cut_off = true;
     }
 
     /// Whether this node may have removed members only because it was cut off itself. Resets the flag.
     pub(crate) fn take_cut_off(&mut self) -> bool {
-        std::mem::take(&mut self.doubts.was_cut_off)
+        std::mem::take(&mut self.suspicions.was_cut_off)
     }
 }
 
@@ -318,19 +325,19 @@ impl Suspicions {
     /// Starts suspecting a member at `since`, unless it is suspected already, and returns the suspicion. If
     /// `asks`, this node asks the room at `since`. Returns `None` if the member cannot be suspected.
     fn add(&mut self, peer: &PeerId, member: &Member, since: Instant, asks: bool) -> Option<&mut Suspicion> {
-        self.all.retain(|doubt| doubt.peer != *peer || doubt.holds(member));
-        if member.may_be_doubted() && self.all.iter().all(|doubt| doubt.peer != *peer) {
-            let end = since + member.wait(self.patience);
-            let ask = asks.then_some(since);
+        self.all.retain(|suspicion| suspicion.peer != *peer || suspicion.still_applies(member));
+        if member.may_be_suspected() && self.all.iter().all(|suspicion| suspicion.peer != *peer) {
+            let deadline = since + member.answer_timeout(self.patience);
+            let ask_at = asks.then_some(since);
             self.all.push(Suspicion {
                 peer: *peer,
                 announced: member.announced,
-                end,
-                ask,
+                deadline,
+                ask_at,
                 is_asked: false,
                 asker: None,
             });
         }
-        self.all.iter_mut().find(|doubt| doubt.peer == *peer)
+        self.all.iter_mut().find(|suspicion| suspicion.peer == *peer)
     }
 }

@@ -23,11 +23,11 @@ pub(super) struct Round {
     /// When an exchange last succeeded.
     pub(super) active: Instant,
     /// Whether messages are still spreading, so that the next round may bring more.
-    pub(super) has_hope: bool,
+    pub(super) is_spreading: bool,
     /// Whether a neighbour has answered while it was still fetching messages itself.
-    pub(super) is_early: bool,
+    pub(super) has_early_answer: bool,
     /// Whether a neighbour is waiting for messages of an author that it can ask directly.
-    pub(super) is_passed_on: bool,
+    pub(super) neighbour_awaits_author: bool,
     /// Whether a neighbour has answered without its disk.
     pub(super) has_partial_answer: bool,
     asked: Vec<PeerId>,
@@ -39,7 +39,7 @@ pub(super) struct Round {
 
 /// The progress of a round.
 #[derive(Clone, Copy)]
-pub(super) struct State {
+pub(super) struct RoundState {
     /// Whether no connected neighbour's answer is pending, or the round has timed out.
     pub(super) has_ended: bool,
     /// Whether the round has lasted long enough to release posts before which nothing is known to be missing.
@@ -68,9 +68,9 @@ impl Round {
         Round {
             began: now,
             active: now,
-            has_hope: false,
-            is_early: false,
-            is_passed_on: false,
+            is_spreading: false,
+            has_early_answer: false,
+            neighbour_awaits_author: false,
             has_partial_answer: false,
             asked: pending.clone(),
             pending,
@@ -86,7 +86,7 @@ impl Round {
         self.pending.retain(|other| other != peer);
     }
 
-    pub(super) fn state(&self, neighbours: &Neighbours, now: Instant) -> State {
+    pub(super) fn state(&self, neighbours: &Neighbours, now: Instant) -> RoundState {
         let is_silent_for = |time| !neighbours.is_exchanging && now >= self.active + time;
         let has_ended = !self.pending.iter().any(|peer| neighbours.peers.contains(peer))
             || is_silent_for(limits::ORDER_SILENCE)
@@ -96,7 +96,7 @@ impl Round {
             .holders
             .as_ref()
             .is_some_and(|all| all.iter().chain(&neighbours.peers).all(|peer| self.has_answer_of(peer)));
-        State {
+        RoundState {
             has_ended,
             ends_beginnings: has_one_answer || is_silent_for(limits::ORDER_SETTLE),
             has_all_answers: has_all_answers && !self.has_partial_answer,
@@ -109,7 +109,8 @@ impl Round {
 
     /// Whether the next round may bring lines of an author. Nodes that have asked the author directly must
     /// not keep each other waiting.
-    pub(super) fn has_hope_for(&self, author: &PeerId) -> bool {
-        self.has_hope && !self.has_answer_of(author) || self.is_passed_on && !self.asked.contains(author)
+    pub(super) fn may_bring_lines_of(&self, author: &PeerId) -> bool {
+        self.is_spreading && !self.has_answer_of(author)
+            || self.neighbour_awaits_author && !self.asked.contains(author)
     }
 }

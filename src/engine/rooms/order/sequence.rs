@@ -88,7 +88,7 @@ pub(super) struct Held {
 }
 
 /// The state of [`Order`](super::Order) that all its sequences share, borrowed for one operation.
-pub(super) struct Stage<'a> {
+pub(super) struct SharedState<'a> {
     pub(super) ledger: &'a mut Ledger,
     pub(super) listening: &'a Listening,
     /// Released posts that the log has yet to take.
@@ -117,9 +117,9 @@ fn series_of(post: &Post) -> Option<Place> {
     Some(Place { run: u64::from(position.series) + 1, number: position.number })
 }
 
-impl Stage<'_> {
+impl SharedState<'_> {
     /// Assigns a released post its offset, and queues it for the log.
-    pub(super) fn give(&mut self, appended: Appended) {
+    pub(super) fn append(&mut self, appended: Appended) {
         self.ready.push_back(self.ledger.assign_offset(appended));
     }
 }
@@ -175,7 +175,12 @@ impl Sequence {
 
     /// Holds a post until [`Self::release`]. A post whose successors are appended already is not held. It is
     /// returned as late if it has lines.
-    pub(super) fn hold(&mut self, mut post: Post, arrived: Instant, stage: &Stage<'_>) -> Option<Appended> {
+    pub(super) fn hold(
+        &mut self,
+        mut post: Post,
+        arrived: Instant,
+        shared: &SharedState<'_>,
+    ) -> Option<Appended> {
         if post.origin == Origin::Gossip {
             self.live = Some((post.time, post.said.at));
         }
@@ -188,7 +193,7 @@ impl Sequence {
         let series = series_of(&post);
         self.is_series = series.is_some();
         let (place, count) = series.map_or((post.place, post.lines), |place| (place, 1));
-        let expected = self.expected(place, stage.ledger);
+        let expected = self.expected(place, shared.ledger);
         if self.is_late(&post, place, expected) {
             // Readers were notified that the post would not come, or would mistake it for the latest value of
             // its subject.
@@ -207,19 +212,19 @@ impl Sequence {
             place,
             count,
             arrived,
-            held_since: stage.now,
+            held_since: shared.now,
             expected,
             is_heard: false,
             is_missed: false,
             unseen_until: None,
             awaits_unseen: false,
         };
-        let rank = held.rank(stage.ledger);
-        let at = self.held.partition_point(|other| other.rank(stage.ledger) < rank);
-        let is_same = self.held.get(at).is_some_and(|other| other.rank(stage.ledger) == rank);
+        let rank = held.rank(shared.ledger);
+        let at = self.held.partition_point(|other| other.rank(shared.ledger) < rank);
+        let is_same = self.held.get(at).is_some_and(|other| other.rank(shared.ledger) == rank);
         // A hole is being filled, so the wait starts again.
         if at == 0 && !is_same {
-            self.waits_since = stage.now;
+            self.waits_since = shared.now;
         }
         if is_same && let Some(same) = self.held.get_mut(at) {
             same.post.is_goodbye |= held.post.is_goodbye;
@@ -249,11 +254,11 @@ impl Sequence {
     pub(super) fn release(
         &mut self,
         is_over: &dyn Fn(&Sequence, &Held) -> bool,
-        stage: &mut Stage<'_>,
+        shared: &mut SharedState<'_>,
     ) -> bool {
-        self.review_first(stage);
+        self.update_first(shared);
         let is_released =
-            self.held.front().is_some_and(|held| self.follows(held, stage) || is_over(self, held));
+            self.held.front().is_some_and(|held| self.is_ready(held, shared) || is_over(self, held));
         if !is_released {
             return false;
         }
@@ -261,11 +266,11 @@ impl Sequence {
         self.bytes -= held.bytes();
         if self.held.is_empty() {
             debug_assert_eq!(self.bytes, 0, "only held posts are counted");
-            self.waits_since = stage.now;
+            self.waits_since = shared.now;
             self.held.shrink_to(1);
         }
-        if let Some(appended) = self.advance(held, stage) {
-            stage.give(appended);
+        if let Some(appended) = self.advance(held, shared) {
+            shared.append(appended);
         }
         true
     }
@@ -375,7 +380,7 @@ impl Sequence {
     }
 
     /// Recomputes the fields of [`Held`] that are valid only for the first held post.
-    fn review_first(&mut self, Stage { ledger, listening, .. }: &Stage<'_>) {
+    fn update_first(&mut self, SharedState { ledger, listening, .. }: &SharedState<'_>) {
         let Some(Held { post, place, arrived, .. }) = self.held.front() else { return };
         let first = LineInfo::first_of(post);
         let expected = self.expected(*place, ledger);
@@ -437,15 +442,15 @@ impl Sequence {
 
     /// Whether a post belongs to a run before the current one. If the order of the two runs is forgotten, a
     /// live line counts as belonging to the later run.
-    fn is_former(&self, Held { post, place, .. }: &Held, ledger: &Ledger) -> bool {
+    fn is_from_earlier_run(&self, Held { post, place, .. }: &Held, ledger: &Ledger) -> bool {
         let Some(next) = self.next else { return false };
         let is_forgotten = || ledger.run_order.precedes(self.key(), place.run, next.run).is_none();
         self.precedes(place.run, next.run, ledger) && !(post.is_live() && post.lines > 0 && is_forgotten())
     }
 
     /// Whether the first held post can be appended without waiting for anything.
-    fn follows(&self, first: &Held, stage: &Stage<'_>) -> bool {
-        let &Stage { is_settled, is_crowded, .. } = stage;
+    fn is_ready(&self, first: &Held, shared: &SharedState<'_>) -> bool {
+        let &SharedState { is_settled, is_crowded, .. } = shared;
         let is_next = first.missing() == 0;
         let is_ending = first.post.is_goodbye && first.post.is_earlier();
         // A reader that has read a part of the run would get a gap for the rest, so neighbours are asked
@@ -455,7 +460,7 @@ impl Sequence {
             _ if is_ending && is_settled && !first.is_missed && !first.awaits_unseen && !lacks_tail => true,
             // After a crash, neighbours may have lines that the author has forgotten.
             _ if first.post.is_cut => false,
-            _ if first.expected.is_some() || self.is_former(first, stage.ledger) => is_next,
+            _ if first.expected.is_some() || self.is_from_earlier_run(first, shared.ledger) => is_next,
             _ if first.place.run == 0 => is_settled,
             Some(next) => is_settled && (self.has_ended || next.number == 0) && is_next,
             None => is_settled && (is_next || is_crowded && !first.is_gap()),
@@ -464,8 +469,8 @@ impl Sequence {
 
     /// Moves the sequence past a released post. Returns `None` if the author has used the post's numbers
     /// twice.
-    fn advance(&mut self, held: Held, stage: &Stage<'_>) -> Option<Appended> {
-        let is_late = self.is_former(&held, stage.ledger);
+    fn advance(&mut self, held: Held, shared: &SharedState<'_>) -> Option<Appended> {
+        let is_late = self.is_from_earlier_run(&held, shared.ledger);
         let gap = if held.is_heard { held.missing() } else { 0 };
         let Held { mut post, mut place, count, expected, is_heard, unseen_until, .. } = held;
         if let Some(expected) = expected
@@ -490,11 +495,11 @@ impl Sequence {
             }
             self.next = Some(if place.run == 0 { place } else { place.after(count) });
             self.was_live |= !post.is_earlier();
-            self.is_heard = is_heard || post.said.at >= stage.listening.start;
+            self.is_heard = is_heard || post.said.at >= shared.listening.start;
             self.latest = post.time;
             self.has_ended = post.is_goodbye;
         }
-        let said_by = self.said_by(&post, stage.ledger);
+        let said_by = self.said_by(&post, shared.ledger);
         Some(Appended {
             post,
             gap,

@@ -7,14 +7,14 @@
 use std::time::Instant;
 
 use super::{
-    round::{Round, State},
-    sequence::{Held, Sequence, Stage},
+    round::{Round, RoundState},
+    sequence::{Held, Sequence, SharedState},
 };
 use crate::{base::model::Timestamp, engine::rooms::limits};
 
 /// An event that may end the wait of a held post.
 #[derive(Clone, Copy)]
-pub(super) enum Occasion<'a> {
+pub(super) enum Trigger<'a> {
     /// Nothing has happened, so only posts that follow their predecessors are released.
     None,
     /// This node has fetched all of one neighbour's lines from before this timestamp.
@@ -24,7 +24,7 @@ pub(super) enum Occasion<'a> {
     /// This node has nobody to ask.
     Alone,
     /// Neighbours were asked in this round, which has reached this state.
-    Asked(&'a Round, State),
+    Asked(&'a Round, RoundState),
     /// This node has written a line, which never waits. Its earlier lines are released first, unless lines that a reader would
     /// miss are absent before them.
     Written,
@@ -32,11 +32,11 @@ pub(super) enum Occasion<'a> {
     Forced,
 }
 
-impl Occasion<'_> {
+impl Trigger<'_> {
     /// Releases the first post of a sequence, unless it has to keep waiting. Returns whether it was released.
-    pub(super) fn release(self, sequence: &mut Sequence, stage: &mut Stage<'_>) -> bool {
-        let now = stage.now;
-        sequence.release(&|sequence, first| self.ends_wait(sequence, first, now), stage)
+    pub(super) fn release(self, sequence: &mut Sequence, shared: &mut SharedState<'_>) -> bool {
+        let now = shared.now;
+        sequence.release(&|sequence, first| self.ends_wait(sequence, first, now), shared)
     }
 
     /// Whether this event ends the wait of `first`, the first held post of `sequence`.
@@ -44,16 +44,16 @@ impl Occasion<'_> {
         let is_hole = sequence.is_hole(first);
         let waited = now.saturating_duration_since(sequence.waits_since);
         match self {
-            Occasion::None => false,
-            Occasion::Forced => true,
-            Occasion::Written => first.post.is_own() || !first.is_gap(),
+            Trigger::None => false,
+            Trigger::Forced => true,
+            Trigger::Written => first.post.is_own() || !first.is_gap(),
             _ if first.is_gap() => self.gives_up(sequence, now),
-            Occasion::Compared(until) => sequence.is_unknown() && !is_hole && first.post.time < until,
-            Occasion::Fetched(until) => !is_hole && sequence.has_fetched(until),
-            Occasion::Alone => !is_hole || waited >= limits::ORDER_SETTLE,
-            Occasion::Asked(round, state) => {
+            Trigger::Compared(until) => sequence.is_unknown() && !is_hole && first.post.time < until,
+            Trigger::Fetched(until) => !is_hole && sequence.has_fetched(until),
+            Trigger::Alone => !is_hole || waited >= limits::ORDER_SETTLE,
+            Trigger::Asked(round, state) => {
                 // A neighbour that was still fetching may have answered too early, so wait a while for the author.
-                let is_answered = !round.is_early
+                let is_answered = !round.has_early_answer
                     || round.has_answer_of(&sequence.author)
                     || waited >= limits::ORDER_PATIENCE;
                 sequence.was_waiting_at(round.began)
@@ -67,13 +67,13 @@ impl Occasion<'_> {
     fn gives_up(self, sequence: &Sequence, now: Instant) -> bool {
         let has_waited_longest = now >= sequence.waits_since + limits::ORDER_PATIENCE_MOST;
         match self {
-            Occasion::Alone => has_waited_longest,
-            Occasion::Asked(round, state) if state.has_ended && sequence.was_waiting_at(round.began) => {
+            Trigger::Alone => has_waited_longest,
+            Trigger::Asked(round, state) if state.has_ended && sequence.was_waiting_at(round.began) => {
                 // Nobody is left who could have the lines. The author's answer is checked separately, since a newcomer may not
-                // be listed yet. While lines still spread (`has_hope`), an answer may be out of date.
-                if state.has_all_answers && !round.has_hope && round.has_answer_of(&sequence.author) {
+                // be listed yet. While lines still spread (`is_spreading`), an answer may be out of date.
+                if state.has_all_answers && !round.is_spreading && round.has_answer_of(&sequence.author) {
                     true
-                } else if round.has_hope_for(&sequence.author) {
+                } else if round.may_bring_lines_of(&sequence.author) {
                     has_waited_longest
                 } else {
                     // The first answers of a long round are out of date by its end, so the round has to begin after the wait.

@@ -29,12 +29,12 @@ pub(crate) struct Echoes {
 struct Echo {
     room: Room,
     token: Token,
-    is_question: bool,
+    is_challenge: bool,
     /// The concatenated tokens of the announcements that have carried the challenge. Each announcement
     /// repeats it, since a member on the path may drop one.
-    asked: Vec<u8>,
+    announcements: Vec<u8>,
     /// When the entry expires. `None` if it was not sent yet.
-    end: Option<Instant>,
+    expires: Option<Instant>,
 }
 
 impl Echoes {
@@ -48,7 +48,7 @@ impl Echoes {
     pub(crate) fn settle(&mut self, room: &Room, author: &PeerId) {
         if !self.all.is_empty() {
             let author = token(&author.to_bytes());
-            self.all.retain(|echo| echo.token != author || echo.end.is_none() && echo.room != *room);
+            self.all.retain(|echo| echo.token != author || echo.expires.is_none() && echo.room != *room);
         }
     }
 
@@ -62,7 +62,7 @@ impl Echoes {
         id: &MessageId,
         now: Instant,
     ) -> bool {
-        let is_asked = !tokens.is_empty() && has(tokens, &token(&local.to_bytes()));
+        let is_asked = !tokens.is_empty() && contains_token(tokens, &token(&local.to_bytes()));
         if is_asked {
             self.add(room, token(id), false, now);
         }
@@ -73,7 +73,7 @@ impl Echoes {
     pub(crate) fn is_answer(&self, author: &PeerId, tokens: &[u8], now: Instant) -> bool {
         let author = token(&author.to_bytes());
         let mut open = self.all.iter().filter(|echo| echo.token == author && echo.is_open(now));
-        open.any(|echo| echo.asked.as_chunks().0.iter().any(|asked| has(tokens, asked)))
+        open.any(|echo| echo.announcements.as_chunks().0.iter().any(|token| contains_token(tokens, token)))
     }
 
     /// Returns the tokens for the next announcement in a room.
@@ -89,26 +89,32 @@ impl Echoes {
     /// only once, while challenges stay open.
     pub(crate) fn on_announced(&mut self, room: &Room, id: &MessageId, now: Instant) {
         for echo in self.all.iter_mut().filter(|echo| echo.room == *room) {
-            echo.asked.extend_from_slice(&token(id));
-            echo.end.get_or_insert(if echo.is_question { now + limits::ECHO_WAIT } else { now });
+            echo.announcements.extend_from_slice(&token(id));
+            echo.expires.get_or_insert(if echo.is_challenge { now + limits::ECHO_WAIT } else { now });
         }
         self.all.retain(|echo| echo.is_open(now));
     }
 
-    fn add(&mut self, room: &Room, token: Token, is_question: bool, now: Instant) {
+    fn add(&mut self, room: &Room, token: Token, is_challenge: bool, now: Instant) {
         if self.all.iter().any(|echo| echo.token == token && echo.room == *room && echo.is_open(now)) {
             return;
         }
         if self.all.len() >= limits::ECHOES {
             self.all.remove(0);
         }
-        self.all.push(Echo { room: room.clone(), token, is_question, asked: Vec::new(), end: None });
+        self.all.push(Echo {
+            room: room.clone(),
+            token,
+            is_challenge,
+            announcements: Vec::new(),
+            expires: None,
+        });
     }
 }
 
 impl Echo {
     fn is_open(&self, now: Instant) -> bool {
-        self.end.is_none_or(|end| now < end)
+        self.expires.is_none_or(|expires| now < expires)
     }
 }
 
@@ -116,6 +122,6 @@ fn token(id: &[u8]) -> Token {
     id.last_chunk().copied().unwrap_or_default()
 }
 
-fn has(tokens: &[u8], token: &Token) -> bool {
+fn contains_token(tokens: &[u8], token: &Token) -> bool {
     tokens.as_chunks().0.contains(token)
 }

@@ -18,22 +18,22 @@ use crate::{base::model::Timestamp, engine::rooms::limits};
 /// A map to numbers that stores only a salted hash of each key, so that an entry is small whatever its key
 /// is.
 #[derive(Default)]
-pub(super) struct Hashed {
+pub(super) struct HashedMap {
     numbers: BTreeMap<u64, u64>,
     salt: RandomState,
 }
 
 /// The latest timestamp of each evicted author.
 pub(super) struct Traces {
-    latest: Hashed,
-    most: usize,
+    latest: HashedMap,
+    capacity: usize,
     /// The latest timestamp that was dropped to make room.
     floor: Timestamp,
     /// Whether timestamps more than [`limits::CLOCK_AHEAD`] in the future were dropped.
     has_dropped_far: bool,
 }
 
-impl Hashed {
+impl HashedMap {
     pub(super) fn get(&self, key: &impl Hash) -> Option<u64> {
         self.numbers.get(&self.salt.hash_one(key)).copied()
     }
@@ -60,8 +60,8 @@ impl Hashed {
 }
 
 impl Traces {
-    pub(super) fn new(most: usize) -> Self {
-        Traces { latest: Hashed::default(), most, floor: Timestamp::default(), has_dropped_far: false }
+    pub(super) fn new(capacity: usize) -> Self {
+        Traces { latest: HashedMap::default(), capacity, floor: Timestamp::default(), has_dropped_far: false }
     }
 
     /// Returns the latest timestamp of an author, if it is known.
@@ -71,7 +71,7 @@ impl Traces {
 
     /// Stores the latest timestamp of an author. `now` is this node's time.
     pub(super) fn keep(&mut self, author: &PeerId, latest: Timestamp, now: Timestamp) {
-        if self.latest.len() >= self.most && !self.drop_far(now) {
+        if self.latest.len() >= self.capacity && !self.drop_far(now) {
             self.floor = self.floor.max(Timestamp::from_bits(self.latest.drop_lowest()));
         }
         self.latest.insert(author, latest.bits());
@@ -90,10 +90,10 @@ impl Traces {
         if !is_ahead(time, limits::CLOCK_SLACK) {
             return true;
         }
-        if self.latest.len() >= self.most / 2 {
+        if self.latest.len() >= self.capacity / 2 {
             self.drop_far(now);
             let latest = self.latest.numbers.values().map(|bits| Timestamp::from_bits(*bits));
-            if latest.filter(|time| is_ahead(*time, limits::CLOCK_SLACK)).count() >= self.most / 2 {
+            if latest.filter(|time| is_ahead(*time, limits::CLOCK_SLACK)).count() >= self.capacity / 2 {
                 return false;
             }
         }
