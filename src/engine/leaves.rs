@@ -100,8 +100,8 @@ impl Leaves {
         streams: &Streams,
         now: Instant,
     ) -> Self {
-        let ((sender, inputs), faults): (_, &FaultList) =
-            (async_channel::bounded(limits::INPUTS), &node.faults);
+        let (sender, inputs) = async_channel::bounded(limits::INPUTS);
+        let faults: &FaultList = &node.faults;
         let [leaves, hub] = ["leaves", "hub"]
             .map(|name| kept.map(|kept| kept.named(name)).inspect(|path| files::remove_leftovers(path)));
         Leaves {
@@ -183,7 +183,7 @@ impl Leaves {
         let peer = call.caller.peer;
         let answer = match self.leaf.hub() {
             Some((hub, _)) if *hub == peer => Err("two nodes cannot be each other's leaves".into()),
-            _ => self.hub.on_call(peer, &call.greeting, rooms, &mut self.links),
+            _ => self.hub.on_call(peer, &call.greeting, rooms, &mut self.links).map_err(|e| e.to_string()),
         };
         match answer {
             Ok(Some((own, output))) => {

@@ -29,9 +29,11 @@ impl Handover {
 
     /// Starts a probe if the message `next` needs one and none is under way. Returns whether to send the probe.
     pub(super) fn begin_probe(&mut self, next: &BridgedLine) -> bool {
-        let is_due = !self.is_probing && self.holds(next);
-        self.is_probing |= is_due;
-        is_due
+        if self.is_probing || !self.holds(next) {
+            return false;
+        }
+        self.is_probing = true;
+        true
     }
 
     pub(super) fn is_probing(&self) -> bool {

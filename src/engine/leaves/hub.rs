@@ -12,7 +12,7 @@ use libp2p::{Multiaddr, PeerId, identity::Keypair};
 use super::{
     limits,
     links::{LinkOutput, Links, fault_subject},
-    registry::{self, Enrolment, LeafInvitation, NameUse, Registry},
+    registry::{self, AdmissionError, Enrolment, LeafInvitation, NameUse, Registry},
     wire::Greeting,
 };
 use crate::{
@@ -140,17 +140,17 @@ impl Hub {
         greeting: &Greeting,
         rooms: &mut Rooms,
         links: &mut Links,
-    ) -> Result<Option<(Greeting, LinkOutput)>, String> {
+    ) -> Result<Option<(Greeting, LinkOutput)>, AdmissionError> {
         if self.registry.invitation(greeting).is_none() && self.check_file().is_ok() {
             self.recall_invitation(&greeting.seed, rooms);
         }
-        let room =
-            room_of(self.registry.fleet_of(&peer, greeting)?, rooms).ok_or("the hub is not in the room")?;
+        let fleet = self.registry.fleet_of(&peer, greeting)?;
+        let room = room_of(fleet, rooms).ok_or(AdmissionError::NotInRoom)?;
         if !rooms.log().has_disk() {
-            return Err("the hub runs without its history on disk".into());
+            return Err(AdmissionError::NoHistory);
         }
         if let Some(why) = rooms.bridge().and_then(|mut bridge| bridge.obstacle(&room)) {
-            return Err(format!("at the hub, {why}"));
+            return Err(AdmissionError::RoomUnavailable(why));
         }
         if let Some(mut bridge) = rooms.bridge() {
             bridge.track_prefixes(&room);
@@ -165,9 +165,9 @@ impl Hub {
             return Ok(None);
         }
         let far = FarEnd::leaf(room, author_of(&peer), name.as_str());
-        Ok(rooms.bridge().and_then(|ref mut bridge| {
-            Some((links.greeting(&peer, &far, bridge)?, links.open(peer, far, greeting, bridge)?))
-        }))
+        let Some(mut bridge) = rooms.bridge() else { return Ok(None) };
+        let Some(answer) = links.greeting(&peer, &far, &mut bridge) else { return Ok(None) };
+        Ok(links.open(peer, far, greeting, &mut bridge).map(|output| (answer, output)))
     }
 
     /// Creates an invitation for leaves to a private room that this node is in.
@@ -194,11 +194,11 @@ impl Hub {
         [&nonce[..], &derived].concat().first_chunk().copied()
     }
 
-    /// Lists an invitation again that this hub has made and forgotten, as after a restore. It counts as closed, since the hub
-    /// may have forgotten a theft, too.
-    fn recall_invitation(&mut self, told: &[u8], rooms: &Rooms) -> Option<Secret> {
-        let nonce = told.first_chunk()?;
-        let hash = registry::hash_of(told);
+    /// Registers an invitation again that this hub has created but forgotten, for example after a restore. The
+    /// invitation counts as closed, since the hub may also have forgotten that it was stolen.
+    fn recall_invitation(&mut self, presented_seed: &[u8], rooms: &Rooms) -> Option<Secret> {
+        let nonce = presented_seed.first_chunk()?;
+        let hash = registry::hash_of(presented_seed);
         let mut seeds =
             rooms.membership().order().iter().filter_map(|room| Some((room, self.seed(room, nonce, rooms)?)));
         let (room, seed) = seeds.find(|(_, seed)| registry::hash_of(seed) == hash)?;
@@ -288,10 +288,11 @@ impl Hub {
     ) -> Option<InvitationId> {
         let Enrolment { fleet, invitation, .. } = self.registry.remove(&peer)?.clone();
         links.forget(&peer);
-        room_of(&fleet, rooms)
-            .zip(rooms.bridge())
-            .into_iter()
-            .for_each(|(room, mut bridge)| bridge.close(&room, author_of(&peer)));
+        if let Some(room) = room_of(&fleet, rooms)
+            && let Some(mut bridge) = rooms.bridge()
+        {
+            bridge.close(&room, author_of(&peer));
+        }
         self.registry.close_invitations(&|one| one.id == invitation && !keeps_invitation).pop()
     }
 
@@ -420,7 +421,7 @@ impl Hub {
         let far = FarEnd::leaf(room.clone(), author_of(&peer), new.name.as_str());
         let dropped_commands =
             replaced.first().map(|old| Self::waiting_commands(old, &room, rooms)).unwrap_or_default();
-        self.registry.enrol(peer, new).map_err(Refusal::Private)?;
+        self.registry.enrol(peer, new).map_err(|e| Refusal::Private(e.to_string()))?;
         // Count the approval as a contact. Otherwise the leaf would be overdue until its next call.
         let now = seconds(rooms);
         if let Some(mut bridge) = rooms.bridge()

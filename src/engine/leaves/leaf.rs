@@ -35,8 +35,10 @@ pub(crate) struct Leaf {
     uplink: Uplink,
     /// The hub as the rooms' bridge identifies it, while this node is in the room.
     far: Option<FarEnd>,
-    /// The earliest time for the next call, and the pause before it. No time: a call is under way.
-    call: (Option<Instant>, Duration),
+    /// The earliest time for the next call, or `None` while a call is under way.
+    next_call: Option<Instant>,
+    /// The pause before the next call, which grows with each failure.
+    call_pause: Duration,
     confirmations: Vec<Confirmation>,
     /// Why there is no link although the hub is connected.
     obstacle: Option<String>,
@@ -50,8 +52,10 @@ pub(crate) struct Leaf {
 /// A client that waits until the hub has acknowledged the messages before the log offset `end`.
 struct Confirmation {
     end: u64,
-    /// How far the hub had acknowledged at the latest look, and when to give up if it stays there.
-    progress: (u64, Instant),
+    /// The offset up to which the hub had acknowledged at the latest poll.
+    acknowledged: u64,
+    /// When to give up, unless the hub acknowledges more.
+    deadline: Instant,
     answer: Sender<Result<Answer, Refusal>>,
 }
 
@@ -60,7 +64,8 @@ impl Leaf {
         Leaf {
             uplink,
             far: None,
-            call: (Some(now), Duration::ZERO),
+            next_call: Some(now),
+            call_pause: Duration::ZERO,
             confirmations: Vec::new(),
             obstacle: None,
             new_name: None,
@@ -150,7 +155,7 @@ impl Leaf {
     /// Loads the file `hub` if it has become readable since it was opened.
     pub(crate) fn take_returned(&mut self, links: &mut Links) {
         if let Some(bytes) = self.uplink.file.take_returned() {
-            self.hub().into_iter().for_each(|(hub, _)| links.close(hub));
+            self.close_link(links);
             self.uplink.load(bytes);
             self.uplink.save();
         }
@@ -159,12 +164,21 @@ impl Leaf {
     /// Makes this node a leaf, or moves it to another hub or invitation. The node must have founded the room.
     pub(crate) fn set_hub(&mut self, hub: PeerId, invitation: Invitation, links: &mut Links, now: Instant) {
         if self.hub().is_none_or(|(_, known)| *known != invitation) {
-            self.hub().into_iter().for_each(|(hub, _)| links.close(hub));
+            self.close_link(links);
             self.uplink.set(hub, invitation);
         }
         // The user may have fixed the cause of a refusal, and waits for the result.
-        self.call = (self.call.0.and(Some(now)), Duration::ZERO);
+        if self.next_call.is_some() {
+            self.next_call = Some(now);
+        }
+        self.call_pause = Duration::ZERO;
         self.report(None);
+    }
+
+    fn close_link(&self, links: &mut Links) {
+        if let Some((hub, _)) = self.hub() {
+            links.close(hub);
+        }
     }
 
     /// Notes that the user has left the room, which also discards its history.
@@ -187,17 +201,20 @@ impl Leaf {
             is_linked: links.has(hub),
         }));
         let passed = rooms.bridge()?.open(far).map_or(0, |crossing| crossing.passed);
-        self.confirmations.retain_mut(|Confirmation { end, progress, answer }| {
-            if passed > progress.0 {
-                *progress = (passed, now + CONFIRM_PATIENCE);
+        self.confirmations.retain_mut(|Confirmation { end, acknowledged, deadline, answer }| {
+            if passed > *acknowledged {
+                *acknowledged = passed;
+                *deadline = now + CONFIRM_PATIENCE;
             }
-            let why = "the hub has not acknowledged all lines; they stay queued, so do not send them again";
-            match (passed >= *end, now >= progress.1) {
-                (true, _) => reply(answer, Ok(Answer::Done)),
-                (_, true) => reply(answer, Err(Refusal::Undelivered(why.into()))),
-                _ => return true,
+            if passed >= *end {
+                reply(answer, Ok(Answer::Done));
+            } else if now >= *deadline {
+                let why =
+                    "the hub has not acknowledged all lines; they stay queued, so do not send them again";
+                reply(answer, Err(Refusal::Undelivered(why.into())));
+            } else {
+                return true;
             }
-            false
         });
         Some(())
     }
@@ -206,8 +223,8 @@ impl Leaf {
     pub(crate) fn next_timeout(&self, may_call: bool) -> Option<Instant> {
         self.confirmations
             .iter()
-            .map(|one| one.progress.1)
-            .chain(if may_call { self.call.0 } else { None })
+            .map(|confirmation| confirmation.deadline)
+            .chain(if may_call { self.next_call } else { None })
             .min()
     }
 
@@ -222,14 +239,19 @@ impl Leaf {
         let (hub, invitation) = self.hub()?;
         let end = rooms.bridge()?.ledger(&invitation.room)?.counts.length;
         links.await_offset(*hub, end);
-        self.confirmations.push(Confirmation { end, progress: (0, now + CONFIRM_PATIENCE), answer });
+        self.confirmations.push(Confirmation {
+            end,
+            acknowledged: 0,
+            deadline: now + CONFIRM_PATIENCE,
+            answer,
+        });
         Some(())
     }
 
     /// Starts a call if one is due, and returns the greeting to send. The hub must be connected and have no
     /// link. The result of the call must be passed to [`Self::on_answer`].
     pub(crate) fn call(&mut self, rooms: &mut Rooms, links: &mut Links, now: Instant) -> Option<Greeting> {
-        self.call.0.take_if(|due| *due <= now)?;
+        self.next_call.take_if(|due| *due <= now)?;
         let greeting = self.greeting(rooms, links);
         if greeting.is_none() {
             self.back_off(now);
@@ -238,8 +260,9 @@ impl Leaf {
     }
 
     fn greeting(&mut self, rooms: &mut Rooms, links: &mut Links) -> Option<Greeting> {
-        let ((hub, invitation), far, has_disk) =
-            (self.uplink.hub.as_ref()?, self.far.as_ref()?, rooms.log().has_disk());
+        let (hub, invitation) = self.uplink.hub.as_ref()?;
+        let far = self.far.as_ref()?;
+        let has_disk = rooms.log().has_disk();
         let bridge = &mut rooms.bridge()?;
         if bridge.obstacle(&far.room).is_some() {
             return None;
@@ -248,7 +271,8 @@ impl Leaf {
             self.report(Some("this leaf runs without its history, and stays away from its hub; give --remember or --history again".into()));
             return None;
         }
-        if std::mem::replace(&mut self.uplink.has_history, has_disk) != has_disk {
+        if self.uplink.has_history != has_disk {
+            self.uplink.has_history = has_disk;
             self.uplink.save();
         }
         let seed = invitation.secret.as_ref()?.seed.into();
@@ -286,15 +310,18 @@ impl Leaf {
             self.uplink.save();
         }
         self.report(None);
-        self.call = (Some(now + limits::RETRY.first), Duration::ZERO);
+        self.next_call = Some(now + limits::RETRY.first);
+        self.call_pause = Duration::ZERO;
         let output = links.open(peer, far, answer, &mut rooms.bridge()?);
-        self.confirmations.last().into_iter().for_each(|last| links.await_offset(peer, last.end));
+        if let Some(last) = self.confirmations.last() {
+            links.await_offset(peer, last.end);
+        }
         output
     }
 
     fn back_off(&mut self, now: Instant) {
-        let pause = limits::RETRY.after(self.call.1);
-        self.call = (Some(now + pause), pause);
+        self.call_pause = limits::RETRY.after(self.call_pause);
+        self.next_call = Some(now + self.call_pause);
     }
 
     /// Returns why there is no link although the hub is connected.

@@ -93,8 +93,11 @@ pub(super) const SWEEP: Duration = Duration::from_secs(10);
 /// reading every 10 s. All leaves share the hub's part of each history.
 pub(super) const RATE: Rate = Rate { burst: 8 * 1024 * 1024, interval: Duration::from_micros(244) };
 
-/// Bytes of the retained values of one leaf, and the least that a value counts, which is the smallest frame of a private room.
-pub(super) const RETAINED_BYTES: [usize; 2] = [64 * 1024, 512];
+/// Maximum total size of the retained messages of one leaf.
+pub(super) const RETAINED_BYTES: usize = 64 * 1024;
+
+/// Minimum size that a retained message counts for, which is the smallest frame of a private room.
+pub(super) const MIN_RETAINED_COST: usize = 512;
 
 /// Maximum number of large payloads that a hub sends at once. Each needs the buffers of a fast connection.
 pub(super) const BODIES: usize = 8;

@@ -257,7 +257,9 @@ impl Link {
             (Some(transit), Some(sent)) => transit.delay_ms(sent, now),
             _ => 0,
         };
-        self.received.has_late_frame |= u128::from(delay_ms) >= leaf::COMMAND_LIFETIME.as_millis();
+        if u128::from(delay_ms) >= leaf::COMMAND_LIFETIME.as_millis() {
+            self.received.has_late_frame = true;
+        }
         for mut line in frame.lines {
             // The delay includes the download of a large payload, which must be possible on a slow link.
             if line.large.is_empty() {
@@ -370,8 +372,10 @@ impl Link {
             sent.faults = faults;
             frame.faults = Some(faults.to_report());
         }
-        frame.is_urgent |=
-            sent.awaited.take_if(|end| *end <= sent.offset && sent.unsent.is_empty()).is_some();
+        if sent.unsent.is_empty() && sent.awaited.is_some_and(|end| end <= sent.offset) {
+            sent.awaited = None;
+            frame.is_urgent = true;
+        }
         if received.due.take_if(|due| *due <= now || received.is_urgent).is_some() {
             frame.stored = mem::take(&mut received.stored);
             if far.is_hub()
@@ -380,7 +384,9 @@ impl Link {
                 frame.missed.clone_from(&crossing.missed);
             }
         }
-        received.is_urgent &= received.staged > 0 || !received.lines.is_empty();
+        if received.staged == 0 && received.lines.is_empty() {
+            received.is_urgent = false;
+        }
         let steady = bridge.steady();
         let is_clock_due = steady - sent.clock_at >= millis(limits::CLOCK_INTERVAL);
         if !far.is_hub() && (is_clock_due || frame.lines.iter().any(BridgedLine::is_perishable)) {
@@ -403,7 +409,9 @@ impl Link {
     /// Records the present time as the latest contact with the far end.
     pub(super) fn note_contact(&self, bridge: &mut Bridge<'_>) {
         let seconds = (bridge.time_ms() / 1000) as u32;
-        bridge.crossing(&self.far).into_iter().for_each(|crossing| crossing.seen = seconds);
+        if let Some(crossing) = bridge.crossing(&self.far) {
+            crossing.seen = seconds;
+        }
     }
 
     /// Adds messages from the log to `frame` as far as the window allows. Returns why reading stopped.

@@ -37,8 +37,8 @@ pub(crate) struct Links {
     links: FlatMap<PeerId, Box<Link>>,
     /// The number of the latest link. It wraps around.
     number: u32,
-    /// For each room that has had a link: whether this node is the leaf, and how far the log could be sent at the latest sweep.
-    ends: FlatMap<Room, (bool, u64)>,
+    /// The state of the log of each room that has had a link.
+    ends: FlatMap<Room, LogEnd>,
     /// The links that have something to do now.
     ready: FlatSet<PeerId>,
     /// The links that wait for a page of the log, in the order of their turns.
@@ -66,6 +66,14 @@ pub(crate) struct Links {
     own_faults: FaultKinds,
     /// At a hub: the faults that each leaf had at its latest contact, if it had any.
     leaf_faults: FlatMap<PeerId, FaultKinds>,
+}
+
+/// How far a room's log could be sent at the latest poll.
+#[derive(Default)]
+struct LogEnd {
+    /// Whether this node is the leaf in the room, and not the hub.
+    is_leaf: bool,
+    offset: u64,
 }
 
 /// A commit that records some links, each given by its peer and its number.
@@ -180,8 +188,9 @@ impl Links {
         let values = bridge.missed_values(&far, &missed, greeting.largest);
         let gap = bridge.owed_gap(&far, greeting.stored());
         let begins_with_gap = bridge.crossing(&far)?.report_gap(gap, greeting.stored_gaps);
-        let ((output, frames), mut offset, room) =
-            (async_channel::unbounded(), bridge.resume(&far, greeting.stored())?, far.room.clone());
+        let (output, frames) = async_channel::unbounded();
+        let mut offset = bridge.resume(&far, greeting.stored())?;
+        let room = far.room.clone();
         bridge.pass(&far, offset);
         // The leaf may have newer retained messages than the hub, so it gets all of the hub's again.
         if gap.is_some() && !far.is_hub() {
@@ -189,7 +198,7 @@ impl Links {
             bridge.pass(&far, offset);
         }
         self.number = self.number.wrapping_add(1);
-        self.ends.get_or_insert(room.clone(), (false, 0)).0 = far.is_hub();
+        self.ends.get_or_insert(room.clone(), LogEnd::default()).is_leaf = far.is_hub();
         let mut link = Box::new(Link::new(far, self.number, output, greeting.log, offset));
         link.set_clocks(bridge.steady(), greeting.clock_ms);
         // If the far end has messages of this node's present start, an earlier link was already recorded.
@@ -243,7 +252,7 @@ impl Links {
         self.ready.insert(peer);
         if link.waiting_cost() > 0 {
             let due = self.round_ended + if link.is_urgent() { limits::URGENT_ROUND } else { limits::ROUND };
-            self.round_due = self.round_due.into_iter().chain([due]).min();
+            self.round_due = Some(self.round_due.map_or(due, |earlier| earlier.min(due)));
             if !self.senders.contains(&peer) {
                 self.senders.push_back(peer);
             }
@@ -252,7 +261,9 @@ impl Links {
 
     /// See [`Link::await_offset`].
     pub(super) fn await_offset(&mut self, peer: PeerId, offset: u64) {
-        self.links.get_mut(&peer).into_iter().for_each(|link| link.await_offset(offset));
+        if let Some(link) = self.links.get_mut(&peer) {
+            link.await_offset(offset);
+        }
         self.ready.insert(peer);
     }
 
@@ -269,9 +280,17 @@ impl Links {
             self.end_round(outcome, now);
         }
         let mut has_grown = false;
-        self.ends.retain(|room, (is_leaf, end)| {
-            has_grown |= std::mem::replace(end, bridge.end(room, *is_leaf)) != *end;
-            bridge.obstacle(room).inspect(|_| self.links.retain(|_, link| link.far.room != *room)).is_none()
+        self.ends.retain(|room, end| {
+            let offset = bridge.end(room, end.is_leaf);
+            if offset != end.offset {
+                end.offset = offset;
+                has_grown = true;
+            }
+            let is_usable = bridge.obstacle(room).is_none();
+            if !is_usable {
+                self.links.retain(|_, link| link.far.room != *room);
+            }
+            is_usable
         });
         let is_clock_due = self.clock_due.take_if(|due| *due <= now).is_some();
         if self.sweep_due.take_if(|due| *due <= now).is_some() || has_grown || is_clock_due {
@@ -391,7 +410,9 @@ impl Links {
             self.round.push(peer);
         }
         self.round_due = (!self.senders.is_empty()).then_some(now + pause);
-        if let (Some(room), false) = (room, lines.is_empty()) {
+        if let Some(room) = room
+            && !lines.is_empty()
+        {
             bridge.stage(&room, &lines, marks);
         }
     }
@@ -423,21 +444,24 @@ pub(super) fn fault_subject(name: &str) -> String {
 
 /// Clears the retain flag of the messages that would exceed a leaf's quota, and reports a fault for them.
 fn limit_retained(lines: &mut [Arrival], far: &FarEnd, bridge: &mut Bridge<'_>, faults: &FaultList) {
-    let ([most, least], mut values) = (limits::RETAINED_BYTES, None);
+    let mut values = None;
     for (line, _) in lines.iter_mut().filter(|(line, _)| line.is_retained) {
         let values = values.get_or_insert_with(|| bridge.retained_of(far));
         let subject = line.subject.parse().map_or(0, |subject: Subject| subject.hash());
         let size = if line.bytes.is_empty() { 0 } else { line.bytes.len() + line.properties.len() };
         let others = values.iter().filter(|(other, bytes)| *other != subject && *bytes > 0);
-        line.is_retained = line.bytes.is_empty()
-            || others.map(|(_, bytes)| least.max(*bytes)).sum::<usize>() + least.max(size) <= most;
+        let used: usize = others.map(|(_, bytes)| limits::MIN_RETAINED_COST.max(*bytes)).sum();
+        // An empty payload deletes the retained message, which is always allowed.
+        line.is_retained =
+            line.bytes.is_empty() || used + limits::MIN_RETAINED_COST.max(size) <= limits::RETAINED_BYTES;
         if line.is_retained {
             values.retain(|(other, _)| *other != subject);
             values.push((subject, size));
         } else {
             let why = format!(
-                "the leaf '{}' has {most} bytes of retained values, so further ones are not retained; delete some",
-                far.name
+                "the leaf '{}' has {} bytes of retained values, so further ones are not retained; delete some",
+                far.name,
+                limits::RETAINED_BYTES
             );
             faults!(faults, Kind::OverBudget).occur(&fault_subject(&far.name), why);
         }

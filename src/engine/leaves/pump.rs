@@ -39,8 +39,15 @@ pub(super) struct Pumps {
     inputs: Sender<Box<Input>>,
     /// Enforces [`limits::BODIES`].
     bodies: Semaphore,
-    /// The hash of the large value that a leaf is receiving, and its bytes so far. They outlast a stream.
-    partial: Mutex<([u8; 32], Vec<u8>)>,
+    /// At a leaf: the large payload that is being received. It outlasts a stream, so that a download can resume.
+    partial: Mutex<PartialBody>,
+}
+
+/// The hash of a large payload, and the bytes received so far.
+#[derive(Default)]
+struct PartialBody {
+    hash: [u8; 32],
+    bytes: Vec<u8>,
 }
 
 /// What a link's task passes to the node's loop.
@@ -59,7 +66,7 @@ impl Pumps {
 
     /// Adds the size limit for large payloads and the state of an interrupted download to a leaf's greeting.
     pub(super) fn complete(&self, greeting: Greeting) -> Greeting {
-        let (hash, bytes) = &*self.partial.lock();
+        let PartialBody { hash, bytes } = &*self.partial.lock();
         Greeting {
             largest: self.node.largest_value() as u64,
             partial: hash.into(),
@@ -80,8 +87,9 @@ impl Pumps {
         output: LinkOutput,
         greetings: Option<[Box<Greeting>; 2]>,
     ) {
-        let ((mut reader, mut writer), number, is_leaf) =
-            (stream.split(), output.number, greetings.is_none());
+        let (mut reader, mut writer) = stream.split();
+        let number = output.number;
+        let is_leaf = greetings.is_none();
         let send = async {
             let [mut leaf, own] = greetings.unwrap_or_default();
             if !is_leaf {
@@ -90,9 +98,10 @@ impl Pumps {
             drop(own);
             while let Ok(frame) = output.frames.recv().await {
                 frame::write(&mut writer, &*frame).await?;
-                for large in
-                    frame.lines.iter().filter(|_| !is_leaf).filter_map(|line| Large::decode(&line.large))
-                {
+                if is_leaf {
+                    continue;
+                }
+                for large in frame.lines.iter().filter_map(|line| Large::decode(&line.large)) {
                     Box::pin(self.send_body(&mut writer, &output.room, large, &mut leaf)).await?;
                 }
             }
@@ -100,8 +109,8 @@ impl Pumps {
         };
         let receive = async {
             loop {
-                let (mut frame, mut bodies): (Frame, _) =
-                    (frame::read(&mut reader, limits::FRAME_BYTES).await?, Vec::new());
+                let mut frame: Frame = frame::read(&mut reader, limits::FRAME_BYTES).await?;
+                let mut bodies = Vec::new();
                 for line in frame.lines.iter_mut().filter(|line| is_leaf && !line.large.is_empty()) {
                     bodies.extend(Box::pin(self.receive_body(&mut reader, &output.room, line)).await?);
                 }
@@ -125,9 +134,10 @@ impl Pumps {
         leaf: &mut Greeting,
     ) -> io::Result<()> {
         let _turn = self.bodies.acquire().await;
-        let body = match large.size as u64 <= leaf.largest {
-            true => Some(self.node.body(room.clone(), &large).await),
-            false => None,
+        let body = if large.size as u64 <= leaf.largest {
+            Some(self.node.body(room.clone(), &large).await)
+        } else {
+            None
         };
         let body = match body {
             Some(Ok(body)) => body,
@@ -138,9 +148,8 @@ impl Pumps {
         };
         let is_resumed =
             std::mem::take(&mut leaf.partial) == large.hash && leaf.partial_bytes < large.size as u64;
-        for offset in
-            (if is_resumed { leaf.partial_bytes as usize } else { 0 }..large.size).step_by(BODY_PIECE_BYTES)
-        {
+        let start = if is_resumed { leaf.partial_bytes as usize } else { 0 };
+        for offset in (start..large.size).step_by(BODY_PIECE_BYTES) {
             let piece = Piece { offset: offset as u64, bytes: body.read(offset, BODY_PIECE_BYTES).await? };
             io_timeout(limits::PATIENCE, frame::write(writer, &piece)).await?;
         }
@@ -169,14 +178,15 @@ impl Pumps {
             }
             let mut partial = self.partial.lock();
             if offset == 0 {
-                *partial = (hash, Vec::with_capacity(size));
+                *partial = PartialBody { hash, bytes: Vec::with_capacity(size) };
             }
-            if partial.0 != hash || partial.1.len() as u64 != offset || partial.1.len() + bytes.len() > size {
+            let received = partial.bytes.len();
+            if partial.hash != hash || received as u64 != offset || received + bytes.len() > size {
                 return Err(frame::malformed());
             }
-            partial.1.extend_from_slice(&bytes);
-            if partial.1.len() == size {
-                break std::mem::take(&mut partial.1);
+            partial.bytes.extend_from_slice(&bytes);
+            if partial.bytes.len() == size {
+                break std::mem::take(&mut partial.bytes);
             }
         };
         let data = Data::new(line.subject.parse().map_err(|_| frame::malformed())?, bytes, line.is_retained);

@@ -56,6 +56,33 @@ pub(crate) struct Registry {
     unstored: FlatMap<PeerId, u64>,
 }
 
+/// Why a hub does not accept a device as a leaf. The text is sent to the device.
+#[derive(Debug, PartialEq, thiserror::Error)]
+pub(crate) enum AdmissionError {
+    #[error("the hub is not in the room")]
+    NotInRoom,
+    #[error("the hub runs without its history on disk")]
+    NoHistory,
+    #[error("at the hub, {0}")]
+    RoomUnavailable(&'static str),
+    #[error("this leaf was removed; to enrol again, it needs an empty state directory")]
+    Removed,
+    #[error("the hub does not know this invitation; join with a new one")]
+    UnknownInvitation,
+    #[error("there is no such invitation")]
+    NoInvitation,
+    #[error("that is no nickname")]
+    InvalidNickname,
+    #[error("{0}")]
+    InvalidName(String),
+    #[error("a member is called '{0}', or looks like it; give this node another --nick")]
+    NameOfMember(Nick),
+    #[error("{reason}; it waits for 'warren approve {target}' at the hub, and --nick sets its name")]
+    NeedsApproval { reason: String, target: String },
+    #[error("the hub is full with up to {0} leaves; remove some, or use another hub")]
+    Full(usize),
+}
+
 /// A device that waits for approval.
 pub(super) struct Applicant {
     pub(super) peer: PeerId,
@@ -258,15 +285,13 @@ impl Registry {
         closed
     }
 
-    /// The fleet into which a peer's greeting leads, or why it leads nowhere.
-    pub(super) fn fleet_of(&self, peer: &PeerId, greeting: &Greeting) -> Result<&Room, String> {
+    /// Returns the fleet that a calling peer belongs to or wants to join.
+    pub(super) fn fleet_of(&self, peer: &PeerId, greeting: &Greeting) -> Result<&Room, AdmissionError> {
         match (self.leaves.get(peer), self.invitation(greeting)) {
-            (Some(known), _) if known.is_removed => {
-                Err("this leaf was removed; to enrol again, it needs an empty state directory".into())
-            }
+            (Some(known), _) if known.is_removed => Err(AdmissionError::Removed),
             (_, Some(invitation)) => Ok(&invitation.fleet),
             (Some(known), None) => Ok(&known.fleet),
-            (None, None) => Err("the hub does not know this invitation; join with a new one".into()),
+            (None, None) => Err(AdmissionError::UnknownInvitation),
         }
     }
 
@@ -278,22 +303,23 @@ impl Registry {
         greeting: &Greeting,
         seconds: u32,
         use_of: &mut dyn FnMut(&str) -> NameUse,
-    ) -> Result<Option<Nick>, String> {
+    ) -> Result<Option<Nick>, AdmissionError> {
         let fleet = self.fleet_of(&peer, greeting)?.clone();
         let version = version(&greeting.version);
         if let Some(known) = self.leaves.get_mut(&peer).filter(|known| known.fleet == fleet) {
-            self.is_unsaved |= std::mem::replace(&mut known.version, version) != known.version;
+            if known.version != version {
+                known.version = version;
+                self.is_unsaved = true;
+            }
             return Ok(Some(known.name.clone()));
         }
-        let name: Nick = greeting.name.parse().map_err(|_| "that is no nickname")?;
-        leaf::check_name(name.as_str())?;
+        let name: Nick = greeting.name.parse().map_err(|_| AdmissionError::InvalidNickname)?;
+        leaf::check_name(name.as_str()).map_err(|e| AdmissionError::InvalidName(e.to_string()))?;
         let name_use = use_of(name.as_str());
         if name_use == NameUse::Member {
-            return Err(format!(
-                "a member is called '{name}', or looks like it; give this node another --nick"
-            ));
+            return Err(AdmissionError::NameOfMember(name));
         }
-        let invitation = self.invitation(greeting).ok_or("there is no such invitation")?;
+        let invitation = self.invitation(greeting).ok_or(AdmissionError::NoInvitation)?;
         let new = Enrolment {
             fleet,
             invitation: invitation.id,
@@ -344,13 +370,10 @@ impl Registry {
     }
 
     /// Lists a device as waiting, and returns the refusal that it gets.
-    fn add_applicant(&mut self, applicant: Applicant) -> String {
+    fn add_applicant(&mut self, applicant: Applicant) -> AdmissionError {
         let name = applicant.enrolment.name.as_str();
         let target = if leaf::is_easy_to_type(name) { name.into() } else { label::short(&applicant.peer) };
-        let refusal = format!(
-            "{}; it waits for 'warren approve {target}' at the hub, and --nick sets its name",
-            applicant.reason
-        );
+        let refusal = AdmissionError::NeedsApproval { reason: applicant.reason.clone(), target };
         self.waiting.retain(|other| other.peer != applicant.peer);
         self.waiting.truncate(limits::WAITING - 1);
         self.waiting.push_front(applicant);
@@ -374,13 +397,13 @@ impl Registry {
         present.into_iter().map(|(peer, _)| *peer).collect()
     }
 
-    /// Makes a device a leaf. That uses up an invitation for one device.
-    pub(super) fn enrol(&mut self, peer: PeerId, new: Enrolment) -> Result<(), String> {
+    /// Enrols a device as a leaf, and closes its invitation if that is for a single use.
+    pub(super) fn enrol(&mut self, peer: PeerId, new: Enrolment) -> Result<(), AdmissionError> {
         let most = limits::LEAVES.min(memory::budget() / limits::LEAF_BYTES).min(ports::most_served_peers());
         if self.leaves.values().filter(|one| !one.is_removed).count() >= most
             || self.leaves.len() >= limits::RECORDS
         {
-            return Err(format!("the hub is full with up to {most} leaves; remove some, or use another hub"));
+            return Err(AdmissionError::Full(most));
         }
         self.waiting.retain(|other| other.peer != peer);
         self.close_invitations(&|one| one.id == new.invitation && one.is_once);
@@ -462,6 +485,7 @@ pub(super) fn hash_of(seed: &[u8]) -> String {
     base64::encode_url(&sha256(seed))
 }
 
-fn version(told: &str) -> String {
-    label::version(told).unwrap_or_else(|| "unknown".into())
+/// Returns a version that a device has reported, or "unknown" if the text is not a valid version.
+fn version(reported: &str) -> String {
+    label::version(reported).unwrap_or_else(|| "unknown".into())
 }

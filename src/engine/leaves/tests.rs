@@ -30,7 +30,8 @@ fn registry(invitation: &str, names: &[&str]) -> Registry {
 /// Returns whether the device is a leaf now.
 fn ask(registry: &mut Registry, number: usize, name: &str, name_use: NameUse) -> Result<bool, String> {
     let greeting = Greeting { name: name.into(), seed: b"seed".into(), ..Greeting::default() };
-    registry.admit(peer(number), &greeting, 0, &mut |_| name_use).map(|name| name.is_some())
+    let admitted = registry.admit(peer(number), &greeting, 0, &mut |_| name_use);
+    admitted.map(|name| name.is_some()).map_err(|e| e.to_string())
 }
 
 fn find(registry: &Registry, word: &str) -> Vec<PeerId> {
