@@ -57,8 +57,10 @@ pub(crate) struct Meeting {
     due: Option<Instant>,
     /// The earliest time at which the relations may be reviewed again.
     review: Instant,
-    /// Those of the private rooms, which are costly to derive, and the state of the rooms that they are for.
-    of_rooms: (u64, Vec<(Room, Relation)>),
+    /// The relations of the private rooms. They are cached, since they are costly to derive.
+    room_relations: Vec<(Room, Relation)>,
+    /// Identifies the state of the rooms from which `room_relations` were derived.
+    relations_stamp: u64,
     /// The peers that invitations to public rooms lead to, the latest first. This node may be among them.
     hosts: Vec<(Room, PeerId)>,
     /// Whether an invitation has asked for the DHT, or the node has used the DHT before its restart.
@@ -82,15 +84,14 @@ pub(crate) struct Requests {
 
 impl Meeting {
     pub(crate) fn new(key: &Keypair, mainline: Option<Mainline>, now: Instant, faults: &FaultList) -> Self {
-        let key = key.clone();
-        let of_rooms = (0, Vec::new());
         Meeting {
-            key,
+            key: key.clone(),
             mainline,
             schedule: None,
             due: None,
             review: now,
-            of_rooms,
+            room_relations: Vec::new(),
+            relations_stamp: 0,
             hosts: Vec::new(),
             is_needed: false,
             is_metered: false,
@@ -135,7 +136,7 @@ impl Meeting {
 
     /// Returns the DHT client, or `None` while the DHT is off.
     pub(crate) fn mainline(&self) -> Option<&Mainline> {
-        self.mainline.as_ref().filter(|_| self.is_on())
+        if self.is_on() { self.mainline.as_ref() } else { None }
     }
 
     /// Waits for the next event of the DHT, which must be passed to [`Self::on_event`].
@@ -177,14 +178,15 @@ impl Meeting {
     /// Updates [`Self::of_rooms`] if the private rooms have changed.
     pub(crate) fn follow(&mut self, rooms: &Rooms) {
         let stamp = rooms.membership().private().relations_stamp();
-        if stamp != self.of_rooms.0 {
-            self.of_rooms = (stamp, rooms.membership().private().relations());
+        if stamp != self.relations_stamp {
+            self.relations_stamp = stamp;
+            self.room_relations = rooms.membership().private().relations();
         }
     }
 
     /// Returns the relations of all joined private rooms.
     pub(crate) fn of_rooms(&self) -> &[(Room, Relation)] {
-        &self.of_rooms.1
+        &self.room_relations
     }
 
     /// Notes that this node has created or accepted an invitation to a public room, which leads to `peer`.
@@ -229,13 +231,16 @@ impl Meeting {
         };
         schedule.set_silent(mainline.is_silent(now), now);
         schedule.review(wishes, is_connected, now);
-        place.into_iter().for_each(|place| schedule.set_place(place, now));
+        if let Some(place) = place {
+            schedule.set_place(place, now);
+        }
         let seconds = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs() as u32;
         self.due = schedule.poll(Time { now, seconds }, &mut actions);
-        self.probe.take_if(|_| !mainline.is_silent(now));
         if mainline.is_silent(now) {
             let probe = self.probe.get_or_insert_with(|| Probe::begin(mainline.hosts(), now));
             self.due = self.due.into_iter().chain(probe.poll(now)).min();
+        } else {
+            self.probe = None;
         }
         self.review = now + limits::MEETING_REVIEW;
         for action in actions {
@@ -273,6 +278,6 @@ impl Meeting {
     pub(crate) fn news(&mut self, trouble: Option<Trouble>) -> Option<Trouble> {
         let obstacle = trouble.map(|(obstacle, _)| obstacle);
         let told = std::mem::replace(&mut self.told, obstacle);
-        trouble.filter(|_| told != obstacle)
+        if told == obstacle { None } else { trouble }
     }
 }

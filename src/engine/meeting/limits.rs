@@ -38,12 +38,17 @@ pub(crate) const BELL_QUICK: Duration = Duration::from_millis(1500);
 /// a day. The polls also keep the NAT's mapping alive, which may last only 30 s.
 pub(crate) const BELL_SLOW: Duration = Duration::from_secs(10);
 
-/// The same for a node with contacts, whose users wait at a prompt: without IPv6, and with it. Either costs about 11 MB a
-/// day. Unit: time.
-pub(crate) const BELL_CONTACTS: [Duration; 2] = [Duration::from_secs(6), Duration::from_secs(8)];
+/// Replaces [`POLL_SLOW`] for a node with contacts, whose users wait at a prompt. It costs about 11 MB a day.
+pub(crate) const POLL_CONTACTS: Duration = Duration::from_secs(6);
 
-/// [`BELL_QUICK`] and [`BELL_SLOW`] on a metered line. Unit: time. The second still keeps the NAT's mapping.
-pub(crate) const BELL_METERED: [Duration; 2] = [Duration::from_secs(6), Duration::from_secs(25)];
+/// Replaces [`POLL_CONTACTS`] for a node with IPv6. It also costs about 11 MB a day.
+pub(crate) const POLL_CONTACTS_IPV6: Duration = Duration::from_secs(8);
+
+/// Replaces [`POLL_QUICK`] on a metered uplink.
+pub(crate) const POLL_METERED_QUICK: Duration = Duration::from_secs(6);
+
+/// Replaces [`POLL_SLOW`] on a metered uplink. It still keeps the NAT's mapping alive.
+pub(crate) const POLL_METERED_SLOW: Duration = Duration::from_secs(25);
 
 /// Pause between the first two reads of a peer's record. It doubles up to `READ_QUICK`, [`READ_SLOW`] or
 /// [`READ_MISSING`].
@@ -97,5 +102,6 @@ pub(crate) const MEETING_REVIEW: Duration = Duration::from_millis(250);
 const _: () = assert!(2 * CARD_REFRESH.as_secs() < CARD_AGE.as_secs());
 
 const _: () = assert!(
-    BELL_SLOW.as_secs() < BELL_METERED[1].as_secs() && BELL_METERED[1].as_secs() < CALL_PATIENCE.as_secs()
+    BELL_SLOW.as_secs() < POLL_METERED_SLOW.as_secs()
+        && POLL_METERED_SLOW.as_secs() < CALL_PATIENCE.as_secs()
 );

@@ -153,7 +153,9 @@ impl PeerRecord {
         let body = part()?;
         let wire = Wire::decode(body).ok()?;
         let key = PublicKey::try_decode_protobuf(&wire.key).ok()?;
-        key.verify(&signed(slot, body), signature).then_some(())?;
+        if !key.verify(&signed(slot, body), signature) {
+            return None;
+        }
         let addrs = wire.addrs.into_iter().take(PRESENCE_ADDRESSES);
         let place = Place {
             nat: wire.nat.try_into().ok().and_then(Nat::from_bytes),

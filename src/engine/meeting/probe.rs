@@ -42,8 +42,10 @@ impl Probe {
         }
         let is_refused = |socket: &Socket| matches!(socket.take_error(), Ok(Some(error)) if error.kind() == ErrorKind::ConnectionRefused);
         for [udp, tcp] in self.sockets.drain(..) {
-            // A host that refuses both is there, but its program is not.
-            self.is_udp_blocked |= tcp.peer_addr().is_ok() || is_refused(&tcp) && !is_refused(&udp);
+            // A host that refuses both is reachable, but its DHT node is not running.
+            if tcp.peer_addr().is_ok() || (is_refused(&tcp) && !is_refused(&udp)) {
+                self.is_udp_blocked = true;
+            }
         }
         None
     }

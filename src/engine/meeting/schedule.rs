@@ -155,8 +155,9 @@ struct Entry {
     since: Instant,
     /// Whether the relation is an invitation or a pairing code that was created a moment ago.
     is_new: bool,
-    /// When this node's card is put next, apart from the refresh of all, and the pause after the latest failure.
-    list: Option<Instant>,
+    /// When this node's record is published next, apart from the refresh of all records.
+    next_put: Option<Instant>,
+    /// The pause after the latest failure to publish.
     retry: Duration,
     /// The slot in which this node's record was last published.
     listed: [u8; 32],
@@ -164,8 +165,9 @@ struct Entry {
     sought: Visit,
     /// The other end's signalling slot.
     rung: Visit,
-    /// When the other end's card is read next, the pause before that, and how often it was.
-    read: Instant,
+    /// When the other end's record is read next.
+    next_read: Instant,
+    /// The pause before that read.
     pause: Duration,
     /// The number of reads since `since`.
     reads: u32,
@@ -212,8 +214,11 @@ impl Schedule {
             entry.is_connected = entry.other.as_ref().is_some_and(|other| is_connected(&other.card.peer));
             let want = if entry.is_connected { Want::No } else { wish.want };
             entry.wish.has_board = wish.has_board;
-            self.has_departure |= wish.has_board && entry.wish.want == Want::No && want == Want::Missing;
-            if std::mem::replace(&mut entry.wish.want, want) != want && want != Want::No {
+            if wish.has_board && entry.wish.want == Want::No && want == Want::Missing {
+                self.has_departure = true;
+            }
+            let former_want = std::mem::replace(&mut entry.wish.want, want);
+            if want != former_want && want != Want::No {
                 entry.begin(now);
             }
             self.entries.push(entry);
@@ -232,7 +237,7 @@ impl Schedule {
         let former = self.own.place.as_ref();
         if former.is_none_or(|former| former.nat != place.nat || former.ipv6 != place.ipv6) {
             self.own.number = fastrand::u32(1..);
-            self.entries.iter_mut().for_each(|entry| entry.begin(now));
+            self.restart_all(now);
         }
         self.is_outdated |= former != Some(&place);
         self.own.place = Some(place);
@@ -240,27 +245,34 @@ impl Schedule {
 
     /// Sets whether the DHT is silent. When it answers again, everything that was asked meanwhile is asked again.
     pub(super) fn set_silent(&mut self, is_silent: bool, now: Instant) {
-        if std::mem::replace(&mut self.is_silent, is_silent) && !is_silent {
+        let was_silent = std::mem::replace(&mut self.is_silent, is_silent);
+        if was_silent && !is_silent {
             self.is_outdated = true;
-            self.entries.iter_mut().for_each(|entry| entry.begin(now));
+            self.restart_all(now);
+        }
+    }
+
+    fn restart_all(&mut self, now: Instant) {
+        for entry in &mut self.entries {
+            entry.begin(now);
         }
     }
 
     /// Handles a new value of a slot. Call [`Self::review`] before the next poll.
     pub(super) fn on_value(&mut self, slot: &[u8; 32], value: &[u8], now: Instant) {
-        let bell = self.own.bells.iter().position(|bell| bell.slot.key == *slot);
+        let signal_index = self.own.bells.iter().position(|bell| bell.slot.key == *slot);
         let mut on_board = None;
         for entry in &mut self.entries {
             let Relation { secret, with } = entry.wish.relation;
             let Some(card) = PeerRecord::open(value, &secret, slot) else { continue };
-            let is_in_place = match card.purpose {
-                Purpose::Listing => bell.is_none(),
-                Purpose::Call | Purpose::Answer => bell == Some(entry.wish.is_open.into()),
+            let is_in_right_slot = match card.purpose {
+                Purpose::Listing => signal_index.is_none(),
+                Purpose::Call | Purpose::Answer => signal_index == Some(entry.wish.is_open.into()),
             };
-            let is_another = with.peer().is_some_and(|peer| peer != card.peer);
-            if is_in_place && !is_another && card.peer != self.own.peer {
+            let has_wrong_writer = with.peer().is_some_and(|peer| peer != card.peer);
+            if is_in_right_slot && !has_wrong_writer && card.peer != self.own.peer {
                 match with {
-                    With::Members => on_board = Some(card).filter(|_| bell.is_none()),
+                    With::Members => on_board = signal_index.is_none().then_some(card),
                     _ => entry.on_card(card, false, now),
                 }
             }
@@ -268,13 +280,11 @@ impl Schedule {
         // The call uses the secret of the two members, so a shared slot leads only to a member that this node would
         // look for anyway.
         if let Some(card) = on_board {
-            let is_writer = |entry: &&mut Entry| {
-                entry.wish.has_board && entry.wish.relation.with == With::Peer(card.peer)
-            };
-            self.entries
-                .iter_mut()
-                .filter(is_writer)
-                .for_each(|entry| entry.on_card(card.clone(), true, now));
+            for entry in &mut self.entries {
+                if entry.wish.has_board && entry.wish.relation.with == With::Peer(card.peer) {
+                    entry.on_card(card.clone(), true, now);
+                }
+            }
         }
     }
 
@@ -286,13 +296,15 @@ impl Schedule {
                 visit.is_reached = is_reached;
             }
         };
-        self.own.bells.iter_mut().for_each(|bell| note(&mut bell.slot));
+        for bell in &mut self.own.bells {
+            note(&mut bell.slot);
+        }
         for entry in &mut self.entries {
             note(&mut entry.sought);
             note(&mut entry.rung);
-            if entry.listed == *slot && entry.list.is_none() {
+            if entry.listed == *slot && entry.next_put.is_none() {
                 entry.retry = if is_reached { Duration::ZERO } else { RETRIES.after(entry.retry) };
-                entry.list = (!is_reached).then_some(now + entry.retry);
+                entry.next_put = (!is_reached).then_some(now + entry.retry);
             }
         }
     }
@@ -300,16 +312,16 @@ impl Schedule {
     /// Appends the actions that are due, and returns when to poll again.
     pub(super) fn poll(&mut self, time: Time, actions: &mut Vec<Action>) -> Option<Instant> {
         let are_few = self.entries.len() <= limits::FEW_RELATIONS;
-        let mut due = self.list(are_few, time, actions);
+        let mut due = self.publish(are_few, time, actions);
         let mut wake = |at: Option<Instant>| due = due.into_iter().chain(at).min();
         let missing = self.entries.iter().filter(|entry| entry.wish.want == Want::Missing).count() as u32;
         let writer = |entry: &Entry| entry.other.as_ref().map(|other| other.card.peer);
         let is_sought = |entry: &&Entry| !entry.wish.is_open && entry.wish.want != Want::No;
         let trusted: Vec<_> = self.entries.iter().filter(is_sought).map(writer).collect();
         for entry in &mut self.entries {
-            // A call with trust does more, and shows strangers nothing.
-            let is_second = entry.wish.is_open && trusted.contains(&writer(entry));
-            if self.own.place.is_some() && !self.is_silent && !is_second {
+            // Prefer a trusted relation with the same peer: its call achieves more, and shows strangers nothing.
+            let is_redundant = entry.wish.is_open && trusted.contains(&writer(entry));
+            if self.own.place.is_some() && !self.is_silent && !is_redundant {
                 wake(entry.call(&mut self.own, are_few, time, actions));
             }
             wake(entry.read(missing, are_few, time, actions));
@@ -322,9 +334,11 @@ impl Schedule {
             let pause = match bell.called {
                 Some(called) if time.now < called + limits::CALL_PATIENCE => limits::BELL_CALLING,
                 _ if !is_listed => continue,
-                _ if self.is_metered => limits::BELL_METERED[usize::from(time.now >= self.quick)],
+                _ if self.is_metered && time.now < self.quick => limits::POLL_METERED_QUICK,
+                _ if self.is_metered => limits::POLL_METERED_SLOW,
                 _ if time.now < self.quick => limits::BELL_QUICK,
-                _ if has_contacts && !is_open => limits::BELL_CONTACTS[usize::from(has_ipv6)],
+                _ if has_contacts && !is_open && has_ipv6 => limits::POLL_CONTACTS_IPV6,
+                _ if has_contacts && !is_open => limits::POLL_CONTACTS,
                 _ => limits::BELL_SLOW,
             };
             if bell.polled.is_none_or(|polled| polled + pause <= time.now) {
@@ -341,46 +355,58 @@ impl Schedule {
         due
     }
 
-    /// Puts the cards that are due.
-    fn list(
+    /// Publishes the records that are due, and returns when the next one is.
+    fn publish(
         &mut self,
         are_few: bool,
         Time { now, seconds }: Time,
         actions: &mut Vec<Action>,
     ) -> Option<Instant> {
-        self.own.place.as_ref().filter(|_| !self.is_silent)?;
-        let changed = CHANGES.take(self.changes, now).filter(|_| self.is_outdated);
-        let is_new_day = std::mem::replace(&mut self.day, seconds / DAY) != seconds / DAY;
+        if self.own.place.is_none() || self.is_silent {
+            return None;
+        }
+        // The bucket after taking a token, if the records are outdated and the rate limit allows republishing.
+        let changed = if self.is_outdated { CHANGES.take(self.changes, now) } else { None };
+        let today = seconds / DAY;
+        let is_new_day = self.day != today;
+        self.day = today;
         if changed.is_some() || is_new_day || self.refresh.is_none_or(|refresh| refresh <= now) {
-            // The DHT could follow one bell for as long as this node runs.
-            if std::mem::take(&mut self.needs_bells) || is_new_day && self.refresh.is_some() {
+            // Replace the signalling slots daily, or the DHT could track this node for as long as it runs.
+            if self.needs_bells || (is_new_day && self.refresh.is_some()) {
+                self.needs_bells = false;
                 self.own.renew_bells();
             }
             self.changes = changed.or(self.changes);
             self.is_outdated = false;
             self.refresh = Some(now + limits::CARD_REFRESH);
-            self.entries.iter_mut().for_each(|entry| entry.list = Some(now));
+            for entry in &mut self.entries {
+                entry.next_put = Some(now);
+            }
         }
         let is_board_due = self.has_departure && CHANGES.admit(&mut self.departures, now);
-        self.has_departure &= !is_board_due;
+        if is_board_due {
+            self.has_departure = false;
+        }
         // Polling the signalling slots wakes the node often enough to notice a new day, or that the rate limit allows
         // rewriting a shared slot.
         let mut due = self.refresh?;
         for entry in self.entries.iter_mut().filter(|entry| entry.has_card()) {
             let Relation { secret, with } = entry.wish.relation;
-            if (entry.list.take_if(|at| *at <= now).is_some() || is_board_due && with == With::Members)
+            let is_due = entry.next_put.take_if(|at| *at <= now).is_some();
+            if (is_due || (is_board_due && with == With::Members))
                 && let Some(slot) = SlotKey::of_card(&secret, with.peer().map(|_| self.own.peer), self.day)
             {
                 let is_new = std::mem::take(&mut entry.is_new);
                 // A record that is only repeated is not urgent.
                 let is_first = std::mem::replace(&mut entry.listed, slot.public) != slot.public;
-                let urgency = match are_few || is_first || changed.is_some() {
-                    true => entry.urgency(are_few || is_new),
-                    false => entry.urgency(false).max(Urgency::Soon),
+                let urgency = if are_few || is_first || changed.is_some() {
+                    entry.urgency(are_few || is_new)
+                } else {
+                    entry.urgency(false).max(Urgency::Soon)
                 };
                 actions.extend(self.own.put(&entry.wish, (Purpose::Listing, 0), slot, urgency, seconds));
             }
-            due = entry.list.map_or(due, |at| at.min(due));
+            due = entry.next_put.map_or(due, |at| at.min(due));
         }
         Some(if self.is_outdated { due.min(CHANGES.next_token(self.changes, now)) } else { due })
     }
@@ -390,7 +416,7 @@ impl Schedule {
     /// `is_alone` is whether no member is connected. Unless it is set, nothing is reported about a peer that is just
     /// offline, or that this node does not look for.
     pub(super) fn obstacle(&self, is_alone: bool, now: Instant) -> Option<Trouble> {
-        let of = |entry: &Entry| {
+        let obstacle_of = |entry: &Entry| {
             let Wish { relation, is_open, want, .. } = entry.wish;
             let is_awaited = is_alone && want == Want::Awaited;
             let (obstacle, peer) = match &entry.other {
@@ -410,7 +436,7 @@ impl Schedule {
             };
             Some((if is_proven { obstacle } else { Obstacle::OutOfReach }, peer))
         };
-        self.entries.iter().filter_map(of).min_by_key(|(obstacle, _)| *obstacle)
+        self.entries.iter().filter_map(obstacle_of).min_by_key(|(obstacle, _)| *obstacle)
     }
 }
 
@@ -435,9 +461,10 @@ impl Own {
         seconds: u32,
     ) -> Option<Action> {
         let place = self.place.clone()?;
-        let bell = self.bells[usize::from(wish.is_open)].seed;
+        let signal_seed = self.bells[usize::from(wish.is_open)].seed;
         let expires = seconds.saturating_add(limits::CARD_AGE.as_secs() as u32);
-        let card = PeerRecord { purpose, peer: self.peer, expires, place, number: self.number, opened, bell };
+        let card =
+            PeerRecord { purpose, peer: self.peer, expires, place, number: self.number, opened, signal_seed };
         Some(Action::Put(slot.signer, card.seal(&self.key, &wish.relation.secret, &slot.public)?, urgency))
     }
 }
@@ -445,24 +472,26 @@ impl Own {
 impl Visit {
     /// Tracks the slot `key`, which counts as not reached if it is a different one.
     fn aim(&mut self, key: [u8; 32]) {
-        self.is_reached &= std::mem::replace(&mut self.key, key) == key;
+        if self.key != key {
+            self.key = key;
+            self.is_reached = false;
+        }
     }
 }
 
 impl Entry {
     fn new(wish: Wish, is_new: bool, now: Instant) -> Self {
-        let pause = Duration::ZERO;
         Entry {
             wish,
             since: now,
             is_new,
-            list: Some(now),
-            retry: pause,
+            next_put: Some(now),
+            retry: Duration::ZERO,
             listed: [0; 32],
             sought: Visit::default(),
             rung: Visit::default(),
-            read: now,
-            pause,
+            next_read: now,
+            pause: Duration::ZERO,
             reads: 0,
             other: None,
             is_connected: false,
@@ -491,19 +520,23 @@ impl Entry {
     /// Handles a record of the other end. A member's records are in two slots, its own and the shared one, and one
     /// of them may date from before the member's restart.
     fn on_card(&mut self, card: PeerRecord, is_from_board: bool, now: Instant) {
-        if !(self.wish.has_board && self.other.as_ref().is_some_and(|other| other.outdates(&card, now))) {
-            let other = Other::after(self.other.take(), card, now);
-            self.other.insert(other).is_from_board |= is_from_board;
+        if self.wish.has_board && self.other.as_ref().is_some_and(|other| other.outdates(&card, now)) {
+            return;
         }
+        let mut other = Other::after(self.other.take(), card, now);
+        other.is_from_board |= is_from_board;
+        self.other = Some(other);
     }
 
     /// Restarts the search for the other end, and forgets earlier failures.
     fn begin(&mut self, now: Instant) {
         self.since = now;
-        self.read = now;
+        self.next_read = now;
         self.pause = Duration::ZERO;
         self.reads = 0;
-        self.other.iter_mut().for_each(Other::begin);
+        if let Some(other) = &mut self.other {
+            other.begin();
+        }
     }
 
     /// Reads the other end's record if that is due, and returns when the next read is. `missing` is the number of
@@ -521,12 +554,12 @@ impl Entry {
             Want::Awaited if now < self.since + limits::MEETING_QUICK => limits::READ_QUICK,
             Want::Awaited => limits::READ_SLOW,
         };
-        if self.read <= now {
+        if self.next_read <= now {
             self.pause = Backoff { first: limits::READ_FIRST, most }.after(self.pause);
-            self.read = now + self.pause;
+            self.next_read = now + self.pause;
             self.reads = self.reads.wrapping_add(1);
             let Relation { secret, with } = self.wish.relation;
-            let writer = with.peer();
+            let writer = if self.wish.is_open { None } else { with.peer() };
             // The other end's clock may show another day.
             let today = seconds / DAY;
             let turns = if most == limits::READ_SLOW { limits::OTHER_DAYS_SLOW } else { limits::OTHER_DAYS };
@@ -538,9 +571,7 @@ impl Entry {
                 _ => None,
             };
             for day in [today].into_iter().chain(other_day) {
-                let Some(slot) = SlotKey::of_card(&secret, writer.filter(|_| !self.wish.is_open), day) else {
-                    continue;
-                };
+                let Some(slot) = SlotKey::of_card(&secret, writer, day) else { continue };
                 let urgency = match self.wish.want {
                     _ if day == today => {
                         self.sought.aim(slot.public);
@@ -552,7 +583,7 @@ impl Entry {
                 actions.push(Action::Get(slot.public, urgency));
             }
         }
-        Some(self.read)
+        Some(self.next_read)
     }
 
     /// Calls or answers the other end if that is due, and returns when the next call is.
@@ -567,11 +598,13 @@ impl Entry {
         let other = self.other.as_mut()?;
         let wish = &self.wish;
         if self.is_connected {
-            actions.extend(other.on_connected().then_some(Action::Check(other.card.peer)));
+            if other.on_connected() {
+                actions.push(Action::Check(other.card.peer));
+            }
             return None;
         }
         let Step { stage, ring, is_promising } = other.step(wish, own.number, time);
-        let PeerRecord { peer, place, number, bell, .. } = &other.card;
+        let PeerRecord { peer, place, number, signal_seed, .. } = &other.card;
         if let Some((stage, token)) = stage.zip(peer_record::token([own.number, *number])) {
             let is_trusted = !wish.is_open;
             actions.push(Action::Reach(Reach {
@@ -583,7 +616,7 @@ impl Entry {
             }));
         }
         if let Some((purpose, opened)) = ring
-            && let Some(slot) = SlotKey::of_bell(bell)
+            && let Some(slot) = SlotKey::of_bell(signal_seed)
         {
             let is_pressing = are_few || is_promising || wish.want == Want::Awaited;
             let urgency = if is_pressing { Urgency::Now } else { Urgency::Soon };

@@ -75,8 +75,8 @@ impl Other {
         };
         match former.filter(is_same) {
             Some(former) if is_pending => {
-                // The time before its first ring says nothing of the NATs.
-                let tried = former.tried.filter(|_| former.has_rung);
+                // The time before the peer's first signal says nothing about the NATs.
+                let tried = if former.has_rung { former.tried } else { None };
                 Other { card, heard: now, is_pending, is_checked: false, has_rung: true, tried, ..former }
             }
             Some(former) if former.is_pending => former,
@@ -125,9 +125,15 @@ impl Other {
     /// Notes that the peer is connected. Returns `true` once if the peer has called nevertheless, so that the
     /// connection should be checked. The call stays pending in case the connection closes.
     pub(super) fn on_connected(&mut self) -> bool {
-        self.is_pending &= self.card.purpose == Purpose::Call;
+        if self.card.purpose != Purpose::Call {
+            self.is_pending = false;
+        }
         self.begin();
-        self.is_pending && !std::mem::replace(&mut self.is_checked, true)
+        let needs_check = self.is_pending && !self.is_checked;
+        if needs_check {
+            self.is_checked = true;
+        }
+        needs_check
     }
 
     /// Whether this node keeps calling the peer. It gives up on a missing member, which calls when it returns.
@@ -137,7 +143,7 @@ impl Other {
 
     /// Returns when the next call is due.
     pub(super) fn due(&self, want: Want) -> Option<Instant> {
-        self.again.filter(|_| self.is_called(want))
+        if self.is_called(want) { self.again } else { None }
     }
 
     /// Advances the exchange, and returns what to send now. `number` is that of this node's record.
@@ -155,7 +161,9 @@ impl Other {
         };
         let is_first = self.tried.is_none();
         self.tried.get_or_insert(now);
-        self.opened = stage.map(|_| now).or(self.opened);
+        if stage.is_some() {
+            self.opened = Some(now);
+        }
         if !is_rung || is_first {
             self.pause = CALLS.after(self.pause);
         }
@@ -175,16 +183,19 @@ impl Other {
     /// Returns why the peer is not connected. The mere lack of an answer is reported only if `is_awaited`.
     pub(super) fn obstacle(&self, own: &Place, is_awaited: bool, now: Instant) -> Option<Obstacle> {
         let waited = now.saturating_duration_since(self.tried?);
-        let other = &self.card.place;
+        let remote = &self.card.place;
         let has_way = own.is_dialable
-            || other.is_dialable
-            || own.ipv6.is_some() && other.ipv6.is_some()
-            || Nat::can_punch(own.nat, other.nat) != Some(false);
-        match self.has_rung {
-            true if !has_way && waited >= limits::READ_QUICK => Some(Obstacle::RandomPorts),
-            _ if waited < limits::CALL_PATIENCE => None,
-            true => Some(Obstacle::NoPath),
-            false => is_awaited.then_some(Obstacle::NoAnswer),
+            || remote.is_dialable
+            || (own.ipv6.is_some() && remote.ipv6.is_some())
+            || Nat::can_punch(own.nat, remote.nat) != Some(false);
+        if self.has_rung && !has_way && waited >= limits::READ_QUICK {
+            Some(Obstacle::RandomPorts)
+        } else if waited < limits::CALL_PATIENCE {
+            None
+        } else if self.has_rung {
+            Some(Obstacle::NoPath)
+        } else {
+            is_awaited.then_some(Obstacle::NoAnswer)
         }
     }
 }
