@@ -415,8 +415,9 @@ impl<'a> Directory<'a> {
         }
         for sets in lists {
             let mut known = Vec::new();
-            sets.iter()
-                .for_each(|set| self.visit(*set, &mut |peer, nick| known.push((*peer, nick.cloned()))));
+            for set in *sets {
+                self.visit(*set, &mut |peer, nick| known.push((*peer, nick.cloned())));
+            }
             match name.resolve(&mut known.iter().map(|(peer, nick)| (peer, nick.as_ref()))) {
                 Err(PeerNameError::Unknown(_)) => {}
                 found => return found,
@@ -432,7 +433,9 @@ impl<'a> Directory<'a> {
                 for (_, members) in
                     self.rooms.membership().iter().filter(|(room, _)| wanted.is_none_or(|one| one == *room))
                 {
-                    members.iter().for_each(|(peer, member)| visit(peer, member.nick.as_ref()));
+                    for (peer, member) in members.iter() {
+                        visit(peer, member.nick.as_ref());
+                    }
                 }
             }
             Set::Seen { is_any } => {
@@ -452,12 +455,11 @@ impl<'a> Directory<'a> {
             }
             Set::Authors | Set::Muted if !features::MODERATION.is_built => {}
             Set::Authors => self.rooms.visit_authors(visit),
-            Set::Muted => self
-                .rooms
-                .membership()
-                .muted_peers()
-                .iter()
-                .for_each(|(peer, nick)| visit(peer, nick.as_ref())),
+            Set::Muted => {
+                for (peer, nick) in &self.rooms.membership().muted_peers() {
+                    visit(peer, nick.as_ref());
+                }
+            }
         }
     }
 }

@@ -52,7 +52,7 @@ pub(crate) struct Paired {
 impl Paired {
     /// Loads the file from the state directory, if there is one.
     pub(crate) fn open(kept: Option<&Kept>, faults: &FaultList) -> Self {
-        let path = kept.filter(|_| features::PAIRING.is_built).map(Kept::contacts);
+        let path = if features::PAIRING.is_built { kept.map(Kept::contacts) } else { None };
         let (file, bytes) = StateFile::open(path.as_deref(), limits::CONTACTS_FILE_BYTES, faults);
         let list = if features::PAIRING.is_built { Self::read(&file, bytes) } else { ContactList::default() };
         Paired {
@@ -199,12 +199,17 @@ impl Paired {
         for grant in &mut self.list.rights {
             let worst = grant.namings.iter().map(validity).max().unwrap_or(Validity::Holds);
             let is_paused = worst != Validity::Holds;
-            self.is_changed |= std::mem::replace(&mut grant.is_paused, is_paused) != is_paused;
+            if grant.is_paused != is_paused {
+                grant.is_paused = is_paused;
+                self.is_changed = true;
+            }
             if worst == Validity::Ended {
                 ended.push(grant.clone());
             }
         }
-        ended.iter().for_each(|grant| self.withdraw(&grant.to, &[grant.right]));
+        for grant in &ended {
+            self.withdraw(&grant.to, &[grant.right]);
+        }
         ended
     }
 

@@ -25,23 +25,27 @@ pub(super) fn in_all(rosters: &[Roster], seen: &Seen, word: &Nick) -> Result<Vec
     let mut was_removed = false;
     for roster in rosters {
         let Matches { named, claimants, is_person } = Matches::new(roster, word, false);
-        if named.len() > 1 && !is_person
-            || !named.is_empty() && !found.is_empty() && named.len() != found.len()
-        {
+        let is_ambiguous = named.len() > 1 && !is_person;
+        let differs_between_rooms = !named.is_empty() && !found.is_empty() && named.len() != found.len();
+        if is_ambiguous || differs_between_rooms {
             return Err(several(word, &[found, named].concat()));
         }
         rivals.extend_from_slice(&claimants);
-        if found.is_empty() { &mut found } else { &mut rivals }.extend_from_slice(&named);
+        if found.is_empty() {
+            found.extend_from_slice(&named);
+        } else {
+            rivals.extend_from_slice(&named);
+        }
         was_removed |= was_person(roster, word);
     }
-    match found.is_empty() {
-        // Whoever has a removed device must not get the name back by a nickname.
-        true if was_removed && rivals.is_empty() => Err(PeerNameError::Unknown(word.clone())),
-        false if rivals.iter().any(|peer| !found.contains(peer)) => {
-            Err(several(word, &[found, rivals].concat()))
-        }
-        _ => Ok(found),
+    // Whoever has a removed device must not get the name back through a nickname.
+    if found.is_empty() && was_removed && rivals.is_empty() {
+        return Err(PeerNameError::Unknown(word.clone()));
     }
+    if !found.is_empty() && rivals.iter().any(|peer| !found.contains(peer)) {
+        return Err(several(word, &[found, rivals].concat()));
+    }
+    Ok(found)
 }
 
 /// Returns the peers that the user has addressed by a word, unless a roster has since named or removed them.
@@ -126,12 +130,17 @@ impl Matches {
         let mut matches =
             Matches { named: Vec::new(), claimants: Vec::new(), is_person: devices().any(is_of_person) };
         for device in devices() {
-            let has_nick = !matches.is_person && device.name.is_none() && !device.is_local;
+            let may_use_nick = !matches.is_person && device.name.is_none() && !device.is_local;
+            let nick = if may_use_nick { device.nick.as_ref() } else { None };
             if is_of_person(device) || !matches.is_person && part.is_none() && is_called(device, text) {
                 // Owners that were out of contact may have given one name to two devices.
                 let is_twin = part.is_some() && !matches.named.is_empty();
-                if is_twin { &mut matches.claimants } else { &mut matches.named }.push(device.peer);
-            } else if answers_to(word, &device.peer, device.nick.as_ref().filter(|_| has_nick)) {
+                if is_twin {
+                    matches.claimants.push(device.peer);
+                } else {
+                    matches.named.push(device.peer);
+                }
+            } else if answers_to(word, &device.peer, nick) {
                 matches.claimants.push(device.peer);
             }
         }

@@ -46,7 +46,10 @@ impl Seen {
     /// Marks a peer as addressed, and returns whether its entry needs to be written to the journal.
     pub(crate) fn address(&mut self, peer: PeerId, nick: Option<Nick>) -> bool {
         let entry = self.see(peer, nick);
-        entry.is_changed |= !std::mem::replace(&mut entry.is_addressed, true);
+        if !entry.is_addressed {
+            entry.is_addressed = true;
+            entry.is_changed = true;
+        }
         entry.is_changed
     }
 
