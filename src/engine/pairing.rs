@@ -206,13 +206,13 @@ impl Pairing {
     }
 
     pub(crate) fn next_timeout(&self) -> Option<Instant> {
-        let asks = self.open.iter().filter(|_| self.protocol.has_room()).filter_map(Open::next_ask);
-        self.open
-            .iter()
-            .map(|open| open.until.0)
-            .chain(asks.map(|(due, _)| due))
-            .chain(self.servers_due())
-            .min()
+        let has_room = self.protocol.has_room();
+        let ask = if has_room {
+            self.open.iter().filter_map(Open::next_ask).map(|(due, _)| due).min()
+        } else {
+            None
+        };
+        self.open.iter().map(|open| open.until.0).chain(ask).chain(self.servers_due()).min()
     }
 
     /// Starts an exchange with each possible host that is due.
@@ -281,7 +281,9 @@ impl Pairing {
         mut outcome: PairOutcome,
     ) {
         let Some(open) = self.open.iter_mut().find(|open| open.number == outcome.number) else { return };
-        let (is_host, until, (cancel, cancelled)) = (open.is_host(), open.until.0, async_channel::bounded(1));
+        let is_host = open.is_host();
+        let until = open.until.0;
+        let (cancel, cancelled) = async_channel::bounded(1);
         if let Some(earlier) = open.confirming.replace(cancel) {
             // The earlier task may already have finished.
             let _ = earlier.try_send(());

@@ -96,7 +96,8 @@ pub(super) async fn exchange(
     [local, peer]: [PeerId; 2],
     ends: &[Weak<End>],
 ) -> io::Result<Met> {
-    let (ours, mut theirs): (Bytes, Bytes) = (random::bytes()?, [0; 32]);
+    let ours: Bytes = random::bytes()?;
+    let mut theirs: Bytes = [0; 32];
     send(stream, &ours).await?;
     stream.read_exact(&mut theirs).await?;
     let mut parts = [[local.to_bytes(), ours.into()].concat(), [peer.to_bytes(), theirs.into()].concat()];
@@ -122,9 +123,11 @@ pub(super) async fn exchange(
     let end = end.ok_or_else(denied)?;
     let secret = end.derive("secret", &transcript);
     let greeting = end.greeting.clone();
-    let end = Arc::downgrade(&{ end });
+    let weak_end = Arc::downgrade(&end);
+    // The code must not stay valid while this task waits for the peer.
+    drop(end);
     frame::write(stream, &greeting).await?;
-    Ok(Met { end, secret, greeting: frame::read(stream, limits::PAIRING_GREETING_BYTES).await? })
+    Ok(Met { end: weak_end, secret, greeting: frame::read(stream, limits::PAIRING_GREETING_BYTES).await? })
 }
 
 /// Runs the last step of the exchange. The host sends its `verdict`, which is whether it has stored the contact, and
