@@ -175,8 +175,8 @@ impl Paths {
         while let Some(due) = self.outages.poll(connections.book.is_metered, now) {
             match due {
                 Due::Dial(peer) => self.dial(connections.addresses_of(peer, now), None, network),
-                Due::Knock(peer, door) => {
-                    let knock = tcp::connect_plain(door, limits::KNOCK_PAUSE, &self.outbound.uplinks);
+                Due::Knock(peer, socket) => {
+                    let knock = tcp::connect_plain(socket, limits::KNOCK_PAUSE, &self.outbound.uplinks);
                     self.tasks.spawn(knock.map(move |result| {
                         let is_silent = result.is_err_and(|e| e.kind() != io::ErrorKind::ConnectionRefused);
                         (!is_silent).then_some(Event::Answer(peer))
@@ -280,19 +280,21 @@ impl Paths {
         now: Instant,
     ) {
         self.forget_nearby(peer);
-        let door =
-            self.dialled(peer, connections).filter(|_| is_host && self.has_tcp).and_then(|(ip, addr)| {
-                Some((
-                    SocketAddr::new(ip, ServerName::at(&addr)?.port),
-                    connections.table.dialled(&peer)?.clone(),
-                ))
-            });
-        if door.is_some() || is_neighbour && !connections.is_static || connections.is_leased(&peer) {
-            self.outages.on_lost(peer, door, now);
+        let host = if is_host && self.has_tcp { self.host_addresses(peer, connections) } else { None };
+        if host.is_some() || (is_neighbour && !connections.is_static) || connections.is_leased(&peer) {
+            self.outages.on_lost(peer, host, now);
         }
     }
 
-    /// Where this node has dialled a connected peer on another machine directly, with an IP address in place of a name.
+    /// Returns the socket address at which to knock at a connected host, and the address at which to dial it.
+    fn host_addresses(&self, peer: PeerId, connections: &Connections) -> Option<(SocketAddr, Multiaddr)> {
+        let (ip, addr) = self.dialled(peer, connections)?;
+        let socket = SocketAddr::new(ip, ServerName::at(&addr)?.port);
+        Some((socket, connections.table.dialled(&peer)?.clone()))
+    }
+
+    /// Returns the address at which this node has directly dialled a connected peer on another machine. A host name is
+    /// replaced by its IP address.
     fn dialled(&self, peer: PeerId, connections: &Connections) -> Option<(IpAddr, Multiaddr)> {
         let addr = connections.table.dialled(&peer)?.clone().with_p2p(peer).ok()?;
         let addr = self.resolved.get(&addr, peer).unwrap_or(addr);

@@ -88,12 +88,19 @@ impl Detours {
     pub(super) fn poll(&mut self, now: Instant) -> Option<(Step, Multiaddr)> {
         let host = self.0.iter_mut().find(|host| host.step.is_some() && host.due <= now)?;
         let step = host.step?;
-        (host.step, host.due) = match step {
-            Step::OtherTransport => (Some(Step::Proxy), now + limits::DETOUR_STEP),
-            Step::Proxy => (None, now + limits::DETOUR_REST),
-        };
+        match step {
+            Step::OtherTransport => {
+                host.step = Some(Step::Proxy);
+                host.due = now + limits::DETOUR_STEP;
+            }
+            Step::Proxy => {
+                host.step = None;
+                host.due = now + limits::DETOUR_REST;
+            }
+        }
         let is_twin = step == Step::OtherTransport || scope::is_quic(&host.addr);
-        Some((step, if is_twin { &host.twin } else { &host.addr }.clone()))
+        let addr = if is_twin { &host.twin } else { &host.addr };
+        Some((step, addr.clone()))
     }
 }
 

@@ -47,7 +47,10 @@ impl Outages {
     /// knock is left to the regular dials.
     pub(super) fn on_answer(&mut self, peer: PeerId) -> Option<Multiaddr> {
         let lost = self.0.iter_mut().find(|lost| lost.peer == peer)?;
-        lost.due.take().filter(|_| lost.tries > 1)?;
+        lost.due.take()?;
+        if lost.tries <= 1 {
+            return None;
+        }
         Some(lost.door.as_ref()?.1.clone())
     }
 
@@ -79,10 +82,10 @@ impl Outages {
         let outage = now.duration_since(lost.since);
         lost.tries = lost.tries.saturating_add(1);
         let (due, pause, goes_on) = match &lost.door {
-            Some((door, _)) => {
+            Some((socket, _)) => {
                 let part = if is_metered { limits::KNOCK_PART_METERED } else { limits::KNOCK_PART };
                 let pause = limits::KNOCK_PAUSE.max(outage / part);
-                (Due::Knock(lost.peer, *door), pause, outage < limits::KNOCKING)
+                (Due::Knock(lost.peer, *socket), pause, outage < limits::KNOCKING)
             }
             None => (Due::Dial(lost.peer), limits::DETOUR_STEP, lost.tries < limits::REUNION_DIALS),
         };

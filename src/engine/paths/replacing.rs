@@ -67,7 +67,8 @@ impl Paths {
         network: &dyn Network,
         now: Instant,
     ) {
-        let (&Strain { peer, ip, symptom, .. }, table) = (&strain, &connections.table);
+        let Strain { peer, ip, symptom, .. } = strain;
+        let table = &connections.table;
         if self.replacing.trial.is_some()
             || connections.book.networks().is_neighbour(ip)
             || !self.replacing.rests.allows(symptom, now)
@@ -98,7 +99,9 @@ impl Paths {
     /// That peer may have given up the direct connection. Any packet then provokes a reset, whereas the next keep-alive
     /// is many seconds away.
     pub(super) fn nudge(&mut self, peer: PeerId, table: &ConnectionTable) {
-        if let Some(connection) = quic_connections(table, peer).max().filter(|_| self.tasks.has_room()) {
+        if let Some(connection) = quic_connections(table, peer).max()
+            && self.tasks.has_room()
+        {
             self.tasks.spawn(self.streams.open_on(peer, connection, PING).map(|_| None));
         }
     }
@@ -146,14 +149,21 @@ impl Replacing {
                         until: now + limits::SHUN,
                         due: now + limits::SHUN_UNCONNECTED,
                     });
-                    quic_connections(table, peer).for_each(|id| network.close(id));
+                    for id in quic_connections(table, peer) {
+                        network.close(id);
+                    }
                 }
                 self.tell_transport();
-                return quic_connections(table, witness?.0).next().and(tcp);
+                let (witness, _) = witness?;
+                if quic_connections(table, witness).next().is_some() {
+                    return tcp;
+                }
             }
             Verdict::Silent if strain.is_void.load(Relaxed) => {
                 logs::info!("no data reaches {} any more: closing that connection", strain.peer);
-                connection.into_iter().for_each(|id| network.close(id));
+                if let Some(id) = connection {
+                    network.close(id);
+                }
             }
             Verdict::Slow => self.rests.on_slow(now),
             Verdict::Silent | Verdict::Keep => self.rests.on_kept(strain.symptom, now),
