@@ -333,7 +333,8 @@ impl Connections {
         let always = [Some(self.prune_due), self.store.next_timeout(), self.bootstraps.next_due()];
         let comeback = if HAS_COMEBACKS { self.comebacks.next_timeout() } else { None };
         let others = [self.table.next_due(), self.check_due, self.talk.due, self.lease_due, comeback];
-        always.into_iter().chain(others).flatten().chain(self.due.filter(|_| !self.is_static)).min()
+        let dials = if self.is_static { None } else { self.due };
+        always.into_iter().chain(others).flatten().chain(dials).min()
     }
 
     /// Dials, checks and closes connections as far as that is due. `messages` are the numbers of messages that this
@@ -501,7 +502,7 @@ impl Connections {
         if entry.connections.remove(&id).is_some_and(|closed| closed.is_identified) {
             self.checks.request_all(peer, entry);
         }
-        self.table.relayed_at(&peer).filter(|_| !was_relayed).cloned()
+        if was_relayed { None } else { self.table.relayed_at(&peer).cloned() }
     }
 
     /// Handles the close of the last connection to a peer.
@@ -581,7 +582,8 @@ impl Connections {
         let mut is_new = false;
         if let Some(connection) = entry.connections.get_mut(&id) {
             connection.boot_id = boot_id(&info.agent_version);
-            is_new = !std::mem::replace(&mut connection.is_identified, true);
+            is_new = !connection.is_identified;
+            connection.is_identified = true;
         }
         // The peer may have opened this connection because an older one is dead.
         for (older, connection) in entry.connections.iter_mut().filter(|(other, _)| is_new && **other < id) {

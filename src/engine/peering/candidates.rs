@@ -60,7 +60,9 @@ impl Candidates {
     pub fn joined(&mut self, room: &Room, now: Instant) {
         // The table has room for all rooms of a node, which joins each one once.
         let _ = self.rooms.insert(room.clone(), FlatMap::default());
-        self.lan.values_mut().for_each(|next_check| *next_check = now);
+        for next_check in self.lan.values_mut() {
+            *next_check = now;
+        }
     }
 
     pub fn left(&mut self, room: &Room) {
@@ -119,36 +121,33 @@ impl Candidates {
 
     /// Returns the peer to dial now. `pick` is a random number, which decides between equal candidates.
     pub fn next(&self, view: &impl ConnectionView, now: Instant, pick: usize) -> Option<PeerId> {
-        let free = |peer: &&PeerId| !view.is_connected(peer) && view.is_due(peer);
-        self.room_candidate(view, now, pick)
-            .or_else(|| {
-                let here = self.lan.keys().filter(|peer| view.is_connected(peer)).count();
-                let unknown =
-                    self.lan.iter().filter(|(_, next_check)| **next_check <= now).map(|(peer, _)| peer);
-                let mut unknown = unknown.filter(free);
-                if here < limits::LAN_PEERS { unknown.next().copied() } else { None }
-            })
-            .or_else(|| match self.is_under_connected(view) {
-                true => self.saved.iter().find(free).copied(),
-                false => None,
-            })
+        if let Some(peer) = self.room_candidate(view, now, pick) {
+            return Some(peer);
+        }
+        let can_dial = |peer: &PeerId| !view.is_connected(peer) && view.is_due(peer);
+        let connected_lan_peers = self.lan.keys().filter(|peer| view.is_connected(peer)).count();
+        if connected_lan_peers < limits::LAN_PEERS
+            && let Some((peer, _)) =
+                self.lan.iter().find(|(peer, next_check)| **next_check <= now && can_dial(peer))
+        {
+            return Some(*peer);
+        }
+        if self.is_under_connected(view) { self.saved.iter().copied().find(can_dial) } else { None }
     }
 
     /// Returns when [`Self::next`] may have a new result without another event.
     pub fn next_due(&self, view: &impl ConnectionView, now: Instant) -> Option<Instant> {
         let due_at = |(peer, next_check): (&PeerId, &Instant)| {
-            let due = view.due(peer).filter(|_| !view.is_connected(peer))?;
-            Some(due.max(*next_check))
+            let due = view.due(peer)?;
+            (!view.is_connected(peer)).then(|| due.max(*next_check))
         };
         let saved =
             self.saved.iter().filter(|peer| self.is_under_connected(view) && !view.is_connected(peer));
         let saved = saved.filter_map(|peer| view.due(peer));
         let candidates = self.rooms.keys().flat_map(|room| self.candidates_due(room, view, now));
-        let next =
-            candidates.chain(saved).chain(self.lan.iter().filter_map(due_at)).filter(|due| *due > now).min();
-        // A candidate that is due already was refused because too many dials are under way, and waits for another
+        // A candidate that is already due was held back because too many dials are under way, and waits for another
         // event.
-        next
+        candidates.chain(saved).chain(self.lan.iter().filter_map(due_at)).filter(|due| *due > now).min()
     }
 
     /// Whether this node looks for more peers: one of its rooms has no neighbour, or it is in no room and only serves

@@ -61,7 +61,7 @@ impl Connections {
                 return false;
             }
             comeback.due = now + limits::COMEBACK_PAUSE;
-            comeback.left = comeback.left - 1;
+            comeback.left -= 1;
             let hangs =
                 dialing.values().any(|dial| dial.peer == peer && now >= dial.since + limits::DIAL_HANGS);
             let mut addrs = book.dialable(peer);

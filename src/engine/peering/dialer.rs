@@ -169,12 +169,11 @@ impl Connections {
                 self.book.failed(peer, [], now, fastrand::f64());
                 continue;
             }
-            let opts = DialOpts::peer_id(peer).addresses(addrs.clone());
+            let mut opts = DialOpts::peer_id(peer).addresses(addrs.clone());
             // The dials of a hole punch outlive the relayed connection, and a new circuit must not wait for them.
-            let opts = match features::STUN.is_built && addrs.iter().any(scope::is_circuit) {
-                true => opts.condition(PeerCondition::Disconnected),
-                false => opts,
-            };
+            if features::STUN.is_built && addrs.iter().any(scope::is_circuit) {
+                opts = opts.condition(PeerCondition::Disconnected);
+            }
             let opts = opts.build();
             let id = opts.connection_id();
             match network.dial(opts) {
@@ -239,8 +238,10 @@ impl Connections {
         now: Instant,
     ) -> Option<(Multiaddr, String)> {
         self.dialing.remove(&id);
-        let peer = peer.filter(|_| !(super::HAS_COMEBACKS && self.comebacks.has_dial(id)));
-        if let Some(peer) = peer {
+        let is_comeback = super::HAS_COMEBACKS && self.comebacks.has_dial(id);
+        if let Some(peer) = peer
+            && !is_comeback
+        {
             self.note_failure(peer, error, rooms, now);
             if features::PRIVATE.is_built && has_failed_in_handshake(error) {
                 self.expected.add(peer, Sign::FailedHandshake, now);

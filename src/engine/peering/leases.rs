@@ -57,7 +57,10 @@ impl Connections {
 
     /// Notes the limits on circuits that relays have announced.
     pub(crate) fn set_circuit_limits(&mut self, announced: &[(PeerId, CircuitLimit)]) {
-        for (relay, limit) in announced.iter().filter(|_| features::HAS_LEASES) {
+        if !features::HAS_LEASES {
+            return;
+        }
+        for (relay, limit) in announced {
             if let Some(relay) = self.table.peers.get_mut(relay) {
                 relay.circuit_limit = Some(*limit);
             }

@@ -164,7 +164,9 @@ impl Connections {
         for (peer, entry) in
             self.table.peers.iter_mut().filter(|(_, entry)| has_moved || entry.addresses().any(is_nearby))
         {
-            entry.connections.values_mut().for_each(|connection| connection.is_alive = false);
+            for connection in entry.connections.values_mut() {
+                connection.is_alive = false;
+            }
             self.checks.request_all(*peer, entry);
         }
     }
@@ -194,7 +196,9 @@ impl Connections {
         self.talk.sent = sent;
         self.talk.checked = Some(now);
         for peer in network.mesh() {
-            if let Some(entry) = self.table.peers.get(&peer).filter(|_| !network.is_heard(&peer)) {
+            if let Some(entry) = self.table.peers.get(&peer)
+                && !network.is_heard(&peer)
+            {
                 // An answer does not say which of several connections work.
                 if link::IS_BUILT && entry.connections.len() == 1 && network.ask(peer) {
                     self.talk.has_asked = true;

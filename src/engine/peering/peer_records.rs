@@ -50,7 +50,11 @@ impl Connections {
             addrs.into_iter().filter_map(|addr| addr.with_p2p(peer).ok()).collect();
         one_circuit_each(&mut addrs, &self.table);
         let all = allowed(&self.book, &self.hearsay, peer, &addrs, punched, is_trusted, now);
-        punched.iter_mut().for_each(|addr| drop(addr.take_if(|addr| !all.contains(addr))));
+        for target in punched {
+            if target.as_ref().is_some_and(|addr| !all.contains(addr)) {
+                *target = None;
+            }
+        }
         addrs.retain(|addr| all.contains(addr));
         if !addrs.is_empty()
             && let Err(e) = network.dial(dial_opts(&addrs))

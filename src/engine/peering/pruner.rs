@@ -23,10 +23,8 @@ impl Connections {
     /// closes an unused connection: the other end may need it.
     pub(super) fn prune_unused(&mut self, rooms: &Rooms, network: &mut dyn Network, now: Instant) {
         // While a room is empty, any peer may lead to its members.
-        let kept = match self.candidates.is_seeking(&self.view(rooms, now)) {
-            true => limits::UNDER_CONNECTED,
-            false => 0,
-        };
+        let is_seeking = self.candidates.is_seeking(&self.view(rooms, now));
+        let kept = if is_seeking { limits::UNDER_CONNECTED } else { 0 };
         let links = self.links(rooms, network);
         let is_unused = |link: &&Link| !link.is_inbound && link.worth == PeerValue::Nothing;
         let mut unused: Vec<&Link> = links.iter().filter(is_unused).collect();
