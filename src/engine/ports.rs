@@ -75,13 +75,13 @@ pub(crate) fn bind(port: &mut Port, is_localhost: bool) -> Result<Vec<Socket>, R
         let socket = Socket::new(Domain::for_address(addr), kind, None)?;
         socket.set_reuse_address(!port.is_udp)?;
         socket.bind(&addr.into())?;
-        if !port.is_udp {
+        if port.is_udp {
+            socket.set_recv_buffer_size(limits::PORT_QUEUE_BYTES)?;
+        } else {
             memory::sockets::bound(&socket);
-        }
-        match port.is_udp {
-            true => socket.set_recv_buffer_size(limits::PORT_QUEUE_BYTES)?,
-            // Its connections inherit this: one that no channel has served is reset.
-            false => socket.set_linger(Some(Duration::ZERO)).and(socket.listen(limits::PORT_BACKLOG))?,
+            // Accepted connections inherit the linger time, so one that no channel has served is reset.
+            socket.set_linger(Some(Duration::ZERO))?;
+            socket.listen(limits::PORT_BACKLOG)?;
         }
         Ok(socket)
     };
@@ -240,7 +240,9 @@ impl Listener {
         let is_known = |client: &Client| client.flow.as_ref().is_some_and(|flow| flow.origin == udp.origin);
         if let Some(at) = self.clients.iter().rposition(is_known) {
             let client = self.clients.remove(at);
-            client.flow.iter().for_each(|flow| udp.pass(length, flow.socket.get_ref()));
+            if let Some(flow) = &client.flow {
+                udp.pass(length, flow.socket.get_ref());
+            }
             self.clients.push(client);
             return Poll::Ready(Ok(None));
         }
