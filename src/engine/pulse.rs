@@ -112,13 +112,15 @@ impl Pulse {
     }
 
     pub(crate) fn next_timeout(&self) -> Option<Instant> {
-        self.patience.as_ref().and(Some(self.due))
+        self.patience.is_some().then_some(self.due)
     }
 
     /// Adjusts the patience, starts beats to new watchers, and pings the neighbours that are in doubt.
     pub(crate) fn poll(&mut self, rooms: &mut Rooms, now: Instant) {
         let Some(patience) = &mut self.patience else { return };
-        (0..rooms.membership_mut().take_needless_doubts()).for_each(|_| patience.on_needless_doubt(now));
+        for _ in 0..rooms.membership_mut().take_needless_doubts() {
+            patience.on_needless_doubt(now);
+        }
         if now > self.due + patience.tolerance() {
             patience.on_late(now);
         } else if patience.relax(now) && !patience.has_grown() {
@@ -177,9 +179,9 @@ impl Pulse {
                 rooms.membership_mut().on_silent(&caller.peer, now);
                 if now >= self.next_pings && !has_grown && self.known.contains(&caller.peer) {
                     self.next_pings = now + 2 * own.silence();
-                    successors(rooms, usize::MAX)
-                        .iter()
-                        .for_each(|peer| self.ping(*peer, Duration::ZERO, own));
+                    for peer in successors(rooms, usize::MAX).iter() {
+                        self.ping(*peer, Duration::ZERO, own);
+                    }
                 }
                 self.watch(caller, stream, time, true);
             }
@@ -279,13 +281,8 @@ impl Pulse {
             let mut byte = [0];
             let mut is_late = false;
             loop {
-                match timeout_awake(
-                    if is_late { time.slack() } else { time.silence() },
-                    time,
-                    stream.read_exact(&mut byte),
-                )
-                .await
-                {
+                let limit = if is_late { time.slack() } else { time.silence() };
+                match timeout_awake(limit, time, stream.read_exact(&mut byte)).await {
                     Some(Ok(())) if has_missed => {
                         return PulseResult::Recovered(
                             caller,
@@ -297,7 +294,8 @@ impl Pulse {
                         return PulseResult::Requested(caller, stream, time);
                     }
                     Some(Ok(())) => {
-                        (time, is_late) = (OfflineAfter::new(byte[0].into()).unwrap_or(time), false)
+                        time = OfflineAfter::new(byte[0].into()).unwrap_or(time);
+                        is_late = false;
                     }
                     Some(Err(_)) => return PulseResult::Ended(caller.peer),
                     None if is_late => return PulseResult::Missed(caller, stream, time),

@@ -68,7 +68,7 @@ impl Patience {
         let is_calm =
             self.doublings > 0 && now >= self.changed + Duration::from_secs(self.time().seconds().into());
         if is_calm {
-            self.doublings = self.doublings - 1;
+            self.doublings -= 1;
             self.changed = now;
         }
         is_calm
