@@ -184,7 +184,7 @@ pub(crate) struct Config {
     pub(crate) publish: Vec<String>,
     /// Whether to read commands from standard input.
     pub(crate) stdin: bool,
-    /// Whether standard output leads anywhere. If not, the output is discarded.
+    /// Whether the node writes to standard output. If not, the output is discarded.
     pub(crate) has_output: bool,
     /// Use JSON lines instead of the chat.
     pub(crate) json: bool,

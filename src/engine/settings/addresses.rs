@@ -39,10 +39,7 @@ pub(crate) fn addresses(
 /// Strips the peer ID from a direct address. Users copy addresses from a node's output, where they end with that ID.
 pub(super) fn without_peer(addr: &Multiaddr) -> Multiaddr {
     let is_before = |part: &Protocol<'_>| !matches!(part, Protocol::P2p(_) | Protocol::P2pCircuit);
-    match scope::is_circuit(addr) {
-        true => addr.clone(),
-        false => addr.iter().take_while(is_before).collect(),
-    }
+    if scope::is_circuit(addr) { addr.clone() } else { addr.iter().take_while(is_before).collect() }
 }
 
 /// Checks that a node with these transports can listen at an address.

@@ -110,15 +110,21 @@ impl ContactList {
         let mut text = String::from(HEAD);
         for Contact { name, peer, secret, addrs } in &self.contacts {
             text += &format!("contact {name} {peer} {}", base64::encode_url(secret));
-            addrs.iter().filter(|addr| is_word(addr)).for_each(|addr| text += &format!(" {addr}"));
+            for addr in addrs.iter().filter(|addr| is_word(addr)) {
+                text += &format!(" {addr}");
+            }
             text.push('\n');
         }
-        self.former.iter().for_each(|(name, peer)| text += &format!("former {name} {peer}\n"));
+        for (name, peer) in &self.former {
+            text += &format!("former {name} {peer}\n");
+        }
         for Grant { to, right, namings, .. } in &self.rights {
             if namings.is_empty() {
                 text += &format!("allow {right} {to}\n");
             }
-            namings.iter().for_each(|naming| text += &format!("named {right} {naming}\n"));
+            for naming in namings {
+                text += &format!("named {right} {naming}\n");
+            }
         }
         text
     }
@@ -169,7 +175,8 @@ impl ContactList {
             return Some(());
         }
         let mut words = rest.split(' ');
-        let (name, Ok(PeerName::Id(peer))) = (name(word).ok()?, words.next()?.parse()) else { return None };
+        let name = name(word).ok()?;
+        let Ok(PeerName::Id(peer)) = words.next()?.parse() else { return None };
         match kind {
             "former" if self.former.len() < limits::CONTACTS => self.former.push((name, peer)),
             "contact" if self.contacts.len() < limits::CONTACTS => {
@@ -193,13 +200,14 @@ impl ContactList {
 /// A sentence that quotes the word and says what a name consists of.
 pub(crate) fn name(word: &str) -> Result<Nick, String> {
     let is_valid = word.chars().all(is_in_name) && !word.starts_with(['-', '.']);
-    word.parse().ok().filter(|_| is_valid).ok_or_else(|| {
-        let word = word.chars().take(PEER_ID_CHARS).collect::<String>();
-        let most = NICK_BYTES;
-        format!(
-            "'{word}' cannot be the name of a contact: use one word of up to {most} letters, digits and -_."
-        )
-    })
+    if is_valid && let Ok(name) = word.parse() {
+        return Ok(name);
+    }
+    let word = word.chars().take(PEER_ID_CHARS).collect::<String>();
+    let most = NICK_BYTES;
+    Err(format!(
+        "'{word}' cannot be the name of a contact: use one word of up to {most} letters, digits and -_."
+    ))
 }
 
 /// Whether the name of a contact may contain a character.

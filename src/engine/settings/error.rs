@@ -114,9 +114,10 @@ impl fmt::Display for AddressError {
             return f.write_str("an invitation is for --room or /join, not for an address");
         }
         let mut ids = value.split("/p2p/").skip(1).filter_map(|rest| rest.split('/').next());
-        let advice = match ids.any(|id| id.parse::<PeerId>().is_err()) {
-            true => "after /p2p/ comes the whole peer ID, as 'warren id' prints it",
-            false => "write it like /ip4/192.0.2.1/tcp/4001 or HOST:PORT",
+        let advice = if ids.any(|id| id.parse::<PeerId>().is_err()) {
+            "after /p2p/ comes the whole peer ID, as 'warren id' prints it"
+        } else {
+            "write it like /ip4/192.0.2.1/tcp/4001 or HOST:PORT"
         };
         write!(f, "'{}' is not a multiaddr ({why}); {advice}", spelling::shortened(value))
     }

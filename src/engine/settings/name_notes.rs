@@ -42,10 +42,14 @@ impl NameNotes {
             return Self::default();
         };
         let is_in = |dir: &Path| keys == dir.join("private-rooms");
+        // Commands look in these directories anyway, so a node there needs no note in the home directory.
         let is_found = home_state_dir().is_some_and(|dir| is_in(&dir))
             || SERVICE_STATE_DIRS.iter().any(|dir| is_in(dir.as_ref()));
         let name = base64::encode_url(&sha256(keys.as_os_str().as_bytes()));
-        let in_home = Self::dir().filter(|_| !is_found && has_own_home()).map(|dir| dir.join(name));
+        let in_home = match Self::dir() {
+            Some(dir) if !is_found && has_own_home() => Some(dir.join(name)),
+            _ => None,
+        };
         let is_temporary = |path: &PathBuf| path.starts_with(env::temp_dir());
         let is_outlasted = is_temporary(&keys) && !in_home.as_ref().is_some_and(is_temporary);
         let beside_socket = match &config.control {

@@ -19,22 +19,21 @@ pub(crate) struct Named {
 /// Parses room names and invitations, and drops duplicate rooms. Without `values`, it uses `default`.
 pub(crate) fn named_rooms(values: &[String], default: &[&str]) -> Result<Named, ConfigError> {
     let mut named = Named::default();
-    let names: Vec<&str> = match values.is_empty() {
-        true => default.to_vec(),
-        false => values.iter().map(String::as_str).collect(),
-    };
+    let names: Vec<&str> =
+        if values.is_empty() { default.to_vec() } else { values.iter().map(String::as_str).collect() };
     for name in names {
-        let room: Room = match Invitation::is_meant(name) {
-            true => {
-                let mut invitation: Invitation = name.parse()?;
-                if let Some(inviter) = Invitation::take_mark(&mut invitation.addrs) {
-                    named.inviters.push((invitation.room.clone(), inviter));
-                }
-                named.invited.extend(invitation.addrs.into_iter().filter(|addr| dialable(addr).is_ok()));
-                named.secrets.extend(invitation.secret.map(|secret| (invitation.room.clone(), secret)));
-                invitation.room
+        let room: Room = if Invitation::is_meant(name) {
+            let mut invitation: Invitation = name.parse()?;
+            if let Some(inviter) = Invitation::take_mark(&mut invitation.addrs) {
+                named.inviters.push((invitation.room.clone(), inviter));
             }
-            false => Room::read(name)?,
+            named.invited.extend(invitation.addrs.into_iter().filter(|addr| dialable(addr).is_ok()));
+            if let Some(secret) = invitation.secret {
+                named.secrets.push((invitation.room.clone(), secret));
+            }
+            invitation.room
+        } else {
+            Room::read(name)?
         };
         if !named.rooms.contains(&room) {
             named.rooms.push(room);

@@ -66,7 +66,10 @@ impl ConfigSource {
     /// # Errors
     /// Fails as a start would. Also fails if there is no file, or if it is not a regular file, which might never end.
     pub(crate) fn read_again(&self) -> Result<Config, ConfigError> {
-        self.options.as_ref().filter(|_| self.is_reloadable).ok_or(ConfigError::NoFile)?.read_again()
+        match &self.options {
+            Some(options) if self.is_reloadable => options.read_again(),
+            _ => Err(ConfigError::NoFile),
+        }
     }
 }
 
@@ -94,9 +97,10 @@ pub struct OptionChanges {
 impl OptionChanges {
     /// Describes the applied changes, for the log.
     pub fn sentence(&self) -> String {
-        match self.live.is_empty() {
-            true => "nothing has changed".into(),
-            false => format!("changed: {}", self.live.join(", ")),
+        if self.live.is_empty() {
+            "nothing has changed".into()
+        } else {
+            format!("changed: {}", self.live.join(", "))
         }
     }
 }

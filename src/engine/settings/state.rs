@@ -128,7 +128,10 @@ pub(crate) fn user_file() -> Option<String> {
 
 /// Returns where this user's configuration file would be.
 pub(crate) fn user_file_path() -> Option<PathBuf> {
-    Some(features::HISTORY.is_built.then(|| usual_dir("XDG_CONFIG_HOME", ".config"))??.join("warren.conf"))
+    if !features::HISTORY.is_built {
+        return None;
+    }
+    Some(usual_dir("XDG_CONFIG_HOME", ".config")?.join("warren.conf"))
 }
 
 /// Returns `warren` in the directory that an XDG variable names, or else in `in_home` below the home directory.

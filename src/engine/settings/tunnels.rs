@@ -67,10 +67,15 @@ impl TunnelConfig {
                 Ok(())
             })?;
             each("operator", operator, &mut |value| {
-                config.grants.push((Service::Control, grantee(value)?));
-                grantee(value).map(|operator| config.grants.push((Service::Metrics, operator)))
+                let operator = grantee(value)?;
+                config.grants.push((Service::Control, operator.clone()));
+                config.grants.push((Service::Metrics, operator));
+                Ok(())
             })?;
-            each("fleet", fleet, &mut |value| grantee(value).map(|node| config.fleet.push(node)))?;
+            each("fleet", fleet, &mut |value| {
+                config.fleet.push(grantee(value)?);
+                Ok(())
+            })?;
         }
         Ok(config)
     }
@@ -161,12 +166,12 @@ impl Service {
             && name.as_bytes().first().is_some_and(u8::is_ascii_alphabetic)
             && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
         let most = limits::SERVICE_NAME_BYTES;
-        match is_valid {
-            true => Ok(Service::Named(name.into())),
-            false => Err(format!(
+        if !is_valid {
+            return Err(format!(
                 "'{name}' is not the name of a service: up to {most} letters, digits and -_., a letter first"
-            )),
+            ));
         }
+        Ok(Service::Named(name.into()))
     }
 
     pub fn is_udp(&self) -> bool {

@@ -67,8 +67,14 @@ pub(crate) struct MqttFiles {
     hashes: Hashes,
     /// Why the certificate could not be used, until the server has one.
     obstacle: Arc<Mutex<Option<String>>>,
-    /// What the server has not taken yet, and its task.
-    unread: Arc<(Mutex<Option<MqttAccess>>, AtomicWaker)>,
+    unread: Arc<Unread>,
+}
+
+/// The content that the server has not taken yet, and the waker of the server's task.
+#[derive(Default)]
+struct Unread {
+    access: Mutex<Option<MqttAccess>>,
+    server: AtomicWaker,
 }
 
 impl std::fmt::Debug for MqttFiles {
@@ -122,18 +128,18 @@ impl MqttFiles {
         }
         self.hashes = new.hashes.clone();
         self.replace(new.replace(None));
-        self.unread.1.wake();
+        self.unread.server.wake();
     }
 
     /// Returns the content of the files, once after each time that they were read. The task of `cx` is woken at the
     /// next reload.
     pub(crate) fn take(&self, cx: &Context<'_>) -> Option<MqttAccess> {
-        self.unread.1.register(cx.waker());
+        self.unread.server.register(cx.waker());
         self.replace(None)
     }
 
     fn replace(&self, access: Option<MqttAccess>) -> Option<MqttAccess> {
-        std::mem::replace(&mut *self.unread.0.lock(), access)
+        std::mem::replace(&mut *self.unread.access.lock(), access)
     }
 }
 
