@@ -51,10 +51,9 @@ pub(crate) fn open_directory(
             logs::warn!(
                 "the identity comes from --secret-key-seed {seed}: anyone can derive it, so use this only for tests"
             );
-            config
-                .kept
-                .iter()
-                .for_each(|kept| token_rights::settle(kept, config.web.is_some(), &config.faults));
+            if let Some(kept) = &config.kept {
+                token_rights::settle(kept, config.web.is_some(), &config.faults);
+            }
             return Ok((identity::from_seed(*seed), None));
         }
         IdentitySource::Temporary => {
@@ -142,7 +141,9 @@ fn report_temporary(faults: &FaultList, why: String) {
 
 /// Removes the temporary files that interrupted writes of state files have left behind.
 fn remove_leftovers(kept: &Kept) {
-    kept.all().into_iter().for_each(|path| files::remove_leftovers(path));
+    for path in kept.all() {
+        files::remove_leftovers(path);
+    }
     files::remove_leftovers(&store::with_suffix(&kept.private_rooms, ".names"));
     files::remove_leftovers(&kept.named("runs"));
     if features::PAIRING.is_built {
