@@ -241,9 +241,10 @@ impl Rendezvous {
             .values_mut()
             .filter(|state| is_provide_due(state) || is_due(&state.lookup))
             .min_by_key(|state| (state.satisfied, state.provide.due.min(state.lookup.due)))?;
-        let (task, query) = match is_due(&state.lookup) {
-            true => (&mut state.lookup, DhtQuery::Lookup(state.key)),
-            false => (&mut state.provide, DhtQuery::Provide(state.key)),
+        let (task, query) = if is_due(&state.lookup) {
+            (&mut state.lookup, DhtQuery::Lookup(state.key))
+        } else {
+            (&mut state.provide, DhtQuery::Provide(state.key))
         };
         task.busy = true;
         task.routes = routes;
