@@ -100,7 +100,9 @@ struct RoomWrites {
     committing: Counts,
     committed: Counts,
     /// Whether the thread, the commit under way, and the disk have the ledger with the ID of this start.
-    has_start: [bool; 3],
+    has_written_start: bool,
+    has_committing_start: bool,
+    has_committed_start: bool,
     /// How many more commits have to succeed until a [`Write::Forget`] is surely on the disk.
     forgetting: u8,
 }
@@ -151,7 +153,9 @@ impl<A, W> Archive<A, W> {
             faults,
         };
         archive.count(opened);
-        failure.into_iter().for_each(|why| archive.fail(why, now));
+        if let Some(why) = failure {
+            archive.fail(why, now);
+        }
         archive
     }
 
@@ -177,7 +181,7 @@ impl<A, W> Archive<A, W> {
 
     /// Returns the length of a room's log on the disk, once a commit of this start has stored the room.
     pub(crate) fn stored_length(&self, room: &Room) -> Option<u64> {
-        self.rooms.get(room).filter(|writes| writes.has_start[2]).map(|writes| writes.committed.length)
+        self.rooms.get(room).filter(|writes| writes.has_committed_start).map(|writes| writes.committed.length)
     }
 
     /// Queues a write, and schedules a commit for it.
@@ -207,18 +211,17 @@ impl<A, W> Archive<A, W> {
             let bytes = size + size_of::<Write>();
             writes.pending.push(write);
             writes.bytes += bytes;
-            self.unwritten = self.unwritten + bytes;
-            self.uncommitted = self.uncommitted + size;
-            let due = match self.keep.is_lazy {
-                _ if self.uncommitted > limits::HISTORY_SAVE_BYTES || self.is_behind() => now,
-                true if is_retained => {
-                    (now + limits::RETAINED_SAVE).max(self.latest + limits::RETAINED_SAVE_EVERY)
-                }
-                false if may_wait => {
-                    self.undeferred.get_or_insert(now + limits::COMMIT_DELAY);
-                    now + limits::COMMIT_DEFERRED
-                }
-                _ => now + self.delay(),
+            self.unwritten += bytes;
+            self.uncommitted += size;
+            let due = if self.uncommitted > limits::HISTORY_SAVE_BYTES || self.is_behind() {
+                now
+            } else if self.keep.is_lazy && is_retained {
+                (now + limits::RETAINED_SAVE).max(self.latest + limits::RETAINED_SAVE_EVERY)
+            } else if !self.keep.is_lazy && may_wait {
+                self.undeferred.get_or_insert(now + limits::COMMIT_DELAY);
+                now + limits::COMMIT_DEFERRED
+            } else {
+                now + self.delay()
             };
             self.commit_at(due);
         }
@@ -226,7 +229,9 @@ impl<A, W> Archive<A, W> {
 
     /// Cancels the deferral, so that deferred writes are committed as soon as ordinary ones.
     pub(crate) fn hurry(&mut self) {
-        self.undeferred.take().into_iter().for_each(|due| self.commit_at(due));
+        if let Some(due) = self.undeferred.take() {
+            self.commit_at(due);
+        }
     }
 
     /// Returns how long a change for which nobody waits stays uncommitted.
@@ -244,23 +249,32 @@ impl<A, W> Archive<A, W> {
     pub(crate) fn wait(&mut self, waiter: W, now: Instant) {
         // The user may just have freed space, so a waiter justifies an early attempt.
         let may_try = self.thread.takes_jobs() && now >= self.latest + limits::COMMIT_DELAY;
-        match self.failure.as_ref().filter(|_| !self.is_writing && !may_try) {
-            Some((why, _)) => self.news.push_back(News::Stored(waiter, Some(why.clone()))),
-            None => self.waiters.push(waiter),
+        if let Some((why, _)) = &self.failure
+            && !self.is_writing
+            && !may_try
+        {
+            self.news.push_back(News::Stored(waiter, Some(why.clone())));
+        } else {
+            self.waiters.push(waiter);
         }
         self.commit_at(now);
     }
 
     /// Sends a room's queued writes and the changes of its ledger to the thread.
     pub(crate) fn flush(&mut self, room: &Room, ledger: Option<&Ledger>) {
-        let Some(writes) = self.rooms.get_mut(room).filter(|_| self.is_writing) else { return };
+        if !self.is_writing {
+            return;
+        }
+        let Some(writes) = self.rooms.get_mut(room) else { return };
         let mut pending = mem::take(&mut writes.pending);
         if let Some(ledger) = ledger
-            && (mem::take(&mut writes.is_touched) || ledger.counts != writes.written)
+            && (writes.is_touched || ledger.counts != writes.written)
         {
-            writes.has_start[0] = true;
+            writes.is_touched = false;
+            writes.has_written_start = true;
             pending.insert(0, Write::HasQueue(ledger.queued > 0));
-            pending.extend(ledger.writes(mem::replace(&mut writes.written, ledger.counts)));
+            pending.extend(ledger.writes(writes.written));
+            writes.written = ledger.counts;
         }
         if !pending.is_empty() {
             let bytes = mem::take(&mut writes.bytes);
@@ -276,9 +290,10 @@ impl<A, W> Archive<A, W> {
     /// Sends a query, whose result arrives as [`News::Found`]. A query by offset may skip messages that
     /// arrived before `since`.
     pub(crate) fn ask(&mut self, room: &Room, query: Query, since: Steady, asker: A) {
-        match self.thread.send(Job::Query(room.clone(), query, since)) {
-            true => self.askers.push_back(asker),
-            false => self.news.push_back(News::Found(asker, None)),
+        if self.thread.send(Job::Query(room.clone(), query, since)) {
+            self.askers.push_back(asker);
+        } else {
+            self.news.push_back(News::Found(asker, None));
         }
     }
 
@@ -289,10 +304,14 @@ impl<A, W> Archive<A, W> {
 
     /// Returns when to commit, to make an attempt, or to fetch the news.
     pub(crate) fn next_timeout(&self, now: Instant) -> Option<Instant> {
-        match &self.failure {
-            _ if !self.news.is_empty() || self.is_ready => Some(now),
-            Some(_) if !self.is_writing => self.next_attempt(),
-            _ => self.due.filter(|_| self.commit.is_none()),
+        if !self.news.is_empty() || self.is_ready {
+            Some(now)
+        } else if self.has_failed() && !self.is_writing {
+            self.next_attempt()
+        } else if self.commit.is_none() {
+            self.due
+        } else {
+            None
         }
     }
 
@@ -302,16 +321,19 @@ impl<A, W> Archive<A, W> {
 
     /// Starts a commit of all flushed writes.
     pub(crate) fn commit(&mut self, steady: Steady, now: Instant) {
-        self.rooms.values_mut().for_each(|writes| {
-            (writes.committing, writes.has_start[1]) = (writes.written, writes.has_start[0])
-        });
+        for writes in self.rooms.values_mut() {
+            writes.committing = writes.written;
+            writes.has_committing_start = writes.has_written_start;
+        }
         self.commit = Some((steady, mem::take(&mut self.waiters)));
         self.due = None;
         self.undeferred = None;
         self.uncommitted = 0;
         self.latest = now;
         self.thread.send(Job::Commit(steady));
-        self.tidy.take().into_iter().for_each(|tidy| self.tidy(tidy));
+        if let Some(tidy) = self.tidy.take() {
+            self.tidy(tidy);
+        }
     }
 
     /// After a failure, asks the thread to check the disk if an attempt is due. `is_last`: the node is
@@ -325,14 +347,17 @@ impl<A, W> Archive<A, W> {
     /// Returns `Some` once when a database that was unreachable is back. The inner value has the database's
     /// contents if it is not the same database as before.
     pub(crate) fn take_return(&mut self) -> Option<Option<Opened>> {
-        if !self.is_ready || !mem::take(&mut self.was_away) {
+        if !self.is_ready || !self.was_away {
             return None;
         }
+        self.was_away = false;
         let other = self.other.take();
         if let Some(opened) = &other {
             // Pending deletions of rooms are dropped too: without this database, the node could not tell what
             // they would delete.
-            self.rooms.values_mut().for_each(|writes| *writes = RoomWrites::default());
+            for writes in self.rooms.values_mut() {
+                *writes = RoomWrites::default();
+            }
             self.committed = Steady::MIN;
             self.count(opened);
         }
@@ -342,12 +367,15 @@ impl<A, W> Archive<A, W> {
     /// Resumes writing if the disk is usable again. If this returns `true`, the caller has to write again all
     /// that the disk lacks.
     pub(crate) fn resume(&mut self, now: Instant) -> bool {
-        if self.other.is_some() || !mem::take(&mut self.is_ready) {
+        if self.other.is_some() || !self.is_ready {
             return false;
         }
+        self.is_ready = false;
         self.is_writing = true;
         for writes in self.rooms.values_mut() {
-            writes.pending.extend((writes.forgetting > 0).then_some(Write::Forget));
+            if writes.forgetting > 0 {
+                writes.pending.push(Write::Forget);
+            }
             writes.is_touched = true;
         }
         self.commit_at(now);
@@ -406,7 +434,10 @@ impl<A, W> Archive<A, W> {
         let (_, pause) = self.failure.as_ref()?;
         let may_try =
             !self.is_writing && !self.is_ready && self.thread.takes_jobs() && !self.thread.is_busy();
-        may_try.then(|| if self.waiters.is_empty() { self.latest + *pause } else { self.latest })
+        if !may_try {
+            return None;
+        }
+        Some(if self.waiters.is_empty() { self.latest + *pause } else { self.latest })
     }
 
     /// Handles an answer of the thread. `None` means that the disk does not answer. The thread may still do
@@ -420,7 +451,9 @@ impl<A, W> Archive<A, W> {
         self.extents = extents;
         self.was_away |= may_pass;
         self.is_ready |= matches!(outcome, Outcome::Resumed(_)) && !self.thread.is_silent();
-        if let Some(why) = failure.filter(|_| self.is_writing || self.is_ready) {
+        if let Some(why) = failure
+            && (self.is_writing || self.is_ready)
+        {
             // If opening the database again may help, the waiters get one more attempt before they are told
             // of the failure.
             let spared = if may_pass && !self.has_failed() { self.take_waiters() } else { Vec::new() };
@@ -434,7 +467,9 @@ impl<A, W> Archive<A, W> {
             Outcome::Written(bytes) => self.unwritten -= bytes,
             Outcome::Committed => self.on_committed(),
             Outcome::Found(found) => {
-                self.news.extend(self.askers.pop_front().map(|asker| News::Found(asker, found)))
+                if let Some(asker) = self.askers.pop_front() {
+                    self.news.push_back(News::Found(asker, found));
+                }
             }
             Outcome::Tidied(more) => {
                 self.commit_at(now);
@@ -449,7 +484,7 @@ impl<A, W> Archive<A, W> {
         self.committed = steady;
         self.news.extend(waiters.into_iter().map(|waiter| News::Stored(waiter, None)));
         self.rooms.retain(|_, writes| {
-            writes.has_start[2] = writes.has_start[1];
+            writes.has_committed_start = writes.has_committing_start;
             let is_forgotten = writes.forgetting == 1 && writes.written == Counts::default();
             writes.committed = writes.committing;
             writes.forgetting = writes.forgetting.saturating_sub(1);
@@ -461,12 +496,9 @@ impl<A, W> Archive<A, W> {
     }
 
     fn take_waiters(&mut self) -> Vec<W> {
-        self.commit
-            .take()
-            .into_iter()
-            .flat_map(|(_, waiters)| waiters)
-            .chain(self.waiters.drain(..))
-            .collect()
+        let mut waiters = self.commit.take().map(|(_, waiters)| waiters).unwrap_or_default();
+        waiters.append(&mut self.waiters);
+        waiters
     }
 
     /// Enters the failed state: reports the fault, drops the queued writes, and notifies all waiters.

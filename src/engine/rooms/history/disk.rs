@@ -72,9 +72,12 @@ pub(crate) fn own_files(dir: &Path, faults: &FaultList) -> io::Result<Vec<u32>> 
         // Only the first line is read, since a user's file may be large.
         let head = store::read(&path, MAGIC.len() as u64);
         if !head.as_ref().is_ok_and(|head| head == MAGIC) {
-            if let Some(e) = head.err().filter(|_| path.is_file()) {
+            if let Err(e) = head
+                && path.is_file()
+            {
                 report_unreadable(&path, &e, faults);
-            } else if !std::mem::replace(&mut has_foreign, true) {
+            } else if !has_foreign {
+                has_foreign = true;
                 logs::warn!(
                     "'{name}' is another program's, or a later warren's, or begins with damaged bytes; such files are left alone"
                 );

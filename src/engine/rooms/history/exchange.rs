@@ -128,7 +128,7 @@ pub(super) async fn ask(
                 .own;
         }
         let mut hello = Hello::new(&topic, since, has_last, &pass).with(&own);
-        let link = link.as_ref().filter(|_| !is_rest);
+        let link = if is_rest { None } else { link.as_ref() };
         hello.request = link.map(|link| link.request.clone()).unwrap_or_default();
         write(&mut stream, hello.clone()).await?;
         let answer: Hello = read_soon(&mut stream).await?;
@@ -157,7 +157,9 @@ pub(super) async fn ask(
         }
     };
     let hello = &hello;
-    if let Some((sent, link)) = sent.zip(link) {
+    if let Some(sent) = sent
+        && let Some(link) = link
+    {
         own.leave_out_sent(&sent, link.began);
     }
     let would_differ = ended.window.terms.map_or(!own.is_whole, |terms| terms.budget < own.cost);

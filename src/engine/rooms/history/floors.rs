@@ -42,10 +42,9 @@ impl Floors {
 
     /// Converts the floors to a steady clock that is `by` milliseconds ahead.
     pub(super) fn shift(&mut self, by: Steady) {
-        self.authors
-            .iter_mut()
-            .chain(&mut self.others)
-            .for_each(|floor| floor.said = floor.said.saturating_add(by));
+        for floor in self.authors.iter_mut().chain(&mut self.others) {
+            floor.said = floor.said.saturating_add(by);
+        }
     }
 
     /// Records a forgotten run, whose last line was written at the time `said`.

@@ -218,7 +218,9 @@ impl Ledger {
     /// Stores a neighbour's checkpoint. `None` removes it, for a peer that does not compare by numbers.
     pub(crate) fn set_checkpoint(&mut self, peer: &PeerId, checkpoint: Option<Checkpoint>) {
         self.checkpoints.retain(|(other, _)| *other != author_of(peer));
-        self.checkpoints.extend(checkpoint.map(|checkpoint| (author_of(peer), checkpoint)));
+        if let Some(checkpoint) = checkpoint {
+            self.checkpoints.push((author_of(peer), checkpoint));
+        }
         if self.checkpoints.len() > limits::CHECKPOINTS {
             self.checkpoints.remove(0);
         }
@@ -226,7 +228,9 @@ impl Ledger {
 
     /// Resets all checkpoints, so that the next exchanges cover all runs of the neighbours again.
     pub(crate) fn rewind_checkpoints(&mut self) {
-        self.checkpoints.iter_mut().for_each(|(_, checkpoint)| *checkpoint = Checkpoint::default());
+        for (_, checkpoint) in &mut self.checkpoints {
+            *checkpoint = Checkpoint::default();
+        }
     }
 
     /// Answers [`Query::Changed`](super::query::Query::Changed).
@@ -254,7 +258,11 @@ impl Ledger {
     pub(crate) fn prune(&mut self, needed: &mut dyn Iterator<Item = RunId>, is_stored: bool) -> Steady {
         let ids: Vec<RunId> = self.runs.keys().copied().collect();
         let mut is_needed = vec![false; ids.len()];
-        needed.filter_map(|id| ids.binary_search(&id).ok()).for_each(|at| is_needed[at] = true);
+        for id in needed {
+            if let Ok(at) = ids.binary_search(&id) {
+                is_needed[at] = true;
+            }
+        }
         let mut ends: Vec<u64> = self.runs().map(|run| run.end_offset).collect();
         let Some(surplus) = ends.len().checked_sub(limits::RUNS) else { return Steady::MIN };
         ends.sort_unstable();

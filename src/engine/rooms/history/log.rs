@@ -141,8 +141,9 @@ impl History {
         if !self.is_on() {
             return false;
         }
-        let is_last = entry.subject != 0 && self.retain(room, entry.clone());
-        self.add(room, entry, since) || is_last
+        let is_retained = if entry.subject == 0 { false } else { self.retain(room, entry.clone()) };
+        let is_added = self.add(room, entry, since);
+        is_added || is_retained
     }
 
     /// Stores only the ID of a message, so that neighbours do not send the message again.
@@ -168,7 +169,8 @@ impl History {
         let log = self.logs.get_or_insert(room.clone(), Log::default());
         // A numbered message skips the check for eviction: the ledger knows which numbers have arrived, and
         // an author's timestamps can go back.
-        let is_new = (entry.place.run != 0 || entry.time > log.floor(entry.author)) && log.insert(entry);
+        let was_evicted = entry.place.run == 0 && entry.time <= log.floor(entry.author);
+        let is_new = if was_evicted { false } else { log.insert(entry) };
         self.make_room();
         is_new
     }
@@ -225,8 +227,14 @@ impl History {
             log.remove_if(&mut |entry, _| is_among(entry));
         }
         for log in self.logs.get_mut(room).into_iter().chain(self.retained.get_mut(room)) {
-            log.offsets.iter_mut().for_each(|(offset, _)| *offset += by);
-            log.entries.iter_mut().flat_map(|entry| &mut entry.offset).for_each(|(offset, _)| *offset += by);
+            for (offset, _) in &mut log.offsets {
+                *offset += by;
+            }
+            for entry in &mut log.entries {
+                if let Some((offset, _)) = &mut entry.offset {
+                    *offset += by;
+                }
+            }
         }
     }
 
@@ -301,7 +309,9 @@ impl History {
     /// has not joined.
     pub fn expire(&mut self, now: Timestamp, is_joined: impl Fn(&Room) -> bool) {
         let since = self.since(now);
-        self.logs.values_mut().for_each(|log| log.expire(since));
+        for log in self.logs.values_mut() {
+            log.expire(since);
+        }
         self.expire_retained(since, &is_joined);
     }
 

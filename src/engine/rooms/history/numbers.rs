@@ -75,11 +75,13 @@ pub(crate) fn decode_request(mut bytes: &[u8], ledger: &Ledger, now: Steady) -> 
 /// Encodes the list of runs for `peer`, which treats the ranges of its own runs as receipts. `end` is the
 /// checkpoint of this node's ledger at the time of the query.
 pub(crate) fn encode_runs(found: &Found, end: Checkpoint, peer: Author, now: Steady) -> Vec<u8> {
-    let latest = found.next.and(found.runs.iter().map(|run| run.changed).max());
+    // If the list is cut short, its checkpoint is that of its last change.
+    let latest = if found.next.is_some() { found.runs.iter().map(|run| run.changed).max() } else { None };
     let mut bytes = Vec::new();
     write_varints(&mut bytes, &[end.id, latest.unwrap_or(end.changes), latest.is_some().into()]);
     for run in &found.runs {
-        let ((author, id), [chat, data]) = (run.id(), run.bytes);
+        let (author, id) = run.id();
+        let [chat, data] = run.bytes;
         // All runs have to fit into one step.
         let mut had = run.had.clone();
         had.close_holes(u32::MAX);
@@ -87,7 +89,9 @@ pub(crate) fn encode_runs(found: &Found, end: Checkpoint, peer: Author, now: Ste
             had.remove_doubtful();
         }
         write_varints(&mut bytes, &[author, id, age(run.began, now), chat, data, had.iter().count() as u64]);
-        had.iter().for_each(|span| write_varints(&mut bytes, &[span.first.number.into(), span.lines.into()]));
+        for span in had.iter() {
+            write_varints(&mut bytes, &[span.first.number.into(), span.lines.into()]);
+        }
     }
     bytes
 }
@@ -103,8 +107,8 @@ pub(crate) fn decode_runs(mut bytes: &[u8], now: Steady) -> Vec<Offered> {
     let bytes = &mut bytes;
     let mut runs = Vec::<Offered>::new();
     decode_end(bytes);
-    while let Some([author, run, age, chat, data, count]) =
-        varints(bytes).filter(|_| runs.len() < limits::QUERY_RUNS)
+    while let Some([author, run, age, chat, data, count]) = varints(bytes)
+        && runs.len() < limits::QUERY_RUNS
     {
         let id = (author, run);
         let mut had = Spans::default();
@@ -151,6 +155,8 @@ pub(crate) fn wants<'a>(
         let Interest { had, needed, since } = interest(run);
         let [chat, data] = run.bytes.map(|bytes| run.first_fitting(bytes, level).min(needed));
         let all = chat.max(data);
+        // Three ranges: where only chat fits the budget, where all lines fit, and the needed lines. A run without
+        // chat skips the first.
         let parts =
             [(chat..all, true, since), (all..needed, false, since), (needed..u32::MAX, false, Steady::MIN)];
         for (part, is_chat, since) in parts.into_iter().skip(usize::from(run.bytes[0] == 0)) {
@@ -161,12 +167,9 @@ pub(crate) fn wants<'a>(
                 for own in own.chain(std::iter::once(end..end)) {
                     let numbers = start..own.start.min(end);
                     start = start.max(own.end);
-                    wants.extend((!numbers.is_empty()).then_some(Want {
-                        run: run.id,
-                        numbers,
-                        is_chat,
-                        since,
-                    }));
+                    if !numbers.is_empty() {
+                        wants.push(Want { run: run.id, numbers, is_chat, since });
+                    }
                 }
             }
         }
@@ -188,7 +191,8 @@ pub(crate) fn encode_wants(wants: &[Want], after: Timestamp, now: Steady) -> Vec
 /// Decodes wants into the query for their lines. It stops at the first want that is malformed or out of
 /// order.
 pub(crate) fn decode_wants(mut bytes: &[u8], most: usize, now: Steady) -> Option<Query> {
-    let ([after], mut wants) = (varints(&mut bytes)?, Vec::<Want>::new());
+    let [after] = varints(&mut bytes)?;
+    let mut wants = Vec::<Want>::new();
     while let Some([author, run, first, lines, is_chat, age]) = varints(&mut bytes)
         && wants.last().is_none_or(|last| (last.run, last.numbers.end) <= ((author, run), first as u32))
         && wants.len() < limits::WANTS
@@ -214,9 +218,10 @@ impl Offered {
     fn first_fitting(&self, bytes: u64, level: u64) -> u32 {
         let (lines, end) =
             self.had.iter().fold((0, 0), |(lines, _), span| (lines + span.lines, span.numbers().end));
-        match bytes > level {
-            true => end.saturating_sub(u64::from(lines).saturating_mul(level).div_ceil(bytes) as u32),
-            false => 0,
+        if bytes > level {
+            end.saturating_sub(u64::from(lines).saturating_mul(level).div_ceil(bytes) as u32)
+        } else {
+            0
         }
     }
 }

@@ -34,7 +34,7 @@ fn is_void(value: &Entry, rival: &Entry, now: Timestamp) -> bool {
     let far = now.ahead(CLOCK_RESERVE);
     // If both are far ahead, it is more likely that this node's clock is behind.
     let is_future = now.is_plausible() && value.time > far && !rival.version.is_beyond(far);
-    value.version.unless_void(now) != value.version || is_future && !value.version.is_named()
+    value.version.unless_void(now) != value.version || (is_future && !value.version.is_named())
 }
 
 /// Whether `value` was written after `greater` although its version is lower. That happens if a node with 0.2

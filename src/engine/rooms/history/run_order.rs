@@ -111,8 +111,10 @@ impl RunOrder {
     /// Updates the times and the position of a post's run from the age of the post.
     fn note(&mut self, post: &Post) {
         let new = Dated::of(post);
+        if new.run == 0 {
+            return;
+        }
         match self.position((new.author, new.run)) {
-            _ if new.run == 0 => return,
             Some(at) => self.runs[at].merge(new),
             None => self.insert(self.place_for(&new), new),
         }
@@ -141,7 +143,8 @@ impl RunOrder {
 
     /// Sorts an author's runs again if there is evidence against the position of the run `id`.
     fn review(&mut self, id: RunId) {
-        let (Range { start, end }, Some(at)) = (self.of(id.0), self.position(id)) else { return };
+        let Range { start, end } = self.of(id.0);
+        let Some(at) = self.position(id) else { return };
         let runs = &self.runs;
         let run = &self.runs[at];
         if runs[start..at].iter().all(|before| run.reason_to_precede(before).is_none())
@@ -302,7 +305,7 @@ impl Dated {
         // An inexact age may be too low, since the member that reported it may have been off. Such an age
         // still counts if the IDs are days apart, because those IDs are even less reliable.
         let are_near = Timestamp::from_bits(self.run).is_near(Timestamp::from_bits(other.run), SET_BACK);
-        let is_doubtful = other.is_stored || self.is_exact && !other.is_exact && !self.was_live && are_near;
+        let is_doubtful = other.is_stored || (self.is_exact && !other.is_exact && !self.was_live && are_near);
         self.began.saturating_add(millis(SPREADING)) < other.began
             && !is_doubtful
             && !self.shares_clock(other)

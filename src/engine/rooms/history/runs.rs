@@ -70,7 +70,7 @@ pub(crate) struct UnseenStart {
     pub(crate) until: i64,
 }
 
-/// What the author has reported about the end of a run.
+/// The end of a run, as its author has reported it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum End {
     /// The author has reported no end.
@@ -138,12 +138,12 @@ impl Run {
     /// Records the unseen start before a post that is appended at `offset`. A late line shortens that start.
     pub(crate) fn note_unseen(&mut self, Appended { post, unseen_until, .. }: &Appended, offset: u64) {
         let lines = post.place.number;
-        self.unseen = match self.unseen {
+        let unseen = match self.unseen {
             None => unseen_until.map(|until| UnseenStart { offset, lines, until }),
             Some(known) if lines >= known.lines => Some(known),
             Some(known) => Some(UnseenStart { lines, until: known.until.min(post.said.at), ..known }),
-        }
-        .filter(|unseen| unseen.lines > 0);
+        };
+        self.unseen = unseen.filter(|unseen| unseen.lines > 0);
     }
 
     /// Merges another record of the same run into this one. A record in memory may have been created anew
@@ -164,6 +164,8 @@ impl Run {
             ..if one.offset <= other.offset { one } else { other }
         });
         self.had.doubt_below(other.had.exact_from());
-        other.had.iter().for_each(|span| self.had.cover(span, self.next));
+        for span in other.had.iter() {
+            self.had.cover(span, self.next);
+        }
     }
 }

@@ -59,7 +59,7 @@ impl Schedule {
     /// Returns when to call [`Self::next_due`].
     pub(super) fn next_timeout(&self) -> Option<Instant> {
         let is_full = self.running.len() >= limits::HISTORY_OWN;
-        let slowest = self.running.values().map(Running::makes_way).min().filter(|_| is_full);
+        let slowest = if is_full { self.running.values().map(Running::makes_way).min() } else { None };
         let free = self.due.iter().filter_map(|((room, peer), due)| match self.running.get(room) {
             Some(running) if running.peer == *peer => None,
             Some(running) => Some(due.at.max(running.makes_way())),
@@ -78,7 +78,7 @@ impl Schedule {
             from: sweep.from.min(other.from),
             needed: sweep.needed.min(other.needed),
             terms: sweep.terms.or(other.terms),
-            has_pushed: sweep.has_pushed && other.has_pushed || sweep.halvings.max(other.halvings) > 0,
+            has_pushed: (sweep.has_pushed && other.has_pushed) || sweep.halvings.max(other.halvings) > 0,
             halvings: sweep.halvings.max(other.halvings),
             is_optional: sweep.is_optional && other.is_optional,
             asked: sweep.asked.zip(other.asked).map(|(one, other)| one.max(other)),
@@ -149,7 +149,8 @@ impl Schedule {
             }
             return None;
         }
-        if self.running.remove(&key.0).is_none() && self.running.len() >= limits::HISTORY_OWN {
+        let aborted = self.running.remove(&key.0).is_some();
+        if !aborted && self.running.len() >= limits::HISTORY_OWN {
             let slow = self.running.iter().find(|(_, running)| is_slow(running))?.0.clone();
             self.running.remove(&slow);
         }
@@ -202,21 +203,25 @@ impl Schedule {
         }
         let has_news = latest_old.is_none();
         let Some(sweep) = ended.sweep else { return self.on_answered(ended, has_news, now) };
-        let next = match &ended.result {
+        let (at, next) = match &ended.result {
             Ok(()) => {
-                let from = match latest_old {
-                    _ if ended.has_more_lines() => sweep.from,
-                    _ if !ended.is_cut() => ended.until,
-                    None => sweep.from,
-                    // The neighbour sends messages that this node has no space for. They are skipped, or it
-                    // would send them again.
-                    Some(latest) if latest.ms() > sweep.from.ms() => latest.min(ended.until),
-                    Some(_) => ended.until,
+                let from = if ended.has_more_lines() {
+                    sweep.from
+                } else if !ended.is_cut() {
+                    ended.until
+                } else {
+                    match latest_old {
+                        None => sweep.from,
+                        // The neighbour sends messages that this node has no space for. They are skipped, or it
+                        // would send them again.
+                        Some(latest) if latest.ms() > sweep.from.ms() => latest.min(ended.until),
+                        Some(_) => ended.until,
+                    }
                 };
                 // A sweep without progress ends or pauses. Otherwise a neighbour could keep this node busy
                 // with one window.
                 let is_stuck = from <= sweep.from && !has_news && sweep.terms.is_some();
-                if from == Timestamp::END || is_stuck && !ended.has_more_lines() {
+                if from == Timestamp::END || (is_stuck && !ended.has_more_lines()) {
                     return true;
                 }
                 let terms = Some(ended.window.terms);
@@ -245,12 +250,12 @@ impl Schedule {
                 // messages should wait for them.
                 let is_slow = now >= ended.began + limits::HISTORY_PATIENCE
                     && (ended.until > sweep.from || ended.by_numbers.is_some());
-                let is_fetching = has_news || is_slow && sweep.is_awaited;
+                let is_fetching = has_news || (is_slow && sweep.is_awaited);
                 let halvings = if is_slow { limits::HISTORY_HALVINGS } else { sweep.halvings };
                 (now + pause, Sweep { failures, is_fetching, halvings, ..sweep })
             }
         };
-        self.request(room, peer, next.0, next.1);
+        self.request(room, peer, at, next);
         false
     }
 
@@ -258,8 +263,8 @@ impl Schedule {
     fn on_answered(&mut self, ended: &Ended, has_news: bool, now: Instant) -> bool {
         let key = (ended.room.clone(), ended.peer);
         let from = ended.window.from;
-        if ended.is_cut() && has_news || ended.has_more_lines() {
-            self.request(&key.0, key.1, now, Sweep { is_fetching: has_news, ..Sweep::since(from) });
+        if (ended.is_cut() && has_news) || ended.has_more_lines() {
+            self.request(&ended.room, ended.peer, now, Sweep { is_fetching: has_news, ..Sweep::since(from) });
         }
         let is_all = ended.result.is_ok() && ended.is_whole && !ended.is_cut();
         // A sweep that was requested after this exchange began may be about newer messages.

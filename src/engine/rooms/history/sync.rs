@@ -125,7 +125,10 @@ impl Hello {
 
     /// Returns the room, or `None` if the greeting is invalid.
     pub fn room(&self) -> Option<Room> {
-        self.room.parse().ok().filter(|_| self.nonce.len() == limits::HISTORY_NONCE_BYTES)
+        if self.nonce.len() != limits::HISTORY_NONCE_BYTES {
+            return None;
+        }
+        self.room.parse().ok()
     }
 
     /// Whether both sides want retained values.
@@ -300,7 +303,8 @@ impl Initiator {
     pub fn receive(&mut self, step: Step) -> Result<Vec<Vec<u8>>, Violation> {
         let envelopes = self.side.receive(&step, HISTORY_SYNC_BYTES)?;
         let handled = step.handled as usize;
-        if handled > self.wanted.len() || handled == 0 && !self.wanted.is_empty() && step.ranges.is_empty() {
+        if handled > self.wanted.len() || (handled == 0 && !self.wanted.is_empty() && step.ranges.is_empty())
+        {
             return Err(Violation("it does not send what it has"));
         }
         self.wanted.drain(..handled);
@@ -382,7 +386,9 @@ fn take_bytes(queue: &mut VecDeque<Arc<[u8]>>) -> Vec<u8> {
     });
     let count = fitting.count();
     let mut envelopes = Vec::new();
-    queue.drain(..count).for_each(|data| append(&mut envelopes, &data));
+    for data in queue.drain(..count) {
+        append(&mut envelopes, &data);
+    }
     envelopes
 }
 

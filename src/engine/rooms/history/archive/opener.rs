@@ -37,7 +37,8 @@ pub(crate) struct Opener {
     /// Whether a database has been opened since the node started.
     has_opened: bool,
     /// When the latest rebuild finished, and the pause before the next one.
-    rebuilt: (Instant, Duration),
+    rebuilt: Instant,
+    rebuild_pause: Duration,
     /// The first attempt, if the node has started without waiting for its end. Nothing else touches the disk
     /// until it has finished.
     unanswered: Option<Receiver<Attempt>>,
@@ -59,7 +60,8 @@ impl Opener {
             faults: faults.clone(),
             note: MountNote::read(note),
             has_opened: false,
-            rebuilt: (Instant::now(), Duration::ZERO),
+            rebuilt: Instant::now(),
+            rebuild_pause: Duration::ZERO,
             unanswered: None,
         }
     }
@@ -194,12 +196,13 @@ impl Opener {
 
     /// Whether the pause after the latest rebuild is over, and the disk has space for another one.
     pub(super) fn may_rebuild(&self) -> bool {
-        self.rebuilt.0.elapsed() >= self.rebuilt.1 && Database::can_rebuild(&self.dir)
+        self.rebuilt.elapsed() >= self.rebuild_pause && Database::can_rebuild(&self.dir)
     }
 
     pub(super) fn rebuild(&mut self, identify: Option<Identify<'_>>) -> io::Result<()> {
         let result = Database::rebuild(&self.dir, identify, &self.faults);
-        self.rebuilt = (Instant::now(), limits::REBUILD_PAUSES.after(self.rebuilt.1));
+        self.rebuilt = Instant::now();
+        self.rebuild_pause = limits::REBUILD_PAUSES.after(self.rebuild_pause);
         result
     }
 

@@ -43,7 +43,9 @@ impl Skew {
         match query {
             Query::Changed { since, .. } => *since = self.time(*since),
             Query::Lines { wants, .. } => {
-                wants.iter_mut().for_each(|want| want.since = self.time(want.since))
+                for want in wants {
+                    want.since = self.time(want.since);
+                }
             }
             Query::FromOffset(_) | Query::Page { .. } | Query::Runs(_) | Query::Window { .. } => {}
         }
@@ -52,8 +54,12 @@ impl Skew {
     /// Converts the times in a query's result to the node's clock.
     pub(super) fn found(self, mut found: Found) -> Found {
         let back = Skew(-self.0);
-        found.entries.iter_mut().for_each(|entry| back.entry(entry));
-        found.runs.iter_mut().for_each(|run| back.run(run));
+        for entry in &mut found.entries {
+            back.entry(entry);
+        }
+        for run in &mut found.runs {
+            back.run(run);
+        }
         found.floors.shift(back.0);
         found
     }
@@ -63,12 +69,12 @@ impl Skew {
         let back = Skew(-self.0);
         opened.steady = back.time(opened.steady);
         for room in &mut opened.rooms {
-            room.retained
-                .iter_mut()
-                .chain(&mut room.waiting)
-                .chain(&mut room.large)
-                .for_each(|entry| back.entry(entry));
-            room.runs.iter_mut().for_each(|run| back.run(run));
+            for entry in room.retained.iter_mut().chain(&mut room.waiting).chain(&mut room.large) {
+                back.entry(entry);
+            }
+            for run in &mut room.runs {
+                back.run(run);
+            }
             room.floors.shift(back.0);
             Ledger::shift_state(&mut room.state, back.0);
         }
@@ -83,7 +89,11 @@ impl Skew {
     fn run(self, run: &mut Run) {
         run.began = self.time(run.began);
         run.said = self.time(run.said);
-        run.heard.iter_mut().for_each(|heard| heard.said_by = self.time(heard.said_by));
-        run.unseen.iter_mut().for_each(|unseen| unseen.until = self.time(unseen.until));
+        if let Some(heard) = &mut run.heard {
+            heard.said_by = self.time(heard.said_by);
+        }
+        if let Some(unseen) = &mut run.unseen {
+            unseen.until = self.time(unseen.until);
+        }
     }
 }

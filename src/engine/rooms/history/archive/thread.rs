@@ -33,8 +33,8 @@ pub(super) struct Thread {
 impl Thread {
     /// Starts a thread that calls `work` for each job, in order.
     pub(super) fn start(mut work: impl FnMut(Job) -> Done + Send + 'static) -> Self {
-        let ((jobs, to_do), (sender, done)) =
-            (async_channel::unbounded::<Box<Job>>(), async_channel::unbounded());
+        let (jobs, to_do) = async_channel::unbounded::<Box<Job>>();
+        let (sender, done) = async_channel::unbounded();
         let run = move || {
             while let Ok(job) = to_do.recv_blocking() {
                 // The node may have stopped.
@@ -64,9 +64,11 @@ impl Thread {
 
     /// Sends a job. Returns `false` if the thread has timed out or is not running.
     pub(super) fn send(&mut self, job: Job) -> bool {
-        let is_sent = !self.is_silent && self.jobs.try_send(job.into()).is_ok();
-        self.running += usize::from(is_sent);
-        is_sent
+        if self.is_silent || self.jobs.try_send(job.into()).is_err() {
+            return false;
+        }
+        self.running += 1;
+        true
     }
 
     /// Returns the next answer if it is ready, without waiting.
@@ -77,9 +79,11 @@ impl Thread {
     }
 
     fn on_answer(&mut self) {
-        self.running = self.running - 1;
+        self.running -= 1;
         self.looks = 0;
-        self.is_silent &= self.running > 0;
+        if self.running == 0 {
+            self.is_silent = false;
+        }
     }
 
     /// Waits for the next answer. Returns `None` if the thread has timed out, which is when the number of
@@ -106,7 +110,7 @@ impl Thread {
             // The timer of the first check may have been started for an earlier job, so that check is not
             // counted.
             self.look = None;
-            self.looks = self.looks + 1;
+            self.looks += 1;
             if self.looks > most_looks {
                 self.is_silent = true;
                 return None;

@@ -107,7 +107,9 @@ impl Worker {
         let skew = self.skew;
         match job {
             Job::Write(room, mut writes, bytes) => {
-                writes.iter_mut().for_each(|write| skew.write(write));
+                for write in &mut writes {
+                    skew.write(write);
+                }
                 self.change(|database| database.write(&room, writes));
                 Outcome::Written(bytes)
             }
@@ -142,14 +144,19 @@ impl Worker {
     /// Runs a query. If it fails and opening the database again can help, it is repeated, so that a reader
     /// gets no gap.
     fn query(&mut self, room: &Room, query: &Query, since: Steady) -> Option<Found> {
-        let (Some(database), None) = (&mut self.database, &self.other) else {
-            return self.trace.is_none().then(Found::default);
+        let database = match &mut self.database {
+            Some(database) if self.other.is_none() => database,
+            // The history counts as empty if no database has been open yet, and otherwise as unreadable.
+            _ => return self.trace.is_none().then(Found::default),
         };
         let result = match *query {
             Query::FromOffset(from) if since > Steady::MIN => arrived_since(database, room, from, since),
             _ => database.query(room, query),
         };
-        let Err(error) = result else { return result.ok() };
+        let error = match result {
+            Ok(found) => return Some(found),
+            Err(error) => error,
+        };
         if self.is_reopened || !self.must_reopen() {
             faults!(self.opener.faults, Kind::Unreadable)
                 .occur(&self.opener.dir.display(), error.to_string());
@@ -163,8 +170,16 @@ impl Worker {
     /// Applies a change, and records its error as the failure. After a failure nothing is changed, since it
     /// would build on what was rolled back.
     fn change<T>(&mut self, change: impl FnOnce(&mut Database) -> io::Result<T>) -> Option<T> {
-        let database = self.database.as_mut().filter(|_| self.failure.is_none())?;
-        change(database).map_err(|e| self.failure = Some(e.to_string())).ok()
+        if self.failure.is_some() {
+            return None;
+        }
+        match change(self.database.as_mut()?) {
+            Ok(value) => Some(value),
+            Err(e) => {
+                self.failure = Some(e.to_string());
+                None
+            }
+        }
     }
 
     fn must_reopen(&self) -> bool {
@@ -186,7 +201,11 @@ impl Worker {
             // Only the loop has the keys to read messages.
             let (mut database, opened) =
                 self.opener.open(Timestamp::default(), &mut |_, _| Import::Later, None)?;
-            if !self.trace.is_some_and(|trace| database.resume(trace)) {
+            let is_same = match self.trace {
+                Some(trace) => database.resume(trace),
+                None => false,
+            };
+            if !is_same {
                 self.skew = Skew(opened.steady - self.steady);
                 self.other = Some(self.skew.opened(opened));
             }
@@ -206,7 +225,10 @@ fn arrived_since(database: &mut Database, room: &Room, mut from: u64, since: Ste
         let found = database.query(room, &Query::FromOffset(from + step))?;
         let is_early = found.next.is_some() && found.entries.iter().all(|entry| entry.arrived < since);
         match found.entries.last().and_then(|last| Some(last.offset?.0 + u64::from(last.lines))) {
-            Some(end) if is_early => (from, step) = (end, 2 * (end - from)),
+            Some(end) if is_early => {
+                step = 2 * (end - from);
+                from = end;
+            }
             _ if step == 0 => return Ok(found),
             _ => step /= 8,
         }

@@ -171,7 +171,7 @@ impl Books {
         let ends_conversations = books.head.age_ms != stored.age_ms
             && books.age() != Duration::MAX
             && books.rooms.values().any(|tally| tally.keeps_conversation);
-        books.is_shortened = !books.rooms.is_empty() && books.age() < age || ends_conversations;
+        books.is_shortened = (!books.rooms.is_empty() && books.age() < age) || ends_conversations;
         books.is_shrunk = !books.rooms.is_empty() && books.bytes() < bytes;
         books.stamps = [(stored.start, stored.steady); 3];
         books.head.start += 1;
@@ -246,7 +246,10 @@ impl Books {
         let rooms = Vec::from_iter(self.rooms.keys().copied());
         for room in &rooms {
             let tally = self.edit(*room);
-            (tally.total, tally.shares, tally.hot, tally.oldest_ms) = Default::default();
+            tally.total = Share::default();
+            tally.shares = 0;
+            tally.hot = Vec::new();
+            tally.oldest_ms = None;
         }
         rooms
     }
@@ -342,8 +345,11 @@ impl Books {
         const SAVE: &str = "REPLACE INTO books VALUES(?, ?)";
         self.advance(steady);
         for (room, before) in &self.before {
-            match self.rooms.get(room) {
-                tally if tally == before.as_ref() => false,
+            let tally = self.rooms.get(room);
+            if tally == before.as_ref() {
+                continue;
+            }
+            match tally {
                 Some(tally) => sql.change(SAVE, &[room, &seal(tally)])?,
                 None => sql.change("DELETE FROM books WHERE room = ?", &[room])?,
             };

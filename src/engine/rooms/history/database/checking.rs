@@ -14,7 +14,13 @@ use crate::base::{hash::sha256, logs};
 /// Whether the database is free of damage. It writes nothing and takes no lock, so the caller has to keep the
 /// node from changing the main file.
 pub(crate) fn is_sound(path: &Path) -> bool {
-    scan(path).map_err(|failure| logs::debug!("{}", failure.explain(path))).unwrap_or(false)
+    match scan(path) {
+        Ok(is_sound) => is_sound,
+        Err(failure) => {
+            logs::debug!("{}", failure.explain(path));
+            false
+        }
+    }
 }
 
 fn scan(path: &Path) -> Result<bool> {
@@ -24,10 +30,12 @@ fn scan(path: &Path) -> Result<bool> {
     while let Some(tree) = trees.next()? {
         let (name, table, sql): (String, String, String) = tree.try_into()?;
         let condition = sql.find(" WHERE ").map_or("", |at| &sql[at..]);
-        let mut rows = database.prepare(&match name == table {
-            true => format!("SELECT * FROM {table} NOT INDEXED"),
-            false => format!("SELECT 1 FROM {table} INDEXED BY {name}{condition}"),
-        })?;
+        let text = if name == table {
+            format!("SELECT * FROM {table} NOT INDEXED")
+        } else {
+            format!("SELECT 1 FROM {table} INDEXED BY {name}{condition}")
+        };
+        let mut rows = database.prepare(&text)?;
         let columns = ["id", "data", "record"].map(|name| rows.column_index(name).ok());
         let mut rows = rows.query([])?;
         while let Some(row) = rows.next()? {

@@ -112,8 +112,8 @@ impl Budget {
         let mut cutoff = i64::MIN;
         let mut rows = 0;
         view.walk_kinds(self.room, 0, i64::MAX, Direction::Back, &mut |mark| {
-            left = left - self.of_message(mark.size);
-            rows = rows + 1;
+            left -= self.of_message(mark.size);
+            rows += 1;
             if left < 0 {
                 cutoff = mark.time;
             }
@@ -149,8 +149,8 @@ impl Budget {
                     let [time, size] = numbers_of(row)?;
                     let fits = kept + self.of_message(size) <= level;
                     if fits {
-                        kept = kept + self.of_message(size);
-                        rows = rows + 1;
+                        kept += self.of_message(size);
+                        rows += 1;
                     } else {
                         cutoff = time;
                     }
@@ -171,7 +171,9 @@ impl Budget {
                 fitted.clear();
             }
             last = *mark;
-            fitted.extend((left >= 0).then_some(mark.stretch));
+            if left >= 0 {
+                fitted.push(mark.stretch);
+            }
             Ok(left >= 0)
         })?;
         for mark in &mut marks {

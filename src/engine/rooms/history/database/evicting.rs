@@ -22,7 +22,8 @@ impl Work<'_> {
             }
             // With so little space, each message would evict one that was just acknowledged.
             let is_cramped = self.space.ceiling < self.space.least;
-            let has_evicted = !is_cramped && self.evict(limits::EVICTED_ROWS.min(self.space.step_rows()))?;
+            let most = limits::EVICTED_ROWS.min(self.space.step_rows());
+            let has_evicted = if is_cramped { false } else { self.evict(most)? };
             if !has_evicted && !self.space.stretch() {
                 return Err(if self.space.is_disk_short { Failure::DiskFull } else { Failure::BoundReached });
             }

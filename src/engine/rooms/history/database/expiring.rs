@@ -40,13 +40,14 @@ impl Work<'_> {
             // An evicted message may have had a timestamp in the future, but it was written no later than
             // now.
             tally.evicted_ms = tally.evicted_ms.map(|ms| ms.min(now.confirmed_ms.unwrap_or(u64::MAX)));
-            tally.left = (!is_joined).then(|| tally.left.unwrap_or(now.steady));
+            tally.left = if is_joined { None } else { Some(tally.left.unwrap_or(now.steady)) };
             // Retained values expire only after the node has run without the room for the whole age limit.
             // One start without the room must not delete values that are years old.
             let left = tally.left.unwrap_or(Steady::MAX);
-            if self.expire_messages(room, horizon)?
-                || left < horizon.steady && self.expire_retained(room, horizon)?
-            {
+            if self.expire_messages(room, horizon)? {
+                return Ok(true);
+            }
+            if left < horizon.steady && self.expire_retained(room, horizon)? {
                 return Ok(true);
             }
             if left < horizon.steady.max(long_ago) && self.is_empty(room)? {
@@ -54,9 +55,10 @@ impl Work<'_> {
             }
         }
         let is_beyond = self.space.measure(&self.sql)?.1 > self.space.bound;
-        Ok(self.prune_runs(long_ago)?
-            || self.space.shrink(&self.sql)?
-            || is_beyond && self.evict(self.space.step_rows())?)
+        if self.prune_runs(long_ago)? || self.space.shrink(&self.sql)? {
+            return Ok(true);
+        }
+        if is_beyond { self.evict(self.space.step_rows()) } else { Ok(false) }
     }
 
     /// Removes some expired messages of a room. Returns whether there were any.
@@ -74,9 +76,12 @@ impl Work<'_> {
             let start = lane_start(room, lane);
             let end = lane_start(room, lane + 1);
             self.sql.each(text, &[&horizon.steady, &horizon.wall_ms, &start, &end], &mut |row| {
-                let goes = old.len() < most && row.get(1)?;
-                old.extend(goes.then_some([row.get(0)?]));
-                Ok(goes)
+                let is_selected = old.len() < most && row.get(1)?;
+                let seq = row.get(0)?;
+                if is_selected {
+                    old.push([seq]);
+                }
+                Ok(is_selected)
             })?;
         }
         self.remove(room, &old, None)?;
@@ -113,11 +118,15 @@ impl Work<'_> {
     /// is neither.
     pub(super) fn remove_unwanted(&mut self) -> Result<bool> {
         let denying = self.books.all().find(|(_, tally)| !tally.denials.is_empty()).map(|(room, _)| room);
-        match (self.books.find(""), denying) {
-            (Some(room), _) => self.purge(room).map(|()| true),
-            (None, Some(room)) => self.strip(room).map(|()| true),
-            (None, None) => Ok(false),
+        // A forgotten room has an empty name.
+        if let Some(room) = self.books.find("") {
+            self.purge(room)?;
+        } else if let Some(room) = denying {
+            self.strip(room)?;
+        } else {
+            return Ok(false);
         }
+        Ok(true)
     }
 
     /// Removes some rows of a room. After the last ones, it also removes the room's tally.
@@ -181,7 +190,8 @@ impl Work<'_> {
             self.sql.change("DELETE FROM messages WHERE seq = ?", &[seq])?;
             self.books.count(&self.sql, room, Share { id, count: -1, cost: -cost_of(size) })?;
             runs.push([room, id & !0b11, run]);
-            if let Some(shown) = said_by.min(Some(shown)) {
+            if let Some(said_by) = said_by {
+                let shown = shown.min(said_by);
                 let tally = self.books.edit(room);
                 let floors = tally.unnumbered.get_or_insert(tally.shared_floor());
                 if run == 0 {
@@ -198,7 +208,10 @@ impl Work<'_> {
             self.books.edit(room).oldest_ms = self.view().oldest_ms(room)?;
         }
         runs.dedup();
-        runs.into_iter().try_for_each(|run| self.note_emptiness(run).map(drop))
+        for run in runs {
+            self.note_emptiness(run)?;
+        }
+        Ok(())
     }
 
     /// Subtracts the size of removed data from the bytes that are `left` of a step. Returns whether the step

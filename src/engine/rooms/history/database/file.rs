@@ -249,11 +249,14 @@ impl File {
     /// unchanged. Returns `Ok(None)` if writing has to go ahead without the lock, as when the log cannot grow
     /// any further.
     fn lock_main_file(&self) -> std::result::Result<Option<LogLock>, store::InUse> {
-        store::lock(&wal_of(&self.path), Duration::ZERO).map(|file| file.map(LogLock)).or_else(|in_use| {
-            let (bytes, (bound, _)) = (self.wal_bytes(), self.wal_limits.get());
-            let has_space = store::Disk::of(&self.path).is_none_or(|disk| disk.free > bytes.max(bound));
-            if has_space && bytes < bound * limits::BACKUP_WAL_TIMES { Err(in_use) } else { Ok(None) }
-        })
+        let in_use = match store::lock(&wal_of(&self.path), Duration::ZERO) {
+            Ok(file) => return Ok(file.map(LogLock)),
+            Err(in_use) => in_use,
+        };
+        let bytes = self.wal_bytes();
+        let (bound, _) = self.wal_limits.get();
+        let has_space = store::Disk::of(&self.path).is_none_or(|disk| disk.free > bytes.max(bound));
+        if has_space && bytes < bound * limits::BACKUP_WAL_TIMES { Err(in_use) } else { Ok(None) }
     }
 
     /// Suspends or resumes automatic checkpoints.
@@ -293,9 +296,10 @@ pub(super) fn peek(path: &Path) -> Result<Connection> {
 /// Returns the size limit without `--keep-disk`. It may be lower in a tmpfs such as OpenWrt's `/tmp`, where
 /// files take memory.
 pub(super) fn default_bytes(path: &Path) -> u64 {
-    match rustix::fs::statfs(path).is_ok_and(|disk| i128::from(disk.f_type) == TMPFS_TYPE) {
-        true => limits::DISK_BYTES.min((memory::budget() / memory::limits::KEEP_TIMES) as u64),
-        false => limits::DISK_BYTES,
+    if rustix::fs::statfs(path).is_ok_and(|disk| i128::from(disk.f_type) == TMPFS_TYPE) {
+        limits::DISK_BYTES.min((memory::budget() / memory::limits::KEEP_TIMES) as u64)
+    } else {
+        limits::DISK_BYTES
     }
 }
 
@@ -335,12 +339,13 @@ fn provide(path: &Path) -> Result<()> {
 
 /// Returns the path of the log. SQLite follows a symbolic link, and keeps the log beside its target.
 pub(super) fn wal_of(path: &Path) -> PathBuf {
-    match path.is_symlink().then(|| path.canonicalize()) {
-        Some(Ok(mut target)) => {
-            target.as_mut_os_string().push("-wal");
-            target
-        }
-        _ => store::with_suffix(path, "-wal"),
+    if path.is_symlink()
+        && let Ok(mut target) = path.canonicalize()
+    {
+        target.as_mut_os_string().push("-wal");
+        target
+    } else {
+        store::with_suffix(path, "-wal")
     }
 }
 

@@ -73,13 +73,19 @@ impl Old {
 impl<'a> ReadAhead<'a> {
     /// Removes and returns the oldest message, if the messages take more than `most` bytes.
     fn take_beyond(&mut self, most: u64) -> Option<Old> {
-        self.messages.pop_if(|_| self.bytes > most).inspect(|old| self.bytes -= old.bytes())
+        if self.bytes <= most {
+            return None;
+        }
+        let old = self.messages.pop()?;
+        self.bytes -= old.bytes();
+        Some(old)
     }
 
     /// Removes and returns a file that has no message left here.
     fn take_done(&mut self) -> Option<Source<'a>> {
         let is_done = |source: &Source<'_>| self.messages.iter().rev().all(|old| old.source != source.number);
-        self.sources.iter().position(is_done).map(|at| self.sources.remove(at))
+        let at = self.sources.iter().position(is_done)?;
+        Some(self.sources.remove(at))
     }
 }
 
@@ -217,7 +223,7 @@ impl Database {
             let removed = if is_damaged { store::set_aside(path) } else { fs::remove_file(path) };
             match removed.and_then(|()| durable::sync_path(durable::dir_of(path))) {
                 Ok(()) => {
-                    _ = self.change(|work| work.sql.change("DELETE FROM imports WHERE hash = ?", &[&hash]))?
+                    self.change(|work| work.sql.change("DELETE FROM imports WHERE hash = ?", &[&hash]))?;
                 }
                 Err(e) => logs::warn!("cannot remove '{}', which is imported: {e}", path.display()),
             }

@@ -95,15 +95,16 @@ impl View<'_, '_> {
         let mut probe = low;
         let mut is_found = false;
         while low < high {
-            match self
-                .sql
-                .first(FROM, &[&room, &share, &run, &probe], numbers_of)?
-                .filter(|[number, _, _]| *number < high)
-            {
+            let row = self.sql.first(FROM, &[&room, &share, &run, &probe], numbers_of)?;
+            match row.filter(|[number, _, _]| *number < high) {
                 Some([number, time, said]) if time <= after || said < want.since => {
                     low = number.max(probe) + 1
                 }
-                row => (high, is_found) = (probe, is_found || row.is_some()),
+                Some(_) => {
+                    high = probe;
+                    is_found = true;
+                }
+                None => high = probe,
             }
             probe = low.midpoint(high);
         }

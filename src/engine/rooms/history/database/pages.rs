@@ -48,7 +48,9 @@ impl<'a> Pages<'a> {
             };
             for pointer in page[header..].chunks_exact(2).take(unsigned(&page[3..5]) as usize) {
                 let row = page.get(unsigned(pointer) as usize..).and_then(|cell| self.row(page[0], cell));
-                row.map_or(Ok(()), |row| visit(&row))?;
+                if let Some(row) = row {
+                    visit(&row)?;
+                }
             }
             if self.errors > limits::UNREADABLE_PAGES {
                 return Err(io::Error::from(rustix::io::Errno::IO).into());
@@ -66,7 +68,9 @@ impl<'a> Pages<'a> {
                 self.main.read_exact_at(&mut page, u64::from(number.wrapping_sub(1)) * self.page_bytes as u64)
             }
         };
-        self.errors += usize::from(result.is_err_and(|e| e.kind() != io::ErrorKind::UnexpectedEof));
+        if result.is_err_and(|e| e.kind() != io::ErrorKind::UnexpectedEof) {
+            self.errors += 1;
+        }
         page
     }
 
@@ -88,7 +92,9 @@ impl<'a> Pages<'a> {
             next = Some(unsigned(&overflow[..4]));
         }
         let mut row = values(&record)?;
-        if let (Some(id), Some(first @ Value::Null)) = (id, row.first_mut()) {
+        if let Some(id) = id
+            && let Some(first @ Value::Null) = row.first_mut()
+        {
             *first = Value::Integer(id);
         }
         Some(row)

@@ -100,11 +100,15 @@ impl View<'_, '_> {
         let before = Mark { shown: signed(shown), time: time_column(time), id, ..Mark::default() };
         // The same position for the messages whose shown time is their timestamp. Those are read from the
         // index by time.
-        let by_time = match time_column(Timestamp::from_ms(shown)) {
-            _ if shown > Timestamp::END.ms() => Mark::behind(i64::MAX, 0),
-            first if shown > time.ms() => Mark::before(first, 0),
-            first if shown < time.ms() => Mark::behind(first | i64::from(u16::MAX), 0),
-            _ => before,
+        let first = time_column(Timestamp::from_ms(shown));
+        let by_time = if shown > Timestamp::END.ms() {
+            Mark::behind(i64::MAX, 0)
+        } else if shown > time.ms() {
+            Mark::before(first, 0)
+        } else if shown < time.ms() {
+            Mark::behind(first | i64::from(u16::MAX), 0)
+        } else {
+            before
         };
         let kinds = self.books.tally(room).kinds().filter(|kind| !is_chat || kind & NOT_CHAT == 0);
         let starts =
@@ -157,7 +161,7 @@ impl Page {
             None => {}
             Some(entry) if self.entries == 0 || self.bytes == 0 => self.found.next = Some(entry.time),
             Some(entry) => {
-                self.entries = self.entries - 1;
+                self.entries -= 1;
                 self.bytes = self.bytes.saturating_sub(entry.size());
                 self.found.entries.push(entry);
             }

@@ -52,7 +52,8 @@ impl Database {
         let _lock = store::lock(&path, Duration::ZERO).map_err(|_| Failure::InUse.explain(&path))?;
         let discard = || {
             // Usually these files do not exist.
-            let _ = [file::wal_of(&part), part.clone()].map(fs::remove_file);
+            let _ = fs::remove_file(file::wal_of(&part));
+            let _ = fs::remove_file(&part);
         };
         discard();
         let copied = copy(&path, &part, identify, faults).inspect_err(|_| discard());
@@ -121,7 +122,10 @@ fn copy(path: &Path, part: &Path, identify: Option<Identify<'_>>, faults: &Fault
     for page_bytes in sizes.into_iter().filter(|size| *size == named || !sizes.contains(&named)) {
         Pages::new(&main, wal.as_ref(), page_bytes)?.each_row(&mut |row| {
             if let Some(text) = insertion(row) {
-                is_own |= sql.change(text, &Vec::from_iter(row.iter().map(|value| value as &dyn ToSql)))?;
+                let values: Vec<_> = row.iter().map(|value| value as &dyn ToSql).collect();
+                if sql.change(text, &values)? {
+                    is_own = true;
+                }
             }
             Ok(())
         })?;
@@ -172,8 +176,10 @@ fn insertion(row: &[Value]) -> Option<&'static str> {
                 Blob(data) => sha256(data) == id[..] && *size == Integer(data.len() as i64),
                 _ => id.len() == 32 && (data, size) == (&Null, &Null),
             };
+            if !is_sound {
+                return None;
+            }
             match first {
-                _ if !is_sound => None,
                 0 | 1 => {
                     Some("REPLACE INTO retained VALUES(?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)")
                 }
@@ -194,7 +200,8 @@ fn recount(work: &mut Work<'_>, identify: Option<Identify<'_>>) -> Result<()> {
         let [room, author, run, changed] = numbers_of(row)?;
         let tally = work.books.edit(room);
         tally.changes = tally.changes.max(changed as u64);
-        work.note_emptiness([room, author, run]).map(|_| true)
+        work.note_emptiness([room, author, run])?;
+        Ok(true)
     })?;
     for (text, is_message) in [("SELECT * FROM messages", true), ("SELECT * FROM retained", false)] {
         reader.each(text, &[], &mut |row| {

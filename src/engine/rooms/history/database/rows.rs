@@ -140,12 +140,11 @@ pub(super) fn unsealed(record: &[u8]) -> Option<&[u8]> {
 impl View<'_, '_> {
     /// Reads a message by its `seq`, with its envelope if `has_data` is set. Returns `None` if it is damaged.
     pub(super) fn message(&self, room: RoomId, seq: i64, has_data: bool) -> Result<Option<Entry>> {
-        let text = match has_data {
-            true => "SELECT * FROM messages WHERE seq = ?",
-            false => {
-                "SELECT 0, 0, 0, 0, 0, 0, time, id, share, subject, run, number, lines, lead, large, said, exact, dated, \
-                 arrived, turn, origin, start, version, NULL FROM messages WHERE seq = ?"
-            }
+        let text = if has_data {
+            "SELECT * FROM messages WHERE seq = ?"
+        } else {
+            "SELECT 0, 0, 0, 0, 0, 0, time, id, share, subject, run, number, lines, lead, large, said, exact, dated, \
+             arrived, turn, origin, start, version, NULL FROM messages WHERE seq = ?"
         };
         let entry = self.sql.first(text, &[&seq], |row| Ok(self.entry(room, row)))?;
         Ok(self.unless_damaged(entry).flatten())
@@ -155,7 +154,9 @@ impl View<'_, '_> {
     /// damaged.
     pub(super) fn entry(&self, room: RoomId, row: &Row<'_>) -> Option<Entry> {
         let mut entry = self.unless_damaged(decode(row, self.books.head.start))?;
-        entry.data.take_if(|_| self.books.tally(room).is_denied(entry.author as ShareId));
+        if entry.data.is_some() && self.books.tally(room).is_denied(entry.author as ShareId) {
+            entry.data = None;
+        }
         Some(entry)
     }
 
@@ -181,18 +182,22 @@ fn decode(row: &Row<'_>, start: i64) -> Option<Entry> {
         _ => return None,
     };
     let origin = if number(15)? == start { origin_of(number(14)?) } else { Origin::Earlier };
+    let subject = number(3)? as u64;
+    let version = number(16)?;
+    // Only a message that is not retained can have a revision.
+    let revision = if subject == 0 { u8::try_from(version.wrapping_neg()).unwrap_or(0) } else { 0 };
     Some(Entry {
         time: time_of(number(0)?),
         id,
         author: number(2)? as Author,
-        subject: number(3)? as u64,
-        version: Version(number(16)? as u64),
+        subject,
+        version: Version(version as u64),
         data,
         place: Place { run: number(4)? as u64, number: small(5)? },
         lines: small(6)?,
         lead: small(7)?,
         is_large: number(8)? != 0,
-        revision: number(16)?.wrapping_neg().try_into().ok().filter(|_| number(3) == Some(0)).unwrap_or(0),
+        revision,
         said: Dating { at: number(9)?, is_exact: number(10)? == start, is_dated: number(11)? != 0 },
         arrived: number(12)?,
         offset: number(13).map(|offset| (offset as u64, origin)),

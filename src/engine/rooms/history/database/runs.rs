@@ -112,7 +112,7 @@ impl View<'_, '_> {
             if left > 0 {
                 break;
             }
-            patience = 2 * patience;
+            patience *= 2;
             is_sorted = !is_sorted;
         }
         let next = (page.len() > QUERY_RUNS).then(Timestamp::default);
@@ -155,7 +155,10 @@ impl Work<'_> {
                     WHERE room = ? AND share = ? AND run = ? AND run != 0 AND size IS NOT NULL";
         let mut is_empty = true;
         for share in shares_of(author as u64) {
-            is_empty = is_empty && self.sql.number(text, &[&room, &share, &run])?.is_none();
+            if self.sql.number(text, &[&room, &share, &run])?.is_some() {
+                is_empty = false;
+                break;
+            }
         }
         let text = "UPDATE runs SET emptied = ?4 \
                     WHERE room = ?1 AND author = ?2 AND run = ?3 AND (emptied IS NULL) != (?4 IS NULL)";

@@ -72,7 +72,9 @@ impl Space {
 
     /// Raises the ceiling to its maximum, because nothing can be evicted. Returns whether it has risen.
     pub(super) fn stretch(&mut self) -> bool {
-        std::mem::replace(&mut self.ceiling, self.utmost) < self.utmost
+        let rises = self.ceiling < self.utmost;
+        self.ceiling = self.utmost;
+        rises
     }
 
     /// Raises the ceiling because an eviction might remove the only copy of a line. Returns whether it has
@@ -86,14 +88,15 @@ impl Space {
     }
 
     pub(super) fn on_committed(&mut self, file: &File) {
-        if self.wants_checkpoint || file.owes_checkpoint() || self.is_due() && file.wal_bytes() > self.wal {
+        if self.wants_checkpoint || file.owes_checkpoint() || (self.is_due() && file.wal_bytes() > self.wal) {
             file.checkpoint(true);
         }
         if self.has_evicted {
             let name = file.path.display();
-            let remedy = match self.is_disk_short {
-                true => "make room on its disk, a part of which stays free",
-                false => "raise --keep-disk",
+            let remedy = if self.is_disk_short {
+                "make room on its disk, a part of which stays free"
+            } else {
+                "raise --keep-disk"
             };
             let message =
                 format!("the history '{name}' is full, and drops old messages before their age; {remedy}");
@@ -129,7 +132,11 @@ impl Space {
         if self.spare < needed {
             self.spare = self.ceiling.saturating_sub(self.measure(sql)?.1);
         }
-        Ok(self.spare.checked_sub(needed).map(|left| self.spare = left).is_some())
+        if self.spare < needed {
+            return Ok(false);
+        }
+        self.spare -= needed;
+        Ok(true)
     }
 
     /// Records that a row with `data` bytes was added, changed or removed. The estimate adds only half a
@@ -158,8 +165,9 @@ impl Space {
     /// result is whether the file has shrunk.
     pub(super) fn shrink(&mut self, sql: &Sql<'_>) -> Result<bool> {
         let (size, used) = self.measure(sql)?;
-        let are_many = size - used > (size / limits::UNUSED_PART).max(self.least);
-        if size == used || size <= self.bound && (!are_many || self.is_on_fat && used > size / 2) {
+        let has_many_free_pages = size - used > (size / limits::UNUSED_PART).max(self.least);
+        let is_worthwhile = has_many_free_pages && (!self.is_on_fat || used <= size / 2);
+        if size == used || (size <= self.bound && !is_worthwhile) {
             return Ok(false);
         }
         sql.pragma(&format!("incremental_vacuum({})", self.step_rows()))?;

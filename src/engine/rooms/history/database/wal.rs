@@ -53,7 +53,8 @@ fn scan(wal: &File, page_bytes: usize, sound: &mut dyn FnMut([u32; 2], u64)) -> 
     if wal.read_exact_at(&mut header, 0).is_err() {
         return 0;
     }
-    let ([magic, _], [named_bytes, _]) = (pair(&header), pair(&header[8..]));
+    let [magic, _] = pair(&header);
+    let [named_bytes, _] = pair(&header[8..]);
     let mut previous = pair(&header[24..]);
     let has_header = MAGIC.contains(&magic) && checksum([0; 2], &header[..24], magic == MAGIC[1]) == previous;
     if has_header && named_bytes as usize != page_bytes {
@@ -79,7 +80,7 @@ fn scan(wal: &File, page_bytes: usize, sound: &mut dyn FnMut([u32; 2], u64)) -> 
             lost += usize::from(if has_header { has_salt } else { follows() });
         }
         previous = stored;
-        offset = offset + frame.len() as u64;
+        offset += frame.len() as u64;
     }
     lost
 }

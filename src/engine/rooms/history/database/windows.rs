@@ -49,13 +49,16 @@ impl View<'_, '_> {
         };
         // The timestamp of the first message that is left out because of the budget.
         let mut thinned = i64::MAX;
-        match if is_rest { None } else { Some(cutoffs.cut(self, room, window.terms)?) } {
+        let cut = if is_rest { None } else { Some(cutoffs.cut(self, room, window.terms)?) };
+        match cut {
             None => self.walk_kinds(room, UNNUMBERED, since, Forward, &mut take)?,
             Some(Cut::Common(cutoff)) => {
                 let first = cutoff.min(needed).saturating_add(1).max(since);
                 self.walk_kinds(room, 0, first, Forward, &mut take)?;
                 self.walk_kinds(room, 0, since, Forward, &mut |mark| {
-                    thinned = if mark.time < first { mark.time } else { thinned };
+                    if mark.time < first {
+                        thinned = mark.time;
+                    }
                     Ok(false)
                 })?;
             }

@@ -72,7 +72,8 @@ impl<'sql> Work<'sql> {
                 Write::KeepConversation => self.books.edit(room).keeps_conversation = true,
                 Write::Forget => {
                     let tally = self.books.edit(room);
-                    (tally.name, tally.state) = Default::default();
+                    tally.name = String::new();
+                    tally.state = Vec::new();
                     self.purge(room)?;
                 }
             }
@@ -85,9 +86,8 @@ impl<'sql> Work<'sql> {
     pub(super) fn find(&self, room: RoomId, time: Timestamp, id: &MessageId) -> Result<Option<[i64; 2]>> {
         let text = "SELECT seq, subject FROM messages INDEXED BY by_time WHERE room = ? AND kind = ? AND time = ? AND id = ?";
         for kind in self.books.tally(room).kinds() {
-            if let found @ Some(_) =
-                self.sql.first(text, &[&room, &kind, &time_column(time), id], numbers_of)?
-            {
+            let found = self.sql.first(text, &[&room, &kind, &time_column(time), id], numbers_of)?;
+            if found.is_some() {
                 return Ok(found);
             }
         }
@@ -172,10 +172,12 @@ impl<'sql> Work<'sql> {
         room: RoomId,
         time: Timestamp,
         id: &MessageId,
-        offset: (u64, Origin),
+        (offset, origin): (u64, Origin),
     ) -> Result<()> {
         let Some([seq, subject]) = self.find(room, time, id)? else { return Ok(()) };
-        let (offset, origin, start) = (signed(offset.0), origin_column(offset.1), self.books.head.start);
+        let offset = signed(offset);
+        let origin = origin_column(origin);
+        let start = self.books.head.start;
         let text = "SELECT ifnull(size, 0) FROM messages WHERE seq = ? AND turn IS NULL";
         if let Some(size) = self.sql.number(text, &[&seq])? {
             self.space.touch(size as u64);
@@ -194,7 +196,9 @@ impl<'sql> Work<'sql> {
     fn deny(&mut self, room: RoomId, author: Author) -> Result<()> {
         for share in shares_of(author) {
             let text = "UPDATE retained SET data = NULL, size = NULL WHERE room = ? AND share = ? AND size IS NOT NULL";
-            self.space.wants_checkpoint |= self.sql.change(text, &[&room, &share])?;
+            if self.sql.change(text, &[&room, &share])? {
+                self.space.wants_checkpoint = true;
+            }
             let Share { count, cost, .. } = self.books.share(&self.sql, room, share)?;
             if cost > count.saturating_mul(cost_of(0)) && !self.books.tally(room).is_denied(share) {
                 self.books.edit(room).denials.push(Denial { share, from: i64::MIN });

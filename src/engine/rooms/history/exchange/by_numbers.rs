@@ -67,7 +67,7 @@ pub(super) async fn compare(
         }
         let is_cut = receive(stream, most(!is_initiator), &mut ended.envelopes, &mut outcome.datings).await?;
         outcome.has_more = is_cut || end.is_some_and(|(_, has_more)| has_more);
-        outcome.checkpoint = end.filter(|_| !is_cut).map(|(checkpoint, _)| checkpoint);
+        outcome.checkpoint = if is_cut { None } else { end.map(|(checkpoint, _)| checkpoint) };
     }
     ended.has_pushed = runs.found.next.or(lines.found.next).is_some();
     outcome.has_served = offers && !ended.has_pushed;
@@ -91,8 +91,13 @@ async fn send(stream: &mut (impl AsyncWrite + Unpin), lines: &Supply) -> io::Res
             sync::append(&mut step.envelopes, entry.data.as_deref().unwrap_or_default());
             write_varints(&mut step.ranges, &[numbers::encode_dating(entry.said, lines.now)]);
         }
-        step.handled =
-            if entries.len() > 0 { ANOTHER_STEP } else { lines.found.next.map_or(0, |_| ANOTHER_EXCHANGE) };
+        step.handled = if entries.len() > 0 {
+            ANOTHER_STEP
+        } else if lines.found.next.is_some() {
+            ANOTHER_EXCHANGE
+        } else {
+            0
+        };
         write(stream, step).await?;
         if entries.len() == 0 {
             return Ok(());

@@ -72,7 +72,9 @@ impl Ledger {
         if runs.len() >= limits::RUNS {
             ledger.forgotten_end = runs.iter().map(|run| run.end_offset).min().unwrap_or_default().max(1);
         }
-        runs.into_iter().for_each(|run| ledger.merge(run));
+        for run in runs {
+            ledger.merge(run);
+        }
         // An imported history has no state. The node has been in the room at least since the latest imported
         // message.
         let latest = ledger.runs().map(|run| (run.said, run.time.ms())).max().unwrap_or((0, u64::MAX));
@@ -113,10 +115,14 @@ impl Ledger {
     pub(crate) fn append(&mut self, later: &Ledger) {
         let Counts { length, changes } = self.counts;
         for mut run in later.runs().cloned() {
-            run.changed = run.changed + changes;
-            run.end_offset = run.end_offset + length;
-            run.heard.iter_mut().for_each(|heard| heard.offset += length);
-            run.unseen.iter_mut().for_each(|unseen| unseen.offset += length);
+            run.changed += changes;
+            run.end_offset += length;
+            if let Some(heard) = &mut run.heard {
+                heard.offset += length;
+            }
+            if let Some(unseen) = &mut run.unseen {
+                unseen.offset += length;
+            }
             if self.get(run.id()).is_some() {
                 run.unseen = None;
             }
@@ -185,7 +191,9 @@ impl Ledger {
             .filter(move |run| run.changed > since.changes || run.end_offset >= since.length);
         runs.cloned()
             .map(|mut run| {
-                run.nick.take_if(|_| !self.is_public);
+                if !self.is_public {
+                    run.nick = None;
+                }
                 Write::Run(run)
             })
             .chain([Write::Counts { length, changes, state: state.encode_to_vec() }])

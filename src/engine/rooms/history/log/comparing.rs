@@ -50,7 +50,9 @@ impl History {
         most: usize,
         has_last: bool,
     ) -> Remembered {
-        if let Some(next) = found.next.filter(|_| window.terms.is_some()) {
+        if let Some(next) = found.next
+            && window.terms.is_some()
+        {
             window.until =
                 window.until.min(next.max(Timestamp::from_bits(window.from.bits().saturating_add(1))));
         }
@@ -71,7 +73,7 @@ impl History {
         has_last: bool,
     ) -> Remembered {
         let empty = Log::default();
-        let last = self.retained.get(room).filter(|_| has_last).unwrap_or(&empty);
+        let last = if has_last { self.retained.get(room).unwrap_or(&empty) } else { &empty };
         let (cutoffs, most_last, last_from, since) = match window.terms {
             None => {
                 let cutoffs = log.cutoffs(Measure::Count, limits::HISTORY_ENTRIES);
@@ -99,12 +101,13 @@ impl History {
         // Merges the messages and the retained values by timestamp, until the window is full.
         loop {
             let [message, value] = [&of_log, &of_last].map(|rest| rest.clone().next().map(Entry::place));
-            let is_last = message.is_none() || value.is_some() && value < message;
+            let is_last = message.is_none() || (value.is_some() && value < message);
             let next = if is_last { of_last.next() } else { of_log.next() };
             let Some(entry) = next.filter(|entry| entry.time < window.until) else { break };
-            let cutoff = match is_last {
-                true => last_cutoffs.of(entry.author),
-                false => cutoffs.of(entry.author).min(window.needed),
+            let cutoff = if is_last {
+                last_cutoffs.of(entry.author)
+            } else {
+                cutoffs.of(entry.author).min(window.needed)
             };
             if entry.time <= cutoff {
                 is_whole = false;
@@ -119,18 +122,13 @@ impl History {
                     is_whole = false;
                     break;
                 }
-                count = count + 1;
-                window.bytes = window.bytes + size(entry);
+                count += 1;
+                window.bytes += size(entry);
             }
-            if is_last { &mut retained } else { &mut messages }.push(entry.clone());
+            let list = if is_last { &mut retained } else { &mut messages };
+            list.push(entry.clone());
         }
-        let mut evicted = Vec::new();
-        for (author, share) in last.authors.iter().filter(|(_, share)| share.removed.bits() > 0) {
-            if evicted.len() < 16 * limits::HISTORY_FORMER_AUTHORS {
-                evicted
-                    .extend_from_slice([*author, share.removed.bits()].map(u64::to_be_bytes).as_flattened());
-            }
-        }
+        let evicted = last.encode_evicted();
         let mut remembered =
             Remembered { messages, retained, evicted, has_last, window, cost: log.cost(), is_whole };
         remembered.end_at(window.until);
@@ -145,6 +143,20 @@ impl History {
         let free = all.saturating_sub(others.sum()).max(all / (self.logs.len() + 1));
         let is_full = self.logs.get(room).is_some_and(|log| log.evicted != Timestamp::default());
         if is_full { free - 2 * (free / limits::HISTORY_EVICTED) } else { free }
+    }
+}
+
+impl Log {
+    /// Returns the value of [`Remembered::evicted`] for a log of retained values.
+    fn encode_evicted(&self) -> Vec<u8> {
+        let mut evicted = Vec::new();
+        for (author, share) in &self.authors {
+            if share.removed.bits() > 0 && evicted.len() < 16 * limits::HISTORY_FORMER_AUTHORS {
+                evicted.extend_from_slice(&author.to_be_bytes());
+                evicted.extend_from_slice(&share.removed.bits().to_be_bytes());
+            }
+        }
+        evicted
     }
 }
 

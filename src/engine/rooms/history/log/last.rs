@@ -60,7 +60,7 @@ impl History {
         let serial = next - u64::from(self.serial.wrapping_sub(last.serial));
         // Readers never get a winner without data.
         let has_lost = last.id != *id && last.data.is_some();
-        let winner_offset = last.offset.filter(|_| has_lost).map(|(offset, _)| offset);
+        let winner_offset = if has_lost { last.offset.map(|(offset, _)| offset) } else { None };
         Standing { rank: 2 * serial + u64::from(!has_lost), winner_offset }
     }
 
@@ -86,7 +86,7 @@ impl History {
         let has_gone_back = time.ahead(CLOCK_FOLLOWED) < floor
             && (entry.said.is_exact || time.is_near(self.now, CLOCK_FOLLOWED));
         let is_new = entry.version.is_named() && (held.is_some() || has_gone_back);
-        let is_kept = (is_new || time > floor) && log.insert(entry);
+        let is_kept = if is_new || time > floor { log.insert(entry) } else { false };
         if !is_kept {
             if log.subjects.remove(&subject).is_some() {
                 self.released.push((room.clone(), subject));
@@ -95,7 +95,9 @@ impl History {
         }
         log.subjects.insert(subject, time);
         self.serial = self.serial.wrapping_add(1);
-        self.laps += u32::from(self.serial == 0);
+        if self.serial == 0 {
+            self.laps += 1;
+        }
         while self.retained_cost() > self.keep.retained_bytes()
             && let Some((room, largest)) = self.retained.iter_mut().max_by_key(|(_, log)| log.cost())
         {
@@ -115,7 +117,9 @@ impl History {
         self.retained.retain(|room, log| {
             if has_room {
                 // There is space again, so evicted values may come back.
-                log.authors.values_mut().for_each(|share| share.removed = Timestamp::default());
+                for share in log.authors.values_mut() {
+                    share.removed = Timestamp::default();
+                }
             }
             if !is_joined(room) {
                 log.expire(since);

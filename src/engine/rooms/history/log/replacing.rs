@@ -17,7 +17,9 @@ impl History {
                 break;
             }
             if other.is_same_line(&entry) {
-                current = current.filter(|(_, best)| !other.replaces(best)).or(Some((at, other)));
+                if current.is_none_or(|(_, best)| other.replaces(best)) {
+                    current = Some((at, other));
+                }
                 count += 1;
             }
         }

@@ -70,16 +70,21 @@ impl Log {
     pub(super) fn cutoffs(&self, measure: Measure, most: usize) -> Cutoffs {
         let mut authors = FlatMap::default();
         let mut total = measure.of(self.entries.len(), self.bytes);
-        for (author, share) in self.authors.iter().filter(|_| total > most) {
+        if total <= most {
+            return Cutoffs { authors, measure };
+        }
+        for (author, share) in &self.authors {
             authors.get_or_insert(measure.share_of(*author), Cutoff::default()).kept +=
                 measure.of(share.entries, share.bytes);
         }
         // A binary search for the largest size to which the shares can be capped so that all fit.
         let mut level = 0;
-        for bit in (0..=most.max(1).ilog2()).rev().filter(|_| measure != Measure::Deletions) {
-            let tried = level | 1 << bit;
-            if authors.values().map(|cutoff| tried.min(cutoff.kept)).sum::<usize>() <= most {
-                level = tried;
+        if measure != Measure::Deletions {
+            for bit in (0..=most.max(1).ilog2()).rev() {
+                let tried = level | 1 << bit;
+                if authors.values().map(|cutoff| tried.min(cutoff.kept)).sum::<usize>() <= most {
+                    level = tried;
+                }
             }
         }
         for entry in &self.entries {
@@ -91,9 +96,9 @@ impl Log {
                 && (measure != Measure::Deletions || entry.author & 0b11 == Class::Deletion as Author)
             {
                 let cost = measure.of(1, size(entry));
-                cutoff.kept = cutoff.kept - cost;
+                cutoff.kept -= cost;
                 cutoff.time = entry.time;
-                total = total - cost;
+                total -= cost;
             }
         }
         Cutoffs { authors, measure }
@@ -118,29 +123,30 @@ impl Log {
                 return false;
             };
             let is_spared = has_lines && entry.place.run != 0 && entry.said.at > highest_arrived;
-            let goes = !is_spared && (entry.time <= cutoff || measure.of(share.entries, share.bytes) > kept);
-            if goes {
+            let is_removed =
+                !is_spared && (entry.time <= cutoff || measure.of(share.entries, share.bytes) > kept);
+            if is_removed {
                 share.removed = share.removed.max(cutoff);
                 evicted = evicted.max(cutoff);
             }
-            goes
+            is_removed
         });
         self.evicted = evicted;
     }
 
     /// Removes the entries for which the callback returns `true`, and returns their number.
-    pub(super) fn remove_if(&mut self, goes: &mut dyn FnMut(&Entry, &mut Share) -> bool) -> usize {
+    pub(super) fn remove_if(&mut self, should_remove: &mut dyn FnMut(&Entry, &mut Share) -> bool) -> usize {
         let Log { entries, authors, bytes, .. } = self;
         let before = entries.len();
         entries.retain(|entry| {
             let Some(share) = authors.get_mut(&entry.author) else { return true };
-            let goes = goes(entry, share);
-            if goes {
-                share.entries = share.entries - 1;
-                share.bytes = share.bytes - entry.size();
-                *bytes = *bytes - entry.size();
+            let is_removed = should_remove(entry, share);
+            if is_removed {
+                share.entries -= 1;
+                share.bytes -= entry.size();
+                *bytes -= entry.size();
             }
-            !goes
+            !is_removed
         });
         entries.shrink_to(entries.len() + entries.len() / 8);
         self.forget_authors();

@@ -70,7 +70,10 @@ impl SyncRates {
             return false;
         }
         let served = self.sweeps.iter_mut().find(|served| served.peer == caller.peer);
-        if served.is_some_and(|served| !std::mem::replace(&mut served.is_back, true)) {
+        if let Some(served) = served
+            && !served.is_back
+        {
+            served.is_back = true;
             return true;
         }
         // Peers in this machine's own networks are exempt.
@@ -100,9 +103,8 @@ impl Pool {
         if !rate_limit::has_share((rate, of_owner), (&ALL, self.all), now) {
             return false;
         }
-        let (Some(used), Some(all)) = (rate.take(of_owner, now), ALL.take(self.all, now)) else {
-            return false;
-        };
+        let Some(used) = rate.take(of_owner, now) else { return false };
+        let Some(all) = ALL.take(self.all, now) else { return false };
         self.all = Some(all);
         rate_limit::store(&mut self.owners, CONNECTIONS as usize, owner, used);
         true
