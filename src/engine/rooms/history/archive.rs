@@ -70,7 +70,7 @@ pub(crate) struct Archive<A, W> {
     is_ready: bool,
     /// The contents of a database that has appeared after the start. Nothing is written until the node has
     /// taken them.
-    other: Option<Opened>,
+    other_database: Option<Opened>,
     /// Whether the disk may have failed to answer queries, or lost runs, since [`Self::take_return`].
     pub(crate) was_away: bool,
     /// Whether there has been user data to write since the node started.
@@ -125,7 +125,7 @@ impl<A, W> Archive<A, W> {
         let faults = opener.faults.clone();
         let mut worker = Worker::new(opener, database, opened.steady);
         let thread = Thread::start(move |job| worker.answer(job));
-        let failure = failure.or(thread.refusal().map(|e| format!("the history has no thread: {e}")));
+        let failure = failure.or(thread.spawn_error().map(|e| format!("the history has no thread: {e}")));
         let mut archive = Archive {
             dir,
             keep,
@@ -142,7 +142,7 @@ impl<A, W> Archive<A, W> {
             committed: opened.steady,
             failure: None,
             is_ready: false,
-            other: None,
+            other_database: None,
             was_away: false,
             has_had_data: false,
             is_writing: true,
@@ -152,7 +152,7 @@ impl<A, W> Archive<A, W> {
             extents: opened.rooms.iter().map(|stored| (stored.room.clone(), stored.extent.clone())).collect(),
             faults,
         };
-        archive.count(opened);
+        archive.init_counts(opened);
         if let Some(why) = failure {
             archive.fail(why, now);
         }
@@ -248,7 +248,7 @@ impl<A, W> Archive<A, W> {
     /// Requests a commit. [`News::Stored`] reports when all writes so far are on the disk, or have failed.
     pub(crate) fn wait(&mut self, waiter: W, now: Instant) {
         // The user may just have freed space, so a waiter justifies an early attempt.
-        let may_try = self.thread.takes_jobs() && now >= self.latest + limits::COMMIT_DELAY;
+        let may_try = self.thread.accepts_jobs() && now >= self.latest + limits::COMMIT_DELAY;
         if let Some((why, _)) = &self.failure
             && !self.is_writing
             && !may_try
@@ -351,7 +351,7 @@ impl<A, W> Archive<A, W> {
             return None;
         }
         self.was_away = false;
-        let other = self.other.take();
+        let other = self.other_database.take();
         if let Some(opened) = &other {
             // Pending deletions of rooms are dropped too: without this database, the node could not tell what
             // they would delete.
@@ -359,7 +359,7 @@ impl<A, W> Archive<A, W> {
                 *writes = RoomWrites::default();
             }
             self.committed = Steady::MIN;
-            self.count(opened);
+            self.init_counts(opened);
         }
         Some(other)
     }
@@ -367,7 +367,7 @@ impl<A, W> Archive<A, W> {
     /// Resumes writing if the disk is usable again. If this returns `true`, the caller has to write again all
     /// that the disk lacks.
     pub(crate) fn resume(&mut self, now: Instant) -> bool {
-        if self.other.is_some() || !self.is_ready {
+        if self.other_database.is_some() || !self.is_ready {
             return false;
         }
         self.is_ready = false;
@@ -385,7 +385,7 @@ impl<A, W> Archive<A, W> {
     /// Waits until the thread has finished a job, and handles all answers that are ready. If a busy node
     /// handled only one answer in each turn, the disk would be idle and still count as behind.
     pub(crate) async fn next(&mut self, now: impl Fn() -> Instant) {
-        let done = self.thread.next(limits::SILENT_LOOKS).await;
+        let done = self.thread.next(limits::MAX_MISSED_CHECKS).await;
         self.on_done(done, now());
         while let Some(done) = self.thread.ready() {
             self.on_done(Some(done), now());
@@ -394,8 +394,8 @@ impl<A, W> Archive<A, W> {
 
     /// Waits until the thread has finished all jobs, or has stopped answering.
     pub(crate) async fn finish(&mut self, now: Instant) {
-        while self.thread.is_busy() && self.thread.takes_jobs() {
-            let done = self.thread.next(limits::LAST_LOOKS).await;
+        while self.thread.is_busy() && self.thread.accepts_jobs() {
+            let done = self.thread.next(limits::MAX_MISSED_CHECKS_AT_STOP).await;
             self.on_done(done, now);
         }
     }
@@ -413,7 +413,7 @@ impl<A, W> Archive<A, W> {
     }
 
     /// Initialises the counts of the rooms that a database contains.
-    fn count(&mut self, opened: &Opened) {
+    fn init_counts(&mut self, opened: &Opened) {
         for &StoredRoom { ref room, length, changes, .. } in &opened.rooms {
             let counts = Counts { length, changes };
             self.rooms.insert(
@@ -433,7 +433,7 @@ impl<A, W> Archive<A, W> {
     fn next_attempt(&self) -> Option<Instant> {
         let (_, pause) = self.failure.as_ref()?;
         let may_try =
-            !self.is_writing && !self.is_ready && self.thread.takes_jobs() && !self.thread.is_busy();
+            !self.is_writing && !self.is_ready && self.thread.accepts_jobs() && !self.thread.is_busy();
         if !may_try {
             return None;
         }
@@ -443,20 +443,20 @@ impl<A, W> Archive<A, W> {
     /// Handles an answer of the thread. `None` means that the disk does not answer. The thread may still do
     /// its jobs later, which is harmless: a repeated write changes nothing.
     fn on_done(&mut self, done: Option<Done>, now: Instant) {
-        let Some(Done { outcome, failure, is_due, may_pass, extents }) = done else {
+        let Some(Done { outcome, failure, is_due, is_transient, extents }) = done else {
             self.was_away = true;
             self.news.extend(self.askers.drain(..).map(|asker| News::Found(asker, None)));
             return self.fail(opener::silence(&self.dir).to_string(), now);
         };
         self.extents = extents;
-        self.was_away |= may_pass;
+        self.was_away |= is_transient;
         self.is_ready |= matches!(outcome, Outcome::Resumed(_)) && !self.thread.is_silent();
         if let Some(why) = failure
             && (self.is_writing || self.is_ready)
         {
             // If opening the database again may help, the waiters get one more attempt before they are told
             // of the failure.
-            let spared = if may_pass && !self.has_failed() { self.take_waiters() } else { Vec::new() };
+            let spared = if is_transient && !self.has_failed() { self.take_waiters() } else { Vec::new() };
             self.fail(why, now);
             self.waiters = spared;
         }
@@ -475,7 +475,7 @@ impl<A, W> Archive<A, W> {
                 self.commit_at(now);
                 self.tidy = more;
             }
-            Outcome::Resumed(other) => self.other = other.or(self.other.take()),
+            Outcome::Resumed(other) => self.other_database = other.or(self.other_database.take()),
         }
     }
 
@@ -538,7 +538,7 @@ mod tests {
                 Job::Resume { .. } => Outcome::Resumed(None),
                 _ => Outcome::Committed,
             };
-            Done { outcome, failure: None, is_due: false, may_pass: false, extents: Vec::new() }
+            Done { outcome, failure: None, is_due: false, is_transient: false, extents: Vec::new() }
         });
         let resume = |archive: &mut Archive<(), ()>| {
             archive.retry(true, now);

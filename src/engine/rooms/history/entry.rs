@@ -107,13 +107,13 @@ impl Entry {
     }
 
     /// Returns the key by which logs are sorted.
-    pub(super) fn place(&self) -> (Timestamp, &MessageId) {
+    pub(super) fn sort_key(&self) -> (Timestamp, &MessageId) {
         (self.time, &self.id)
     }
 
     /// Sorts entries by timestamp and ID, as a log does.
     pub(super) fn sort(entries: &mut [Entry]) {
-        entries.sort_by(|one, other| one.place().cmp(&other.place()));
+        entries.sort_by(|one, other| one.sort_key().cmp(&other.sort_key()));
     }
 
     pub(crate) fn author(&self) -> Author {

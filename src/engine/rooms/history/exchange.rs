@@ -131,7 +131,7 @@ pub(super) async fn ask(
         let link = if is_rest { None } else { link.as_ref() };
         hello.request = link.map(|link| link.request.clone()).unwrap_or_default();
         write(&mut stream, hello.clone()).await?;
-        let answer: Hello = read_soon(&mut stream).await?;
+        let answer: Hello = read_with_timeout(&mut stream).await?;
         if !pass.accepts(&answer.proof) {
             return Err(io::ErrorKind::PermissionDenied.into());
         }
@@ -181,7 +181,7 @@ pub(super) async fn ask(
         }
         while let Some(step) = side.next_step() {
             write(&mut stream, step).await?;
-            let response = read_soon(&mut stream).await?;
+            let response = read_with_timeout(&mut stream).await?;
             ended.envelopes.extend(side.receive(response)?);
         }
         ended.has_pushed |= side.has_pushed();
@@ -209,7 +209,7 @@ pub(super) async fn respond(
             answer.request.clone_from(&link.request);
             write(&mut stream, answer).await?;
             sent = by_numbers::compare(&mut stream, &link, (hello.request, ended.window), ended).await?;
-            hello = match read_soon(&mut stream).await {
+            hello = match read_with_timeout(&mut stream).await {
                 // The peer fetches the rest of the lines in another exchange.
                 Err(_) if ended.has_pushed => return stream.close().await,
                 read => read?,
@@ -243,7 +243,7 @@ pub(super) async fn respond(
     let mut side = Responder::new(&mut answer, hello, entries)?;
     write(&mut stream, answer).await?;
     // The initiator ends the exchange by closing the stream.
-    while let Ok(step) = read_soon(&mut stream).await {
+    while let Ok(step) = read_with_timeout(&mut stream).await {
         let (response, envelopes) = side.respond(step)?;
         ended.envelopes.extend(envelopes);
         write(&mut stream, response).await?;
@@ -263,7 +263,9 @@ fn write(
 }
 
 /// Reads a message, or fails after [`limits::HISTORY_PATIENCE`].
-async fn read_soon<M: prost::Message + Default>(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<M> {
+async fn read_with_timeout<M: prost::Message + Default>(
+    stream: &mut (impl AsyncRead + Unpin),
+) -> io::Result<M> {
     io_timeout(limits::HISTORY_PATIENCE, read(stream)).await
 }
 

@@ -315,18 +315,18 @@ pub(crate) const FIRST_EXPIRY: Duration = Duration::from_secs(15);
 
 /// Interval between checks whether the database's thread has answered. Counting checks instead of time
 /// ignores the time for which the process was paused.
-pub(crate) const DISK_LOOK: Duration = Duration::from_secs(2);
+pub(crate) const ANSWER_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The number of checks without an answer from the thread after which the disk counts as failed. A hard disk
 /// takes up to 10 s to spin up.
-pub(crate) const SILENT_LOOKS: u32 = 8;
+pub(crate) const MAX_MISSED_CHECKS: u32 = 8;
 
 /// The number of checks without an answer after which a stopping node gives up on its disk. The node has 10 s
 /// in all to stop.
-pub(crate) const LAST_LOOKS: u32 = 3;
+pub(crate) const MAX_MISSED_CHECKS_AT_STOP: u32 = 3;
 
 /// Interval at which a stopping node checks whether the database is closed. Closing takes a few syncs.
-pub(crate) const CLOSE_LOOK: Duration = Duration::from_millis(1);
+pub(crate) const CLOSE_CHECK_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The pauses between attempts to use a failed disk. A disk that works again is in use within a minute.
 pub(crate) const DISK_RETRY: Backoff = Backoff { first: STORE_RETRY, most: Duration::from_secs(30) };

@@ -342,7 +342,7 @@ fn entries(logs: &FlatMap<Room, Log>) -> impl Iterator<Item = (&Room, &Entry)> {
 
 impl Log {
     fn find(&self, time: Timestamp, id: &MessageId) -> Result<usize, usize> {
-        self.entries.binary_search_by_key(&(time, id), Entry::place)
+        self.entries.binary_search_by_key(&(time, id), Entry::sort_key)
     }
 
     /// Returns the timestamp up to which an author's messages were evicted.

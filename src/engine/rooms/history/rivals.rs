@@ -17,7 +17,7 @@ pub(super) fn replaces(new: &mut Entry, held: &mut Entry, now: Timestamp) -> boo
     if new.id == held.id || is_new_void != is_void(held, new, now) {
         return new.id != held.id && !is_new_void;
     }
-    let is_greater = (new.version, new.place()) > (held.version, held.place());
+    let is_greater = (new.version, new.sort_key()) > (held.version, held.sort_key());
     let (greater, less) = if is_greater { (new, held) } else { (held, new) };
     if !now.is_plausible() || !is_later(less, greater, !is_greater, now) {
         return is_greater;
@@ -51,7 +51,7 @@ fn is_later(value: &Entry, greater: &Entry, has_just_come: bool, now: Timestamp)
     }
     let written = Timestamp::from_ms(greater.shown_ms());
     if !greater.version.is_named() {
-        value.place() > greater.place()
+        value.sort_key() > greater.sort_key()
     } else if value.said.is_exact
         && greater.said.is_exact
         && value.said.at > greater.said.at

@@ -25,14 +25,14 @@ use crate::{
 #[derive(Debug, Default)]
 pub(crate) struct RunOrder {
     /// Sorted by author, and each author's earliest run first.
-    runs: Vec<Dated>,
+    runs: Vec<RunTimes>,
     /// Whether a [`Self::rank`] may have changed since [`Self::take_change`].
     has_changed: bool,
 }
 
 /// The evidence about when one run took place.
 #[derive(Clone, Copy, Debug)]
-struct Dated {
+struct RunTimes {
     author: Author,
     run: u64,
     /// The run began no later than this. An age can only be too low, since no node counts the time for which it is off.
@@ -56,7 +56,7 @@ struct Dated {
 
 /// Evidence that one run precedes another, the weakest first. IDs are no evidence: they only give a new run its first position.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum Reason {
+enum Evidence {
     Age,
     ExactAge,
     Ending,
@@ -73,7 +73,7 @@ impl RunOrder {
             if order.runs[known.clone()].last().is_some_and(|last| last.began > began) {
                 order.runs.drain(known);
             }
-            order.insert(order.runs.len(), Dated::stored(id, began));
+            order.insert(order.runs.len(), RunTimes::stored(id, began));
         }
         while let [author, count, rest @ ..] = words
             && let Some((runs, rest)) = rest.split_at_checked(*count as usize)
@@ -81,7 +81,7 @@ impl RunOrder {
             order.runs.drain(order.of(*author));
             for run in runs {
                 if let Some(&(id, began)) = stored.iter().find(|(id, _)| *id == (*author, *run)) {
-                    order.insert(order.of(*author).end, Dated::stored(id, began));
+                    order.insert(order.of(*author).end, RunTimes::stored(id, began));
                 }
             }
             words = rest;
@@ -110,13 +110,13 @@ impl RunOrder {
 
     /// Updates the times and the position of a post's run from the age of the post.
     fn note(&mut self, post: &Post) {
-        let new = Dated::of(post);
+        let new = RunTimes::of(post);
         if new.run == 0 {
             return;
         }
         match self.position((new.author, new.run)) {
             Some(at) => self.runs[at].merge(new),
-            None => self.insert(self.place_for(&new), new),
+            None => self.insert(self.index_for(&new), new),
         }
         self.review((new.author, new.run));
     }
@@ -147,16 +147,16 @@ impl RunOrder {
         let Some(at) = self.position(id) else { return };
         let runs = &self.runs;
         let run = &self.runs[at];
-        if runs[start..at].iter().all(|before| run.reason_to_precede(before).is_none())
-            && runs[at + 1..end].iter().all(|behind| behind.reason_to_precede(run).is_none())
+        if runs[start..at].iter().all(|before| run.evidence_to_precede(before).is_none())
+            && runs[at + 1..end].iter().all(|behind| behind.evidence_to_precede(run).is_none())
         {
             return;
         }
-        // Reasons can contradict each other. Each step picks the run that has the weakest evidence against being next.
+        // Evidence can be contradictory. Each step picks the run that has the weakest evidence against being next.
         for next in start..end {
             let rest = &self.runs[next..end];
             let objection =
-                |at: &usize| rest.iter().filter_map(|other| other.reason_to_precede(&rest[*at])).max();
+                |at: &usize| rest.iter().filter_map(|other| other.evidence_to_precede(&rest[*at])).max();
             let free = (0..rest.len()).find(|at| objection(at).is_none());
             if let Some(chosen @ 1..) = free.or_else(|| (0..rest.len()).min_by_key(objection)) {
                 let run = self.runs.remove(next + chosen);
@@ -220,13 +220,13 @@ impl RunOrder {
     }
 
     /// Returns the index for a new run: just after the author's last run that seems earlier.
-    fn place_for(&self, new: &Dated) -> usize {
+    fn index_for(&self, new: &RunTimes) -> usize {
         let Range { start, end } = self.of(new.author);
         (start..end).rfind(|at| self.runs[*at].precedes(new)).map_or(start, |at| at + 1)
     }
 
     /// Inserts a run. If the author or the room then has too many, an old run is forgotten.
-    fn insert(&mut self, at: usize, new: Dated) {
+    fn insert(&mut self, at: usize, new: RunTimes) {
         self.runs.insert(at, new);
         self.note_change(new.author);
         let known = self.of(new.author);
@@ -249,21 +249,21 @@ impl RunOrder {
     }
 }
 
-impl Dated {
+impl RunTimes {
     fn of(post: &Post) -> Self {
         let has_lines = post.place.after(post.lines).number > 0;
-        Dated {
+        RunTimes {
             alive: if post.said.is_exact && has_lines { post.said.at } else { Steady::MIN },
             shown: post.said.is_dated.then(|| post.time.shown_ms(post.lead).cast_signed() - post.run_age),
             is_exact: post.said.is_exact,
             is_stored: false,
             was_live: !post.is_earlier(),
-            ..Dated::stored((author_of(&post.author), post.place.run), post.began())
+            ..RunTimes::stored((author_of(&post.author), post.place.run), post.began())
         }
     }
 
     fn stored((author, run): RunId, began: Steady) -> Self {
-        Dated {
+        RunTimes {
             author,
             run,
             began,
@@ -276,7 +276,7 @@ impl Dated {
         }
     }
 
-    fn merge(&mut self, other: Dated) {
+    fn merge(&mut self, other: RunTimes) {
         // An age that is not exact may have come from a wrong clock.
         self.began = match (self.is_exact, other.is_exact) {
             (true, false) => self.began,
@@ -295,13 +295,13 @@ impl Dated {
 
     /// Whether this run was still active after `other` had begun. It allows a margin, because an exact age
     /// leaves out the time for which a post was in transit.
-    fn was_alive_after(&self, other: &Dated) -> bool {
+    fn was_alive_after(&self, other: &RunTimes) -> bool {
         let under_way = if self.shares_clock(other) { CLOCKS_AGREE } else { SPREADING };
         self.alive > other.began.saturating_add(millis(under_way))
     }
 
     /// Whether this run is older than another by their ages, and the ages are more trustworthy than the IDs.
-    fn seems_older(&self, other: &Dated) -> bool {
+    fn seems_older(&self, other: &RunTimes) -> bool {
         // An inexact age may be too low, since the member that reported it may have been off. Such an age
         // still counts if the IDs are days apart, because those IDs are even less reliable.
         let are_near = Timestamp::from_bits(self.run).is_near(Timestamp::from_bits(other.run), SET_BACK);
@@ -312,15 +312,15 @@ impl Dated {
     }
 
     /// Whether both runs were dated by a confirmed clock that was not set in between.
-    fn shares_clock(&self, other: &Dated) -> bool {
-        let offset = |run: &Dated| Some(run.shown? - run.began);
+    fn shares_clock(&self, other: &RunTimes) -> bool {
+        let offset = |run: &RunTimes| Some(run.shown? - run.began);
         offset(self).zip(offset(other)).is_some_and(|(one, other)| (one - other).abs() < millis(CLOCKS_AGREE))
     }
 
     /// Whether nothing reliable puts this run before `other`. Lines that waited for a connection all get the
     /// age of their arrival, and the IDs mean nothing if the author's clock was set between the runs.
-    fn is_first_by_chance(&self, other: &Dated) -> bool {
-        let offset = |run: &Dated| Timestamp::from_bits(run.run).ms().cast_signed() - run.began;
+    fn is_first_by_chance(&self, other: &RunTimes) -> bool {
+        let offset = |run: &RunTimes| Timestamp::from_bits(run.run).ms().cast_signed() - run.began;
         let was_set =
             (offset(self) - offset(other)).abs() > millis(CLOCKS_AGREE) && !self.shares_clock(other);
         let came_together = self.alive.saturating_add(millis(SPREADING)) >= other.latest();
@@ -328,22 +328,22 @@ impl Dated {
     }
 
     /// Returns the strongest evidence that this run precedes `other`, if there is any.
-    fn reason_to_precede(&self, other: &Dated) -> Option<Reason> {
+    fn evidence_to_precede(&self, other: &RunTimes) -> Option<Evidence> {
         if self.run == other.run || other.successor == self.run {
             None
         } else if self.successor == other.run {
-            Some(Reason::Ending)
+            Some(Evidence::Ending)
         } else if !self.precedes(other) {
             None
         } else if other.was_alive_after(self) {
-            Some(Reason::ExactAge)
+            Some(Evidence::ExactAge)
         } else {
-            self.seems_older(other).then_some(Reason::Age)
+            self.seems_older(other).then_some(Evidence::Age)
         }
     }
 
     /// Whether this run seems to precede `other` by their times, or failing that by their IDs.
-    fn precedes(&self, other: &Dated) -> bool {
+    fn precedes(&self, other: &RunTimes) -> bool {
         match (other.was_alive_after(self), self.was_alive_after(other)) {
             (true, false) => true,
             (false, true) => false,

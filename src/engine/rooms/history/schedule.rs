@@ -50,7 +50,7 @@ struct Running {
 
 impl Running {
     /// Returns the time from which the exchange is aborted in favour of another one that is due.
-    fn makes_way(&self) -> Instant {
+    fn preemptible_at(&self) -> Instant {
         self.began + limits::HISTORY_PATIENCE
     }
 }
@@ -59,10 +59,10 @@ impl Schedule {
     /// Returns when to call [`Self::next_due`].
     pub(super) fn next_timeout(&self) -> Option<Instant> {
         let is_full = self.running.len() >= limits::HISTORY_OWN;
-        let slowest = if is_full { self.running.values().map(Running::makes_way).min() } else { None };
+        let slowest = if is_full { self.running.values().map(Running::preemptible_at).min() } else { None };
         let free = self.due.iter().filter_map(|((room, peer), due)| match self.running.get(room) {
             Some(running) if running.peer == *peer => None,
-            Some(running) => Some(due.at.max(running.makes_way())),
+            Some(running) => Some(due.at.max(running.preemptible_at())),
             None => Some(slowest.map_or(due.at, |slowest| due.at.max(slowest))),
         });
         free.min()
@@ -136,14 +136,14 @@ impl Schedule {
     /// Returns the next exchange that is due, and prefers neighbours with fewer failures. If a slow exchange
     /// is in its way, that one is aborted.
     pub(super) fn next_due(&mut self, now: Instant) -> Option<(Room, PeerId)> {
-        let is_slow = |running: &Running| running.makes_way() <= now;
+        let is_slow = |running: &Running| running.preemptible_at() <= now;
         let is_due = |((room, peer), due): &(&(Room, PeerId), &Due)| {
             let is_free = |running: &Running| running.peer != *peer && is_slow(running);
             due.at <= now && self.running.get(room).is_none_or(is_free)
         };
         let (key, _) = self.due.iter().filter(is_due).min_by_key(|(_, due)| (due.sweep.failures, due.at))?;
         let key = key.clone();
-        if self.waits(&key.0, now) {
+        if self.must_wait(&key.0, now) {
             if let Some(due) = self.due.get_mut(&key) {
                 due.at = now + ORDER_TICK;
             }
@@ -172,7 +172,7 @@ impl Schedule {
     /// Records that a neighbour begins an exchange. Returns `None` if the neighbour has to try again later.
     pub(super) fn answer(&mut self, room: Room, peer: PeerId, now: Instant) -> Option<Ended> {
         // Two nodes that begin at the same time must not refuse each other.
-        if self.waits(&room, now) && self.running.get(&room).is_none_or(|running| running.peer != peer) {
+        if self.must_wait(&room, now) && self.running.get(&room).is_none_or(|running| running.peer != peer) {
             return None;
         }
         self.set_first(&room, now);
@@ -276,7 +276,7 @@ impl Schedule {
     }
 
     /// Whether an exchange in the room has to wait for the first one.
-    fn waits(&self, room: &Room, now: Instant) -> bool {
+    fn must_wait(&self, room: &Room, now: Instant) -> bool {
         self.first.get(room).copied().flatten().is_some_and(|first| now < first + limits::HISTORY_FIRST)
     }
 

@@ -40,7 +40,7 @@ pub struct Exchanges {
     pub(crate) schedule: Schedule,
     /// Whether this node's history is enabled.
     is_on: bool,
-    paces: SyncRates,
+    rates: SyncRates,
 }
 
 /// The result of a task of the protocol.
@@ -57,7 +57,7 @@ impl Exchanges {
     /// `is_on`: whether this node's history is enabled.
     pub fn new(streams: &Streams, is_on: bool) -> Self {
         let protocol = Protocol::new(streams, PROTOCOL, limits::HISTORY_EXCHANGES, is_on);
-        Exchanges { protocol, schedule: Schedule::default(), is_on, paces: SyncRates::default() }
+        Exchanges { protocol, schedule: Schedule::default(), is_on, rates: SyncRates::default() }
     }
 
     /// Waits for the next event. Pass it to [`Self::on_event`].
@@ -108,7 +108,7 @@ impl Exchanges {
 
     /// Records the window that a peer was served, for the rate limits.
     pub(crate) fn on_served(&mut self, peer: PeerId, window: &Window) {
-        self.paces.on_served(peer, window);
+        self.rates.on_served(peer, window);
     }
 
     /// Returns the room and the neighbour of the next exchange that is due.
@@ -172,7 +172,7 @@ impl Exchanges {
             StreamEvent::Inbound(caller, mut stream) => {
                 // The rate is checked before the stream gets a slot. Otherwise the peers that try most often
                 // would get every slot that becomes free.
-                if !self.paces.admit(caller, now) {
+                if !self.rates.admit(caller, now) {
                     return None;
                 }
                 let read = async move {

@@ -23,9 +23,9 @@ pub(super) struct Thread {
     /// The number of jobs that the thread has not answered.
     running: usize,
     /// The timer for the next check whether the thread has answered.
-    look: Option<Delay>,
+    check_timer: Option<Delay>,
     /// The number of checks since the latest answer.
-    looks: u32,
+    missed_checks: u32,
     /// Whether the thread has timed out. It then gets no new job until it has answered all earlier ones.
     is_silent: bool,
 }
@@ -42,11 +42,11 @@ impl Thread {
             }
         };
         let handle = on_thread::start(Box::new(run), limits::DATABASE_STACK_BYTES);
-        Thread { jobs, done, handle, running: 0, look: None, looks: 0, is_silent: false }
+        Thread { jobs, done, handle, running: 0, check_timer: None, missed_checks: 0, is_silent: false }
     }
 
     /// Returns the error if the system has refused to start the thread.
-    pub(super) fn refusal(&self) -> Option<&io::Error> {
+    pub(super) fn spawn_error(&self) -> Option<&io::Error> {
         self.handle.as_ref().err()
     }
 
@@ -54,7 +54,7 @@ impl Thread {
         self.is_silent
     }
 
-    pub(super) fn takes_jobs(&self) -> bool {
+    pub(super) fn accepts_jobs(&self) -> bool {
         !self.is_silent && !self.jobs.is_closed()
     }
 
@@ -80,7 +80,7 @@ impl Thread {
 
     fn on_answer(&mut self) {
         self.running -= 1;
-        self.looks = 0;
+        self.missed_checks = 0;
         if self.running == 0 {
             self.is_silent = false;
         }
@@ -88,7 +88,7 @@ impl Thread {
 
     /// Waits for the next answer. Returns `None` if the thread has timed out, which is when the number of
     /// checks without an answer exceeds the argument.
-    pub(super) async fn next(&mut self, most_looks: u32) -> Option<Done> {
+    pub(super) async fn next(&mut self, max_checks: u32) -> Option<Done> {
         loop {
             let done = async {
                 match self.done.recv().await {
@@ -96,22 +96,22 @@ impl Thread {
                     Err(_) => future::pending().await,
                 }
             };
-            let look = async {
+            let check = async {
                 if self.running == 0 || self.is_silent {
                     return future::pending().await;
                 }
-                self.look.get_or_insert_with(|| Delay::new(limits::DISK_LOOK)).await;
+                self.check_timer.get_or_insert_with(|| Delay::new(limits::ANSWER_CHECK_INTERVAL)).await;
                 None
             };
-            if let Some(done) = future::or(done, look).await {
+            if let Some(done) = future::or(done, check).await {
                 self.on_answer();
                 return Some(done);
             }
             // The timer of the first check may have been started for an earlier job, so that check is not
             // counted.
-            self.look = None;
-            self.looks += 1;
-            if self.looks > most_looks {
+            self.check_timer = None;
+            self.missed_checks += 1;
+            if self.missed_checks > max_checks {
                 self.is_silent = true;
                 return None;
             }
@@ -124,12 +124,12 @@ impl Thread {
 impl Drop for Thread {
     fn drop(&mut self) {
         self.jobs.close();
-        let give_up = Instant::now() + limits::DISK_LOOK * limits::LAST_LOOKS;
+        let give_up = Instant::now() + limits::ANSWER_CHECK_INTERVAL * limits::MAX_MISSED_CHECKS_AT_STOP;
         while !self.is_silent
             && self.handle.as_ref().is_ok_and(|handle| !handle.is_finished())
             && Instant::now() < give_up
         {
-            sleep(limits::CLOSE_LOOK);
+            sleep(limits::CLOSE_CHECK_INTERVAL);
         }
     }
 }

@@ -42,7 +42,7 @@ pub(super) struct Done {
     /// Whether the open transaction is so large that it should be committed.
     pub(super) is_due: bool,
     /// Whether the database was or will be opened again, so that the failure may be over at once.
-    pub(super) may_pass: bool,
+    pub(super) is_transient: bool,
     pub(super) extents: Vec<(Room, Extent)>,
 }
 
@@ -70,7 +70,7 @@ pub(super) struct Worker {
     /// Identifies the database that was closed last.
     trace: Option<Trace>,
     /// The contents of a different database that has been opened, until they are sent to the loop.
-    other: Option<Opened>,
+    other_database: Option<Opened>,
     /// Whether the database was opened again during this job.
     is_reopened: bool,
     skew: Skew,
@@ -86,7 +86,7 @@ impl Worker {
             database: database.ok(),
             attempted: Instant::now(),
             trace: None,
-            other: None,
+            other_database: None,
             is_reopened: false,
             skew: Skew::default(),
             steady,
@@ -98,7 +98,7 @@ impl Worker {
             outcome: self.work(job),
             failure: self.failure.clone(),
             is_due: self.database.as_ref().is_some_and(Database::is_due),
-            may_pass: mem::take(&mut self.is_reopened) || self.must_reopen(),
+            is_transient: mem::take(&mut self.is_reopened) || self.must_reopen(),
             extents: self.database.as_ref().map(Database::extents).unwrap_or_default(),
         }
     }
@@ -136,7 +136,7 @@ impl Worker {
                     self.attempted = Instant::now();
                     self.failure = self.reopen().err().map(|e| e.to_string());
                 }
-                Outcome::Resumed(self.other.take())
+                Outcome::Resumed(self.other_database.take())
             }
         }
     }
@@ -145,7 +145,7 @@ impl Worker {
     /// gets no gap.
     fn query(&mut self, room: &Room, query: &Query, since: Steady) -> Option<Found> {
         let database = match &mut self.database {
-            Some(database) if self.other.is_none() => database,
+            Some(database) if self.other_database.is_none() => database,
             // The history counts as empty if no database has been open yet, and otherwise as unreadable.
             _ => return self.trace.is_none().then(Found::default),
         };
@@ -207,7 +207,7 @@ impl Worker {
             };
             if !is_same {
                 self.skew = Skew(opened.steady - self.steady);
-                self.other = Some(self.skew.opened(opened));
+                self.other_database = Some(self.skew.opened(opened));
             }
             self.database = Some(database);
             self.is_reopened = true;

@@ -39,7 +39,7 @@ fn scan(path: &Path) -> Result<bool> {
         let columns = ["id", "data", "record"].map(|name| rows.column_index(name).ok());
         let mut rows = rows.query([])?;
         while let Some(row) = rows.next()? {
-            if !is_whole(row, columns) {
+            if !has_valid_checksums(row, columns) {
                 return Ok(false);
             }
         }
@@ -49,7 +49,7 @@ fn scan(path: &Path) -> Result<bool> {
 
 /// Whether the checksums of a row are valid. `columns` has the indices of `id`, `data` and `record`, if the
 /// table has them.
-fn is_whole(row: &Row<'_>, columns: [Option<usize>; 3]) -> bool {
+fn has_valid_checksums(row: &Row<'_>, columns: [Option<usize>; 3]) -> bool {
     let [id, data, record] = columns.map(|column| row.get_ref(column?).ok()?.as_blob().ok());
 
     data.is_none_or(|data| id == Some(&sha256(data)))

@@ -13,7 +13,7 @@ use super::{
     limits,
     rows::{RoomId, cost_of, signed},
     sql::numbers_of,
-    walk::{Direction, Mark, walk},
+    walk::{Direction, IndexKey, walk},
 };
 use crate::engine::{
     limits::HISTORY_BYTES_MOST,
@@ -28,8 +28,8 @@ use crate::engine::{
 pub(super) enum Cut {
     /// One time for all shares.
     Common(i64),
-    /// One mark for each share of the room.
-    ByShare(Vec<Mark>),
+    /// One key for each share of the room.
+    ByShare(Vec<IndexKey>),
 }
 
 /// Computes cuts and caches the latest one, since the next window of a sweep needs the same cut.
@@ -111,11 +111,11 @@ impl Budget {
         let mut left = self.most;
         let mut cutoff = i64::MIN;
         let mut rows = 0;
-        view.walk_kinds(self.room, 0, i64::MAX, Direction::Back, &mut |mark| {
-            left -= self.of_message(mark.size);
+        view.walk_kinds(self.room, 0, i64::MAX, Direction::Back, &mut |key| {
+            left -= self.of_message(key.size);
             rows += 1;
             if left < 0 {
-                cutoff = mark.time;
+                cutoff = key.time;
             }
             Ok(left >= 0)
         })?;
@@ -134,7 +134,7 @@ impl Budget {
                 level = tried;
             }
         }
-        let mut marks = Vec::new();
+        let mut keys = Vec::new();
         let mut starts = Vec::new();
         let mut left = most;
         let mut rows = 0;
@@ -156,29 +156,29 @@ impl Budget {
                     }
                     Ok(fits)
                 })?;
-                starts.push(Mark::before(cutoff.saturating_add(1), share.id));
+                starts.push(IndexKey::before(cutoff.saturating_add(1), share.id));
             }
             left -= kept;
-            marks.push(Mark::before(cutoff, share.id));
+            keys.push(IndexKey::before(cutoff, share.id));
         }
         // The budget that the shares leave unused goes to the latest of the remaining messages.
-        let mut last = Mark::before(i64::MIN, 0);
-        let step = |mark: &Mark| view.next_of_share(room, mark, Direction::Back);
+        let mut last = IndexKey::before(i64::MIN, 0);
+        let step = |key: &IndexKey| view.next_of_share(room, key, Direction::Back);
         let mut fitted = Vec::new();
-        walk(starts, Direction::Back, &step, &mut |mark| {
-            left -= self.of_message(mark.size);
-            if mark.time != last.time {
+        walk(starts, Direction::Back, &step, &mut |key| {
+            left -= self.of_message(key.size);
+            if key.time != last.time {
                 fitted.clear();
             }
-            last = *mark;
+            last = *key;
             if left >= 0 {
-                fitted.push(mark.stretch);
+                fitted.push(key.stretch);
             }
             Ok(left >= 0)
         })?;
-        for mark in &mut marks {
-            mark.time = mark.time.min(last.time.saturating_sub(fitted.contains(&mark.stretch).into()));
+        for key in &mut keys {
+            key.time = key.time.min(last.time.saturating_sub(fitted.contains(&key.stretch).into()));
         }
-        Ok((Cut::ByShare(marks), rows))
+        Ok((Cut::ByShare(keys), rows))
     }
 }

@@ -24,7 +24,7 @@ impl Work<'_> {
             let is_cramped = self.space.ceiling < self.space.least;
             let most = limits::EVICTED_ROWS.min(self.space.step_rows());
             let has_evicted = if is_cramped { false } else { self.evict(most)? };
-            if !has_evicted && !self.space.stretch() {
+            if !has_evicted && !self.space.stretch_for_retained() {
                 return Err(if self.space.is_disk_short { Failure::DiskFull } else { Failure::BoundReached });
             }
         }
@@ -85,10 +85,10 @@ impl Work<'_> {
         if largest.cost < tally.total.cost / HISTORY_EVICTED as i64 {
             let mean = tally.total.cost / tally.shares.max(1) as i64;
             let mut seen = 0;
-            self.view().walk_kinds(room, 0, i64::MIN, Direction::Forward, &mut |mark| {
-                let share = self.sql.number("SELECT share FROM messages WHERE seq = ?", &[&mark.seq])?;
+            self.view().walk_kinds(room, 0, i64::MIN, Direction::Forward, &mut |key| {
+                let share = self.sql.number("SELECT share FROM messages WHERE seq = ?", &[&key.seq])?;
                 if self.books.share(&self.sql, room, share.unwrap_or_default())?.cost >= mean / 2 {
-                    victims.push([mark.seq]);
+                    victims.push([key.seq]);
                 }
                 seen += 1;
                 Ok(seen < most)

@@ -122,7 +122,7 @@ impl Work<'_> {
         if let Some(room) = self.books.find("") {
             self.purge(room)?;
         } else if let Some(room) = denying {
-            self.strip(room)?;
+            self.remove_denied_data(room)?;
         } else {
             return Ok(false);
         }
@@ -152,7 +152,7 @@ impl Work<'_> {
     }
 
     /// Removes some envelopes of the share that was denied last.
-    pub(super) fn strip(&mut self, room: RoomId) -> Result<()> {
+    pub(super) fn remove_denied_data(&mut self, room: RoomId) -> Result<()> {
         let Some(Denial { share, from }) = self.books.edit(room).denials.pop() else { return Ok(()) };
         let text = "SELECT seq, time, size, run FROM messages INDEXED BY by_share \
                     WHERE room = ? AND share = ? AND time >= ? AND size IS NOT NULL ORDER BY time";

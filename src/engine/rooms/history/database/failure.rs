@@ -15,7 +15,7 @@ pub(super) enum Failure {
     /// The file is another program's, or is too damaged to be recognised.
     Foreign,
     /// A later version of warren has written the file.
-    Later,
+    NewerVersion,
     /// Another process has the database open.
     InUse,
     /// The path no longer leads to the open file.
@@ -46,7 +46,7 @@ impl Failure {
                 InvalidData,
                 "is damaged or another program's file, and is left as it is; move it away, or give --history another directory",
             ),
-            Failure::Later => (
+            Failure::NewerVersion => (
                 InvalidData,
                 "was written by a later warren, and is left as it is; upgrade, or give --history another directory",
             ),

@@ -63,7 +63,7 @@ pub(super) struct File {
     /// The size limit of the log in bytes, and the number of pages in it at which a commit runs a checkpoint.
     wal_limits: Cell<(u64, u64)>,
     /// Whether those automatic checkpoints are suspended because of a backup.
-    is_held: Cell<bool>,
+    is_checkpoint_suspended: Cell<bool>,
     /// Whether a backup has kept the log from being emptied.
     owes_checkpoint: Cell<bool>,
     pub(super) faults: FaultList,
@@ -84,7 +84,7 @@ impl Drop for LogLock {
 
 impl File {
     pub(super) fn open(path: &Path, wants_small_pages: bool, faults: &FaultList) -> Result<Self> {
-        provide(path)?;
+        prepare_file(path)?;
         // The `./` keeps SQLite from treating a relative path that begins with `file:` as a URI.
         let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
         let connection = Connection::open_with_flags(Path::new(".").join(path), flags)?;
@@ -100,7 +100,7 @@ impl File {
             is_on_fat,
             is_sound: false,
             wal_limits: Cell::default(),
-            is_held: Cell::default(),
+            is_checkpoint_suspended: Cell::default(),
             owes_checkpoint: Cell::default(),
             faults: faults.clone(),
             _locked: files::locked::Locked::new(path),
@@ -123,7 +123,7 @@ impl File {
         match (sql.pragma("application_id")?, sql.pragma("user_version")?) {
             (APPLICATION, VERSION) => {}
             (APPLICATION, 0) => return Err(Failure::Damaged),
-            (APPLICATION, _) => return Err(Failure::Later),
+            (APPLICATION, _) => return Err(Failure::NewerVersion),
             (0, 0) if sql.pragma("schema_version")? == 0 && length(&self.path) <= limits::PAGE_BYTES => {
                 self.create(&sql, wants_small_pages)?;
             }
@@ -174,7 +174,7 @@ impl File {
     pub(super) fn limit_wal(&self, bytes: u64, page_bytes: u64) -> Result<()> {
         let sql = Sql::new(&self.connection);
         self.wal_limits.set((bytes, bytes / 4 / page_bytes));
-        self.set_held(false)?;
+        self.suspend_checkpoints(false)?;
         if self.is_on_fat {
             let mut wal = fs::OpenOptions::new().append(true).open(wal_of(&self.path))?;
             // The error is ignored, since a database on a full disk can still be read.
@@ -214,8 +214,8 @@ impl File {
 
     pub(super) fn commit(&self) -> Result<()> {
         let lock = self.lock_main_file();
-        if lock.is_err() != self.is_held.get() {
-            self.set_held(lock.is_err())?;
+        if lock.is_err() != self.is_checkpoint_suspended.get() {
+            self.suspend_checkpoints(lock.is_err())?;
         }
         Sql::new(&self.connection).batch("COMMIT")
     }
@@ -260,10 +260,10 @@ impl File {
     }
 
     /// Suspends or resumes automatic checkpoints.
-    fn set_held(&self, is_held: bool) -> Result<()> {
-        let pages = if is_held { 0 } else { self.wal_limits.get().1 };
+    fn suspend_checkpoints(&self, is_checkpoint_suspended: bool) -> Result<()> {
+        let pages = if is_checkpoint_suspended { 0 } else { self.wal_limits.get().1 };
         Sql::new(&self.connection).pragma(&format!("wal_autocheckpoint={pages}"))?;
-        self.is_held.set(is_held);
+        self.is_checkpoint_suspended.set(is_checkpoint_suspended);
         Ok(())
     }
 }
@@ -305,7 +305,7 @@ pub(super) fn default_bytes(path: &Path) -> u64 {
 
 /// Creates an empty main file that only the owner can access, unless the file exists. SQLite gives its other
 /// files the same mode. Fails for a file that SQLite would mishandle, or cannot write.
-fn provide(path: &Path) -> Result<()> {
+fn prepare_file(path: &Path) -> Result<()> {
     files::make_private_dir(durable::dir_of(path))?;
     let wal = wal_of(path);
     if !store::exists(path) {

@@ -33,7 +33,7 @@ use crate::{
 type Describe<'a> = &'a mut dyn FnMut(&Room, &[u8]) -> Import;
 
 /// A message that was read from a file.
-struct Old {
+struct OldMessage {
     /// The [`Source::number`] of its file.
     source: usize,
     room: Room,
@@ -59,20 +59,20 @@ struct Source<'a> {
 struct ReadAhead<'a> {
     sources: Vec<Source<'a>>,
     /// Sorted by timestamp, the oldest last.
-    messages: Vec<Old>,
+    messages: Vec<OldMessage>,
     /// The memory that the messages take.
     bytes: u64,
 }
 
-impl Old {
+impl OldMessage {
     fn bytes(&self) -> u64 {
-        (size_of::<Old>() + self.entry.size()) as u64
+        (size_of::<OldMessage>() + self.entry.size()) as u64
     }
 }
 
 impl<'a> ReadAhead<'a> {
     /// Removes and returns the oldest message, if the messages take more than `most` bytes.
-    fn take_beyond(&mut self, most: u64) -> Option<Old> {
+    fn take_beyond(&mut self, most: u64) -> Option<OldMessage> {
         if self.bytes <= most {
             return None;
         }
@@ -177,7 +177,7 @@ impl Database {
                     let at = steady - newest.ms().saturating_sub(entry.time.ms()) as Steady;
                     entry.said = Dating { at, is_exact: false, is_dated: true };
                     entry.arrived = steady;
-                    let old = Old { source: number, room, entry, author, nick };
+                    let old = OldMessage { source: number, room, entry, author, nick };
                     ahead.bytes += old.bytes();
                     ahead.messages.push(old);
                 }
@@ -235,7 +235,7 @@ impl Database {
 impl Work<'_> {
     /// Imports as many messages as fit into a transaction, and evicts nothing. `may_grow`: the user has set
     /// no size limit, so the limit is raised if necessary.
-    fn import_some(&mut self, next: &mut dyn FnMut() -> Option<Old>, may_grow: bool) -> Result<()> {
+    fn import_some(&mut self, next: &mut dyn FnMut() -> Option<OldMessage>, may_grow: bool) -> Result<()> {
         while !self.space.is_due()
             && let Some(old) = next()
         {
@@ -250,7 +250,7 @@ impl Work<'_> {
 
     /// Appends a message to its room's log, and updates the retained value of its subject and the record of
     /// its run.
-    fn import(&mut self, Old { room, mut entry, author, nick, .. }: Old) -> Result<()> {
+    fn import(&mut self, OldMessage { room, mut entry, author, nick, .. }: OldMessage) -> Result<()> {
         let room = self.books.find_or_add(&room);
 
         if self.find(room, entry.time, &entry.id)?.is_some() || self.replace(room, &entry)? {

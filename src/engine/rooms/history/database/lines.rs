@@ -7,7 +7,7 @@ use super::{
     limits,
     rows::{RoomId, ShareId, shares_of, time_column, time_of},
     sql::numbers_of,
-    walk::{Direction, Mark, walk},
+    walk::{Direction, IndexKey, walk},
 };
 use crate::{
     base::model::Timestamp,
@@ -27,17 +27,17 @@ impl View<'_, '_> {
                 if !self.books.tally(room).is_denied(share)
                     && let Some(first) = self.first_wanted(room, share, want, after)?
                 {
-                    starts.push(Mark {
+                    starts.push(IndexKey {
                         number: first - 1,
                         stretch: stretches.len() as i64,
-                        ..Mark::default()
+                        ..IndexKey::default()
                     });
                     stretches.push((share, want));
                 }
             }
         }
-        let step = |mark: &Mark| {
-            let (share, want) = stretches[mark.stretch as usize];
+        let step = |key: &IndexKey| {
+            let (share, want) = stretches[key.stretch as usize];
             let text = "SELECT 0, time, seq, size, number, id FROM messages INDEXED BY by_number \
                         WHERE room = ? AND share = ? AND run = ? AND run != 0 AND size IS NOT NULL \
                         AND number > ? AND number < ? AND time > ? AND said >= ? ORDER BY number";
@@ -45,26 +45,26 @@ impl View<'_, '_> {
                 room,
                 share,
                 want.run.1 as i64,
-                mark.number,
+                key.number,
                 want.numbers.end,
                 after,
                 want.since
             ];
-            self.sql.first(text, values, |row| mark.read(row))
+            self.sql.first(text, values, |row| key.read(row))
         };
         let mut found = Found::default();
         let mut left = most.min(limits::ANSWER_BYTES) as i64;
-        walk(starts, Direction::Forward, &step, &mut |mark| {
+        walk(starts, Direction::Forward, &step, &mut |key| {
             // Two wants may name lines of one message.
-            if found.entries.last().is_some_and(|last| last.id == mark.id) {
+            if found.entries.last().is_some_and(|last| last.id == key.id) {
                 return Ok(true);
             }
-            left = left.saturating_sub(mark.size);
+            left = left.saturating_sub(key.size);
             if left < 0 && !found.entries.is_empty() || found.entries.len() >= HISTORY_WINDOW {
-                found.next = Some(time_of(mark.time));
+                found.next = Some(time_of(key.time));
                 return Ok(false);
             }
-            found.entries.extend(self.message(room, mark.seq, true)?);
+            found.entries.extend(self.message(room, key.seq, true)?);
             Ok(true)
         })?;
         // Messages with equal timestamps stay together in one answer, unless it has no others.

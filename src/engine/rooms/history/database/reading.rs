@@ -7,7 +7,7 @@ use super::{
     failure::Result,
     limits,
     rows::{AHEAD, NOT_CHAT, RoomId, signed, time_column, time_of},
-    walk::{Direction, Mark, walk},
+    walk::{Direction, IndexKey, walk},
 };
 use crate::{
     base::model::{MessageId, Room, Timestamp},
@@ -97,36 +97,35 @@ impl View<'_, '_> {
         (shown, time, id): (u64, Timestamp, MessageId),
         is_chat: bool,
     ) -> Result<Found> {
-        let before = Mark { shown: signed(shown), time: time_column(time), id, ..Mark::default() };
+        let before = IndexKey { shown: signed(shown), time: time_column(time), id, ..IndexKey::default() };
         // The same position for the messages whose shown time is their timestamp. Those are read from the
         // index by time.
         let first = time_column(Timestamp::from_ms(shown));
         let by_time = if shown > Timestamp::END.ms() {
-            Mark::behind(i64::MAX, 0)
+            IndexKey::after(i64::MAX, 0)
         } else if shown > time.ms() {
-            Mark::before(first, 0)
+            IndexKey::before(first, 0)
         } else if shown < time.ms() {
-            Mark::behind(first | i64::from(u16::MAX), 0)
+            IndexKey::after(first | i64::from(u16::MAX), 0)
         } else {
             before
         };
         let kinds = self.books.tally(room).kinds().filter(|kind| !is_chat || kind & NOT_CHAT == 0);
         let starts =
-            kinds.map(|kind| Mark { stretch: kind, ..if kind & AHEAD == 0 { by_time } else { before } });
-        let step = |mark: &Mark| {
-            if mark.stretch & AHEAD == 0 {
-                let next = self.next_of_kind(room, mark, Direction::Back)?;
-                return Ok(next.map(|next| Mark { shown: signed(time_of(next.time).ms()), ..next }));
+            kinds.map(|kind| IndexKey { stretch: kind, ..if kind & AHEAD == 0 { by_time } else { before } });
+        let step = |key: &IndexKey| {
+            if key.stretch & AHEAD == 0 {
+                let next = self.next_of_kind(room, key, Direction::Back)?;
+                return Ok(next.map(|next| IndexKey { shown: signed(time_of(next.time).ms()), ..next }));
             }
             let text = "SELECT shown, time, seq, 0, 0, id FROM messages INDEXED BY by_shown \
                         WHERE room = ? AND kind = ? AND lead != 0 AND (shown, time, id) < (?, ?, ?) \
                         ORDER BY shown DESC, time DESC, id DESC";
-            self.sql
-                .first(text, &[&room, &mark.stretch, &mark.shown, &mark.time, &mark.id], |row| mark.read(row))
+            self.sql.first(text, &[&room, &key.stretch, &key.shown, &key.time, &key.id], |row| key.read(row))
         };
         let mut page = Page::new(QUERY_ENTRIES, QUERY_BYTES);
-        walk(starts.collect(), Direction::Back, &step, &mut |mark| {
-            Ok(page.push(self.message(room, mark.seq, true)?))
+        walk(starts.collect(), Direction::Back, &step, &mut |key| {
+            Ok(page.push(self.message(room, key.seq, true)?))
         })?;
         Ok(page.found)
     }

@@ -111,7 +111,7 @@ fn copy(path: &Path, part: &Path, identify: Option<Identify<'_>>, faults: &Fault
     let _ = main.read_exact_at(&mut header, 0);
     let mut is_own = unsigned(&header[68..]) == file::APPLICATION;
     if is_own && unsigned(&header[60..64]) > file::VERSION {
-        return Err(Failure::Later);
+        return Err(Failure::NewerVersion);
     }
     let mut new = Database::load(part, DiskKeep::default(), faults)?;
     let sql = Sql::new(&new.file.connection);

@@ -92,11 +92,11 @@ impl View<'_, '_> {
             "SELECT changed, said, author, run FROM runs INDEXED BY by_period WHERE room = ? AND period >= ?";
         let after = signed(after);
         let mut page = BinaryHeap::new();
-        let mut patience = 2 * QUERY_RUNS as u64;
+        let mut row_limit = 2 * QUERY_RUNS as u64;
         let mut is_sorted = true;
         loop {
             let (text, from) = if is_sorted { (BY_CHANGE, after) } else { (BY_PERIOD, period_of(since)) };
-            let mut left = patience;
+            let mut left = row_limit;
             page.clear();
             self.sql.each(text, &[&room, &from], &mut |row| {
                 let [changed, said, author, run] = numbers_of(row)?;
@@ -112,7 +112,7 @@ impl View<'_, '_> {
             if left > 0 {
                 break;
             }
-            patience *= 2;
+            row_limit *= 2;
             is_sorted = !is_sorted;
         }
         let next = (page.len() > QUERY_RUNS).then(Timestamp::default);

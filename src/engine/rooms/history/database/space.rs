@@ -26,7 +26,7 @@ pub(super) struct Space {
     pub(super) ceiling: u64,
     /// The ceiling when only retained values are left, which cannot be evicted. They may take half of the
     /// headroom.
-    utmost: u64,
+    for_retained: u64,
     /// The ceiling while the database has lines of this node that no other member has yet.
     for_queue: u64,
     /// Whether the disk's free space determines the ceiling, and not `--keep-disk`.
@@ -58,22 +58,23 @@ impl Space {
         let (size, used) = self.measure(&Sql::new(&file.connection))?;
         let disk = Disk::of(&file.path);
         let taken = file.bytes();
-        let Allowed { usual, utmost } = allowed(disk, taken);
-        let [by_disk, utmost] = [usual, utmost].map(|bytes| bytes.saturating_sub(self.wal).max(size));
+        let Allowed { usual, for_retained } = allowed(disk, taken);
+        let [by_disk, for_retained] =
+            [usual, for_retained].map(|bytes| bytes.saturating_sub(self.wal).max(size));
         self.bound = bytes.saturating_sub(self.wal);
         let for_queue = disk.map_or(0, |disk| allowed_for_queue(disk, taken));
         self.for_queue = self.bound.min(for_queue.saturating_sub(self.wal));
         self.is_disk_short = by_disk < self.bound;
         self.ceiling = self.bound.min(by_disk).max(used);
         self.spare = self.ceiling - used;
-        self.utmost = self.bound.min(utmost).max(used);
+        self.for_retained = self.bound.min(for_retained).max(used);
         Ok(())
     }
 
     /// Raises the ceiling to its maximum, because nothing can be evicted. Returns whether it has risen.
-    pub(super) fn stretch(&mut self) -> bool {
-        let rises = self.ceiling < self.utmost;
-        self.ceiling = self.utmost;
+    pub(super) fn stretch_for_retained(&mut self) -> bool {
+        let rises = self.ceiling < self.for_retained;
+        self.ceiling = self.for_retained;
         rises
     }
 
@@ -82,7 +83,7 @@ impl Space {
     pub(super) fn stretch_for_queue(&mut self) -> bool {
         let rises = self.ceiling < self.for_queue;
         self.ceiling = self.ceiling.max(self.for_queue);
-        self.utmost = self.utmost.max(self.for_queue);
+        self.for_retained = self.for_retained.max(self.for_queue);
         self.is_disk_short &= self.for_queue < self.bound;
         rises
     }
@@ -182,11 +183,11 @@ impl Space {
 pub(super) struct Allowed {
     pub(super) usual: u64,
     /// The limit when only retained values are left.
-    pub(super) utmost: u64,
+    pub(super) for_retained: u64,
 }
 
 fn allowed(disk: Option<Disk>, taken: u64) -> Allowed {
-    disk.map_or(Allowed { usual: u64::MAX, utmost: u64::MAX }, |disk| allowed_of(disk, taken))
+    disk.map_or(Allowed { usual: u64::MAX, for_retained: u64::MAX }, |disk| allowed_of(disk, taken))
 }
 
 /// Returns the bytes that the disk allows while lines are queued. A router's flash has nothing to spare.
@@ -205,7 +206,7 @@ pub(super) fn allowed_of(disk: Disk, taken: u64) -> Allowed {
     let granted = (disk.size / limits::GRANTED_PART).min(usable / 2);
     let headroom = limits::HEADROOM_BYTES.min(usable.saturating_sub(limits::DISK_BYTES_LEAST) / 2);
     let leaving = |free: u64| disk.allows(taken).min(usable - free).max(granted);
-    Allowed { usual: leaving(headroom), utmost: leaving(headroom / 2) }
+    Allowed { usual: leaving(headroom), for_retained: leaving(headroom / 2) }
 }
 
 #[cfg(test)]
@@ -214,8 +215,8 @@ mod tests {
 
     #[test]
     fn the_ceiling_stretches_once_in_a_transaction() {
-        let mut space = Space { ceiling: 100, utmost: 150, ..Space::default() };
-        assert_eq!([space.stretch(), space.stretch()], [true, false]);
+        let mut space = Space { ceiling: 100, for_retained: 150, ..Space::default() };
+        assert_eq!([space.stretch_for_retained(), space.stretch_for_retained()], [true, false]);
         assert_eq!(space.ceiling, 150);
     }
 }

@@ -15,7 +15,7 @@ use crate::base::model::MessageId;
 
 /// The position of a message in an index. The fields are columns, and those that a walk does not need are 0.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Mark {
+pub(super) struct IndexKey {
     pub(super) shown: i64,
     pub(super) time: i64,
     pub(super) id: MessageId,
@@ -35,21 +35,26 @@ pub(super) enum Direction {
 /// The next message of a stretch. It is ordered so that the greatest head is the one to visit first.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Head {
-    Forward(Reverse<Mark>),
-    Back(Mark),
+    Forward(Reverse<IndexKey>),
+    Back(IndexKey),
 }
 
-/// Finds the message that follows a mark in its stretch.
-pub(super) type Step<'a> = &'a dyn Fn(&Mark) -> Result<Option<Mark>>;
+/// Finds the message that follows a key in its stretch.
+pub(super) type Step<'a> = &'a dyn Fn(&IndexKey) -> Result<Option<IndexKey>>;
 
 /// Handles a message, and returns whether the walk should continue.
-pub(super) type Visit<'a> = &'a mut dyn FnMut(&Mark) -> Result<bool>;
+pub(super) type Visit<'a> = &'a mut dyn FnMut(&IndexKey) -> Result<bool>;
 
 /// Visits the messages after the `starts`, in order. Each stretch has one start.
-pub(super) fn walk(starts: Vec<Mark>, direction: Direction, step: Step<'_>, visit: Visit<'_>) -> Result<()> {
-    let head_of = |mark| match direction {
-        Direction::Forward => Head::Forward(Reverse(mark)),
-        Direction::Back => Head::Back(mark),
+pub(super) fn walk(
+    starts: Vec<IndexKey>,
+    direction: Direction,
+    step: Step<'_>,
+    visit: Visit<'_>,
+) -> Result<()> {
+    let head_of = |key| match direction {
+        Direction::Forward => Head::Forward(Reverse(key)),
+        Direction::Back => Head::Back(key),
     };
     let mut heads = BinaryHeap::new();
     for start in starts {
@@ -62,10 +67,10 @@ pub(super) fn walk(starts: Vec<Mark>, direction: Direction, step: Step<'_>, visi
     {
         let Some(next) = step(&head)? else { continue };
         // In a damaged index a walk could go round for ever.
-        let key = |mark: &Mark| (mark.number, mark.shown, mark.time, mark.id);
+        let order = |key: &IndexKey| (key.number, key.shown, key.time, key.id);
         let is_stuck = match direction {
-            Direction::Forward => key(&next) <= key(&head),
-            Direction::Back => key(&next) >= key(&head),
+            Direction::Forward => order(&next) <= order(&head),
+            Direction::Back => order(&next) >= order(&head),
         };
         if is_stuck {
             return Err(Failure::Damaged);
@@ -75,21 +80,21 @@ pub(super) fn walk(starts: Vec<Mark>, direction: Direction, step: Step<'_>, visi
     Ok(())
 }
 
-impl Mark {
+impl IndexKey {
     /// Returns a position before all messages with this `time`. No envelope has a hash of zeros.
     pub(super) fn before(time: i64, stretch: i64) -> Self {
-        Mark { time, stretch, ..Mark::default() }
+        IndexKey { time, stretch, ..IndexKey::default() }
     }
 
     /// Returns a position after all messages with this `time`.
-    pub(super) fn behind(time: i64, stretch: i64) -> Self {
-        Mark { id: [u8::MAX; 32], ..Mark::before(time, stretch) }
+    pub(super) fn after(time: i64, stretch: i64) -> Self {
+        IndexKey { id: [u8::MAX; 32], ..IndexKey::before(time, stretch) }
     }
 
     /// Reads another position in the same stretch from the columns `shown, time, seq, size, number, id`.
-    pub(super) fn read(&self, row: &Row<'_>) -> Result<Mark> {
+    pub(super) fn read(&self, row: &Row<'_>) -> Result<IndexKey> {
         let [shown, time, seq, size, number] = numbers_of(row)?;
-        Ok(Mark { shown, time, id: row.get(5)?, seq, size, number, stretch: self.stretch })
+        Ok(IndexKey { shown, time, id: row.get(5)?, seq, size, number, stretch: self.stretch })
     }
 }
 
@@ -103,19 +108,19 @@ impl View<'_, '_> {
         direction: Direction,
         visit: Visit<'_>,
     ) -> Result<()> {
-        let start = if direction == Direction::Forward { Mark::before } else { Mark::behind };
+        let start = if direction == Direction::Forward { IndexKey::before } else { IndexKey::after };
         let kinds = self.books.tally(room).kinds().filter(|kind| kind & mask == mask);
         let starts = kinds.map(|kind| start(from, kind)).collect();
-        walk(starts, direction, &|mark| self.next_of_kind(room, mark, direction), visit)
+        walk(starts, direction, &|key| self.next_of_kind(room, key, direction), visit)
     }
 
-    /// Returns the next message of the kind `mark.stretch`.
+    /// Returns the next message of the kind `key.stretch`.
     pub(super) fn next_of_kind(
         &self,
         room: RoomId,
-        mark: &Mark,
+        key: &IndexKey,
         direction: Direction,
-    ) -> Result<Option<Mark>> {
+    ) -> Result<Option<IndexKey>> {
         let text = match direction {
             Direction::Forward => {
                 "SELECT 0, time, seq, ifnull(size, 0), 0, id FROM messages INDEXED BY by_time \
@@ -126,17 +131,17 @@ impl View<'_, '_> {
                  WHERE room = ? AND kind = ? AND (time, id) < (?, ?) ORDER BY time DESC, id DESC"
             }
         };
-        self.sql.first(text, &[&room, &mark.stretch, &mark.time, &mark.id], |row| mark.read(row))
+        self.sql.first(text, &[&room, &key.stretch, &key.time, &key.id], |row| key.read(row))
     }
 
-    /// Returns the next message of the share `mark.stretch`. An honest author gives no two messages the same
+    /// Returns the next message of the share `key.stretch`. An honest author gives no two messages the same
     /// timestamp. If an author does, this finds only one message for each timestamp.
     pub(super) fn next_of_share(
         &self,
         room: RoomId,
-        mark: &Mark,
+        key: &IndexKey,
         direction: Direction,
-    ) -> Result<Option<Mark>> {
+    ) -> Result<Option<IndexKey>> {
         let text = match direction {
             Direction::Forward => {
                 "SELECT 0, time, seq, ifnull(size, 0), 0, id FROM messages INDEXED BY by_share \
@@ -147,7 +152,7 @@ impl View<'_, '_> {
                  WHERE room = ? AND share = ? AND time < ? ORDER BY time DESC"
             }
         };
-        let share: ShareId = mark.stretch;
-        self.sql.first(text, &[&room, &share, &mark.time], |row| mark.read(row))
+        let share: ShareId = key.stretch;
+        self.sql.first(text, &[&room, &share, &key.time], |row| key.read(row))
     }
 }

@@ -8,7 +8,7 @@ use super::{
     failure::Result,
     limits,
     rows::{RoomId, UNNUMBERED, time_column, time_of},
-    walk::{Direction::Forward, Mark, walk},
+    walk::{Direction::Forward, IndexKey, walk},
 };
 use crate::engine::rooms::history::{
     limits::{HISTORY_ENTRIES, HISTORY_WINDOW},
@@ -31,20 +31,20 @@ impl View<'_, '_> {
             Some(_) => (HISTORY_WINDOW, most.min(limits::ANSWER_BYTES) as i64),
             None => (HISTORY_ENTRIES, i64::MAX),
         };
-        let mut marks = Vec::new();
+        let mut keys = Vec::new();
         let mut next = None;
-        let mut take = |mark: &Mark| {
-            if mark.time >= until {
+        let mut take = |key: &IndexKey| {
+            if key.time >= until {
                 return Ok(false);
             }
-            left = left.saturating_sub(mark.size);
-            if left < 0 || marks.len() >= count {
+            left = left.saturating_sub(key.size);
+            if left < 0 || keys.len() >= count {
                 // The window ends before this timestamp, so that messages with equal timestamps stay
                 // together. It covers at least one timestamp, though.
-                next = Some(mark.time.max(from.saturating_add(1)));
+                next = Some(key.time.max(from.saturating_add(1)));
                 return Ok(false);
             }
-            marks.push(*mark);
+            keys.push(*key);
             Ok(true)
         };
         // The timestamp of the first message that is left out because of the budget.
@@ -55,20 +55,20 @@ impl View<'_, '_> {
             Some(Cut::Common(cutoff)) => {
                 let first = cutoff.min(needed).saturating_add(1).max(since);
                 self.walk_kinds(room, 0, first, Forward, &mut take)?;
-                self.walk_kinds(room, 0, since, Forward, &mut |mark| {
-                    if mark.time < first {
-                        thinned = mark.time;
+                self.walk_kinds(room, 0, since, Forward, &mut |key| {
+                    if key.time < first {
+                        thinned = key.time;
                     }
                     Ok(false)
                 })?;
             }
             Some(Cut::ByShare(mut starts)) => {
-                let step = |mark: &Mark| self.next_of_share(room, mark, Forward);
+                let step = |key: &IndexKey| self.next_of_share(room, key, Forward);
                 let before = since.saturating_sub(1);
                 for start in &mut starts {
                     start.time = start.time.min(needed).max(before);
                     if start.time > before
-                        && let Some(first) = step(&Mark { time: before, ..*start })?
+                        && let Some(first) = step(&IndexKey { time: before, ..*start })?
                         && first.time <= start.time
                     {
                         thinned = thinned.min(first.time);
@@ -80,11 +80,11 @@ impl View<'_, '_> {
         let until = next.unwrap_or(until);
         // The single window of 0.2 may have more data than an answer holds. Only its latest messages get
         // their envelopes then.
-        let mut entries = Vec::with_capacity(marks.len());
+        let mut entries = Vec::with_capacity(keys.len());
         let mut left = limits::ANSWER_BYTES as i64;
-        for mark in marks.iter().rev().filter(|mark| mark.time < until) {
-            left = left.saturating_sub(mark.size);
-            entries.extend(self.message(room, mark.seq, left >= 0)?);
+        for key in keys.iter().rev().filter(|key| key.time < until) {
+            left = left.saturating_sub(key.size);
+            entries.extend(self.message(room, key.seq, left >= 0)?);
         }
         entries.reverse();
         Ok(Found { entries, next: next.map(time_of), is_thinned: thinned < until, ..Found::default() })

@@ -202,7 +202,7 @@ impl<'sql> Work<'sql> {
             let Share { count, cost, .. } = self.books.share(&self.sql, room, share)?;
             if cost > count.saturating_mul(cost_of(0)) && !self.books.tally(room).is_denied(share) {
                 self.books.edit(room).denials.push(Denial { share, from: i64::MIN });
-                self.strip(room)?;
+                self.remove_denied_data(room)?;
             }
         }
         Ok(())

@@ -5,7 +5,7 @@ use std::io;
 
 use futures::{AsyncRead, AsyncWrite};
 
-use super::{Ended, read_soon, write};
+use super::{Ended, read_with_timeout, write};
 use crate::{
     base::{
         model::MessageId,
@@ -77,7 +77,7 @@ pub(super) async fn compare(
 /// Sends this node's runs or wants, and returns those of the peer.
 async fn swap(stream: &mut (impl AsyncRead + AsyncWrite + Unpin), ranges: Vec<u8>) -> io::Result<Vec<u8>> {
     write(stream, Step { ranges, ..Step::default() }).await?;
-    Ok(read_soon::<Step>(stream).await?.ranges)
+    Ok(read_with_timeout::<Step>(stream).await?.ranges)
 }
 
 /// Sends the wanted lines, in as many steps as they need.
@@ -113,7 +113,7 @@ async fn receive(
     datings: &mut Vec<u64>,
 ) -> io::Result<bool> {
     for _ in 0..limits::HISTORY_STEPS {
-        let step: Step = read_soon(stream).await?;
+        let step: Step = read_with_timeout(stream).await?;
         let mut ages = &step.ranges[..];
         for envelope in step.messages(limits::HISTORY_ENTRIES - envelopes.len())? {
             most = most.checked_sub(envelope.len()).ok_or(Violation("it sends too much"))?;

@@ -100,7 +100,7 @@ impl History {
         window.bytes = 0;
         // Merges the messages and the retained values by timestamp, until the window is full.
         loop {
-            let [message, value] = [&of_log, &of_last].map(|rest| rest.clone().next().map(Entry::place));
+            let [message, value] = [&of_log, &of_last].map(|rest| rest.clone().next().map(Entry::sort_key));
             let is_last = message.is_none() || (value.is_some() && value < message);
             let next = if is_last { of_last.next() } else { of_log.next() };
             let Some(entry) = next.filter(|entry| entry.time < window.until) else { break };
@@ -173,8 +173,9 @@ impl Remembered {
     pub fn since(self, time: Timestamp, has_last: bool) -> Vec<Entry> {
         let Remembered { mut messages, mut retained, .. } = self;
         messages.drain(..messages.partition_point(|entry| entry.time < time));
-        retained
-            .retain(|last| has_last && messages.binary_search_by_key(&last.place(), Entry::place).is_err());
+        retained.retain(|last| {
+            has_last && messages.binary_search_by_key(&last.sort_key(), Entry::sort_key).is_err()
+        });
         if !retained.is_empty() {
             messages.append(&mut retained);
             Entry::sort(&mut messages);

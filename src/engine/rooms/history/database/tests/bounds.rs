@@ -225,7 +225,7 @@ fn about_half_of_a_routers_flash_stays_free() {
     for taken in [0, MB, 4 * MB] {
         assert_eq!(
             space::allowed_of(Disk { size: 8 * MB, free: 8 * MB - taken }, taken),
-            space::Allowed { usual: 4 * MB + MB / 4, utmost: 6 * MB + MB / 8 }
+            space::Allowed { usual: 4 * MB + MB / 4, for_retained: 6 * MB + MB / 8 }
         );
     }
 }

@@ -138,7 +138,7 @@ fn windows_are_those_of_the_log_in_memory() {
             assert_eq!(found.next.is_none() && !found.is_thinned, expected.is_whole, "{window:?}");
             let expected = expected.since(Timestamp::default(), false);
             assert!(
-                found.entries.iter().map(Entry::place).eq(expected.iter().map(Entry::place)),
+                found.entries.iter().map(Entry::sort_key).eq(expected.iter().map(Entry::sort_key)),
                 "{window:?}"
             );
         }
