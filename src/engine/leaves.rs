@@ -61,12 +61,12 @@ pub(crate) struct Leaves {
     pub(crate) hub: Hub,
     pub(crate) leaf: Leaf,
     pub(crate) links: Links,
-    protocol: Protocol<Greeted>,
+    protocol: Protocol<GreetingResult>,
     streams: Streams,
     pumps: Arc<Pumps>,
     inputs: Receiver<Box<Input>>,
     /// Whether this node is a leaf that is connected to its hub but has no link yet.
-    may_call: bool,
+    needs_link: bool,
     /// Calls of new leaves that wait until their enrolments are on disk.
     held: HeldCalls,
     /// When to save changes that nobody waits for, such as a leaf's new version.
@@ -75,7 +75,7 @@ pub(crate) struct Leaves {
 
 /// An event that [`Leaves::next`] returns and [`Leaves::on_event`] handles.
 pub(crate) enum Event {
-    Stream(Box<StreamEvent<Greeted>>),
+    Stream(Box<StreamEvent<GreetingResult>>),
     /// A link's task has received a frame, or its stream has closed.
     Input(Box<Input>),
     /// The write for the held calls has finished. On success, the enrolments up to this number are on disk.
@@ -83,13 +83,13 @@ pub(crate) enum Event {
 }
 
 /// The result of a task that waits for a greeting.
-pub(crate) enum Greeted {
+pub(crate) enum GreetingResult {
     /// A device has called this node.
     ByLeaf(Caller, Stream, Greeting),
     /// The hub has answered this node's call, or the call has failed.
     ByHub(PeerId, io::Result<(Stream, Greeting)>),
     /// No valid greeting has arrived, or the task has only sent a refusal.
-    Not,
+    Nothing,
 }
 
 impl Leaves {
@@ -100,7 +100,7 @@ impl Leaves {
         streams: &Streams,
         now: Instant,
     ) -> Self {
-        let (sender, inputs) = async_channel::bounded(limits::INPUTS);
+        let (sender, inputs) = async_channel::bounded(limits::QUEUED_INPUTS);
         let faults: &FaultList = &node.faults;
         let [leaves, hub] = ["leaves", "hub"]
             .map(|name| kept.map(|kept| kept.named(name)).inspect(|path| files::remove_leftovers(path)));
@@ -108,11 +108,11 @@ impl Leaves {
             hub: Hub::new(Registry::open(leaves.as_deref(), faults), key, faults),
             leaf: Leaf::new(Uplink::open(hub.as_deref(), faults), faults, now),
             links: Links::new(faults, now),
-            protocol: Protocol::new(streams, wire::PROTOCOL, limits::GREETINGS, false),
+            protocol: Protocol::new(streams, wire::PROTOCOL, limits::CONCURRENT_GREETINGS, false),
             streams: streams.clone(),
             pumps: Pumps::new(node.internal(), sender),
             inputs,
-            may_call: false,
+            needs_link: false,
             held: HeldCalls::default(),
             save_due: None,
         }
@@ -154,26 +154,34 @@ impl Leaves {
     }
 
     /// Handles an inbound stream or a received greeting. Returns the leaf whose link this has opened, if any.
-    fn on_stream(&mut self, event: StreamEvent<Greeted>, rooms: &mut Rooms, now: Instant) -> Option<PeerId> {
+    fn on_stream(
+        &mut self,
+        event: StreamEvent<GreetingResult>,
+        rooms: &mut Rooms,
+        now: Instant,
+    ) -> Option<PeerId> {
         match event {
             StreamEvent::Inbound(caller, mut stream) => {
                 let greeted = async move {
                     let greeting =
-                        io_timeout(limits::PATIENCE, frame::read(&mut *stream, limits::GREETING_BYTES)).await;
-                    greeting.map_or(Greeted::Not, |greeting| Greeted::ByLeaf(caller, *stream, greeting))
+                        io_timeout(limits::IO_TIMEOUT, frame::read(&mut *stream, limits::GREETING_BYTES))
+                            .await;
+                    greeting.map_or(GreetingResult::Nothing, |greeting| {
+                        GreetingResult::ByLeaf(caller, *stream, greeting)
+                    })
                 };
-                self.protocol.serve(caller, greeted, Greeted::Not);
+                self.protocol.serve(caller, greeted, GreetingResult::Nothing);
             }
-            StreamEvent::Done(Greeted::ByLeaf(caller, stream, greeting)) => {
+            StreamEvent::Done(GreetingResult::ByLeaf(caller, stream, greeting)) => {
                 return self.on_call(Call { caller, stream, greeting }, rooms);
             }
-            StreamEvent::Done(Greeted::ByHub(hub, result)) => {
+            StreamEvent::Done(GreetingResult::ByHub(hub, result)) => {
                 let (stream, answer) =
                     result.inspect_err(|e| logs::info!("the hub {hub} does not answer: {e}")).ok().unzip();
                 let output = self.leaf.on_answer(hub, answer.as_ref(), rooms, &mut self.links, now)?;
                 self.spawn(hub, stream?, output, None);
             }
-            StreamEvent::Done(Greeted::Not) => {}
+            StreamEvent::Done(GreetingResult::Nothing) => {}
         }
         None
     }
@@ -204,12 +212,12 @@ impl Leaves {
         let refuse = async move {
             frame::write(&mut stream, &Greeting { refusal, ..Greeting::default() }).await?;
             // A reset could overtake the refusal, so wait until the leaf closes the stream.
-            stream.read(&mut [0]).await.map(|_| Greeted::Not)
+            stream.read(&mut [0]).await.map(|_| GreetingResult::Nothing)
         };
         self.protocol.serve(
             caller,
-            async { io_timeout(limits::PATIENCE, refuse).await.unwrap_or(Greeted::Not) },
-            Greeted::Not,
+            async { io_timeout(limits::IO_TIMEOUT, refuse).await.unwrap_or(GreetingResult::Nothing) },
+            GreetingResult::Nothing,
         );
     }
 
@@ -240,7 +248,7 @@ impl Leaves {
     }
 
     pub(crate) fn next_timeout(&self) -> Option<Instant> {
-        [self.links.next_timeout(), self.leaf.next_timeout(self.may_call), self.save_due]
+        [self.links.next_timeout(), self.leaf.next_timeout(self.needs_link), self.save_due]
             .into_iter()
             .flatten()
             .min()
@@ -260,16 +268,16 @@ impl Leaves {
         if self.save_due.take_if(|due| *due <= now).is_some() {
             self.hub.save();
         } else if self.hub.registry.is_unsaved() {
-            self.save_due.get_or_insert(now + limits::ROUND);
+            self.save_due.get_or_insert(now + limits::ROUND_INTERVAL);
         }
         self.hub.prepare_ledgers(rooms);
         self.links.poll(&mut rooms.bridge()?, now);
         self.leaf.poll(rooms, &self.links, now);
         let hub =
             self.leaf.hub().map(|(hub, _)| *hub).filter(|hub| !self.links.has(hub) && is_connected(hub));
-        self.may_call = hub.is_some();
+        self.needs_link = hub.is_some();
         let hub = hub?;
-        let greeting = self.pumps.complete(self.leaf.call(rooms, &mut self.links, now)?);
+        let greeting = self.pumps.add_payload_state(self.leaf.call(rooms, &mut self.links, now)?);
         let stream = self.protocol.open(hub);
         let call = async move {
             let mut stream = stream.await?;
@@ -277,7 +285,8 @@ impl Leaves {
             let answer = frame::read(&mut stream, limits::GREETING_BYTES).await?;
             Ok((stream, answer))
         };
-        self.protocol.spawn(async move { Greeted::ByHub(hub, io_timeout(limits::PATIENCE, call).await) });
+        self.protocol
+            .spawn(async move { GreetingResult::ByHub(hub, io_timeout(limits::IO_TIMEOUT, call).await) });
         Some(())
     }
 

@@ -155,7 +155,7 @@ impl Hub {
         if let Some(mut bridge) = rooms.bridge() {
             bridge.track_prefixes(&room);
         }
-        let time = seconds(rooms);
+        let time = unix_seconds(rooms);
         let use_of = &mut |name: &str| name_use(name, &room, rooms);
         let Some(name) = self.registry.admit(peer, greeting, time, use_of)? else {
             logs::info!("the board {peer} waits until the history of '{room}' is searched for its name");
@@ -219,7 +219,7 @@ impl Hub {
         let local = rooms.membership().local();
         // A leaf has no use for the ID of the room.
         let mut secret =
-            Secret::new(Role::Member, seconds(rooms), Default::default(), seed, &local.to_bytes());
+            Secret::new(Role::Member, unix_seconds(rooms), Default::default(), seed, &local.to_bytes());
         secret.is_leaf = true;
         secret.lifetime = terms.lifetime;
         let new = LeafInvitation {
@@ -232,7 +232,7 @@ impl Hub {
             expires: secret.expires(),
         };
         self.registry
-            .add_invitation(new, seconds(rooms))
+            .add_invitation(new, unix_seconds(rooms))
             .ok_or_else(|| Refusal::Private("too many invitations of leaves are open; revoke some".into()))?;
         Ok(secret)
     }
@@ -423,7 +423,7 @@ impl Hub {
             replaced.first().map(|old| Self::waiting_commands(old, &room, rooms)).unwrap_or_default();
         self.registry.enrol(peer, new).map_err(|e| Refusal::Private(e.to_string()))?;
         // Count the approval as a contact. Otherwise the leaf would be overdue until its next call.
-        let now = seconds(rooms);
+        let now = unix_seconds(rooms);
         if let Some(mut bridge) = rooms.bridge()
             && let Some(crossing) = bridge.open_in_advance(&far)
         {
@@ -462,7 +462,7 @@ impl Hub {
                 state,
                 version: one.version.clone(),
                 is_online: links.has(peer),
-                last_seen: if links.has(peer) { seconds(rooms) } else { crossing.seen },
+                last_seen: if links.has(peer) { unix_seconds(rooms) } else { crossing.seen },
                 backlog: crossing.backlog,
                 awaits_commands: crossing.due.is_some(),
                 has_value: meant.map(|(_, end)| crossing.passed >= end && !crossing.missed.contains(&end)),
@@ -483,8 +483,11 @@ impl Hub {
             .map(|(peer, one, state)| device(peer, one, state))
             .collect();
         leaves.sort_unstable_by(|one, other| one.name.as_str().cmp(other.name.as_str()));
-        let open =
-            self.registry.invitations.iter().filter(|one| one.fleet == fleet && one.admits(seconds(rooms)));
+        let open = self
+            .registry
+            .invitations
+            .iter()
+            .filter(|one| one.fleet == fleet && one.admits(unix_seconds(rooms)));
         let invitation = |one: &LeafInvitation| OpenInvitation {
             id: one.id,
             is_once: one.is_once,
@@ -530,6 +533,6 @@ fn room_of(fleet: &Room, rooms: &Rooms) -> Option<Room> {
 }
 
 /// Returns the time in seconds since 1970.
-fn seconds(rooms: &Rooms) -> u32 {
+fn unix_seconds(rooms: &Rooms) -> u32 {
     (rooms.clocks().time().ms() / 1000) as u32
 }

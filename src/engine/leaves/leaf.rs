@@ -172,7 +172,7 @@ impl Leaf {
             self.next_call = Some(now);
         }
         self.call_pause = Duration::ZERO;
-        self.report(None);
+        self.set_obstacle(None);
     }
 
     fn close_link(&self, links: &mut Links) {
@@ -185,7 +185,7 @@ impl Leaf {
     pub(crate) fn on_left(&mut self) {
         self.uplink.has_history = false;
         self.uplink.save();
-        self.report(None);
+        self.set_obstacle(None);
     }
 
     /// Passes this leaf's room, name and link state to the rooms, and answers the clients whose messages are
@@ -219,12 +219,12 @@ impl Leaf {
         Some(())
     }
 
-    /// Returns when to poll again. `may_call` is whether the hub is connected but has no link.
-    pub(crate) fn next_timeout(&self, may_call: bool) -> Option<Instant> {
+    /// Returns when to poll again. `needs_link` is whether the hub is connected but has no link.
+    pub(crate) fn next_timeout(&self, needs_link: bool) -> Option<Instant> {
         self.confirmations
             .iter()
             .map(|confirmation| confirmation.deadline)
-            .chain(if may_call { self.next_call } else { None })
+            .chain(if needs_link { self.next_call } else { None })
             .min()
     }
 
@@ -268,7 +268,7 @@ impl Leaf {
             return None;
         }
         if self.uplink.has_history && !has_disk {
-            self.report(Some("this leaf runs without its history, and stays away from its hub; give --remember or --history again".into()));
+            self.set_obstacle(Some("this leaf runs without its history, and stays away from its hub; give --remember or --history again".into()));
             return None;
         }
         if self.uplink.has_history != has_disk {
@@ -294,7 +294,7 @@ impl Leaf {
         let answer = answer?;
         let room = self.hub().filter(|(hub, _)| *hub == peer)?.1.room.clone();
         if !answer.refusal.is_empty() {
-            self.report(Some(format!(
+            self.set_obstacle(Some(format!(
                 "the hub of '{room}' refuses this leaf, so queued lines stay here: {}",
                 answer.refusal.replace(unprintable, " ")
             )));
@@ -309,8 +309,8 @@ impl Leaf {
             self.uplink.name = Some(name);
             self.uplink.save();
         }
-        self.report(None);
-        self.next_call = Some(now + limits::RETRY.first);
+        self.set_obstacle(None);
+        self.next_call = Some(now + limits::CALL_BACKOFF.first);
         self.call_pause = Duration::ZERO;
         let output = links.open(peer, far, answer, &mut rooms.bridge()?);
         if let Some(last) = self.confirmations.last() {
@@ -320,7 +320,7 @@ impl Leaf {
     }
 
     fn back_off(&mut self, now: Instant) {
-        self.call_pause = limits::RETRY.after(self.call_pause);
+        self.call_pause = limits::CALL_BACKOFF.after(self.call_pause);
         self.next_call = Some(now + self.call_pause);
     }
 
@@ -330,7 +330,7 @@ impl Leaf {
     }
 
     /// Sets or clears the reason why there is no link, and the fault that reports it.
-    fn report(&mut self, why: Option<String>) {
+    fn set_obstacle(&mut self, why: Option<String>) {
         self.obstacle.clone_from(&why);
         faults!(self.faults, Kind::Unavailable).set(&leaf::HUB, why);
     }

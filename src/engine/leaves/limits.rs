@@ -34,19 +34,19 @@ pub(super) const UPLINK_BYTES: u64 = 8 * 1024;
 
 /// Maximum number of devices that wait for approval. The one whose latest call is oldest is evicted, and returns
 /// with its next call.
-pub(super) const WAITING: usize = 64;
+pub(super) const MAX_APPLICANTS: usize = 64;
 
 /// Maximum number of greetings that a hub reads at once. Each takes one round trip.
-pub(super) const GREETINGS: usize = 64;
+pub(super) const CONCURRENT_GREETINGS: usize = 64;
 
 /// Maximum size of a greeting, whose longest part is the reason for a refusal.
 pub(super) const GREETING_BYTES: usize = 1024;
 
 /// Timeout for a greeting or for one piece of a large payload. A piece takes 14 s at 9.6 kbit/s.
-pub(super) const PATIENCE: Duration = Duration::from_secs(30);
+pub(super) const IO_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Pauses between a leaf's calls to a hub that refuses it.
-pub(super) const RETRY: Backoff =
+pub(super) const CALL_BACKOFF: Backoff =
     Backoff { first: Duration::from_millis(500), most: Duration::from_secs(30) };
 
 /// The send window: a sender pauses when its unacknowledged messages cost this many bytes. That allows about 300
@@ -62,18 +62,18 @@ pub(super) const FRAME_BYTES: usize = WINDOW_BYTES + TEXT_BYTES + 2048;
 pub(super) const QUEUED_FRAMES: usize = 1024;
 
 /// Maximum number of received frames, of all streams together, that wait for the node's loop.
-pub(super) const INPUTS: usize = 64;
+pub(super) const QUEUED_INPUTS: usize = 64;
 
 /// Maximum number of log entries that one link reads in a turn of the node's loop.
 pub(super) const READS_PER_TURN: usize = 256;
 
 /// Interval between two rounds (commits of received messages), so that the messages of many leaves share an
 /// envelope.
-pub(super) const ROUND: Duration = Duration::from_secs(1);
+pub(super) const ROUND_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Interval between two rounds while a sender waits for its acknowledgement. The node's own clients publish in
 /// between.
-pub(super) const URGENT_ROUND: Duration = Duration::from_millis(20);
+pub(super) const URGENT_ROUND_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A round accepts no further sender once its messages cost this many bytes. That limits a round to about 200
 /// signatures.
@@ -81,17 +81,17 @@ pub(super) const ROUND_BYTES: usize = 64 * 1024;
 
 /// Delay of an acknowledgement that the sender is not waiting for. Acknowledging each reading would double a
 /// leaf's traffic.
-pub(super) const ACKNOWLEDGEMENT: Duration = Duration::from_secs(60);
+pub(super) const ACKNOWLEDGEMENT_DELAY: Duration = Duration::from_secs(60);
 
 /// Age from which a message counts as part of a backlog, and is acknowledged without delay.
 pub(super) const BACKLOG_AGE_MS: u64 = 2000;
 
 /// Interval at which all links are polled while messages wait for their acknowledgement, or for a disk.
-pub(super) const SWEEP: Duration = Duration::from_secs(10);
+pub(super) const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Rate limit for the bytes that a hub accepts from one leaf: 4 KiB/s, with a burst that covers two weeks of one
 /// reading every 10 s. All leaves share the hub's part of each history.
-pub(super) const RATE: Rate = Rate { burst: 8 * 1024 * 1024, interval: Duration::from_micros(244) };
+pub(super) const LEAF_RATE: Rate = Rate { burst: 8 * 1024 * 1024, interval: Duration::from_micros(244) };
 
 /// Maximum total size of the retained messages of one leaf.
 pub(super) const RETAINED_BYTES: usize = 64 * 1024;
@@ -100,10 +100,10 @@ pub(super) const RETAINED_BYTES: usize = 64 * 1024;
 pub(super) const MIN_RETAINED_COST: usize = 512;
 
 /// Maximum number of large payloads that a hub sends at once. Each needs the buffers of a fast connection.
-pub(super) const BODIES: usize = 8;
+pub(super) const CONCURRENT_BODIES: usize = 8;
 
 /// Maximum number of large payloads that are remembered as missed by one leaf.
-pub(super) const MISSED: usize = 4;
+pub(super) const MISSED_PAYLOADS: usize = 4;
 
 /// Number of random bytes in the seed of an invitation. They only distinguish a hub's invitations; the other 12
 /// bytes prove who has created the invitation.

@@ -241,7 +241,7 @@ impl Link {
         if let Some(last) = (frame.stored as usize).checked_sub(1) {
             if !self.far.is_hub() {
                 crossing.missed = frame.missed;
-                crossing.missed.truncate(limits::MISSED);
+                crossing.missed.truncate(limits::MISSED_PAYLOADS);
                 self.received.missed.clone_from(&crossing.missed);
             }
             let end = self.sent.in_flight.get(last)?.end;
@@ -300,7 +300,7 @@ impl Link {
             missed.retain(|other| *other != end);
             if line.lost.is_some() {
                 missed.insert(0, end);
-                missed.truncate(limits::MISSED);
+                missed.truncate(limits::MISSED_PAYLOADS);
             }
         }
         if line.lost.is_none() {
@@ -346,7 +346,7 @@ impl Link {
     pub(super) fn on_stored(&mut self, now: Instant) {
         let received = &mut self.received;
         received.stored += mem::take(&mut received.staged);
-        received.due.get_or_insert(now + limits::ACKNOWLEDGEMENT);
+        received.due.get_or_insert(now + limits::ACKNOWLEDGEMENT_DELAY);
         if received.lines.is_empty() {
             received.bodies.clear();
         }

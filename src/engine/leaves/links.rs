@@ -59,7 +59,7 @@ pub(crate) struct Links {
     clock_due: Option<Instant>,
     /// When to poll again, unless the rooms wake the node.
     due: Option<Instant>,
-    /// The token buckets for [`limits::RATE`]. A bucket outlasts its link.
+    /// The token buckets for [`limits::LEAF_RATE`]. A bucket outlasts its link.
     rates: FlatMap<PeerId, Bucket>,
     faults: FaultList,
     /// At a leaf: its active faults.
@@ -182,7 +182,7 @@ impl Links {
             crossing.set_received(Mark { log: greeting.log, offset: 0 });
         }
         if !far.is_hub() {
-            crossing.missed = greeting.missed.iter().take(limits::MISSED).copied().collect();
+            crossing.missed = greeting.missed.iter().take(limits::MISSED_PAYLOADS).copied().collect();
         }
         let missed = crossing.missed.clone();
         let values = bridge.missed_values(&far, &missed, greeting.largest);
@@ -251,7 +251,8 @@ impl Links {
         }
         self.ready.insert(peer);
         if link.waiting_cost() > 0 {
-            let due = self.round_ended + if link.is_urgent() { limits::URGENT_ROUND } else { limits::ROUND };
+            let due = self.round_ended
+                + if link.is_urgent() { limits::URGENT_ROUND_INTERVAL } else { limits::ROUND_INTERVAL };
             self.round_due = Some(self.round_due.map_or(due, |earlier| earlier.min(due)));
             if !self.senders.contains(&peer) {
                 self.senders.push_back(peer);
@@ -364,7 +365,7 @@ impl Links {
                 self.unrecorded.insert(*peer);
             }
             if link.owes_acknowledgement() || link.offset() < bridge.end(&link.far.room, link.far.is_hub()) {
-                self.sweep_due.get_or_insert(now + limits::SWEEP);
+                self.sweep_due.get_or_insert(now + limits::SWEEP_INTERVAL);
             }
         }
         if let Some(link) = self.readers.front().and_then(|peer| self.links.get(peer))
@@ -380,17 +381,18 @@ impl Links {
         let mut lines = Vec::new();
         let mut marks = Vec::new();
         let mut cost = 0;
-        let mut pause = limits::ROUND;
+        let mut pause = limits::ROUND_INTERVAL;
         for peer in std::mem::take(&mut self.senders) {
             let Some(link) = self.links.get_mut(&peer) else { continue };
             let counted = if link.far.is_hub() { 0 } else { link.waiting_cost() as u32 };
-            let Some(bucket) = limits::RATE.take_many(self.rates.get(&peer).copied(), counted, now) else {
+            let Some(bucket) = limits::LEAF_RATE.take_many(self.rates.get(&peer).copied(), counted, now)
+            else {
                 self.senders.push_back(peer);
                 continue;
             };
             if cost >= limits::ROUND_BYTES || *room.get_or_insert(link.far.room.clone()) != link.far.room {
                 self.senders.push_back(peer);
-                pause = limits::URGENT_ROUND;
+                pause = limits::URGENT_ROUND_INTERVAL;
                 continue;
             }
             cost += link.waiting_cost();
@@ -419,7 +421,7 @@ impl Links {
 
     fn end_round(&mut self, outcome: Outcome, now: Instant) {
         self.round_ended = now;
-        self.round_due = self.round_due.map(|due| due.max(now + limits::URGENT_ROUND));
+        self.round_due = self.round_due.map(|due| due.max(now + limits::URGENT_ROUND_INTERVAL));
         for peer in std::mem::take(&mut self.round) {
             match (outcome, self.links.get_mut(&peer)) {
                 (Outcome::Published, Some(link)) => link.on_stored(now),

@@ -28,10 +28,14 @@ impl Leaves {
             return Vec::from_iter(leaf::HUB.parse().ok().map(|name| LinkState { name, is_up }));
         }
         let fleet = rooms.membership().meeting_point(room);
-        let enrolled =
-            self.hub.registry.leaves.iter().filter(|(_, one)| !one.is_removed && one.fleet == fleet);
+        let enrolled = self
+            .hub
+            .registry
+            .leaves
+            .iter()
+            .filter(|(_, enrolment)| !enrolment.is_removed && enrolment.fleet == fleet);
         enrolled
-            .map(|(peer, one)| LinkState { name: one.name.clone(), is_up: self.links.has(peer) })
+            .map(|(peer, enrolment)| LinkState { name: enrolment.name.clone(), is_up: self.links.has(peer) })
             .collect()
     }
 
@@ -45,8 +49,15 @@ impl Registry {
     /// Lists the devices of `room`, whose meeting point is `fleet`.
     pub(super) fn entries<'a>(&'a self, fleet: &Room, room: &'a Room) -> Vec<LeafEntry<'a>> {
         let mut entries = Vec::new();
-        for (peer, one, state) in self.devices().filter(|(_, one, _)| one.fleet == *fleet) {
-            entries.push(LeafEntry { peer, room, group: &one.group, name: &one.name, key: one.key, state });
+        for (peer, enrolment, state) in self.devices().filter(|(_, enrolment, _)| enrolment.fleet == *fleet) {
+            entries.push(LeafEntry {
+                peer,
+                room,
+                group: &enrolment.group,
+                name: &enrolment.name,
+                key: enrolment.key,
+                state,
+            });
         }
         entries
     }
@@ -60,7 +71,7 @@ impl LeafList for Registry {
     }
 
     fn names_of(&self, peer: &PeerId) -> Option<(&Nick, &Nick)> {
-        self.present(peer).map(|one| (&one.group, &one.name))
+        self.present(peer).map(|enrolment| (&enrolment.group, &enrolment.name))
     }
 }
 

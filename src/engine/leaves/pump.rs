@@ -37,7 +37,7 @@ use crate::{
 pub(super) struct Pumps {
     node: Handle,
     inputs: Sender<Box<Input>>,
-    /// Enforces [`limits::BODIES`].
+    /// Enforces [`limits::CONCURRENT_BODIES`].
     bodies: Semaphore,
     /// At a leaf: the large payload that is being received. It outlasts a stream, so that a download can resume.
     partial: Mutex<PartialBody>,
@@ -61,11 +61,16 @@ pub(crate) struct Input {
 
 impl Pumps {
     pub(super) fn new(node: Handle, inputs: Sender<Box<Input>>) -> Arc<Self> {
-        Arc::new(Pumps { node, inputs, bodies: Semaphore::new(limits::BODIES), partial: Mutex::default() })
+        Arc::new(Pumps {
+            node,
+            inputs,
+            bodies: Semaphore::new(limits::CONCURRENT_BODIES),
+            partial: Mutex::default(),
+        })
     }
 
     /// Adds the size limit for large payloads and the state of an interrupted download to a leaf's greeting.
-    pub(super) fn complete(&self, greeting: Greeting) -> Greeting {
+    pub(super) fn add_payload_state(&self, greeting: Greeting) -> Greeting {
         let PartialBody { hash, bytes } = &*self.partial.lock();
         Greeting {
             largest: self.node.largest_value() as u64,
@@ -142,7 +147,7 @@ impl Pumps {
         let body = match body {
             Some(Ok(body)) => body,
             None | Some(Err(Refusal::NoBody(_) | Refusal::TooLarge { .. })) => {
-                return io_timeout(limits::PATIENCE, frame::write(writer, &Piece::default())).await;
+                return io_timeout(limits::IO_TIMEOUT, frame::write(writer, &Piece::default())).await;
             }
             Some(Err(refusal)) => return Err(io::Error::other(refusal.to_string())),
         };
@@ -151,7 +156,7 @@ impl Pumps {
         let start = if is_resumed { leaf.partial_bytes as usize } else { 0 };
         for offset in (start..large.size).step_by(BODY_PIECE_BYTES) {
             let piece = Piece { offset: offset as u64, bytes: body.read(offset, BODY_PIECE_BYTES).await? };
-            io_timeout(limits::PATIENCE, frame::write(writer, &piece)).await?;
+            io_timeout(limits::IO_TIMEOUT, frame::write(writer, &piece)).await?;
         }
         Ok(())
     }

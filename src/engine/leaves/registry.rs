@@ -375,7 +375,7 @@ impl Registry {
         let target = if leaf::is_easy_to_type(name) { name.into() } else { label::short(&applicant.peer) };
         let refusal = AdmissionError::NeedsApproval { reason: applicant.reason.clone(), target };
         self.waiting.retain(|other| other.peer != applicant.peer);
-        self.waiting.truncate(limits::WAITING - 1);
+        self.waiting.truncate(limits::MAX_APPLICANTS - 1);
         self.waiting.push_front(applicant);
         refusal
     }
