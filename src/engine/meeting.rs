@@ -69,7 +69,7 @@ pub(crate) struct Meeting {
     /// The test for blocked UDP, while the DHT does not answer.
     probe: Option<Probe>,
     /// The obstacle that was last reported to the user.
-    told: Option<Obstacle>,
+    reported: Option<Obstacle>,
     faults: FaultList,
 }
 
@@ -96,7 +96,7 @@ impl Meeting {
             is_needed: false,
             is_metered: false,
             probe: None,
-            told: None,
+            reported: None,
             faults: faults.clone(),
         }
     }
@@ -113,7 +113,7 @@ impl Meeting {
                 self.schedule = None;
                 self.due = None;
                 self.probe = None;
-                self.told = None;
+                self.reported = None;
             }
             None if is_on => faults!(self.faults, Kind::Unavailable)
                 .begin(&"--mainline", "the mainline DHT needs QUIC, so it stays off".into()),
@@ -242,11 +242,11 @@ impl Meeting {
         } else {
             self.probe = None;
         }
-        self.review = now + limits::MEETING_REVIEW;
+        self.review = now + limits::REVIEW_INTERVAL;
         for action in actions {
             match action {
                 Action::Get(key, urgency) => mainline.get(&Slot { key, salt: Vec::new() }, urgency, now),
-                Action::Glance(key) => mainline.glance(&Slot { key, salt: Vec::new() }, now),
+                Action::GetFromOne(key) => mainline.glance(&Slot { key, salt: Vec::new() }, now),
                 Action::Put(signer, value, urgency) => mainline.put(&signer, &[], value, urgency, now),
                 Action::Reach(reach) => requests.reach.push(reach),
                 Action::Check(peer) => requests.check.push(peer),
@@ -277,7 +277,7 @@ impl Meeting {
     /// Returns `trouble` unless its obstacle is the one that was last reported to the user.
     pub(crate) fn news(&mut self, trouble: Option<Trouble>) -> Option<Trouble> {
         let obstacle = trouble.map(|(obstacle, _)| obstacle);
-        let told = std::mem::replace(&mut self.told, obstacle);
-        if told == obstacle { None } else { trouble }
+        let reported = std::mem::replace(&mut self.reported, obstacle);
+        if reported == obstacle { None } else { trouble }
     }
 }

@@ -3,40 +3,40 @@
 use std::time::Duration;
 
 /// The size to which the plaintext of an address record is padded.
-pub(crate) const CARD_BYTES: usize = 480;
+pub(crate) const RECORD_BYTES: usize = 480;
 
 /// How long an address record is valid. The DHT may forget an item after that (BEP 44).
-pub(crate) const CARD_AGE: Duration = Duration::from_secs(2 * 60 * 60);
+pub(crate) const RECORD_AGE: Duration = Duration::from_secs(2 * 60 * 60);
 
 /// Interval at which an address record is republished.
-pub(crate) const CARD_REFRESH: Duration = Duration::from_secs(55 * 60);
+pub(crate) const RECORD_REFRESH: Duration = Duration::from_secs(55 * 60);
 
 /// First pause before a record that did not reach its slot is published again. The pause doubles up to
 /// [`RECORD_REFRESH`].
-pub(crate) const CARD_RETRY: Duration = Duration::from_secs(4);
+pub(crate) const RECORD_RETRY: Duration = Duration::from_secs(4);
 
 /// Maximum number of relations whose lookups all fit into the NAT's table at once.
 pub(crate) const FEW_RELATIONS: usize = 3;
 
 /// How many times in a row all records may be republished because this node's addresses have changed.
-pub(crate) const CARD_BURST: u32 = 8;
+pub(crate) const RECORD_BURST: u32 = 8;
 
 /// Interval between such republications once the burst is spent.
-pub(crate) const CARD_PACE: Duration = Duration::from_secs(5 * 60);
+pub(crate) const RECORD_PACE: Duration = Duration::from_secs(5 * 60);
 
 /// How long a node polls quickly after its start, after an invitation, or after it begins to wait for a peer.
-pub(crate) const MEETING_QUICK: Duration = Duration::from_secs(10 * 60);
+pub(crate) const QUICK_PERIOD: Duration = Duration::from_secs(10 * 60);
 
 /// Interval between polls of a signalling slot while an answer is expected. A poll costs about 1.5 kB, and a put
 /// with its lookup about 25 kB.
-pub(crate) const BELL_CALLING: Duration = Duration::from_millis(700);
+pub(crate) const POLL_CALLING: Duration = Duration::from_millis(700);
 
 /// Interval between polls of a signalling slot during [`QUICK_PERIOD`].
-pub(crate) const BELL_QUICK: Duration = Duration::from_millis(1500);
+pub(crate) const POLL_QUICK: Duration = Duration::from_millis(1500);
 
 /// Interval between polls of a signalling slot after [`QUICK_PERIOD`]. Such a poll asks one node, which costs 6 MB
 /// a day. The polls also keep the NAT's mapping alive, which may last only 30 s.
-pub(crate) const BELL_SLOW: Duration = Duration::from_secs(10);
+pub(crate) const POLL_SLOW: Duration = Duration::from_secs(10);
 
 /// Replaces [`POLL_SLOW`] for a node with contacts, whose users wait at a prompt. It costs about 11 MB a day.
 pub(crate) const POLL_CONTACTS: Duration = Duration::from_secs(6);
@@ -88,20 +88,20 @@ pub(crate) const CALL_PATIENCE: Duration = Duration::from_secs(40);
 pub(crate) const CALL_REST: Duration = Duration::from_secs(60);
 
 /// How long to look for a peer's record before reporting to the user that the DHT has none.
-pub(crate) const CARD_PATIENCE: Duration = Duration::from_secs(20);
+pub(crate) const RECORD_PATIENCE: Duration = Duration::from_secs(20);
 
 /// Maximum number of hosts of a silent DHT that are tried by TCP.
 pub(crate) const PROBED_HOSTS: usize = 6;
 
 /// How long to wait for the answers of those hosts.
-pub(crate) const PROBE_PATIENCE: Duration = Duration::from_secs(2);
+pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Minimum interval between two comparisons of the relations with the rooms, contacts and connections.
-pub(crate) const MEETING_REVIEW: Duration = Duration::from_millis(250);
+pub(crate) const REVIEW_INTERVAL: Duration = Duration::from_millis(250);
 
-const _: () = assert!(2 * CARD_REFRESH.as_secs() < CARD_AGE.as_secs());
+const _: () = assert!(2 * RECORD_REFRESH.as_secs() < RECORD_AGE.as_secs());
 
 const _: () = assert!(
-    BELL_SLOW.as_secs() < POLL_METERED_SLOW.as_secs()
+    POLL_SLOW.as_secs() < POLL_METERED_SLOW.as_secs()
         && POLL_METERED_SLOW.as_secs() < CALL_PATIENCE.as_secs()
 );

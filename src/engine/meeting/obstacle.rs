@@ -19,7 +19,7 @@ pub(crate) enum Obstacle {
     /// The peer has an address record, and a call has reached its signalling slot, but the peer does not answer.
     NoAnswer,
     /// The DHT nodes that would store the peer's address record have answered without one.
-    NoCard,
+    NoRecord,
     /// The DHT answers, but the nodes near a needed slot do not. So nothing is known about the peer.
     OutOfReach,
 }
@@ -39,13 +39,13 @@ impl Obstacle {
             Obstacle::NoAnswer => {
                 (other, "has left its address in the mainline DHT, but does not answer a call")
             }
-            Obstacle::NoCard => (other, "is not in the mainline DHT"),
+            Obstacle::NoRecord => (other, "is not in the mainline DHT"),
             Obstacle::OutOfReach => {
                 (other, "is still being sought: too few nodes of the mainline DHT have answered")
             }
         };
         let cure = match self {
-            Obstacle::NoAnswer | Obstacle::NoCard => {
+            Obstacle::NoAnswer | Obstacle::NoRecord => {
                 "check that it runs with --mainline, and whether its own advice asks for a relay"
             }
             _ => "a relay helps: run `warren relay` where both can dial it, and name it with --bootstrap",

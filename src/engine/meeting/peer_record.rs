@@ -32,7 +32,7 @@ use crate::{
 };
 
 /// The random seed from which the key of a node's signalling slot is derived.
-pub(super) type Bell = [u8; 16];
+pub(super) type SignalSeed = [u8; 16];
 
 /// How a node can be reached: its addresses and its NAT.
 #[derive(Clone, Default, PartialEq)]
@@ -72,7 +72,7 @@ pub(super) struct PeerRecord {
     /// The `number` of the reader's record towards whose address the writer has opened its NAT, or 0.
     pub(super) opened: u32,
     /// Identifies the writer's signalling slot.
-    pub(super) bell: Bell,
+    pub(super) signal_seed: SignalSeed,
 }
 
 /// The protobuf encoding of a [`PeerRecord`].
@@ -90,7 +90,7 @@ struct Wire {
     #[prost(uint32, tag = "5")]
     opened: u32,
     #[prost(bytes = "vec", tag = "6")]
-    bell: Vec<u8>,
+    signal_seed: Vec<u8>,
     #[prost(bytes = "vec", tag = "7")]
     nat: Vec<u8>,
     #[prost(bytes = "vec", tag = "8")]
@@ -114,13 +114,13 @@ impl PeerRecord {
             expires: self.expires,
             number: self.number,
             opened: self.opened,
-            bell: self.bell.to_vec(),
+            signal_seed: self.signal_seed.to_vec(),
             nat: self.place.nat.map(|nat| nat.to_bytes().to_vec()).unwrap_or_default(),
             ipv6: self.place.ipv6.as_ref().map(Multiaddr::to_vec).unwrap_or_default(),
             addrs: self.place.addrs.iter().map(Multiaddr::to_vec).collect(),
             is_dialable: self.place.is_dialable,
         };
-        while wire.encoded_len() + FRAME_BYTES > limits::CARD_BYTES {
+        while wire.encoded_len() + FRAME_BYTES > limits::RECORD_BYTES {
             wire.addrs.pop()?;
         }
         let body = wire.encode_to_vec();
@@ -129,7 +129,7 @@ impl PeerRecord {
             prost::encode_length_delimiter(part.len(), &mut bytes).ok()?;
             bytes.extend(part);
         }
-        bytes.resize(limits::CARD_BYTES, 0);
+        bytes.resize(limits::RECORD_BYTES, 0);
         let nonce: [u8; NONCE_LEN] = random::bytes().ok()?;
         let cipher = derivation(secret).cipher(b"card", &[]).ok()?;
         cipher
@@ -170,7 +170,7 @@ impl PeerRecord {
             place,
             number: wire.number,
             opened: wire.opened,
-            bell: wire.bell.try_into().ok()?,
+            signal_seed: wire.signal_seed.try_into().ok()?,
         })
     }
 
@@ -178,7 +178,7 @@ impl PeerRecord {
     /// clock is wrong.
     pub(super) fn is_fresh(&self, time: u32) -> bool {
         let left = self.expires.saturating_sub(time);
-        (1..=2 * limits::CARD_AGE.as_secs() as u32).contains(&left)
+        (1..=2 * limits::RECORD_AGE.as_secs() as u32).contains(&left)
     }
 }
 
@@ -191,14 +191,14 @@ pub(super) struct SlotKey {
 impl SlotKey {
     /// Derives the key of the slot that holds a relation's record on a day. `writer` is `None` if the relation has
     /// only one such slot.
-    pub(super) fn of_card(secret: &[u8; 32], writer: Option<PeerId>, day: u32) -> Option<Self> {
+    pub(super) fn of_record(secret: &[u8; 32], writer: Option<PeerId>, day: u32) -> Option<Self> {
         let writer = writer.map(PeerId::to_bytes).unwrap_or_default();
         Self::new(secret, &[&day.to_be_bytes()[..], &writer].concat())
     }
 
     /// Derives the key of a signalling slot.
-    pub(super) fn of_bell(bell: &Bell) -> Option<Self> {
-        Self::new(bell, &[])
+    pub(super) fn of_signal_slot(signal_seed: &SignalSeed) -> Option<Self> {
+        Self::new(signal_seed, &[])
     }
 
     fn new(secret: &[u8], of: &[u8]) -> Option<Self> {
@@ -252,7 +252,7 @@ mod tests {
             place,
             number: u32::MAX,
             opened: u32::MAX,
-            bell: [3; 16],
+            signal_seed: [3; 16],
         }
     }
 
@@ -264,7 +264,7 @@ mod tests {
             let read = PeerRecord::open(&value, &SECRET, &SLOT).expect("opens");
             assert!(read.place == written.place && read.purpose == Purpose::Call);
             assert_eq!(
-                (read.peer, read.expires, read.number, read.bell),
+                (read.peer, read.expires, read.number, read.signal_seed),
                 (written.peer, u32::MAX, u32::MAX, [3; 16])
             );
             for clear in [&written.peer.to_bytes()[8..16], &[203, 0, 113, 7], &[3; 16]] {
@@ -277,7 +277,7 @@ mod tests {
     fn all_cards_have_one_size() {
         let key = Keypair::generate_secp256k1();
         let values = [0, 1, 50].map(|addrs| card(&key, addrs).seal(&key, &SECRET, &SLOT).expect("seals"));
-        assert_eq!(values.each_ref().map(Vec::len), [12 + limits::CARD_BYTES + 16; 3]);
+        assert_eq!(values.each_ref().map(Vec::len), [12 + limits::RECORD_BYTES + 16; 3]);
         assert!(PeerRecord::open(&values[2], &SECRET, &SLOT).expect("opens").place.addrs.len() >= 3);
     }
 
@@ -309,7 +309,7 @@ mod tests {
 
     #[test]
     fn each_day_and_writer_has_another_slot() {
-        let slot = |writer, day| SlotKey::of_card(&SECRET, writer, day).expect("a key").public;
+        let slot = |writer, day| SlotKey::of_record(&SECRET, writer, day).expect("a key").public;
         assert_eq!(slot(None, 1), slot(None, 1));
         assert!(slot(None, 1) != slot(None, 2) && slot(None, 1) != slot(Some(PeerId::random()), 1));
     }

@@ -32,7 +32,7 @@ impl Probe {
             Some([udp, connect(*host, Type::STREAM)?])
         };
         let sockets = hosts.iter().take(limits::PROBED_HOSTS).filter_map(of_host).collect();
-        Probe { sockets, end: now + limits::PROBE_PATIENCE, is_udp_blocked: false }
+        Probe { sockets, end: now + limits::PROBE_TIMEOUT, is_udp_blocked: false }
     }
 
     /// Evaluates the sockets once the time is up. Until then, returns when to poll again.

@@ -15,10 +15,10 @@ use std::time::{Duration, Instant};
 
 use libp2p::{PeerId, identity::Keypair};
 
-use self::call::{Other, Step};
+use self::call::{Remote, Step};
 use super::{
     Obstacle, Trouble, limits,
-    peer_record::{self, Bell, PeerRecord, Place, Purpose, SlotKey},
+    peer_record::{self, PeerRecord, Place, Purpose, SignalSeed, SlotKey},
 };
 use crate::{
     base::{
@@ -34,11 +34,11 @@ use crate::{
 const DAY: u32 = 24 * 60 * 60;
 
 /// Pauses between the puts of a record that do not reach its slot.
-const RETRIES: Backoff = Backoff { first: limits::CARD_RETRY, most: limits::CARD_REFRESH };
+const RETRIES: Backoff = Backoff { first: limits::RECORD_RETRY, most: limits::RECORD_REFRESH };
 
 /// Rate limit for republishing all records after a change. The same rate applies separately to rewriting the shared
 /// slots after a member has left.
-const CHANGES: Rate = Rate { burst: limits::CARD_BURST, interval: limits::CARD_PACE };
+const CHANGES: Rate = Rate { burst: limits::RECORD_BURST, interval: limits::RECORD_PACE };
 
 /// A relation, and whether this node looks for its other end.
 #[derive(Clone, Copy)]
@@ -75,7 +75,7 @@ pub(super) enum Action {
     /// Read a slot.
     Get([u8; 32], Urgency),
     /// Read a slot, but ask one DHT node instead of two.
-    Glance([u8; 32]),
+    GetFromOne([u8; 32]),
     /// Write a value to the slot of a key pair.
     Put(Keypair, Vec<u8>, Urgency),
     Reach(Reach),
@@ -110,9 +110,9 @@ pub(super) struct Schedule {
     /// Whether a member has left. Its record may be the one in a shared slot.
     has_departure: bool,
     /// Whether the signalling slots must be replaced, because a peer that knew one has lost its relation.
-    needs_bells: bool,
+    needs_new_signal_slots: bool,
     /// Until when a call is likely, so that the signalling slots are polled quickly.
-    quick: Instant,
+    quick_until: Instant,
     /// Whether the DHT does not answer.
     is_silent: bool,
     pub(super) is_metered: bool,
@@ -127,14 +127,14 @@ struct Own {
     number: u32,
     /// The signalling slots for trusted and for open relations, indexed by `is_open`. They are separate so that a
     /// stranger cannot jam the first.
-    bells: [OwnBell; 2],
+    signal_slots: [SignalSlot; 2],
 }
 
 /// One of this node's signalling slots.
 #[derive(Default)]
-struct OwnBell {
-    seed: Bell,
-    slot: Visit,
+struct SignalSlot {
+    seed: SignalSeed,
+    slot: TrackedSlot,
     /// When the slot was last polled.
     polled: Option<Instant>,
     /// When this node last called a peer that will answer in this slot.
@@ -143,7 +143,7 @@ struct OwnBell {
 
 /// A slot, and whether the latest operation on it has reached the DHT nodes that other peers find, too.
 #[derive(Default)]
-struct Visit {
+struct TrackedSlot {
     key: [u8; 32],
     is_reached: bool,
 }
@@ -160,11 +160,11 @@ struct Entry {
     /// The pause after the latest failure to publish.
     retry: Duration,
     /// The slot in which this node's record was last published.
-    listed: [u8; 32],
+    published_slot: [u8; 32],
     /// The slot of the other end's record for today.
-    sought: Visit,
+    read_slot: TrackedSlot,
     /// The other end's signalling slot.
-    rung: Visit,
+    called_slot: TrackedSlot,
     /// When the other end's record is read next.
     next_read: Instant,
     /// The pause before that read.
@@ -172,7 +172,7 @@ struct Entry {
     /// The number of reads since `since`.
     reads: u32,
     /// The other end, once its record is known.
-    other: Option<Other>,
+    remote: Option<Remote>,
     /// Whether the writer of that record is connected.
     is_connected: bool,
 }
@@ -180,9 +180,9 @@ struct Entry {
 impl Schedule {
     pub(super) fn new(key: Keypair, now: Instant) -> Self {
         let peer = key.public().to_peer_id();
-        let bells = Default::default();
-        let mut own = Own { key, peer, place: None, number: 0, bells };
-        own.renew_bells();
+        let signal_slots = Default::default();
+        let mut own = Own { key, peer, place: None, number: 0, signal_slots };
+        own.renew_signal_slots();
         Schedule {
             own,
             entries: Vec::new(),
@@ -192,8 +192,8 @@ impl Schedule {
             is_outdated: false,
             departures: None,
             has_departure: false,
-            needs_bells: false,
-            quick: now,
+            needs_new_signal_slots: false,
+            quick_until: now,
             is_silent: false,
             is_metered: false,
         }
@@ -207,11 +207,12 @@ impl Schedule {
             let mut entry = match former.iter().position(|entry| entry.wish.relation == wish.relation) {
                 Some(at) => former.swap_remove(at),
                 None => {
-                    self.quick = now + limits::MEETING_QUICK;
+                    self.quick_until = now + limits::QUICK_PERIOD;
                     Entry::new(*wish, is_running && wish.relation.with == With::Guests, now)
                 }
             };
-            entry.is_connected = entry.other.as_ref().is_some_and(|other| is_connected(&other.card.peer));
+            entry.is_connected =
+                entry.remote.as_ref().is_some_and(|remote| is_connected(&remote.record.peer));
             let want = if entry.is_connected { Want::No } else { wish.want };
             entry.wish.has_board = wish.has_board;
             if wish.has_board && entry.wish.want == Want::No && want == Want::Missing {
@@ -219,12 +220,12 @@ impl Schedule {
             }
             let former_want = std::mem::replace(&mut entry.wish.want, want);
             if want != former_want && want != Want::No {
-                entry.begin(now);
+                entry.restart(now);
             }
             self.entries.push(entry);
         }
-        self.needs_bells |= former.iter().any(|entry| entry.has_card() && !entry.wish.is_open);
-        self.is_outdated |= self.needs_bells;
+        self.needs_new_signal_slots |= former.iter().any(|entry| entry.has_record() && !entry.wish.is_open);
+        self.is_outdated |= self.needs_new_signal_slots;
     }
 
     /// Returns the addresses that this node publishes.
@@ -254,35 +255,35 @@ impl Schedule {
 
     fn restart_all(&mut self, now: Instant) {
         for entry in &mut self.entries {
-            entry.begin(now);
+            entry.restart(now);
         }
     }
 
     /// Handles a new value of a slot. Call [`Self::review`] before the next poll.
     pub(super) fn on_value(&mut self, slot: &[u8; 32], value: &[u8], now: Instant) {
-        let signal_index = self.own.bells.iter().position(|bell| bell.slot.key == *slot);
-        let mut on_board = None;
+        let signal_index = self.own.signal_slots.iter().position(|signal_slot| signal_slot.slot.key == *slot);
+        let mut shared_record = None;
         for entry in &mut self.entries {
             let Relation { secret, with } = entry.wish.relation;
-            let Some(card) = PeerRecord::open(value, &secret, slot) else { continue };
-            let is_in_right_slot = match card.purpose {
+            let Some(record) = PeerRecord::open(value, &secret, slot) else { continue };
+            let is_in_right_slot = match record.purpose {
                 Purpose::Listing => signal_index.is_none(),
                 Purpose::Call | Purpose::Answer => signal_index == Some(entry.wish.is_open.into()),
             };
-            let has_wrong_writer = with.peer().is_some_and(|peer| peer != card.peer);
-            if is_in_right_slot && !has_wrong_writer && card.peer != self.own.peer {
+            let has_wrong_writer = with.peer().is_some_and(|peer| peer != record.peer);
+            if is_in_right_slot && !has_wrong_writer && record.peer != self.own.peer {
                 match with {
-                    With::Members => on_board = signal_index.is_none().then_some(card),
-                    _ => entry.on_card(card, false, now),
+                    With::Members => shared_record = signal_index.is_none().then_some(record),
+                    _ => entry.on_record(record, false, now),
                 }
             }
         }
         // The call uses the secret of the two members, so a shared slot leads only to a member that this node would
         // look for anyway.
-        if let Some(card) = on_board {
+        if let Some(record) = shared_record {
             for entry in &mut self.entries {
-                if entry.wish.has_board && entry.wish.relation.with == With::Peer(card.peer) {
-                    entry.on_card(card.clone(), true, now);
+                if entry.wish.has_board && entry.wish.relation.with == With::Peer(record.peer) {
+                    entry.on_record(record.clone(), true, now);
                 }
             }
         }
@@ -291,18 +292,18 @@ impl Schedule {
     /// Handles the end of an operation on a slot, and schedules a retry if a put has failed. `is_reached` is whether
     /// the operation has reached the DHT nodes that other peers find, too.
     pub(super) fn on_done(&mut self, slot: &[u8; 32], is_reached: bool, now: Instant) {
-        let note = |visit: &mut Visit| {
+        let note = |visit: &mut TrackedSlot| {
             if visit.key == *slot {
                 visit.is_reached = is_reached;
             }
         };
-        for bell in &mut self.own.bells {
-            note(&mut bell.slot);
+        for signal_slot in &mut self.own.signal_slots {
+            note(&mut signal_slot.slot);
         }
         for entry in &mut self.entries {
-            note(&mut entry.sought);
-            note(&mut entry.rung);
-            if entry.listed == *slot && entry.next_put.is_none() {
+            note(&mut entry.read_slot);
+            note(&mut entry.called_slot);
+            if entry.published_slot == *slot && entry.next_put.is_none() {
                 entry.retry = if is_reached { Duration::ZERO } else { RETRIES.after(entry.retry) };
                 entry.next_put = (!is_reached).then_some(now + entry.retry);
             }
@@ -311,46 +312,46 @@ impl Schedule {
 
     /// Appends the actions that are due, and returns when to poll again.
     pub(super) fn poll(&mut self, time: Time, actions: &mut Vec<Action>) -> Option<Instant> {
-        let are_few = self.entries.len() <= limits::FEW_RELATIONS;
-        let mut due = self.publish(are_few, time, actions);
+        let has_few_relations = self.entries.len() <= limits::FEW_RELATIONS;
+        let mut due = self.publish(has_few_relations, time, actions);
         let mut wake = |at: Option<Instant>| due = due.into_iter().chain(at).min();
         let missing = self.entries.iter().filter(|entry| entry.wish.want == Want::Missing).count() as u32;
-        let writer = |entry: &Entry| entry.other.as_ref().map(|other| other.card.peer);
+        let writer = |entry: &Entry| entry.remote.as_ref().map(|remote| remote.record.peer);
         let is_sought = |entry: &&Entry| !entry.wish.is_open && entry.wish.want != Want::No;
         let trusted: Vec<_> = self.entries.iter().filter(is_sought).map(writer).collect();
         for entry in &mut self.entries {
             // Prefer a trusted relation with the same peer: its call achieves more, and shows strangers nothing.
             let is_redundant = entry.wish.is_open && trusted.contains(&writer(entry));
             if self.own.place.is_some() && !self.is_silent && !is_redundant {
-                wake(entry.call(&mut self.own, are_few, time, actions));
+                wake(entry.call(&mut self.own, has_few_relations, time, actions));
             }
-            wake(entry.read(missing, are_few, time, actions));
+            wake(entry.read(missing, has_few_relations, time, actions));
         }
         let has_contacts = self.entries.iter().any(|entry| entry.wish.is_contact);
         let has_ipv6 = self.place().is_some_and(|place| place.ipv6.is_some());
-        for (is_open, bell) in [false, true].into_iter().zip(&mut self.own.bells) {
-            let is_listed =
-                self.entries.iter().any(|entry| entry.wish.is_open == is_open && entry.has_card());
-            let pause = match bell.called {
-                Some(called) if time.now < called + limits::CALL_PATIENCE => limits::BELL_CALLING,
-                _ if !is_listed => continue,
-                _ if self.is_metered && time.now < self.quick => limits::POLL_METERED_QUICK,
+        for (is_open, signal_slot) in [false, true].into_iter().zip(&mut self.own.signal_slots) {
+            let is_published =
+                self.entries.iter().any(|entry| entry.wish.is_open == is_open && entry.has_record());
+            let pause = match signal_slot.called {
+                Some(called) if time.now < called + limits::CALL_PATIENCE => limits::POLL_CALLING,
+                _ if !is_published => continue,
+                _ if self.is_metered && time.now < self.quick_until => limits::POLL_METERED_QUICK,
                 _ if self.is_metered => limits::POLL_METERED_SLOW,
-                _ if time.now < self.quick => limits::BELL_QUICK,
+                _ if time.now < self.quick_until => limits::POLL_QUICK,
                 _ if has_contacts && !is_open && has_ipv6 => limits::POLL_CONTACTS_IPV6,
                 _ if has_contacts && !is_open => limits::POLL_CONTACTS,
-                _ => limits::BELL_SLOW,
+                _ => limits::POLL_SLOW,
             };
-            if bell.polled.is_none_or(|polled| polled + pause <= time.now) {
-                bell.polled = Some(time.now);
-                let slot = bell.slot.key;
-                actions.push(if pause > limits::BELL_QUICK {
-                    Action::Glance(slot)
+            if signal_slot.polled.is_none_or(|polled| polled + pause <= time.now) {
+                signal_slot.polled = Some(time.now);
+                let slot = signal_slot.slot.key;
+                actions.push(if pause > limits::POLL_QUICK {
+                    Action::GetFromOne(slot)
                 } else {
                     Action::Get(slot, Urgency::Now)
                 });
             }
-            wake(bell.polled.map(|polled| polled + pause));
+            wake(signal_slot.polled.map(|polled| polled + pause));
         }
         due
     }
@@ -358,7 +359,7 @@ impl Schedule {
     /// Publishes the records that are due, and returns when the next one is.
     fn publish(
         &mut self,
-        are_few: bool,
+        has_few_relations: bool,
         Time { now, seconds }: Time,
         actions: &mut Vec<Action>,
     ) -> Option<Instant> {
@@ -372,35 +373,35 @@ impl Schedule {
         self.day = today;
         if changed.is_some() || is_new_day || self.refresh.is_none_or(|refresh| refresh <= now) {
             // Replace the signalling slots daily, or the DHT could track this node for as long as it runs.
-            if self.needs_bells || (is_new_day && self.refresh.is_some()) {
-                self.needs_bells = false;
-                self.own.renew_bells();
+            if self.needs_new_signal_slots || (is_new_day && self.refresh.is_some()) {
+                self.needs_new_signal_slots = false;
+                self.own.renew_signal_slots();
             }
             self.changes = changed.or(self.changes);
             self.is_outdated = false;
-            self.refresh = Some(now + limits::CARD_REFRESH);
+            self.refresh = Some(now + limits::RECORD_REFRESH);
             for entry in &mut self.entries {
                 entry.next_put = Some(now);
             }
         }
-        let is_board_due = self.has_departure && CHANGES.admit(&mut self.departures, now);
-        if is_board_due {
+        let is_shared_slot_due = self.has_departure && CHANGES.admit(&mut self.departures, now);
+        if is_shared_slot_due {
             self.has_departure = false;
         }
         // Polling the signalling slots wakes the node often enough to notice a new day, or that the rate limit allows
         // rewriting a shared slot.
         let mut due = self.refresh?;
-        for entry in self.entries.iter_mut().filter(|entry| entry.has_card()) {
+        for entry in self.entries.iter_mut().filter(|entry| entry.has_record()) {
             let Relation { secret, with } = entry.wish.relation;
             let is_due = entry.next_put.take_if(|at| *at <= now).is_some();
-            if (is_due || (is_board_due && with == With::Members))
-                && let Some(slot) = SlotKey::of_card(&secret, with.peer().map(|_| self.own.peer), self.day)
+            if (is_due || (is_shared_slot_due && with == With::Members))
+                && let Some(slot) = SlotKey::of_record(&secret, with.peer().map(|_| self.own.peer), self.day)
             {
                 let is_new = std::mem::take(&mut entry.is_new);
                 // A record that is only repeated is not urgent.
-                let is_first = std::mem::replace(&mut entry.listed, slot.public) != slot.public;
-                let urgency = if are_few || is_first || changed.is_some() {
-                    entry.urgency(are_few || is_new)
+                let is_first = std::mem::replace(&mut entry.published_slot, slot.public) != slot.public;
+                let urgency = if has_few_relations || is_first || changed.is_some() {
+                    entry.urgency(has_few_relations || is_new)
                 } else {
                     entry.urgency(false).max(Urgency::Soon)
                 };
@@ -419,18 +420,20 @@ impl Schedule {
         let obstacle_of = |entry: &Entry| {
             let Wish { relation, is_open, want, .. } = entry.wish;
             let is_awaited = is_alone && want == Want::Awaited;
-            let (obstacle, peer) = match &entry.other {
+            let (obstacle, peer) = match &entry.remote {
                 _ if entry.is_connected || want == Want::No && (is_open || !is_alone) => None,
-                Some(other) => {
-                    Some((other.obstacle(self.own.place.as_ref()?, is_awaited, now)?, Some(other.card.peer)))
-                }
-                None => (is_awaited && now >= entry.since + limits::CARD_PATIENCE)
-                    .then_some((Obstacle::NoCard, relation.with.peer())),
+                Some(remote) => Some((
+                    remote.obstacle(self.own.place.as_ref()?, is_awaited, now)?,
+                    Some(remote.record.peer),
+                )),
+                None => (is_awaited && now >= entry.since + limits::RECORD_PATIENCE)
+                    .then_some((Obstacle::NoRecord, relation.with.peer())),
             }?;
             let is_proven = match obstacle {
-                Obstacle::NoCard => entry.sought.is_reached,
+                Obstacle::NoRecord => entry.read_slot.is_reached,
                 Obstacle::NoAnswer => {
-                    entry.rung.is_reached && self.own.bells[usize::from(is_open)].slot.is_reached
+                    entry.called_slot.is_reached
+                        && self.own.signal_slots[usize::from(is_open)].slot.is_reached
                 }
                 _ => true,
             };
@@ -442,12 +445,14 @@ impl Schedule {
 
 impl Own {
     /// Replaces both signalling slots by new random ones.
-    fn renew_bells(&mut self) {
-        for bell in &mut self.bells {
+    fn renew_signal_slots(&mut self) {
+        for signal_slot in &mut self.signal_slots {
             // Without random numbers no record can be sealed, so nobody learns of this predictable slot.
-            bell.seed = random::bytes().unwrap_or_default();
-            bell.slot.aim(SlotKey::of_bell(&bell.seed).map(|key| key.public).unwrap_or_default());
-            bell.polled = None;
+            signal_slot.seed = random::bytes().unwrap_or_default();
+            signal_slot
+                .slot
+                .track(SlotKey::of_signal_slot(&signal_slot.seed).map(|key| key.public).unwrap_or_default());
+            signal_slot.polled = None;
         }
     }
 
@@ -461,17 +466,17 @@ impl Own {
         seconds: u32,
     ) -> Option<Action> {
         let place = self.place.clone()?;
-        let signal_seed = self.bells[usize::from(wish.is_open)].seed;
-        let expires = seconds.saturating_add(limits::CARD_AGE.as_secs() as u32);
-        let card =
+        let signal_seed = self.signal_slots[usize::from(wish.is_open)].seed;
+        let expires = seconds.saturating_add(limits::RECORD_AGE.as_secs() as u32);
+        let record =
             PeerRecord { purpose, peer: self.peer, expires, place, number: self.number, opened, signal_seed };
-        Some(Action::Put(slot.signer, card.seal(&self.key, &wish.relation.secret, &slot.public)?, urgency))
+        Some(Action::Put(slot.signer, record.seal(&self.key, &wish.relation.secret, &slot.public)?, urgency))
     }
 }
 
-impl Visit {
+impl TrackedSlot {
     /// Tracks the slot `key`, which counts as not reached if it is a different one.
-    fn aim(&mut self, key: [u8; 32]) {
+    fn track(&mut self, key: [u8; 32]) {
         if self.key != key {
             self.key = key;
             self.is_reached = false;
@@ -487,19 +492,19 @@ impl Entry {
             is_new,
             next_put: Some(now),
             retry: Duration::ZERO,
-            listed: [0; 32],
-            sought: Visit::default(),
-            rung: Visit::default(),
+            published_slot: [0; 32],
+            read_slot: TrackedSlot::default(),
+            called_slot: TrackedSlot::default(),
             next_read: now,
             pause: Duration::ZERO,
             reads: 0,
-            other: None,
+            remote: None,
             is_connected: false,
         }
     }
 
     /// Whether this node publishes a record for the relation.
-    fn has_card(&self) -> bool {
+    fn has_record(&self) -> bool {
         match self.wish.relation.with {
             With::Guests | With::Members => true,
             With::Host => false,
@@ -519,23 +524,23 @@ impl Entry {
 
     /// Handles a record of the other end. A member's records are in two slots, its own and the shared one, and one
     /// of them may date from before the member's restart.
-    fn on_card(&mut self, card: PeerRecord, is_from_board: bool, now: Instant) {
-        if self.wish.has_board && self.other.as_ref().is_some_and(|other| other.outdates(&card, now)) {
+    fn on_record(&mut self, record: PeerRecord, is_from_shared_slot: bool, now: Instant) {
+        if self.wish.has_board && self.remote.as_ref().is_some_and(|remote| remote.outdates(&record, now)) {
             return;
         }
-        let mut other = Other::after(self.other.take(), card, now);
-        other.is_from_board |= is_from_board;
-        self.other = Some(other);
+        let mut remote = Remote::after(self.remote.take(), record, now);
+        remote.is_from_shared_slot |= is_from_shared_slot;
+        self.remote = Some(remote);
     }
 
     /// Restarts the search for the other end, and forgets earlier failures.
-    fn begin(&mut self, now: Instant) {
+    fn restart(&mut self, now: Instant) {
         self.since = now;
         self.next_read = now;
         self.pause = Duration::ZERO;
         self.reads = 0;
-        if let Some(other) = &mut self.other {
-            other.begin();
+        if let Some(remote) = &mut self.remote {
+            remote.restart();
         }
     }
 
@@ -544,14 +549,14 @@ impl Entry {
     fn read(
         &mut self,
         missing: u32,
-        are_few: bool,
+        has_few_relations: bool,
         Time { now, seconds }: Time,
         actions: &mut Vec<Action>,
     ) -> Option<Instant> {
         let most = match self.wish.want {
             Want::No => return None,
             Want::Missing => limits::READ_MISSING * missing,
-            Want::Awaited if now < self.since + limits::MEETING_QUICK => limits::READ_QUICK,
+            Want::Awaited if now < self.since + limits::QUICK_PERIOD => limits::READ_QUICK,
             Want::Awaited => limits::READ_SLOW,
         };
         if self.next_read <= now {
@@ -564,18 +569,18 @@ impl Entry {
             let today = seconds / DAY;
             let turns = if most == limits::READ_SLOW { limits::OTHER_DAYS_SLOW } else { limits::OTHER_DAYS };
             let other_day = match self.reads % turns {
-                _ if self.other.as_ref().is_some_and(|other| other.card.is_fresh(seconds)) => None,
+                _ if self.remote.as_ref().is_some_and(|remote| remote.record.is_fresh(seconds)) => None,
                 _ if with == With::Members => None,
                 3 => Some(today.wrapping_sub(1)),
                 4 => Some(today + 1),
                 _ => None,
             };
             for day in [today].into_iter().chain(other_day) {
-                let Some(slot) = SlotKey::of_card(&secret, writer, day) else { continue };
+                let Some(slot) = SlotKey::of_record(&secret, writer, day) else { continue };
                 let urgency = match self.wish.want {
                     _ if day == today => {
-                        self.sought.aim(slot.public);
-                        self.urgency(are_few)
+                        self.read_slot.track(slot.public);
+                        self.urgency(has_few_relations)
                     }
                     Want::Awaited => Urgency::Soon,
                     _ => Urgency::Last,
@@ -590,21 +595,21 @@ impl Entry {
     fn call(
         &mut self,
         own: &mut Own,
-        are_few: bool,
+        has_few_relations: bool,
         time: Time,
         actions: &mut Vec<Action>,
     ) -> Option<Instant> {
-        self.other.take_if(|other| other.is_forgotten(time.now));
-        let other = self.other.as_mut()?;
+        self.remote.take_if(|remote| remote.is_forgotten(time.now));
+        let remote = self.remote.as_mut()?;
         let wish = &self.wish;
         if self.is_connected {
-            if other.on_connected() {
-                actions.push(Action::Check(other.card.peer));
+            if remote.on_connected() {
+                actions.push(Action::Check(remote.record.peer));
             }
             return None;
         }
-        let Step { stage, ring, is_promising } = other.step(wish, own.number, time);
-        let PeerRecord { peer, place, number, signal_seed, .. } = &other.card;
+        let Step { stage, signal, is_promising } = remote.step(wish, own.number, time);
+        let PeerRecord { peer, place, number, signal_seed, .. } = &remote.record;
         if let Some((stage, token)) = stage.zip(peer_record::token([own.number, *number])) {
             let is_trusted = !wish.is_open;
             actions.push(Action::Reach(Reach {
@@ -615,18 +620,18 @@ impl Entry {
                 is_trusted,
             }));
         }
-        if let Some((purpose, opened)) = ring
-            && let Some(slot) = SlotKey::of_bell(signal_seed)
+        if let Some((purpose, opened)) = signal
+            && let Some(slot) = SlotKey::of_signal_slot(signal_seed)
         {
-            let is_pressing = are_few || is_promising || wish.want == Want::Awaited;
+            let is_pressing = has_few_relations || is_promising || wish.want == Want::Awaited;
             let urgency = if is_pressing { Urgency::Now } else { Urgency::Soon };
-            self.rung.aim(slot.public);
+            self.called_slot.track(slot.public);
             actions.extend(own.put(wish, (purpose, opened), slot, urgency, time.seconds));
             // A stranger's calls must not keep this node polling quickly.
             if purpose == Purpose::Call && (!wish.is_open || wish.want != Want::No) {
-                own.bells[usize::from(wish.is_open)].called = Some(time.now);
+                own.signal_slots[usize::from(wish.is_open)].called = Some(time.now);
             }
         }
-        other.due(wish.want)
+        remote.due(wish.want)
     }
 }

@@ -42,7 +42,9 @@ pub(crate) fn card(input: &[u8]) -> bool {
     if let Some(value) = card.seal(&WRITER, SECRET, SLOT) {
         let Some(again) = PeerRecord::open(&value, SECRET, SLOT) else { panic!("an own card does not open") };
         assert!(card.place.addrs.starts_with(&again.place.addrs) && card.place.ipv6 == again.place.ipv6);
-        assert!((card.purpose, card.number, card.bell) == (again.purpose, again.number, again.bell));
+        assert!(
+            (card.purpose, card.number, card.signal_seed) == (again.purpose, again.number, again.signal_seed)
+        );
     }
     true
 }
@@ -63,7 +65,7 @@ pub(crate) fn samples() -> Vec<Vec<u8>> {
         expires: 1_800_000_000,
         number: 7,
         opened: 8,
-        bell: vec![3; 16],
+        signal_seed: vec![3; 16],
         nat: vec![1 + purpose, 198, 51, 100, 1, 4, 0, 0, 63],
         ipv6: addr("/ip6/2001:db8::1/udp/1/quic-v1"),
         addrs: vec![addr("/ip4/198.51.100.1/tcp/1")],

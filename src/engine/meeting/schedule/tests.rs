@@ -161,7 +161,7 @@ impl World {
         let node = &mut self.nodes[at];
         let slot = match &action {
             Action::Get(_, urgency) | Action::Put(.., urgency) if *urgency > node.room => return,
-            Action::Get(slot, _) | Action::Glance(slot) => Some(*slot),
+            Action::Get(slot, _) | Action::GetFromOne(slot) => Some(*slot),
             Action::Put(signer, ..) => public_ed25519(signer),
             Action::Reach(_) | Action::Check(_) => None,
         };
@@ -179,7 +179,7 @@ impl World {
         }
         match action {
             Action::Get(..) => node.gets += 1,
-            Action::Glance(_) => {
+            Action::GetFromOne(_) => {
                 node.glances += 1;
                 node.gets += node.glances % 2;
             }
@@ -262,7 +262,7 @@ fn the_cards_of_members_that_have_left_cause_no_traffic_after_ten_minutes() {
     world.run(5);
     (0..5).for_each(|at| world.stop(at));
     world.start(0);
-    world.run(limits::MEETING_QUICK.as_secs());
+    world.run(limits::QUICK_PERIOD.as_secs());
     (world.nodes[0].gets, world.nodes[0].puts) = (0, 0);
     world.run(30 * 60);
     let Node { gets, puts, .. } = world.nodes[0];
@@ -342,8 +342,8 @@ fn a_removed_member_cannot_keep_the_others_from_meeting() {
         }
         for _ in 0..40 {
             world.run(1);
-            let known = world.nodes[2].schedule.entries.iter().filter_map(|entry| entry.other.as_ref());
-            for bell in known.filter_map(|other| SlotKey::of_bell(&other.card.bell)) {
+            let known = world.nodes[2].schedule.entries.iter().filter_map(|entry| entry.remote.as_ref());
+            for bell in known.filter_map(|remote| SlotKey::of_signal_slot(&remote.record.signal_seed)) {
                 world.slots.insert(bell.public, (u32::MAX, vec![0; 500]));
             }
         }
@@ -379,8 +379,8 @@ fn both_ends_learn_why_they_do_not_meet() {
         world.is_walled = true;
         world.nodes.iter_mut().zip(places).for_each(|(node, place)| node.place = place);
         world.start(1);
-        world.run(limits::CARD_PATIENCE.as_secs() + 1);
-        assert_eq!(world.obstacle(1), Some(Obstacle::NoCard));
+        world.run(limits::RECORD_PATIENCE.as_secs() + 1);
+        assert_eq!(world.obstacle(1), Some(Obstacle::NoRecord));
         world.start(0);
         world.run(seconds + limits::READ_QUICK.as_secs());
         assert_eq!([world.obstacle(0), world.obstacle(1)], [Some(obstacle); 2]);
@@ -421,9 +421,9 @@ fn a_card_that_missed_its_slot_is_put_again_soon() {
 
 #[test]
 fn a_peer_is_not_blamed_for_a_slot_that_this_node_did_not_reach() {
-    for (has_card, proven) in [(false, Obstacle::NoCard), (true, Obstacle::NoAnswer)] {
+    for (has_record, proven) in [(false, Obstacle::NoRecord), (true, Obstacle::NoAnswer)] {
         let mut world = World::invited(2);
-        (usize::from(!has_card)..2).for_each(|at| world.start(at));
+        (usize::from(!has_record)..2).for_each(|at| world.start(at));
         world.run_by(1, Duration::from_secs(1));
         world.stop(0);
         for (is_far, obstacle) in [(true, Obstacle::OutOfReach), (false, proven)] {
@@ -479,7 +479,7 @@ fn an_idle_node_answers_a_contact_within_seven_seconds() {
             node.wishes[0] = Wish { is_contact: true, want, ..node.wishes[0] };
         }
         world.start(0);
-        world.run(limits::MEETING_QUICK.as_secs() + phase);
+        world.run(limits::QUICK_PERIOD.as_secs() + phase);
         world.start(1);
         world.run(7);
         assert!(world.have_met(0, 1), "{phase}");
@@ -491,7 +491,7 @@ fn a_metered_node_polls_seldom_and_is_still_found() {
     let mut world = World::invited(2);
     world.start(0);
     world.nodes[0].schedule.is_metered = true;
-    world.run(limits::MEETING_QUICK.as_secs());
+    world.run(limits::QUICK_PERIOD.as_secs());
     world.nodes[0].gets = 0;
     world.run(1000);
     assert!((19..=21).contains(&world.nodes[0].gets), "{}", world.nodes[0].gets);
