@@ -52,7 +52,7 @@ pub(crate) struct Directory<'a> {
 
 /// A group of peers whose nicknames can be searched.
 #[derive(Clone, Copy)]
-enum Set<'a> {
+enum PeerSet<'a> {
     /// The members of one room, or of all rooms.
     Members(Option<&'a Room>),
     /// All seen peers if `is_any`, and otherwise only the addressed ones.
@@ -86,8 +86,8 @@ impl<'a> Directory<'a> {
         {
             return Ok(peer);
         }
-        let among = |is_any| [Set::Members(None), Set::Seen { is_any }];
-        self.find(name, &[&among(false), &among(true), &[Set::Listed]]).map_err(Refusal::PeerName)
+        let among = |is_any| [PeerSet::Members(None), PeerSet::Seen { is_any }];
+        self.find(name, &[&among(false), &among(true), &[PeerSet::Listed]]).map_err(Refusal::PeerName)
     }
 
     /// Like [`Self::recipient`], but the name of a person resolves to all of that person's devices.
@@ -134,13 +134,13 @@ impl<'a> Directory<'a> {
         let mut peers = Vec::new();
         for roster in self.rooms.rosters().iter().filter(|one| room.is_none_or(|room| *room == one.room)) {
             peers.append(&mut people::candidates(roster, word));
-            peers.append(&mut self.called(word, Set::Members(Some(&roster.room))));
+            peers.append(&mut self.called(word, PeerSet::Members(Some(&roster.room))));
         }
         peers
     }
 
     /// Returns the peers of a set that have a word as their nickname, or as the end of their ID.
-    fn called(&self, word: &Nick, set: Set<'_>) -> Vec<PeerId> {
+    fn called(&self, word: &Nick, set: PeerSet<'_>) -> Vec<PeerId> {
         let mut peers = Vec::new();
         self.visit(set, &mut |peer, nick| {
             if people::answers_to(word, peer, nick) {
@@ -156,7 +156,7 @@ impl<'a> Directory<'a> {
         let PeerName::Word(word) = name else { return Ok(None) };
         let Some(leaf) = self.leaf(name, None, &[LeafState::Enrolled])? else { return Ok(None) };
         let rosters = self.rooms.rosters();
-        refuse_namesakes(word, &leaf, &self.called(word, Set::Members(None)))?;
+        refuse_namesakes(word, &leaf, &self.called(word, PeerSet::Members(None)))?;
         refuse_namesakes(word, &leaf, &people::addressed(&rosters, self.seen, word))?;
         if rosters.iter().any(|roster| people::was_person(roster, word)) {
             return Err(reserved(word, &leaf));
@@ -228,7 +228,7 @@ impl<'a> Directory<'a> {
         match name {
             PeerName::Word(word) if self.rooms.membership().contact_called(word).is_none() => {
                 let found = people::in_all(&self.rooms.rosters(), self.seen, word);
-                Ok(self.others(found.map_err(Refusal::PeerName)?))
+                Ok(self.without_local(found.map_err(Refusal::PeerName)?))
             }
             PeerName::Word(word) if self.is_lost_contact(word) => Err(Refusal::Contact(format!(
                 "the contact '{word}' is a device of {word} that was removed from a room, and may be lost; remove or rename \
@@ -262,7 +262,7 @@ impl<'a> Directory<'a> {
     }
 
     /// Drops this node from a list of several devices: users who name themselves mean their other devices.
-    fn others(&self, mut devices: Vec<PeerId>) -> Vec<PeerId> {
+    fn without_local(&self, mut devices: Vec<PeerId>) -> Vec<PeerId> {
         if devices.len() > 1 {
             devices.retain(|peer| *peer != self.rooms.membership().local());
         }
@@ -293,7 +293,7 @@ impl<'a> Directory<'a> {
         let found = match self.device(name) {
             Ok(Some(peer)) => Ok(peer),
             Err(several @ Refusal::PeerName(PeerNameError::Several(..))) => return Err(several),
-            _ => self.find(name, &[&[Set::Members(None)], &[Set::Authors]]).map_err(MuteError::Name),
+            _ => self.find(name, &[&[PeerSet::Members(None)], &[PeerSet::Authors]]).map_err(MuteError::Name),
         };
         let local = self.rooms.membership().local();
         let other =
@@ -307,8 +307,9 @@ impl<'a> Directory<'a> {
         if let Some(leaf) = self.muted_leaf(name)? {
             return Ok(leaf);
         }
-        let found =
-            self.find(name, &[&[Set::Muted]]).or_else(|error| self.device(name).ok().flatten().ok_or(error));
+        let found = self
+            .find(name, &[&[PeerSet::Muted]])
+            .or_else(|error| self.device(name).ok().flatten().ok_or(error));
         found.map_err(|error| match error {
             PeerNameError::Unknown(word) => MuteError::NotMuted(word.to_string()).into(),
             error => MuteError::Name(error).into(),
@@ -341,7 +342,7 @@ impl<'a> Directory<'a> {
         entries.retain(|entry| is_muted(entry.peer));
         let states = [LeafState::Enrolled, LeafState::Removed];
         let Some(leaf) = leaves::find(entries, name, None, &states)? else { return Ok(None) };
-        let mut others = [self.members_called(word, None), self.called(word, Set::Muted)].concat();
+        let mut others = [self.members_called(word, None), self.called(word, PeerSet::Muted)].concat();
         others.retain(is_muted);
         refuse_namesakes(word, &leaf, &others)?;
         Ok(Some(leaf.peer))
@@ -354,15 +355,15 @@ impl<'a> Directory<'a> {
 
     /// Resolves a name to one device of a roster, or to the devices of one person there. The result is never empty.
     ///
-    /// `sides` gives the order of the search: `false` stands for the present devices, and `true` for the removed ones.
+    /// `search_order` gives the order of the search: `false` stands for the present devices, and `true` for the removed ones.
     pub(crate) fn in_roster(
         &self,
         roster: &Roster,
         name: &PeerName,
-        sides: &[bool],
+        search_order: &[bool],
     ) -> Result<Vec<PeerId>, Refusal> {
         if let PeerName::Word(word) = name {
-            for is_removed in sides {
+            for is_removed in search_order {
                 match (
                     people::in_one(roster, word, *is_removed),
                     self.rooms.membership().contact_called(word),
@@ -372,14 +373,14 @@ impl<'a> Directory<'a> {
                     (Ok(found), contact)
                         if contact.map_or(!found.is_empty(), |peer| found.contains(&peer)) =>
                     {
-                        return Ok(self.others(found));
+                        return Ok(self.without_local(found));
                     }
                     (Err(error), None) => return Err(MuteError::Name(error).into()),
                     _ => {}
                 }
             }
         }
-        Ok(vec![self.find(name, &[&[Set::Members(Some(&roster.room))]]).map_err(MuteError::Name)?])
+        Ok(vec![self.find(name, &[&[PeerSet::Members(Some(&roster.room))]]).map_err(MuteError::Name)?])
     }
 
     /// Remembers a member and its nickname for when the member is away.
@@ -405,7 +406,7 @@ impl<'a> Directory<'a> {
     }
 
     /// Resolves a name as a peer ID, as a contact, or in the first of `lists` that has it.
-    fn find(&self, name: &PeerName, lists: &[&[Set<'_>]]) -> Result<PeerId, PeerNameError> {
+    fn find(&self, name: &PeerName, lists: &[&[PeerSet<'_>]]) -> Result<PeerId, PeerNameError> {
         let word = match name {
             PeerName::Id(peer) => return Ok(*peer),
             PeerName::Word(word) => word,
@@ -427,9 +428,9 @@ impl<'a> Directory<'a> {
     }
 
     /// Calls `visit` for each peer of a set, with its nickname.
-    fn visit(&self, set: Set<'_>, visit: &mut dyn FnMut(&PeerId, Option<&Nick>)) {
+    fn visit(&self, set: PeerSet<'_>, visit: &mut dyn FnMut(&PeerId, Option<&Nick>)) {
         match set {
-            Set::Members(wanted) => {
+            PeerSet::Members(wanted) => {
                 for (_, members) in
                     self.rooms.membership().iter().filter(|(room, _)| wanted.is_none_or(|one| one == *room))
                 {
@@ -438,13 +439,13 @@ impl<'a> Directory<'a> {
                     }
                 }
             }
-            Set::Seen { is_any } => {
+            PeerSet::Seen { is_any } => {
                 for known in self.seen.all.iter().filter(|known| is_any || known.is_addressed) {
                     visit(&known.peer, known.nick.as_ref());
                 }
             }
-            Set::Listed if !features::PRIVATE.is_built => {}
-            Set::Listed => {
+            PeerSet::Listed if !features::PRIVATE.is_built => {}
+            PeerSet::Listed => {
                 for roster in self.rooms.rosters() {
                     for device in
                         roster.devices.iter().filter(|device| !device.is_removed && !device.is_local)
@@ -453,9 +454,9 @@ impl<'a> Directory<'a> {
                     }
                 }
             }
-            Set::Authors | Set::Muted if !features::MODERATION.is_built => {}
-            Set::Authors => self.rooms.visit_authors(visit),
-            Set::Muted => {
+            PeerSet::Authors | PeerSet::Muted if !features::MODERATION.is_built => {}
+            PeerSet::Authors => self.rooms.visit_authors(visit),
+            PeerSet::Muted => {
                 for (peer, nick) in &self.rooms.membership().muted_peers() {
                     visit(peer, nick.as_ref());
                 }
