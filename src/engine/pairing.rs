@@ -20,7 +20,7 @@ use async_channel::Sender;
 use libp2p::{PeerId, Stream};
 use smol::future;
 
-use self::wire::{End, Met, PROTOCOL};
+use self::wire::{LocalEnd, Met, PROTOCOL};
 use crate::{
     base::{
         delay::Delay,
@@ -50,7 +50,7 @@ pub(crate) struct Pairing {
     local: PeerId,
     streams: Streams,
     /// The protocol, which is offered only while this node hosts a pairing.
-    protocol: Protocol<Step>,
+    protocol: Protocol<TaskResult>,
     open: Vec<Open>,
     /// The number of pairings opened so far, from which each gets its number.
     count: u32,
@@ -71,7 +71,7 @@ pub(crate) struct Open {
     pub(crate) meeting_point: Room,
     /// The secret by which the ends find each other in the mainline DHT.
     relation: Relation,
-    end: Arc<End>,
+    end: Arc<LocalEnd>,
     /// The deadline by both clocks, since the monotonic clock stands still while the machine sleeps.
     until: (Instant, SystemTime),
     /// Peers that may be the host, and when to ask each. `None`: the peer is being asked, or has no such code.
@@ -108,10 +108,10 @@ pub(crate) enum Event {
 }
 
 /// The result of a task.
-enum Step {
-    Met(Weak<End>, Box<Partner>),
+enum TaskResult {
+    Met(Weak<LocalEnd>, Box<Partner>),
     /// An exchange that this node began as a guest has broken off, so the peer may still be the host.
-    Missed(Weak<End>, PeerId),
+    Missed(Weak<LocalEnd>, PeerId),
     Confirmed(PairOutcome),
     Found(Room, Vec<Contact>),
     Nothing,
@@ -143,7 +143,8 @@ impl Pairing {
     /// Returns why a client cannot open a pairing with this code. The client's present pairing does not count
     /// towards the limit, since the new one replaces it.
     pub(crate) fn obstacle(&self, code: &Code, client: u32) -> Option<&'static str> {
-        let own = Relation { secret: meeting_secret(&End::new(code, String::new())), with: With::Guests };
+        let own =
+            Relation { secret: meeting_secret(&LocalEnd::new(code, String::new())), with: With::Guests };
         if self.relations().any(|relation| relation == own) {
             return Some("this node has made that code; give it to the other machine");
         }
@@ -153,7 +154,7 @@ impl Pairing {
 
     /// Opens a pairing. `greeting` has the three lines that the other end receives once it has proved the code.
     pub(crate) fn open(&mut self, code: &Code, wish: PairWish, greeting: String, client: u32) -> &mut Open {
-        let end = End::new(code, greeting + "\n" + wire::RECEIPT);
+        let end = LocalEnd::new(code, greeting + "\n" + wire::RECEIPT);
         let with = if wish.code.is_some() { With::Host } else { With::Guests };
         self.count = self.count.wrapping_add(1);
         self.open.push(Open {
@@ -161,7 +162,7 @@ impl Pairing {
             client,
             meeting_point: Room::of_key(&end.derive("kademlia", &[])),
             relation: Relation { secret: meeting_secret(&end), with },
-            until: after(wish.wait),
+            until: deadline_after(wish.wait),
             peers: FlatMap::default(),
             greeting: None,
             confirming: None,
@@ -229,8 +230,8 @@ impl Pairing {
                 self.protocol.spawn(async move {
                     let ask = async { meet(lease.open(PROTOCOL).await?, false, peers, ends).await };
                     io_timeout(limits::PAIRING_EXCHANGE, ask).await.unwrap_or_else(|e| match e.kind() {
-                        io::ErrorKind::Unsupported | io::ErrorKind::PermissionDenied => Step::Nothing,
-                        _ => Step::Missed(end, peer),
+                        io::ErrorKind::Unsupported | io::ErrorKind::PermissionDenied => TaskResult::Nothing,
+                        _ => TaskResult::Missed(end, peer),
                     })
                 });
             }
@@ -245,30 +246,31 @@ impl Pairing {
                 let hosts = self.open.iter().filter(|open| open.is_host());
                 let ends = hosts.map(|open| Arc::downgrade(&open.end)).collect();
                 let answer = meet(*stream, true, [self.local, caller.peer], ends);
-                let answer =
-                    async { io_timeout(limits::PAIRING_EXCHANGE, answer).await.unwrap_or(Step::Nothing) };
-                self.protocol.serve(caller, answer, Step::Nothing);
-                Step::Nothing
+                let answer = async {
+                    io_timeout(limits::PAIRING_EXCHANGE, answer).await.unwrap_or(TaskResult::Nothing)
+                };
+                self.protocol.serve(caller, answer, TaskResult::Nothing);
+                TaskResult::Nothing
             }
         };
         match step {
-            Step::Met(end, mut partner) => {
+            TaskResult::Met(end, mut partner) => {
                 let Some(open) = self.find(&end) else { return Event::Changed };
                 if !open.has_met() {
-                    open.until = after(limits::PAIRING_RECEIPT);
+                    open.until = deadline_after(limits::PAIRING_RECEIPT);
                 }
                 partner.greeting = open.greeting.get_or_insert(partner.greeting).clone();
                 Event::Met(open.number, Box::new(open.wish.clone()), partner)
             }
-            Step::Missed(end, peer) => {
+            TaskResult::Missed(end, peer) => {
                 if let Some(open) = self.find(&end) {
                     open.peers.insert(peer, Some(Instant::now() + limits::PAIRING_RETRY));
                 }
                 Event::Changed
             }
-            Step::Confirmed(outcome) => Event::Ended(outcome),
-            Step::Found(point, peers) => Event::Found(point, peers),
-            Step::Nothing => Event::Changed,
+            TaskResult::Confirmed(outcome) => Event::Ended(outcome),
+            TaskResult::Found(point, peers) => Event::Found(point, peers),
+            TaskResult::Nothing => Event::Changed,
         }
     }
 
@@ -293,7 +295,7 @@ impl Pairing {
             if cancelled.recv().await.is_err() {
                 future::pending::<()>().await;
             }
-            Step::Nothing
+            TaskResult::Nothing
         };
         self.protocol.spawn(future::or(cancelled, async move {
             for file in stored {
@@ -303,19 +305,19 @@ impl Pairing {
                 }
             }
             if is_host {
-                let told = wire::confirm(&mut partner.stream, Some(outcome.contact.is_some()));
+                let confirmation = wire::confirm(&mut partner.stream, Some(outcome.contact.is_some()));
                 let has_receipts = partner.greeting.split('\n').nth(3) == Some(wire::RECEIPT);
-                if io_timeout(limits::PAIRING_EXCHANGE, told).await.is_err() && has_receipts {
+                if io_timeout(limits::PAIRING_EXCHANGE, confirmation).await.is_err() && has_receipts {
                     Delay::new(until.saturating_duration_since(Instant::now())).await;
                     outcome.message +=
                         "\nthe other end has not confirmed this; if it reports a failure, pair again";
                 }
             }
-            Step::Confirmed(outcome)
+            TaskResult::Confirmed(outcome)
         }));
     }
 
-    fn find(&mut self, end: &Weak<End>) -> Option<&mut Open> {
+    fn find(&mut self, end: &Weak<LocalEnd>) -> Option<&mut Open> {
         self.open.iter_mut().find(|open| Arc::as_ptr(&open.end) == end.as_ptr())
     }
 }
@@ -346,11 +348,11 @@ impl Open {
 }
 
 /// Returns the time after `wait` by the monotonic clock and by the system clock.
-fn after(wait: Duration) -> (Instant, SystemTime) {
+fn deadline_after(wait: Duration) -> (Instant, SystemTime) {
     (Instant::now() + wait, SystemTime::now() + wait)
 }
 
-fn meeting_secret(end: &End) -> [u8; 32] {
+fn meeting_secret(end: &LocalEnd) -> [u8; 32] {
     end.derive("meeting", &[])
 }
 
@@ -359,9 +361,9 @@ async fn meet(
     mut stream: Stream,
     is_host: bool,
     peers: [PeerId; 2],
-    ends: Vec<Weak<End>>,
-) -> io::Result<Step> {
+    ends: Vec<Weak<LocalEnd>>,
+) -> io::Result<TaskResult> {
     let Met { end, secret, greeting } = wire::exchange(&mut stream, is_host, peers, &ends).await?;
     let has_refused = !is_host && !wire::confirm(&mut stream, None).await?;
-    Ok(Step::Met(end, Box::new(Partner { peer: peers[1], secret, greeting, has_refused, stream })))
+    Ok(TaskResult::Met(end, Box::new(Partner { peer: peers[1], secret, greeting, has_refused, stream })))
 }

@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use libp2p::{Multiaddr, PeerId};
 
-use super::{Pairing, Step, limits};
+use super::{Pairing, TaskResult, limits};
 use crate::{
     base::{features, timeout::io_timeout},
     net::{
@@ -48,7 +48,7 @@ impl Pairing {
                 self.protocol.spawn(async move {
                     let ask = async { single::ask(stream.await?, request, networks).await };
                     let found = io_timeout(limits::PAIRING_SERVERS_PACE, ask).await;
-                    found.map_or(Step::Nothing, |peers| Step::Found(point, peers))
+                    found.map_or(TaskResult::Nothing, |peers| TaskResult::Found(point, peers))
                 });
             }
         }

@@ -9,7 +9,7 @@ use smol::future::block_on;
 
 use super::{
     limits,
-    wire::{self, End},
+    wire::{self, LocalEnd},
 };
 use crate::{
     base::{
@@ -25,7 +25,7 @@ use crate::{
 /// # Panics
 /// If a stranger is admitted, or a right or an invitation changes when it is written and read again.
 pub(crate) fn guest(input: &[u8]) -> bool {
-    let end = End::new(&Code::new([1; _]), "host".into());
+    let end = LocalEnd::new(&Code::new([1; _]), "host".into());
     let (peers, ends) = ([peer(1), peer(2)], &[Arc::downgrade(&end)]);
     for is_host in [false, true] {
         assert!(block_on(wire::exchange(&mut script(input), is_host, peers, ends)).is_err());
@@ -45,7 +45,7 @@ pub(crate) fn guest(input: &[u8]) -> bool {
 }
 
 /// Its script begins with a nonce of zeros, and with room for the proof.
-struct Guest<'a>(Script, &'a End);
+struct Guest<'a>(Script, &'a LocalEnd);
 
 impl io::Read for Guest<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {

@@ -44,7 +44,7 @@ type Bytes = [u8; 32];
 
 /// This node's end of a pairing. Exchanges hold a weak reference, so that a code becomes invalid as soon as its
 /// pairing is closed.
-pub(super) struct End {
+pub(super) struct LocalEnd {
     /// The code, as a key.
     key: hmac::Key,
     greeting: String,
@@ -54,16 +54,16 @@ pub(super) struct End {
 
 /// The result of a successful exchange.
 pub(super) struct Met {
-    pub(super) end: Weak<End>,
+    pub(super) end: Weak<LocalEnd>,
     pub(super) secret: Bytes,
     /// The other end's greeting.
     pub(super) greeting: String,
 }
 
-impl End {
+impl LocalEnd {
     pub(super) fn new(code: &Code, greeting: String) -> Arc<Self> {
         let key = hmac::Key::new(hmac::HMAC_SHA256, code.as_bytes());
-        Arc::new(End { key, greeting, partner: OnceLock::new() })
+        Arc::new(LocalEnd { key, greeting, partner: OnceLock::new() })
     }
 
     /// Derives a secret from the code. The secrets for other purposes reveal nothing about it.
@@ -74,8 +74,8 @@ impl End {
     }
 
     /// Verifies a peer's proof. The first peer with a valid proof becomes the partner, and all others are rejected.
-    fn admits(&self, peer: PeerId, part: &str, transcript: &[u8], proof: &Bytes) -> bool {
-        hmac::verify(&self.key, &message(part, transcript), proof).is_ok()
+    fn admits(&self, peer: PeerId, role: &str, transcript: &[u8], proof: &Bytes) -> bool {
+        hmac::verify(&self.key, &message(role, transcript), proof).is_ok()
             && *self.partner.get_or_init(|| peer) == peer
     }
 }
@@ -94,7 +94,7 @@ pub(super) async fn exchange(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     is_host: bool,
     [local, peer]: [PeerId; 2],
-    ends: &[Weak<End>],
+    ends: &[Weak<LocalEnd>],
 ) -> io::Result<Met> {
     let ours: Bytes = random::bytes()?;
     let mut theirs: Bytes = [0; 32];
@@ -113,8 +113,8 @@ pub(super) async fn exchange(
     }
     let mut proof = [0; 32];
     stream.read_exact(&mut proof).await?;
-    let part = if is_host { "guest" } else { "host" };
-    let end = ends.iter().filter_map(Weak::upgrade).find(|end| end.admits(peer, part, &transcript, &proof));
+    let role = if is_host { "guest" } else { "host" };
+    let end = ends.iter().filter_map(Weak::upgrade).find(|end| end.admits(peer, role, &transcript, &proof));
     if is_host {
         // Answer even without a match, so that the guest knows that it need not ask again.
         let proof = end.as_ref().map_or(ours, |end| end.derive("host", &transcript));

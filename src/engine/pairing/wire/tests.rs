@@ -38,12 +38,12 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Recorded<S> {
 /// The result of one part, and what it has read.
 type Part = (io::Result<Met>, Vec<u8>);
 
-fn end(seed: u8, greeting: &str) -> Arc<End> {
-    End::new(&Code::new([seed; 16]), greeting.into())
+fn end(seed: u8, greeting: &str) -> Arc<LocalEnd> {
+    LocalEnd::new(&Code::new([seed; 16]), greeting.into())
 }
 
 /// The host, then the guest: each with its own peer ID, that of the peer that it is connected to, and its ends.
-fn run(host: ([PeerId; 2], &[Weak<End>]), guest: ([PeerId; 2], &[Weak<End>])) -> (Part, Part) {
+fn run(host: ([PeerId; 2], &[Weak<LocalEnd>]), guest: ([PeerId; 2], &[Weak<LocalEnd>])) -> (Part, Part) {
     let part = async |stream, is_host, (peers, ends)| {
         let mut stream = Recorded(stream, Vec::new());
         (exchange(&mut stream, is_host, peers, ends).await, stream.1)
@@ -52,7 +52,7 @@ fn run(host: ([PeerId; 2], &[Weak<End>]), guest: ([PeerId; 2], &[Weak<End>])) ->
     smol::block_on(join(part(a, true, host), part(b, false, guest)))
 }
 
-fn meet([host, guest]: [PeerId; 2], hosts: &[&Arc<End>], end: &Arc<End>) -> (Part, Part) {
+fn meet([host, guest]: [PeerId; 2], hosts: &[&Arc<LocalEnd>], end: &Arc<LocalEnd>) -> (Part, Part) {
     let hosts: Vec<_> = hosts.iter().map(|end| Arc::downgrade(end)).collect();
     run(([host, guest], &hosts), ([guest, host], &[Arc::downgrade(end)]))
 }
