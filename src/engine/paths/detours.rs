@@ -55,11 +55,14 @@ impl Detours {
                 let Some(at) = self.0.iter().position(is_over) else { return };
                 self.0.remove(at);
             }
-            let is_worth = !(scope::is_quic(&twin) || outages.is_knocking(addr))
+            let is_worth_trying = !(scope::is_quic(&twin) || outages.is_knocking(addr))
                 || rounds < limits::QUIC_GUESS_ROUNDS
                 || rounds.is_multiple_of(limits::QUIC_GUESS_ROUNDS);
-            let step =
-                Some(if is_worth && !addrs.contains(&twin) { Step::OtherTransport } else { Step::Proxy });
+            let step = Some(if is_worth_trying && !addrs.contains(&twin) {
+                Step::OtherTransport
+            } else {
+                Step::Proxy
+            });
             self.0.push(Host {
                 addr: addr.clone(),
                 twin,
@@ -95,7 +98,7 @@ impl Detours {
             }
             Step::Proxy => {
                 host.step = None;
-                host.due = now + limits::DETOUR_REST;
+                host.due = now + limits::DETOUR_PAUSE;
             }
         }
         let is_twin = step == Step::OtherTransport || scope::is_quic(&host.addr);

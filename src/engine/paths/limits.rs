@@ -9,7 +9,7 @@ pub(super) const DETOUR_STEP: Duration = Duration::from_secs(3);
 
 /// Minimum pause between the last step of a round and the next round. The first dials of the round have timed out by
 /// then.
-pub(super) const DETOUR_REST: Duration = Duration::from_secs(8);
+pub(super) const DETOUR_PAUSE: Duration = Duration::from_secs(8);
 
 /// After this many rounds, only one round in this many tries QUIC, which costs 6 kB where nothing answers. The same
 /// holds for TCP while knocks show that it gets no answer.
@@ -23,13 +23,13 @@ pub(super) const ENTRIES: usize = 8;
 pub(super) const KNOCK_PAUSE: Duration = Duration::from_secs(1);
 
 /// Later in an outage, the pause between knocks is the duration of the outage divided by this.
-pub(super) const KNOCK_PART: u32 = 200;
+pub(super) const KNOCK_DIVISOR: u32 = 200;
 
-/// Replaces [`KNOCK_PART`] on a metered uplink, which results in about 140 knocks.
-pub(super) const KNOCK_PART_METERED: u32 = 20;
+/// Replaces [`KNOCK_DIVISOR`] on a metered uplink, which results in about 140 knocks.
+pub(super) const KNOCK_DIVISOR_METERED: u32 = 20;
 
 /// How long a lost host gets knocks, about 900 in all. The pauses are then as long as those of the regular dials.
-pub(super) const KNOCKING: Duration = Duration::from_secs(2 * 3600);
+pub(super) const KNOCK_DURATION: Duration = Duration::from_secs(2 * 3600);
 
 /// Number of dials of a neighbour that was lost together with a host that is back. The neighbour may need a moment
 /// longer to return.
@@ -47,9 +47,9 @@ pub(super) const PROBE_BYTES: usize = 48 * 1024;
 pub(super) const PROBE_FIRST_BYTES: usize = PROBE_BYTES / 7;
 
 /// Maximum duration of a probe.
-pub(super) const PROBE: Duration = Duration::from_secs(2);
+pub(super) const PROBE_DURATION: Duration = Duration::from_secs(2);
 
-const _: () = assert!(PROBE_BYTES as u64 / PROBE.as_secs() < SLOW_RATE as u64);
+const _: () = assert!(PROBE_BYTES as u64 / PROBE_DURATION.as_secs() < SLOW_RATE as u64);
 
 /// A measurement is discarded if this node is stalled for this long, since that could make a good path seem slow.
 pub(super) const STALL: Duration = Duration::from_secs(1);
@@ -59,7 +59,7 @@ pub(super) const PROBE_HANDSHAKE: Duration = Duration::from_secs(4);
 
 /// Duration of the last probe of a connection that has returned nothing. Together with the earlier steps, that is the
 /// idle timeout of QUIC.
-pub(super) const LAST_PROBE: Duration = Duration::from_secs(11);
+pub(super) const LAST_PROBE_DURATION: Duration = Duration::from_secs(11);
 
 /// Number of bytes in the last probe, which only tests whether a full packet passes.
 pub(super) const LAST_PROBE_BYTES: usize = 2048;
@@ -68,15 +68,15 @@ pub(super) const LAST_PROBE_BYTES: usize = 2048;
 pub(super) const TCP_ADVANTAGE: u32 = 4;
 
 /// How long a symptom is ignored after trials that found nothing. A trial costs up to 400 kB.
-pub(super) const TRIAL_REST: Backoff = Backoff::with_doublings(Duration::from_secs(15), 7);
+pub(super) const TRIAL_PAUSE: Backoff = Backoff::with_doublings(Duration::from_secs(15), 7);
 
 /// Minimum time for which symptoms are ignored if the link or the peer is slow by itself. A trial occupies such a link
 /// for some seconds.
-pub(super) const SLOW_REST: Duration = Duration::from_secs(120);
+pub(super) const SLOW_PAUSE: Duration = Duration::from_secs(120);
 
 /// How long QUIC is refused for a shunned address. That outlasts the hole punches of the new connection.
-pub(super) const SHUN: Duration = Duration::from_secs(30 * 60);
+pub(super) const SHUN_DURATION: Duration = Duration::from_secs(30 * 60);
 
 /// Interval at which a shunned peer is checked for a connection. Without one, the shun is lifted, since a bad path is
 /// better than none.
-pub(super) const SHUN_UNCONNECTED: Duration = Duration::from_secs(20);
+pub(super) const SHUN_CHECK: Duration = Duration::from_secs(20);

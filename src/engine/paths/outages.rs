@@ -19,7 +19,7 @@ struct Lost {
     peer: PeerId,
     since: Instant,
     /// For a host: the address at which to knock, and the address at which to dial. `None` for a neighbour.
-    door: Option<(SocketAddr, Multiaddr)>,
+    host_addrs: Option<(SocketAddr, Multiaddr)>,
     /// When to knock at a host, or to dial a neighbour.
     due: Option<Instant>,
     /// The number of knocks or dials so far.
@@ -35,12 +35,17 @@ pub(super) enum Due {
 
 impl Outages {
     /// Notes the loss of a host with its addresses, or of a neighbour. A full table evicts a neighbour first.
-    pub(super) fn on_lost(&mut self, peer: PeerId, door: Option<(SocketAddr, Multiaddr)>, now: Instant) {
+    pub(super) fn on_lost(
+        &mut self,
+        peer: PeerId,
+        host_addrs: Option<(SocketAddr, Multiaddr)>,
+        now: Instant,
+    ) {
         if self.0.len() == limits::ENTRIES {
-            self.0.remove(self.0.iter().position(|lost| lost.door.is_none()).unwrap_or(0));
+            self.0.remove(self.0.iter().position(|lost| lost.host_addrs.is_none()).unwrap_or(0));
         }
-        let due = door.is_some().then(|| now + limits::KNOCK_PAUSE);
-        self.0.push(Lost { peer, since: now, door, due, tries: 0 });
+        let due = host_addrs.is_some().then(|| now + limits::KNOCK_PAUSE);
+        self.0.push(Lost { peer, since: now, host_addrs, due, tries: 0 });
     }
 
     /// Stops the knocks at a host that has answered, and returns the address to dial. A host that answers the first
@@ -51,7 +56,7 @@ impl Outages {
         if lost.tries <= 1 {
             return None;
         }
-        Some(lost.door.as_ref()?.1.clone())
+        Some(lost.host_addrs.as_ref()?.1.clone())
     }
 
     /// Forgets a peer that is back. If it is a host, schedules dials of the neighbours that were lost with it.
@@ -60,7 +65,8 @@ impl Outages {
         let back = self.0.remove(at);
         for lost in &mut self.0 {
             // Different connections notice the same outage at different times.
-            if back.door.is_some() && lost.door.is_none() && lost.since + DEAD_LINK >= back.since {
+            if back.host_addrs.is_some() && lost.host_addrs.is_none() && lost.since + DEAD_LINK >= back.since
+            {
                 lost.due = Some(now);
                 lost.tries = 0;
             }
@@ -69,7 +75,8 @@ impl Outages {
 
     /// Whether the host at this address is getting knocks, and has answered none of them.
     pub(super) fn is_knocking(&self, addr: &Multiaddr) -> bool {
-        let is_there = |lost: &Lost| lost.door.as_ref().is_some_and(|(_, dialled)| dialled.starts_with(addr));
+        let is_there =
+            |lost: &Lost| lost.host_addrs.as_ref().is_some_and(|(_, dialled)| dialled.starts_with(addr));
         self.0.iter().any(|lost| lost.due.is_some() && is_there(lost))
     }
 
@@ -81,11 +88,11 @@ impl Outages {
         let lost = self.0.iter_mut().find(|lost| lost.due.is_some_and(|due| due <= now))?;
         let outage = now.duration_since(lost.since);
         lost.tries = lost.tries.saturating_add(1);
-        let (due, pause, goes_on) = match &lost.door {
+        let (due, pause, goes_on) = match &lost.host_addrs {
             Some((socket, _)) => {
-                let part = if is_metered { limits::KNOCK_PART_METERED } else { limits::KNOCK_PART };
-                let pause = limits::KNOCK_PAUSE.max(outage / part);
-                (Due::Knock(lost.peer, *socket), pause, outage < limits::KNOCKING)
+                let divisor = if is_metered { limits::KNOCK_DIVISOR_METERED } else { limits::KNOCK_DIVISOR };
+                let pause = limits::KNOCK_PAUSE.max(outage / divisor);
+                (Due::Knock(lost.peer, *socket), pause, outage < limits::KNOCK_DURATION)
             }
             None => (Due::Dial(lost.peer), limits::DETOUR_STEP, lost.tries < limits::REUNION_DIALS),
         };

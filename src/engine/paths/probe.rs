@@ -67,7 +67,10 @@ impl Measure for Probes {
         let (mut transport, driver) =
             transport::beside_node(&Keypair::generate_ed25519(), TransportSet::All, &self.outbound).ok()?;
         self.streams.spawn(driver);
-        let both = future::zip(anew(&mut transport, quic), anew(&mut transport, tcp));
+        let both = future::zip(
+            measure_new_connection(&mut transport, quic),
+            measure_new_connection(&mut transport, tcp),
+        );
         let (quic, tcp) = unless_stalled(both).await?;
         let quic = quic.or(has_quic.then_some(0))?;
         let tcp = tcp?;
@@ -91,7 +94,7 @@ async fn unless_stalled<T>(measuring: impl Future<Output = T>) -> Option<T> {
 }
 
 /// Dials a new connection and measures its rate. Returns `None` if the connection fails.
-fn anew(transport: &mut Authenticated, addr: Multiaddr) -> BoxFuture<'static, Option<u32>> {
+fn measure_new_connection(transport: &mut Authenticated, addr: Multiaddr) -> BoxFuture<'static, Option<u32>> {
     let dial = transport.dial(addr, DialOpts { role: Endpoint::Dialer, port_use: PortUse::New });
     Box::pin(async move {
         let (_, muxer) = timeout(limits::PROBE_HANDSHAKE, dial.ok()?).await?.ok()?;
@@ -100,7 +103,7 @@ fn anew(transport: &mut Authenticated, addr: Multiaddr) -> BoxFuture<'static, Op
         let stream = poll_fn(|cx| connection.poll_open(cx)).now_or_never()?.ok()?;
         let stream = dialer_select_proto(stream, std::iter::once(PING), Version::V1)
             .map(|agreed| Ok(Unsecured::new(agreed.map_err(io::Error::other)?.1)));
-        future::or(rate(stream.boxed(), limits::PROBE).map(Some), connection.map(|()| None)).await
+        future::or(rate(stream.boxed(), limits::PROBE_DURATION).map(Some), connection.map(|()| None)).await
     })
 }
 
@@ -110,7 +113,8 @@ async fn rate(stream: BoxFuture<'static, io::Result<Unsecured>>, time: Duration)
     let began = Instant::now();
     let mut sent = 0;
     let mut returned = 0;
-    let all = if time == limits::LAST_PROBE { limits::LAST_PROBE_BYTES } else { limits::PROBE_BYTES };
+    let all =
+        if time == limits::LAST_PROBE_DURATION { limits::LAST_PROBE_BYTES } else { limits::PROBE_BYTES };
     let exchange = async {
         let mut stream = pin!(stream.await?);
         let mut bytes = [0; 1024];

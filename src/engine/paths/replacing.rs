@@ -13,7 +13,7 @@ use super::{
     detours::twin,
     limits,
     probe::{Probes, Witness},
-    trial::{self, Rests, Verdict},
+    trial::{self, SymptomPauses, Verdict},
 };
 use crate::{
     base::logs,
@@ -31,7 +31,7 @@ use crate::{
 pub(super) struct Replacing {
     /// The running trial. There is only one at a time, or they would measure each other.
     trial: Option<Trial>,
-    rests: Rests,
+    pauses: SymptomPauses,
     /// The shunned addresses, the oldest first.
     shuns: Vec<Shun>,
     /// Passes the shunned addresses to the transport.
@@ -71,7 +71,7 @@ impl Paths {
         let table = &connections.table;
         if self.replacing.trial.is_some()
             || connections.book.networks().is_neighbour(ip)
-            || !self.replacing.rests.allows(symptom, now)
+            || !self.replacing.pauses.allows(symptom, now)
         {
             return;
         }
@@ -123,7 +123,7 @@ impl Paths {
 
 impl Replacing {
     pub(super) fn new(handshakes: Handshakes, now: Instant) -> Self {
-        Replacing { trial: None, rests: Rests::new(now), shuns: Vec::new(), handshakes }
+        Replacing { trial: None, pauses: SymptomPauses::new(now), shuns: Vec::new(), handshakes }
     }
 
     /// Carries out the verdict of the running trial. Returns the TCP address to dial if the witness loses its QUIC
@@ -146,14 +146,14 @@ impl Replacing {
                     self.shuns.push(Shun {
                         peer,
                         ip,
-                        until: now + limits::SHUN,
-                        due: now + limits::SHUN_UNCONNECTED,
+                        until: now + limits::SHUN_DURATION,
+                        due: now + limits::SHUN_CHECK,
                     });
                     for id in quic_connections(table, peer) {
                         network.close(id);
                     }
                 }
-                self.tell_transport();
+                self.update_transport();
                 let (witness, _) = witness?;
                 if quic_connections(table, witness).next().is_some() {
                     return tcp;
@@ -165,8 +165,8 @@ impl Replacing {
                     network.close(id);
                 }
             }
-            Verdict::Slow => self.rests.on_slow(now),
-            Verdict::Silent | Verdict::Keep => self.rests.on_kept(strain.symptom, now),
+            Verdict::Slow => self.pauses.on_slow(now),
+            Verdict::Silent | Verdict::Keep => self.pauses.on_kept(strain.symptom, now),
         }
         None
     }
@@ -179,20 +179,20 @@ impl Replacing {
     pub(super) fn poll(&mut self, table: &ConnectionTable, now: Instant) {
         while let Some(at) = self.shuns.iter().position(|shun| shun.due <= now) {
             let shun = &mut self.shuns[at];
-            shun.due = now + limits::SHUN_UNCONNECTED;
+            shun.due = now + limits::SHUN_CHECK;
             let is_lost = !table.has(&shun.peer);
             if is_lost || now >= shun.until {
                 self.shuns.remove(at);
-                self.tell_transport();
+                self.update_transport();
             }
             // Shunning has not helped, so the next trial must wait.
             if is_lost {
-                self.rests.on_slow(now);
+                self.pauses.on_slow(now);
             }
         }
     }
 
-    fn tell_transport(&self) {
+    fn update_transport(&self) {
         self.handshakes.set_shunned(self.shuns.iter().map(|shun| shun.ip).collect());
     }
 }

@@ -31,7 +31,7 @@ pub(super) trait Measure {
 
 /// Runs a trial.
 pub(super) async fn judge(mut measure: impl Measure) -> Verdict {
-    let rate = measure.suspect(limits::PROBE).await;
+    let rate = measure.suspect(limits::PROBE_DURATION).await;
     if rate >= SLOW_RATE {
         return Verdict::Keep;
     }
@@ -43,7 +43,7 @@ pub(super) async fn judge(mut measure: impl Measure) -> Verdict {
         return if compared.is_some() { Verdict::Slow } else { Verdict::Keep };
     }
     // Measure again: an outage may have ended meanwhile, just in time to favour TCP.
-    match measure.suspect(if is_worse { limits::PROBE } else { limits::LAST_PROBE }).await {
+    match measure.suspect(if is_worse { limits::PROBE_DURATION } else { limits::LAST_PROBE_DURATION }).await {
         again if is_worse && is_beaten(again) => Verdict::TcpIsBetter,
         0 => Verdict::Silent,
         _ if !is_worse && compared.is_some() => Verdict::Slow,
@@ -53,34 +53,34 @@ pub(super) async fn judge(mut measure: impl Measure) -> Verdict {
 
 /// For each symptom: when a trial last found no remedy, and for how long the symptom is ignored from then on. They are
 /// separate, so that a mild and permanent symptom does not hide a severe one.
-pub(super) struct Rests([(Instant, Duration); 3]);
+pub(super) struct SymptomPauses([(Instant, Duration); 3]);
 
-impl Rests {
+impl SymptomPauses {
     pub(super) fn new(now: Instant) -> Self {
-        Rests([(now, Duration::ZERO); _])
+        SymptomPauses([(now, Duration::ZERO); _])
     }
 
     /// Whether a symptom may start a trial now.
     pub(super) fn allows(&self, symptom: Symptom, now: Instant) -> bool {
-        let (since, rest) = self.0[symptom as usize];
-        now >= since + rest
+        let (since, pause) = self.0[symptom as usize];
+        now >= since + pause
     }
 
     /// Ignores all symptoms for a while, since a path that is slow by itself shows each of them now and then.
     pub(super) fn on_slow(&mut self, now: Instant) {
         for symptom in [Symptom::Trickle, Symptom::Loss, Symptom::Void] {
             self.on_kept(symptom, now);
-            let (_, rest) = &mut self.0[symptom as usize];
-            *rest = limits::SLOW_REST.max(*rest);
+            let (_, pause) = &mut self.0[symptom as usize];
+            *pause = limits::SLOW_PAUSE.max(*pause);
         }
     }
 
     /// Ignores a symptom for a time that grows while the symptom keeps coming back.
     pub(super) fn on_kept(&mut self, symptom: Symptom, now: Instant) {
-        let (since, rest) = &mut self.0[symptom as usize];
-        let has_lasted = now < *since + *rest + limits::TRIAL_REST.most;
+        let (since, pause) = &mut self.0[symptom as usize];
+        let has_lasted = now < *since + *pause + limits::TRIAL_PAUSE.most;
         *since = now;
-        *rest = limits::TRIAL_REST.after(if has_lasted { *rest } else { Duration::ZERO });
+        *pause = limits::TRIAL_PAUSE.after(if has_lasted { *pause } else { Duration::ZERO });
     }
 }
 
@@ -124,13 +124,13 @@ mod tests {
     #[test]
     fn a_lasting_symptom_costs_few_trials_and_hides_no_other() {
         let start = Instant::now();
-        let (mut rests, mut trials) = (Rests::new(start), 0);
+        let (mut pauses, mut trials) = (SymptomPauses::new(start), 0);
         for now in (0..24 * 3600).map(|second| start + Duration::from_secs(second)) {
-            if rests.allows(Symptom::Trickle, now) {
-                rests.on_kept(Symptom::Trickle, now);
+            if pauses.allows(Symptom::Trickle, now) {
+                pauses.on_kept(Symptom::Trickle, now);
                 trials += 1;
             }
-            assert!(rests.allows(Symptom::Void, now));
+            assert!(pauses.allows(Symptom::Void, now));
         }
         assert_eq!(trials, 52);
     }
