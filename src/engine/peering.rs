@@ -135,7 +135,7 @@ pub struct Connections {
     /// Connections to relays that are being replaced after a change of uplink, at most one for each relay.
     replacements: Vec<liveness::Replacement>,
     comebacks: comebacks::Comebacks,
-    talk: Talk,
+    mesh_check: MeshCheck,
     /// Detects two nodes that run with the same key.
     pub(crate) same_key: SameKey,
     streams: Streams,
@@ -150,7 +150,7 @@ const HAS_COMEBACKS: bool = features::STUN.is_built;
 
 /// The state of the periodic check of the connections that carry this node's messages.
 #[derive(Default)]
-struct Talk {
+struct MeshCheck {
     /// The number of messages that this node had sent at the last check.
     sent: u32,
     /// When the last check was.
@@ -286,7 +286,7 @@ impl Connections {
             named_due: None,
             replacements: Vec::new(),
             comebacks: comebacks::Comebacks::default(),
-            talk: Talk::default(),
+            mesh_check: MeshCheck::default(),
             same_key: SameKey::with_faults(streams, settings.faults),
             streams: streams.clone(),
             lease_due: None,
@@ -332,7 +332,7 @@ impl Connections {
     pub fn next_timeout(&self) -> Option<Instant> {
         let always = [Some(self.prune_due), self.store.next_timeout(), self.bootstraps.next_due()];
         let comeback = if HAS_COMEBACKS { self.comebacks.next_timeout() } else { None };
-        let others = [self.table.next_due(), self.check_due, self.talk.due, self.lease_due, comeback];
+        let others = [self.table.next_due(), self.check_due, self.mesh_check.due, self.lease_due, comeback];
         let dials = if self.is_static { None } else { self.due };
         always.into_iter().chain(others).flatten().chain(dials).min()
     }

@@ -68,7 +68,7 @@ pub const TALK_CHECK: Duration = Duration::from_secs(12);
 /// How long a check waits for a sign of life on the gossip stream before it sends a ping, which costs 650 bytes. This
 /// is longer than a round trip over a mobile network. The ping gets that much less time, so a dead link is noticed just
 /// as soon.
-pub(crate) const TALK_ANSWER: Duration = Duration::from_millis(500);
+pub(crate) const MESH_ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Minimum interval between two checks of bootstrap peers and relays while a user asks for their state.
 pub const NAMED_CHECK: Duration = Duration::from_secs(2);

@@ -29,7 +29,7 @@ pub(super) struct Replacement {
 }
 
 /// Whether an address is a public IPv4 address, which a change of uplink affects.
-fn is_outside(ip: std::net::IpAddr) -> bool {
+fn is_public_ipv4(ip: std::net::IpAddr) -> bool {
     ip.is_ipv4() && scope::is_public(ip)
 }
 
@@ -66,7 +66,7 @@ impl Connections {
                 && let Some(old) = entry.best()
                 && let Some(addr) = entry.connections.get(&old).map(|connection| &connection.addr)
                 && scope::is_quic(addr)
-                && scope::next_hop(addr).is_none_or(is_outside)
+                && scope::next_hop(addr).is_none_or(is_public_ipv4)
                 && let Some(new) = redial(*relay, vec![addr.clone()], network)
             {
                 self.replacements.push(Replacement { relay: *relay, old, new: Some(new) });
@@ -104,7 +104,7 @@ impl Connections {
         let mesh = network.mesh();
         for (peer, entry) in &self.table.peers {
             if !mesh.contains(peer)
-                || !entry.connections.values().any(|one| scope::ip_of(&one.addr).is_some_and(is_outside))
+                || !entry.connections.values().any(|one| scope::ip_of(&one.addr).is_some_and(is_public_ipv4))
             {
                 continue;
             }
@@ -160,9 +160,12 @@ impl Connections {
         }
         self.checked = Some(now);
         let has_moved = self.network.has_moved() || has_slept;
-        let is_nearby = |addr: &Multiaddr| scope::next_hop(addr).is_some_and(scope::is_local);
-        for (peer, entry) in
-            self.table.peers.iter_mut().filter(|(_, entry)| has_moved || entry.addresses().any(is_nearby))
+        let is_on_local_network = |addr: &Multiaddr| scope::next_hop(addr).is_some_and(scope::is_local);
+        for (peer, entry) in self
+            .table
+            .peers
+            .iter_mut()
+            .filter(|(_, entry)| has_moved || entry.addresses().any(is_on_local_network))
         {
             for connection in entry.connections.values_mut() {
                 connection.is_alive = false;
@@ -174,35 +177,35 @@ impl Connections {
     /// Periodically checks the connections that carry this node's messages, as long as it sends new ones. `sent` is the
     /// number of messages so far.
     pub(super) fn check_mesh(&mut self, sent: u32, network: &mut dyn Network, now: Instant) {
-        if link::IS_BUILT && self.talk.has_asked {
-            if self.talk.due.take_if(|due| *due <= now).is_none() {
+        if link::IS_BUILT && self.mesh_check.has_asked {
+            if self.mesh_check.due.take_if(|due| *due <= now).is_none() {
                 return;
             }
-            self.talk.has_asked = false;
+            self.mesh_check.has_asked = false;
             for peer in network.take_silent() {
                 if let Some(entry) = self.table.peers.get(&peer) {
-                    self.checks.request_late(peer, entry, limits::TALK_ANSWER);
+                    self.checks.request_late(peer, entry, limits::MESH_ANSWER_TIMEOUT);
                 }
             }
         }
-        if sent == self.talk.sent {
+        if sent == self.mesh_check.sent {
             return;
         }
-        let due = self.talk.checked.map_or(now, |checked| checked + limits::TALK_CHECK);
-        self.talk.due = (now < due).then_some(due);
-        if self.talk.due.is_some() {
+        let due = self.mesh_check.checked.map_or(now, |checked| checked + limits::TALK_CHECK);
+        self.mesh_check.due = (now < due).then_some(due);
+        if self.mesh_check.due.is_some() {
             return;
         }
-        self.talk.sent = sent;
-        self.talk.checked = Some(now);
+        self.mesh_check.sent = sent;
+        self.mesh_check.checked = Some(now);
         for peer in network.mesh() {
             if let Some(entry) = self.table.peers.get(&peer)
                 && !network.is_heard(&peer)
             {
                 // An answer does not say which of several connections work.
                 if link::IS_BUILT && entry.connections.len() == 1 && network.ask(peer) {
-                    self.talk.has_asked = true;
-                    self.talk.due = Some(now + limits::TALK_ANSWER);
+                    self.mesh_check.has_asked = true;
+                    self.mesh_check.due = Some(now + limits::MESH_ANSWER_TIMEOUT);
                 } else {
                     self.checks.request_all(peer, entry);
                 }
