@@ -63,7 +63,7 @@ pub(crate) struct Pulse {
 /// The result of a task. An `OfflineAfter` is the patience that applied to the task.
 pub(crate) enum PulseResult {
     /// The next beat to a watcher is due. There is no stream if the last beat has failed.
-    Beaten(PeerId, Option<Box<Stream>>),
+    BeatDue(PeerId, Option<Box<Stream>>),
     /// A peer's beat has not arrived in time.
     Missed(Caller, Box<Stream>, OfflineAfter),
     /// A beat has arrived after a missed one.
@@ -214,15 +214,15 @@ impl Pulse {
                     self.ping(peer, Duration::ZERO, own);
                 }
             }
-            StreamEvent::Done(PulseResult::Beaten(peer, stream)) => {
-                self.on_beaten(peer, stream, own, rooms, now)
+            StreamEvent::Done(PulseResult::BeatDue(peer, stream)) => {
+                self.on_beat_due(peer, stream, own, rooms, now)
             }
             StreamEvent::Done(PulseResult::NotPinged(_)) => {}
         }
     }
 
     /// Sends a watcher its next beat, or closes the stream if the watcher is no longer needed.
-    fn on_beaten(
+    fn on_beat_due(
         &mut self,
         peer: PeerId,
         stream: Option<Box<Stream>>,
@@ -337,7 +337,7 @@ async fn beat(
         stream = None;
     }
     Delay::new(own.beat()).await;
-    PulseResult::Beaten(peer, stream)
+    PulseResult::BeatDue(peer, stream)
 }
 
 /// Returns up to `count` neighbours with this protocol from each room: those whose IDs follow this node's ID, wrapping
