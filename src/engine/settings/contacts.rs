@@ -28,7 +28,7 @@ use crate::{
     engine::limits,
 };
 
-const HEAD: &str = "warren contacts 1\n";
+const HEADER: &str = "warren contacts 1\n";
 
 /// The content of the file.
 #[derive(Default)]
@@ -89,7 +89,7 @@ impl ContactList {
         let text = crate::base::text_input::decode(bytes);
         let last = text.split('\n').count();
         for (number, line) in
-            crate::base::text_input::entries(&text).filter(|(_, line)| *line != HEAD.trim_end())
+            crate::base::text_input::entries(&text).filter(|(_, line)| *line != HEADER.trim_end())
         {
             // A truncated line may name the wrong room. Any other line is complete if it can be parsed.
             let is_read = !(number == last && line.contains(" room ")) && list.add_line(line).is_some();
@@ -107,7 +107,7 @@ impl ContactList {
 
     /// Returns the content of the file.
     pub(crate) fn text(&self) -> String {
-        let mut text = String::from(HEAD);
+        let mut text = String::from(HEADER);
         for Contact { name, peer, secret, addrs } in &self.contacts {
             text += &format!("contact {name} {peer} {}", base64::encode_url(secret));
             for addr in addrs.iter().filter(|addr| is_word(addr)) {
@@ -260,7 +260,7 @@ mod tests {
     fn a_damaged_line_costs_only_itself() {
         let (pi, old, secret) = (PeerId::random(), PeerId::random(), base64::encode_url(&[7; 32]));
         let text = format!(
-            "{HEAD}contact büro {pi} {secret} /ip4/192.0.2.1/tcp/1\nformer nas {old}\n\
+            "{HEADER}contact büro {pi} {secret} /ip4/192.0.2.1/tcp/1\nformer nas {old}\n\
             allow 53/udp {pi}\nallow 192.168.1.9:80 {old}\nallow files room family\n"
         );
         for (damage, is_damaged) in [
@@ -276,7 +276,7 @@ mod tests {
 
     #[test]
     fn the_file_may_be_saved_by_any_editor() {
-        let text = format!("{HEAD}allow files room #den\nallow 22 {}\n", PeerId::random());
+        let text = format!("{HEADER}allow files room #den\nallow 22 {}\n", PeerId::random());
         let edited = format!("\u{feff}{}", text.replace('\n', " \r\n\r\n# a note\r\n"));
         let wide: Vec<u8> = edited.encode_utf16().flat_map(u16::to_le_bytes).collect();
         for (bytes, is_doubted) in
@@ -289,7 +289,8 @@ mod tests {
 
     #[test]
     fn an_address_is_one_word_of_its_line() {
-        let text = format!("{HEAD}contact pi {} {} /ip4/192.0.2.1/tcp/1\n", PeerId::random(), "A".repeat(43));
+        let text =
+            format!("{HEADER}contact pi {} {} /ip4/192.0.2.1/tcp/1\n", PeerId::random(), "A".repeat(43));
         let (mut list, _) = ContactList::parse(text.replace(" /ip4", "   /ip4").as_bytes());
         assert_eq!(list.contacts[0].addrs.len(), 1);
         list.contacts[0].addrs.extend(["", "/dns/a\nallow files room den"].map(crate::tests::addr));

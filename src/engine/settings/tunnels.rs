@@ -58,7 +58,7 @@ impl TunnelConfig {
         let mut config = TunnelConfig::default();
         // A build without tunnels has already rejected these options.
         if features::HAS_TUNNELS {
-            each("allow-forward", allow_forward, &mut |value| {
+            parse_each("allow-forward", allow_forward, &mut |value| {
                 let (port, peer, dir) = rule_parts(value);
                 if port.is_empty() || dir.is_some() {
                     return Err(format!("'{value}' is not like '22 from PEER'"));
@@ -66,13 +66,13 @@ impl TunnelConfig {
                 config.grants.push((Service::Port(port.parse()?), grantee(peer)?));
                 Ok(())
             })?;
-            each("operator", operator, &mut |value| {
+            parse_each("operator", operator, &mut |value| {
                 let operator = grantee(value)?;
                 config.grants.push((Service::Control, operator.clone()));
                 config.grants.push((Service::Metrics, operator));
                 Ok(())
             })?;
-            each("fleet", fleet, &mut |value| {
+            parse_each("fleet", fleet, &mut |value| {
                 config.fleet.push(grantee(value)?);
                 Ok(())
             })?;
@@ -92,7 +92,7 @@ impl ForwardRule {
     pub(crate) fn all(values: &[String]) -> Result<Vec<Self>, ConfigError> {
         let mut rules: Vec<Self> = Vec::new();
         if features::FORWARD.is_built {
-            each("forward", values, &mut |value| {
+            parse_each("forward", values, &mut |value| {
                 let wrong = || format!("'{value}' is not like '2222 PEER:22', with a contact or a peer ID");
                 let [local, peer, port] = Self::parts(value).ok_or_else(wrong)?;
                 let ([listen, port], is_localhost) = Port::ends(local, port)?;
@@ -122,14 +122,14 @@ impl Port {
     }
 }
 
-/// Calls `take` for each value of an option, and adds the option's name to an error.
-fn each(
+/// Calls `parse_value` for each value of an option, and adds the option's name to an error.
+fn parse_each(
     option: &'static str,
     values: &[String],
-    take: &mut dyn FnMut(&str) -> Result<(), String>,
+    parse_value: &mut dyn FnMut(&str) -> Result<(), String>,
 ) -> Result<(), ConfigError> {
     at_most(option, values.len(), limits::GRANTS)?;
-    values.iter().try_for_each(|value| take(value)).map_err(|why| ConfigError::Grant { option, why })
+    values.iter().try_for_each(|value| parse_value(value)).map_err(|why| ConfigError::Grant { option, why })
 }
 
 fn grantee(text: &str) -> Result<Grantee, String> {

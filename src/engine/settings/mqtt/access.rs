@@ -92,10 +92,10 @@ impl MqttFiles {
         let mut all = MqttFiles::default();
         let mut access = MqttAccess::default();
         if let Some(path) = paths.users {
-            read_file("mqtt-users", path, &mut all.hashes, |text| users(&mut access, path, text))?;
+            read_file("mqtt-users", path, &mut all.hashes, |text| parse_users(&mut access, path, text))?;
         }
         if let Some(path) = paths.acl {
-            read_file("mqtt-acl", path, &mut all.hashes, |text| acl(&mut access, text))?;
+            read_file("mqtt-acl", path, &mut all.hashes, |text| parse_acl(&mut access, text))?;
         }
         if let Some((cert, key)) = paths.cert.zip(paths.key) {
             let files = access.certificate.insert(CertificateFiles { cert: cert.into(), key: key.into() });
@@ -145,7 +145,7 @@ impl MqttFiles {
 
 impl CertificateFiles {
     pub(crate) fn read(&self, hashes: &mut Hashes) -> Result<Arc<ServerConfig>, String> {
-        let chain = read_file("mqtt-cert", &self.cert, hashes, certificates)?;
+        let chain = read_file("mqtt-cert", &self.cert, hashes, parse_certificates)?;
         let mismatch = "it is not the key of --mqtt-cert, in PEM and without a passphrase";
         read_file("mqtt-key", &self.key, hashes, |text| chain.with_key(text).ok_or(mismatch.into()))
     }
@@ -165,7 +165,7 @@ fn read_file<T>(
 }
 
 /// Parses the password file.
-fn users(access: &mut MqttAccess, path: &str, text: &str) -> Result<(), String> {
+fn parse_users(access: &mut MqttAccess, path: &str, text: &str) -> Result<(), String> {
     for (number, line) in entries(text) {
         let (name, hash) = match line.split_once(':') {
             Some((name, hash)) => (name, without_comment(hash)),
@@ -180,7 +180,7 @@ fn users(access: &mut MqttAccess, path: &str, text: &str) -> Result<(), String> 
             print_error(&format!("'{path}', line {number}: the quotes are a part of the user name {name}"));
         }
         // The error must not quote the hash, which may be a password.
-        access.users.push(user(name, hash.split(':').next().unwrap_or(hash).trim()).ok_or_else(|| {
+        access.users.push(parse_user(name, hash.split(':').next().unwrap_or(hash).trim()).ok_or_else(|| {
             format!(
                 "line {number} is not a user with a hash $6$, or $7$ of at most {} iterations; set the password of \
                  '{name}' again: mosquitto_passwd -H sha512-pbkdf2 '{path}' '{name}'",
@@ -192,7 +192,7 @@ fn users(access: &mut MqttAccess, path: &str, text: &str) -> Result<(), String> 
 }
 
 /// Parses one entry of the password file. See [`MqttUser`] for the format.
-fn user(name: &str, hash: &str) -> Option<MqttUser> {
+fn parse_user(name: &str, hash: &str) -> Option<MqttUser> {
     let (iterations, rest) = match hash.strip_prefix("$6$") {
         Some(rest) => (MqttUser::SALTED_SHA512, rest),
         None => {
@@ -206,7 +206,7 @@ fn user(name: &str, hash: &str) -> Option<MqttUser> {
 }
 
 /// Parses the ACL file. A `user` line applies to the `topic` lines after it.
-fn acl(access: &mut MqttAccess, text: &str) -> Result<(), String> {
+fn parse_acl(access: &mut MqttAccess, text: &str) -> Result<(), String> {
     let lines = access.acl.insert(Vec::new());
     let mut user = "";
     for (number, line) in entries(text) {
@@ -214,7 +214,7 @@ fn acl(access: &mut MqttAccess, text: &str) -> Result<(), String> {
         match word.to_ascii_lowercase().as_str() {
             "user" if access.users.iter().any(|user| user.name == rest) => user = rest,
             "user" if !rest.is_empty() => user = without_comment(rest),
-            word => lines.push(acl_line(word, rest, user).ok_or_else(|| {
+            word => lines.push(parse_acl_line(word, rest, user).ok_or_else(|| {
                 format!(
                     "line {number}, '{line}', is not 'user NAME', nor 'topic' or 'pattern' with \
                      [read|write|readwrite|deny] and a topic filter"
@@ -226,7 +226,7 @@ fn acl(access: &mut MqttAccess, text: &str) -> Result<(), String> {
 }
 
 /// Parses an ACL line that consists of the keyword `word` and the `rest`.
-fn acl_line(word: &str, rest: &str, user: &str) -> Option<AclLine> {
+fn parse_acl_line(word: &str, rest: &str, user: &str) -> Option<AclLine> {
     let (first, filter) = first_word(rest);
     let (rights, filter) = match first.to_ascii_lowercase().as_str() {
         _ if filter.is_empty() => (AclLine::READ | AclLine::WRITE, first),
@@ -246,7 +246,7 @@ fn acl_line(word: &str, rest: &str, user: &str) -> Option<AclLine> {
     Some(AclLine { user, rights, filter: without_comment(filter).parse().ok()? })
 }
 
-fn certificates(text: &str) -> Result<Chain, String> {
+fn parse_certificates(text: &str) -> Result<Chain, String> {
     Ok(Chain::read(text).ok_or(
         "it has no certificate in PEM whose key is on P-256; get one with certbot --key-type ecdsa, or make one: \
          openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 3650 -subj /CN=HOST \
