@@ -47,12 +47,15 @@ const LATER_FILES: [&str; 5] =
 /// Stores the token's permissions unless they are stored already, and reports a damaged file. This must run before
 /// the node writes any other file. `has_page` is whether the node serves the page, and so will create a missing token.
 pub(super) fn settle(kept: &Kept, has_page: bool, faults: &FaultList) {
-    let is_due = if store::exists(&kept.web_token) { !store::exists(&path(kept)) } else { has_page };
-    if is_due && let Err(e) = files::write_atomically(&path(kept), of(kept).text()) {
+    let needs_write = if store::exists(&kept.web_token) { !store::exists(&path(kept)) } else { has_page };
+    if needs_write && let Err(e) = files::write_atomically(&path(kept), of(kept).text()) {
         logs::info!("'{}' cannot be written: {e}; the next start tries again", path(kept).display());
     }
     let is_damaged = |bytes: Vec<u8>| bytes != of(kept).text() && !store::is_later(&bytes);
-    if has_page && !is_due && store::read(&path(kept), limits::WEB_TOKEN_FILE_BYTES).is_ok_and(is_damaged) {
+    if has_page
+        && !needs_write
+        && store::read(&path(kept), limits::WEB_TOKEN_FILE_BYTES).is_ok_and(is_damaged)
+    {
         let message = format!(
             "'{}' is damaged, so the node's page has the fewest rights; delete '{}', and restart the node",
             path(kept).display(),
