@@ -8,7 +8,6 @@ mod contents;
 mod format;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
-mod limits;
 mod names;
 pub(crate) mod places;
 mod restoring;

@@ -8,7 +8,7 @@ use std::path::Path;
 use libp2p::PeerId;
 use zeroize::Zeroizing;
 
-use super::{limits, names};
+use super::names;
 use crate::{
     base::{
         features,
@@ -19,6 +19,16 @@ use crate::{
     },
     engine::{direct, rooms::private, settings::contacts::ContactList},
 };
+
+/// Maximum number of bytes of a file that are buffered for the summary. The largest file that the summary
+/// needs is the list of contacts.
+const SUMMARIZED_BYTES: usize = crate::engine::directory::limits::CONTACTS_FILE_BYTES as usize;
+
+/// Maximum number of rooms of one kind in a summary. It is more than a node remembers.
+const NAMED_ROOMS: usize = 1024;
+
+/// Maximum number of damaged files that a summary names, so that it stays a few lines long.
+const NAMED_DAMAGE: usize = 8;
 
 /// Files with the user's data that a node never deletes.
 const PERMANENT_FILES: [&str; 9] = [
@@ -62,7 +72,7 @@ pub(crate) struct Contents {
 impl Contents {
     /// Handles the next piece of the current file.
     pub(super) fn on_piece(&mut self, piece: &[u8]) {
-        let left = limits::SUMMARIZED_BYTES - self.start.len();
+        let left = SUMMARIZED_BYTES - self.start.len();
         self.start.extend_from_slice(&piece[..piece.len().min(left)]);
     }
 
@@ -73,7 +83,7 @@ impl Contents {
         let name = text.rsplit('/').next().unwrap_or_default();
         let is_received = text.starts_with("state/files/");
         // A file cannot be checked for damage if only its beginning is buffered, or if its format is newer.
-        let can_check = bytes.len() < limits::SUMMARIZED_BYTES && !store::is_later(&bytes);
+        let can_check = bytes.len() < SUMMARIZED_BYTES && !store::is_later(&bytes);
         if !is_received && (names::indicates_data_loss(name) || can_check && is_damaged(path, &bytes)) {
             self.on_damage(name);
         }
@@ -104,7 +114,7 @@ impl Contents {
 
     /// Records the name of a damaged file.
     pub(super) fn on_damage(&mut self, name: &str) {
-        if self.damaged.len() < limits::NAMED_DAMAGE && !self.damaged.iter().any(|other| other == name) {
+        if self.damaged.len() < NAMED_DAMAGE && !self.damaged.iter().any(|other| other == name) {
             self.damaged.push(name.into());
         }
     }
@@ -120,7 +130,7 @@ impl Contents {
                 _ => continue,
             };
             if let Ok(room) = name.parse()
-                && rooms.len() < limits::NAMED_ROOMS
+                && rooms.len() < NAMED_ROOMS
                 && !rooms.contains(&room)
             {
                 rooms.push(room);

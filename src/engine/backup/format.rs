@@ -16,7 +16,7 @@ use std::{
 
 use sha2::{Digest, Sha256};
 
-use super::{Contents, Result, limits, names};
+use super::{Contents, Result, names};
 use crate::base::{
     files::{
         archive::{Entry, Head},
@@ -25,6 +25,9 @@ use crate::base::{
     },
     limits::{FILE_PATH_BYTES, FOLDER_DEPTH},
 };
+
+/// Number of bytes that are copied at a time. It is the capacity of a pipe.
+const PIECE_BYTES: usize = 64 * 1024;
 
 const FIRST_LINE: &[u8; 16] = b"warren backup 1\n";
 
@@ -229,7 +232,7 @@ fn is_valid(path: &[u8]) -> bool {
 fn in_pieces(mut size: u64, step: &mut dyn FnMut(&mut [u8]) -> Result<()>) -> Result<()> {
     let mut piece = Vec::new();
     while size > 0 {
-        piece.resize(size.min(limits::PIECE_BYTES as u64) as usize, 0);
+        piece.resize(size.min(PIECE_BYTES as u64) as usize, 0);
         step(&mut piece)?;
         size -= piece.len() as u64;
     }

@@ -13,7 +13,7 @@ use std::{
     path::{self, Path, PathBuf},
 };
 
-use super::{limits, names};
+use super::names;
 use crate::{
     base::{
         errands,
@@ -24,6 +24,9 @@ use crate::{
     },
     engine::settings::{IdentitySource, Kept},
 };
+
+/// Maximum size of the file `places`: its first line and two paths.
+const PLACES_FILE_BYTES: u64 = 3 * crate::base::limits::FILE_PATH_BYTES as u64;
 
 const FIRST_LINE: &[u8] = b"warren places 1\n";
 
@@ -57,8 +60,7 @@ pub(crate) fn note(
         return None;
     }
     let [key, history] = [new.key, new.history].map(|path| path.unwrap_or_default().into_os_string());
-    let (file, _) =
-        StateFile::open_cache(Some(&kept.named(names::PLACES)), limits::PLACES_FILE_BYTES, faults);
+    let (file, _) = StateFile::open_cache(Some(&kept.named(names::PLACES)), PLACES_FILE_BYTES, faults);
     file.write_now([FIRST_LINE, key.as_bytes(), b"\0", history.as_bytes()].concat());
     Some(file)
 }
@@ -79,7 +81,7 @@ fn is_history_among_state_files(kept: &Kept, history: &Path) -> bool {
 impl ExternalPaths {
     /// Reads the file `places`. A missing or invalid file counts as empty.
     pub(super) fn read(kept: &Kept) -> Self {
-        let bytes = store::read(&kept.named(names::PLACES), limits::PLACES_FILE_BYTES).unwrap_or_default();
+        let bytes = store::read(&kept.named(names::PLACES), PLACES_FILE_BYTES).unwrap_or_default();
         let mut paths = bytes.strip_prefix(FIRST_LINE).unwrap_or_default().split(|byte| *byte == 0);
         let mut next =
             || paths.next().filter(|path| !path.is_empty()).map(|path| OsStr::from_bytes(path).into());

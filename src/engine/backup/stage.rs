@@ -24,7 +24,7 @@ use rustix::{
 use super::{
     Result, cannot,
     format::{Item, Reader},
-    limits, names, shown,
+    names, shown,
     taking::each_entry,
 };
 use crate::base::{
@@ -32,6 +32,10 @@ use crate::base::{
     identity::RESTORE_STAGE,
     store,
 };
+
+/// Maximum number of entries of one directory that a restore moves, holding their names in memory. A history
+/// of version 0.3 has many files.
+const MOVED_ENTRIES: usize = 16 * 1024;
 
 /// Whether the entry with this name and path must be moved aside even if the backup has no entry of that
 /// name.
@@ -196,7 +200,7 @@ fn list(dir: &Path, is_wanted: &dyn Fn(&str, &Path) -> bool) -> Result<Vec<Vec<u
         if is_wanted(&String::from_utf8_lossy(name), path) {
             all.insert(if name == names::KEY.as_bytes() { 0 } else { all.len() }, name.to_vec());
         }
-        if all.len() > limits::MOVED_ENTRIES {
+        if all.len() > MOVED_ENTRIES {
             return Err(format!("'{}' has too many files for a directory of warren", shown(dir)));
         }
         Ok(())

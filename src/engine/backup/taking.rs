@@ -13,7 +13,7 @@ use std::{
     },
     path::{Path, PathBuf},
     thread,
-    time::SystemTime,
+    time::{Duration, SystemTime},
 };
 
 use libp2p::identity::Keypair;
@@ -22,7 +22,7 @@ use rustix::fs::FlockOperation;
 use super::{
     Contents, Result, cannot,
     format::{Writer, is_backup_file},
-    limits, names,
+    names,
     places::{self, ExternalPaths},
     shown,
 };
@@ -40,6 +40,25 @@ use crate::{
         settings::{Kept, name_notes::SERVICE_STATE_DIRS},
     },
 };
+
+/// Maximum number of bytes of a state file that are checked for damage. It exceeds the size of the largest
+/// state file, the MQTT journal.
+const CHECKED_BYTES: u64 = 256 << 20;
+
+/// Maximum number of entries in a state directory. A node creates about twenty. A backup keeps them all open
+/// at once, and a process can usually open 1,024 files.
+const STATE_ENTRIES: usize = 512;
+
+/// Maximum number of attempts to open the state files while the node replaces none of them. An attempt takes
+/// a millisecond.
+const SNAPSHOT_ATTEMPTS: usize = 100;
+
+/// Time after which a write is sure to give a file a different modification time: two ticks of the slowest
+/// kernel.
+const FINE_TICK: Duration = Duration::from_millis(20);
+
+/// Replaces [`FINE_TICK`] where modification times have no fractions of seconds. FAT has a resolution of 2 s.
+const COARSE_TICK: Duration = Duration::from_secs(2).saturating_add(FINE_TICK);
 
 /// Size of the header of SQLite's write-ahead log. The header changes before the log is overwritten from its
 /// start.
@@ -142,14 +161,14 @@ impl BackupJob<'_> {
                 _ => Ok(()),
             })
         };
-        for _ in 0..limits::SNAPSHOT_ATTEMPTS {
+        for _ in 0..SNAPSHOT_ATTEMPTS {
             let mut all = Vec::new();
             let mut is_same = true;
             list(&mut |path, name| {
                 if let Some(snapshot) = Snapshot::of(path, true)? {
                     all.push((join(names::STATE.as_bytes(), name), snapshot));
                 }
-                if all.len() > limits::STATE_ENTRIES {
+                if all.len() > STATE_ENTRIES {
                     return Err(format!(
                         "'{}' has too many files for a state directory; move the others elsewhere",
                         shown(dir)
@@ -223,7 +242,7 @@ impl BackupJob<'_> {
         }
         let own = to.rsplit(|byte| *byte == b'/').next()?;
         let (name, is_whole) = self.source.checks.iter().find(|(name, _)| name.as_bytes() == own)?;
-        let mut bytes = vec![0; metadata.len().min(limits::CHECKED_BYTES) as usize];
+        let mut bytes = vec![0; metadata.len().min(CHECKED_BYTES) as usize];
         file.read_exact_at(&mut bytes, 0).ok()?;
         (!store::is_later(&bytes) && !is_whole(&self.identity, &bytes)).then_some(name)
     }
@@ -273,7 +292,7 @@ impl BackupJob<'_> {
         }
         let Some(main) = Snapshot::of(path, true)? else { return Ok(()) };
         // Wait until any further write would change the modification time, which is compared below.
-        thread::sleep(if main.metadata.mtime_nsec() == 0 { limits::COARSE_TICK } else { limits::FINE_TICK });
+        thread::sleep(if main.metadata.mtime_nsec() == 0 { COARSE_TICK } else { FINE_TICK });
         self.add(&main, &join(to, names::DATABASE.as_bytes()))?;
         let to = join(to, names::WAL.as_bytes());
         // Once the whole log is in the main file, the next write restarts the log. That happens at most once
