@@ -60,6 +60,12 @@ use crate::{
     },
 };
 
+/// Maximum number of retained values with the same body that are tracked to keep it from being evicted.
+const BODY_CLAIMS: usize = 16;
+
+/// Maximum number of streams that are served at once. Each needs memory for two pieces.
+const BODY_STREAMS: usize = 16;
+
 /// The channel on which a client receives the answer to its command.
 type Reply = Sender<Result<Answer, Refusal>>;
 
@@ -170,7 +176,7 @@ impl Blobs {
             may_write: folder.is_some(),
             folder,
             is_writing: false,
-            protocol: Protocol::new(streams, wire::PROTOCOL, limits::BODY_STREAMS, budget > 0),
+            protocol: Protocol::new(streams, wire::PROTOCOL, BODY_STREAMS, budget > 0),
             streams: streams.clone(),
             called: Vec::new(),
             shunned: Vec::new(),
@@ -285,7 +291,7 @@ impl Blobs {
             entry.base_rank = entry.base_rank.max(Rank::Transient);
         } else if view.rooms.is_current(&room, &claim) {
             entry.claims.retain(|other| other.subject != claim.subject);
-            entry.claims.truncate(limits::BODY_CLAIMS - 1);
+            entry.claims.truncate(BODY_CLAIMS - 1);
             entry.claims.push(claim);
         }
         if own.is_some() {

@@ -17,6 +17,9 @@ use crate::base::{
     memory::{Usage, limits::LARGE_VALUES},
 };
 
+/// Upper bound on the disk budget that `--keep-disk` can set, so that no sum of sizes overflows.
+const BODY_DISK_BYTES_MOST: usize = usize::MAX / 4;
+
 impl Blobs {
     /// Adjusts the memory budget to a new measurement of the process's memory usage.
     pub(crate) fn on_memory(&mut self, usage: &Usage, now: Instant) {
@@ -83,7 +86,7 @@ impl Blobs {
         let space = space.max(largest);
         let wanted = view.rooms.log().disk_bytes().unwrap_or(limits::BODY_DISK_BYTES as u64);
         let budget = space.max(limits::BODY_SHARE as u64 * largest).min(wanted);
-        self.cache.budget = budget.min(limits::BODY_DISK_BYTES_MOST as u64) as usize;
+        self.cache.budget = budget.min(BODY_DISK_BYTES_MOST as u64) as usize;
         self.cache.withheld = (self.cache.budget as u64).saturating_sub(space) as usize;
     }
 

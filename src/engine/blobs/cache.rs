@@ -5,7 +5,12 @@
 //! equal [`Rank`], the room that uses the most bytes loses one; within that room, the author who uses the
 //! most; and of that author's bodies, the oldest.
 
-use std::{io, path::PathBuf, sync::Arc, time::Instant};
+use std::{
+    io,
+    path::PathBuf,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use futures::future::BoxFuture;
 use libp2p::PeerId;
@@ -22,6 +27,21 @@ use crate::{
         rooms::{Claim, Referrer},
     },
 };
+
+/// Bytes of budget for each entry of the cache, within the bounds of [`limits::BODIES`]. An entry takes about
+/// 300 bytes, and at most half of the entries have their bodies stored.
+const BODY_ENTRY_BYTES: usize = 8 * 1024;
+
+/// Size from which a body is written soon and requested from each new neighbour, even if it is not retained.
+const BODY_PRECIOUS_BYTES: usize = 1024 * 1024;
+
+/// How long a file is not verified again as a whole, because clients ask for a body once for each of its
+/// parts.
+const BODY_VERIFIED: Duration = Duration::from_secs(10);
+
+/// Maximum number of messages with the same body that are tracked, at 16 bytes each. A body that was sent
+/// this often stays until it expires.
+const BODY_REFERRERS: usize = 8;
 
 pub(super) struct Cache {
     pub(super) entries: Vec<Entry>,
@@ -201,7 +221,7 @@ impl Entry {
     }
 
     pub(super) fn add_referrer(&mut self, line: Referrer) {
-        if self.referrers.len() < limits::BODY_REFERRERS && !self.referrers.contains(&line) {
+        if self.referrers.len() < BODY_REFERRERS && !self.referrers.contains(&line) {
             self.referrers.reserve_exact(1);
             self.referrers.push(line);
         }
@@ -210,7 +230,7 @@ impl Entry {
     /// Removes a referring message, and returns whether it was the last one.
     pub(super) fn remove_referrer(&mut self, line: Referrer) -> bool {
         let count = self.referrers.len();
-        self.referrers.retain(|other| *other != line || count == limits::BODY_REFERRERS);
+        self.referrers.retain(|other| *other != line || count == BODY_REFERRERS);
         count > 0 && self.referrers.is_empty()
     }
 
@@ -228,7 +248,7 @@ impl Entry {
     /// Whether the body is retained, an attachment or large, and so matters more than, say, one of a camera's
     /// snapshots.
     pub(super) fn is_important(&self) -> bool {
-        self.rank() == Rank::Retained || self.author & 1 == 1 || self.id.size >= limits::BODY_PRECIOUS_BYTES
+        self.rank() == Rank::Retained || self.author & 1 == 1 || self.id.size >= BODY_PRECIOUS_BYTES
     }
 
     pub(super) fn is_whole(&self) -> bool {
@@ -237,7 +257,7 @@ impl Entry {
 
     /// Whether the file was verified recently enough to skip another check.
     pub(super) fn is_verified(&self, now: Instant) -> bool {
-        self.verified.is_some_and(|time| now < time + limits::BODY_VERIFIED)
+        self.verified.is_some_and(|time| now < time + BODY_VERIFIED)
     }
 
     /// Whether the node has any of the body, which then counts against the budget in full.
@@ -424,7 +444,7 @@ impl Cache {
     }
 
     fn max_entries(&self) -> usize {
-        (self.budget / limits::BODY_ENTRY_BYTES).clamp(limits::BODIES.0, limits::BODIES.1)
+        (self.budget / BODY_ENTRY_BYTES).clamp(limits::BODIES.0, limits::BODIES.1)
     }
 
     /// Returns how much of the budget a body uses. Small bodies are rounded up, so that the budget also

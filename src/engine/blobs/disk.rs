@@ -13,7 +13,7 @@ use std::{
     os::unix::fs::{FileExt, OpenOptionsExt},
     path::{Path, PathBuf},
     sync::Arc,
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use futures::future::BoxFuture;
@@ -43,6 +43,9 @@ use crate::{
         limits::{BODY_PIECE_BYTES, LARGE_BYTES},
     },
 };
+
+/// Timeout for one operation on the disk. A hard disk takes up to 10 s to spin up.
+const BODY_DISK_SILENCE: Duration = Duration::from_secs(16);
 
 const MAGIC: &[u8] = b"warren body 1\n";
 
@@ -80,7 +83,7 @@ type Header = (Offered, Author, Room);
 
 impl Folder {
     pub(super) fn new(history: &Path, faults: &FaultList) -> Self {
-        let drive = Drive::new(limits::BODY_DISK_SILENCE);
+        let drive = Drive::new(BODY_DISK_SILENCE);
         Folder {
             path: history.join("bodies").into(),
             drive,

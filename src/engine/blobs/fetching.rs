@@ -4,7 +4,7 @@
 //! room), and then the other neighbours. From the second round on, it also dials the author and one more
 //! member, because the neighbours may run an old version or lack the space for the body.
 
-use std::{cmp::Reverse, io, sync::Arc};
+use std::{cmp::Reverse, io, sync::Arc, time::Duration};
 
 use libp2p::{PeerId, Stream};
 
@@ -29,8 +29,27 @@ use crate::{
     net::{limits::STREAMS_PER_PEER, protocols::Lease, unread::bulk::mark_bulk},
 };
 
+/// Maximum number of bodies that are fetched at once. The limit is doubled for bodies that clients wait for.
+const BODY_FETCHES: usize = 3;
+
+/// The pause after the first round of a search. It doubles [`BODY_ROUNDS`] times, which takes seven minutes
+/// in all. After that, only a new neighbour or a client makes the node ask again.
+const BODY_RETRY: Duration = Duration::from_millis(100);
+
+/// Number of rounds in which a node searches for a body on its own. They outlast the reboot of a router that
+/// has the body.
+const BODY_ROUNDS: u32 = 12;
+
+/// Number of rounds, ten minutes in all, for which a node waits for a neighbour that claims to be fetching
+/// the body. Other members are dialled after [`BODY_ROUNDS`] of them.
+const BODY_ROUNDS_NEAR: u32 = 300;
+
+/// How long a peer is not asked after it sent invalid data, lacked the protocol, or could not be reached. A
+/// neighbour that timed out is skipped only for [`limits::BODY_SILENCE`].
+const BODY_SHUNNED: Duration = Duration::from_secs(60);
+
 /// The pauses between the rounds of a search.
-const RETRY: Backoff = Backoff::with_doublings(limits::BODY_RETRY, limits::BODY_ROUNDS);
+const RETRY: Backoff = Backoff::with_doublings(BODY_RETRY, BODY_ROUNDS);
 
 /// A question that this node has sent to a peer.
 pub(super) struct Call {
@@ -74,7 +93,7 @@ impl Blobs {
         // Searches beyond the limit need no timer, because this runs again whenever a task finishes.
         for at in due.into_iter().rev() {
             let is_read = self.cache.entries[at].need() == Need::Reading;
-            let limit = if is_read { 2 * limits::BODY_FETCHES } else { limits::BODY_FETCHES };
+            let limit = if is_read { 2 * BODY_FETCHES } else { BODY_FETCHES };
             if running >= limit {
                 continue;
             }
@@ -116,7 +135,7 @@ impl Blobs {
         let mut peers = view.neighbours(&entry.room);
         let round = entry.search.round as usize;
         let mut far = Vec::new();
-        if round > 0 && (!entry.search.is_neighbour_fetching || entry.search.round >= limits::BODY_ROUNDS) {
+        if round > 0 && (!entry.search.is_neighbour_fetching || entry.search.round >= BODY_ROUNDS) {
             let members =
                 view.rooms.membership().members(&entry.room).into_iter().flat_map(|members| members.iter());
             far.extend(members.map(|(peer, _)| *peer).filter(|peer| !peers.contains(peer)));
@@ -143,8 +162,8 @@ impl Blobs {
         let is_current = entry.rank() == Rank::Retained;
         // Waiting does not help with an old body. But a recent one may still be on its way to a neighbour,
         // and the neighbours may not have connected yet.
-        let is_neighbour_fetching = std::mem::take(&mut entry.search.is_neighbour_fetching)
-            && entry.search.round < limits::BODY_ROUNDS_NEAR;
+        let is_neighbour_fetching =
+            std::mem::take(&mut entry.search.is_neighbour_fetching) && entry.search.round < BODY_ROUNDS_NEAR;
         let may_come = is_young || is_neighbour_fetching || view.neighbours(&entry.room).is_empty();
         if is_neighbour_fetching {
             entry.since = now;
@@ -158,7 +177,7 @@ impl Blobs {
         let most =
             if entry.waiters.is_empty() && !is_neighbour_fetching { RETRY.most } else { limits::BODY_FRESH };
         let due = now + RETRY.nth(search.round).min(most);
-        let continues = !is_missing || (is_young || is_current) && search.round < limits::BODY_ROUNDS;
+        let continues = !is_missing || (is_young || is_current) && search.round < BODY_ROUNDS;
         search.due = continues.then_some(due);
         search.round += 1;
         search.asked = 0;
@@ -302,11 +321,11 @@ impl Blobs {
         let Some(error) = error else { return };
         logs::debug!("{} has not answered about a body of '{}': {error}", call.peer, call.room);
         let time = match error.kind() {
-            io::ErrorKind::InvalidData | io::ErrorKind::Unsupported => limits::BODY_SHUNNED,
+            io::ErrorKind::InvalidData | io::ErrorKind::Unsupported => BODY_SHUNNED,
             io::ErrorKind::TimedOut if view.neighbours(&call.room).contains(&call.peer) => {
                 limits::BODY_SILENCE
             }
-            io::ErrorKind::TimedOut => limits::BODY_SHUNNED,
+            io::ErrorKind::TimedOut => BODY_SHUNNED,
             _ => return,
         };
         self.shunned.push((call.peer, view.now + time));

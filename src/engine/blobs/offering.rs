@@ -23,6 +23,9 @@ use crate::{
     },
 };
 
+/// Maximum number of neighbours that are asked at once whether they have a publisher's bodies.
+const BODY_ASKED: usize = 8;
+
 /// A request to wait until each of the bodies that this node has published is at some neighbour.
 pub(super) struct Confirmation {
     room: Room,
@@ -131,7 +134,7 @@ impl Blobs {
                 let mut peers: Vec<PeerId> =
                     topic.into_iter().flat_map(|topic| view.mesh.receivers(topic).copied()).collect();
                 fastrand::shuffle(&mut peers);
-                for peer in peers.into_iter().take(limits::BODY_ASKED) {
+                for peer in peers.into_iter().take(BODY_ASKED) {
                     let confirmation = &self.confirmations[at];
                     let (bodies, _) = self.offer(&|entry| confirmation.awaits(entry, view));
                     self.send_offer(peer, confirmation.room.clone(), bodies, view);

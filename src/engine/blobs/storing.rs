@@ -3,7 +3,11 @@
 //! This module accepts the bodies that clients publish, evicts and expires bodies to stay within the budget,
 //! and writes them from memory to disk. The eviction policy is in `cache`, and the files are in `disk`.
 
-use std::{io, sync::Arc, time::Instant};
+use std::{
+    io,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use futures::future::BoxFuture;
 
@@ -27,6 +31,15 @@ use crate::{
     },
     net::gossip::limits::PUBLISH_PATIENCE,
 };
+
+/// How long a body is kept while the message that refers to it has not been delivered. It is longer than a
+/// message waits for its predecessors.
+const BODY_AWAITED: Duration = Duration::from_secs(15 * 60);
+
+/// Delay before a node with lazy storage writes an important body (see [`Entry::is_important`]) to disk. Other
+/// bodies wait as long as messages do, so that most of a camera's snapshots are gone before they wear the
+/// flash.
+const BODY_SAVE: Duration = Duration::from_secs(3);
 
 /// A body that a client wants to publish, and that waits for space in the budget.
 pub(super) struct PendingBody {
@@ -225,7 +238,7 @@ impl Blobs {
             let has_expired = match entry.expiry {
                 Expiry::Immediate => true,
                 _ if is_read => false,
-                Expiry::Awaited(since) => view.now >= since + limits::BODY_AWAITED,
+                Expiry::Awaited(since) => view.now >= since + BODY_AWAITED,
                 // If a client joins a room after the start, the node learns only then which of its values are
                 // retained.
                 Expiry::Stored if view.now < entry.since + limits::BODY_TIDY => false,
@@ -443,5 +456,5 @@ fn is_unwritten(entry: &Entry) -> bool {
 
 /// Returns when a node with lazy storage writes a body to disk.
 fn write_time(entry: &Entry) -> Instant {
-    entry.since + if entry.is_important() { limits::BODY_SAVE } else { HISTORY_SAVE }
+    entry.since + if entry.is_important() { BODY_SAVE } else { HISTORY_SAVE }
 }

@@ -42,6 +42,14 @@ use crate::{
     engine::{api::Pieces, rooms::history::Pass},
 };
 
+/// Maximum number of pieces that have been requested and have not arrived. It is enough for 80 Mbit/s at 100
+/// ms.
+const BODY_WINDOW: usize = 64;
+
+/// Target for the queueing delay of pieces on the network path. Fewer are requested while they wait longer,
+/// because chat messages would wait behind them.
+const BODY_QUEUE: Duration = Duration::from_millis(20);
+
 pub(super) const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/body/1.0.0");
 
 /// The status of a peer that neither has a body nor is fetching it.
@@ -219,7 +227,7 @@ fn mask_invalid_data(error: io::Error) -> io::Error {
 }
 
 /// Limits the number of outstanding requests for pieces to what the path carries in one round trip plus
-/// [`limits::BODY_QUEUE`].
+/// [`BODY_QUEUE`].
 pub(super) struct Window {
     /// For each outstanding piece, when it was requested, and how many were then outstanding including it.
     asked: VecDeque<(Instant, usize)>,
@@ -249,8 +257,8 @@ impl Window {
         let time = now - asked;
         self.fastest = self.fastest.min(time);
         let micros = |time: Duration| time.as_micros() as u64;
-        let allowed = micros(self.fastest + limits::BODY_QUEUE);
+        let allowed = micros(self.fastest + BODY_QUEUE);
         let fitting = (under_way as u64 * allowed).div_ceil(micros(time).max(1));
-        self.size = (self.size + 1).min(fitting.min(limits::BODY_WINDOW as u64) as usize);
+        self.size = (self.size + 1).min(fitting.min(BODY_WINDOW as u64) as usize);
     }
 }
