@@ -12,14 +12,6 @@ pub const PIECE_BYTES: usize = 256 * 1024;
 /// or verified again when a transfer resumes.
 pub const PIECES_PER_SYNC: u64 = 32;
 
-/// Maximum size of the list of a folder's entries if it is held in memory because the state directory cannot
-/// store it. It is enough for a million files.
-pub(crate) const FOLDER_LIST_MEMORY_BYTES: u64 = 64 * 1024 * 1024;
-
-/// Number of inodes that a transfer leaves free, or a tenth of all on a smaller file system. It is more than
-/// one piece of a folder can use.
-pub(crate) const FILE_SPARE_INODES: u64 = 20_000;
-
 /// Number of bytes that a transfer leaves free, or a tenth of a smaller file system. A router with full flash
 /// cannot save its settings.
 pub const FILE_SPARE_BYTES: u64 = 256 * 1024 * 1024;

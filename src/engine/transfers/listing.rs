@@ -13,7 +13,7 @@ use std::{
 use rustix::{fs::MemfdFlags, io::Errno};
 use sha2::{Digest, Sha256};
 
-use super::{limits, part, record::Record, wire};
+use super::{part, record::Record, wire};
 use crate::base::files::{
     self,
     archive::{Entry, Head, changed},
@@ -22,6 +22,10 @@ use crate::base::files::{
     packer::Packer,
     walk::Walk,
 };
+
+/// Maximum size of the list of a folder's entries if it is held in memory because the state directory cannot
+/// store it. It is enough for a million files.
+const FOLDER_LIST_MEMORY_BYTES: u64 = 64 * 1024 * 1024;
 
 const MAGIC: &[u8] = b"warren folder list 1\n";
 
@@ -55,7 +59,7 @@ pub(super) fn make(record: &mut Record) -> io::Result<Summary> {
     }
     let file = File::from(rustix::fs::memfd_create("folder list", MemfdFlags::CLOEXEC)?);
     let summary = write(record, &file, &|bytes| match bytes {
-        0..=limits::FOLDER_LIST_MEMORY_BYTES => Ok(()),
+        0..=FOLDER_LIST_MEMORY_BYTES => Ok(()),
         _ => Err(io::Error::other(
             "the list of its files needs room in a state directory; make some, or send less",
         )),

@@ -43,6 +43,10 @@ use crate::{
     engine::{api::TransferState, limits::FILE_NAME_TRIES},
 };
 
+/// Number of inodes that a transfer leaves free, or a tenth of all on a smaller file system. It is more than
+/// one piece of a folder can use.
+const FILE_SPARE_INODES: u64 = 20_000;
+
 /// Number of bytes between two syncs.
 const SYNC_BYTES: u64 = limits::PIECES_PER_SYNC * PIECE;
 
@@ -346,6 +350,6 @@ pub(super) fn check_space(file: &File, bytes: u64) -> io::Result<()> {
     let [all, free] = [system.f_blocks, system.f_bavail].map(|blocks| blocks.saturating_mul(system.f_frsize));
     // Some file systems report no size.
     let fits = all == 0 || free.saturating_sub(limits::FILE_SPARE_BYTES.min(all / 10)) >= bytes;
-    let has_inodes = system.f_ffree >= limits::FILE_SPARE_INODES.min(system.f_files / 10);
+    let has_inodes = system.f_ffree >= FILE_SPARE_INODES.min(system.f_files / 10);
     if fits && has_inodes { Ok(()) } else { Err(Errno::NOSPC.into()) }
 }
