@@ -6,10 +6,10 @@
 use std::{
     pin::Pin,
     task::{Context, Poll},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
-use super::{endpoint::Reply, limits};
+use super::endpoint::Reply;
 use crate::{
     base::{
         delay::Delay,
@@ -23,6 +23,9 @@ use crate::{
         settings::{ForwardRule, Service},
     },
 };
+
+/// Minimum interval between two log lines about the failures of one forward.
+const FORWARD_REPORT: Duration = Duration::from_secs(60);
 
 pub(super) struct Forward {
     rule: ForwardRule,
@@ -101,7 +104,7 @@ impl Forward {
     }
 
     fn report(&mut self, why: &dyn std::fmt::Display) {
-        if self.reported.is_none_or(|at| at.elapsed() >= limits::FORWARD_REPORT) {
+        if self.reported.is_none_or(|at| at.elapsed() >= FORWARD_REPORT) {
             logs::warn!("--forward {}: {why}", self.rule.listen);
             self.reported = Some(Instant::now());
         }

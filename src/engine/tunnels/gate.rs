@@ -3,8 +3,11 @@
 //! While the process's memory is exhausted, each service is limited to a few channels, so that many downloads
 //! from one port do not lock out, say, SSH. The driver creates a [`MemoryGate`] for each poll. It does no I/O.
 
-use super::{limits, session::Channel};
+use super::session::Channel;
 use crate::base::{flat::FlatMap, memory::Usage};
+
+/// Number of channels of one peer to one service that never wait for memory. A browser opens six for a page.
+const GUARANTEED_CHANNELS: usize = 6;
 
 /// The number of channels of each service, or `None` if no channel has to wait.
 pub(super) struct MemoryGate(Option<FlatMap<String, usize>>);
@@ -28,7 +31,7 @@ impl MemoryGate {
         let Some(counts) = &mut self.0 else { return true };
         let count = counts.get_or_insert(service.into(), 0);
         *count += 1;
-        *count <= limits::GUARANTEED_CHANNELS
+        *count <= GUARANTEED_CHANNELS
     }
 }
 
@@ -43,7 +46,7 @@ mod tests {
             channel.service = "80".into();
             (channel, endpoint)
         };
-        let mut channels: Vec<_> = (0..limits::GUARANTEED_CHANNELS).map(|_| channel(Some(()))).collect();
+        let mut channels: Vec<_> = (0..GUARANTEED_CHANNELS).map(|_| channel(Some(()))).collect();
         channels.push(channel(None));
         for (process, expected) in [(0, [true, true]), (1600, [false, true])] {
             let mut usage = Usage::default();

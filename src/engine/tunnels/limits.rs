@@ -8,38 +8,6 @@ use crate::net::connections::limits::CONNECTIONS_LOW;
 /// there is found within a minute.
 pub(crate) const TUNNEL_SEEK: Duration = Duration::from_secs(60);
 
-// ---- ports --------------------------------------------------------------------------------------
-
-/// The initial and minimum window of an extra channel, in bytes. It is part of the protocol. A thousand such
-/// channels take 2 MB.
-pub(crate) const EXTRA_WINDOW: usize = 2048;
-
-/// The windows of extra channels grow only while the free memory allows other channels a window of this many
-/// bytes.
-pub(crate) const EXTRA_SHARE: usize = 512 * 1024;
-
-/// Minimum interval between two log lines about the failures of one forward.
-pub(crate) const FORWARD_REPORT: Duration = Duration::from_secs(60);
-
-/// How long datagrams may wait to be sent before they are dropped. An initial window takes a round trip to
-/// grow.
-pub(crate) const UDP_QUEUE: Duration = Duration::from_millis(200);
-
-/// Idle timeout of an extra flow whose latest datagram was an answer, while other channels wait for a place.
-pub(crate) const UDP_ANSWERED: Duration = Duration::from_millis(100);
-
-/// Idle timeout of an extra flow that may still get an answer, while other channels wait for a place.
-pub(crate) const UDP_UNANSWERED: Duration = Duration::from_secs(2);
-
-/// Idle timeout of a flow to port 53. Resolvers give up after 5 s; see RFC 4787, REQ-5a.
-pub(crate) const DNS_FLOW_IDLE: Duration = Duration::from_secs(10);
-
-/// Number of QUIC datagrams that a flow may still send while its connection is full, so that a flood does not
-/// starve other flows.
-pub(crate) const UDP_ALLOWANCE: u8 = 4;
-
-// ---- tunnels ------------------------------------------------------------------------------------
-
 /// Maximum number of tunnels that this node initiates, and of those that peers initiate. Each keeps a
 /// connection from being pruned.
 pub const TUNNELS: usize = FLEET_NODES + 8;
@@ -55,26 +23,12 @@ pub const TUNNEL_CHANNELS: usize = 128;
 /// not used yet. Windows shrink as this fills, and finally new channels are refused.
 pub const TUNNEL_BYTES: usize = 8 * 1024 * 1024;
 
-/// Number of channels of one peer to one service that never wait for memory. A browser opens six for a page.
-pub(crate) const GUARANTEED_CHANNELS: usize = 6;
-
 /// The initial and minimum window of a channel, in bytes. It is part of the protocol: both ends assume it.
 pub const TUNNEL_WINDOW: usize = 16 * 1024;
 
 /// Maximum window of a channel, and maximum unacknowledged data of a tunnel, in bytes. It allows 150 Mbit/s
 /// at 100 ms.
 pub const TUNNEL_WINDOW_MOST: usize = 2 * 1024 * 1024;
-
-/// Credit and acknowledgements are returned in steps of a quarter of the window, or of this many bytes if
-/// that is less.
-pub(crate) const TUNNEL_STEP_BYTES: usize = 128 * 1024;
-
-/// Number of bytes that may wait for a tunnel's stream, unless a quarter of the bytes in flight is more. They
-/// take 26 ms at 10 Mbit/s.
-pub(crate) const TUNNEL_QUEUE_BYTES: usize = 32 * 1024;
-
-/// Number of bytes that a channel may send in a burst and still overtake bulk data: a screen of text.
-pub(crate) const TUNNEL_SPARSE_BYTES: usize = 8 * 1024;
 
 /// Maximum number of bytes in one copy on the express stream. It is part of the protocol.
 pub(crate) const TUNNEL_COPY_BYTES: usize = 2048;

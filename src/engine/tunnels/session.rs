@@ -40,6 +40,14 @@ use self::{express::CopyCounters, places::PlaceCounts};
 use super::limits;
 use crate::engine::{api::Reason, limits::SERVICE_NAME_BYTES};
 
+/// Credit and acknowledgements are returned in steps of a quarter of the window, or of this many bytes if
+/// that is less.
+const TUNNEL_STEP_BYTES: usize = 128 * 1024;
+
+/// Number of bytes that may wait for a tunnel's stream, unless a quarter of the bytes in flight is more. They
+/// take 26 ms at 10 Mbit/s.
+const TUNNEL_QUEUE_BYTES: usize = 32 * 1024;
+
 const DATA: u8 = 0;
 const OPEN: u8 = 1;
 const ACCEPT: u8 = 2;
@@ -291,17 +299,17 @@ impl SendLog {
     /// Returns how many more bytes may be queued for the stream. The queue is short, because all later frames
     /// wait behind it.
     pub(super) fn queue_room(&self) -> usize {
-        limits::TUNNEL_QUEUE_BYTES.max(self.written / 4).saturating_sub(self.len() - self.written)
+        TUNNEL_QUEUE_BYTES.max(self.written / 4).saturating_sub(self.len() - self.written)
     }
 
     /// Whether so little is in flight that the queue has its minimum size.
     pub(super) fn is_queue_short(&self) -> bool {
-        self.written / 4 <= limits::TUNNEL_QUEUE_BYTES
+        self.written / 4 <= TUNNEL_QUEUE_BYTES
     }
 
     /// Returns the next bytes to write to the stream.
     pub(super) fn unwritten(&mut self) -> &[u8] {
-        if self.unpolled >= limits::TUNNEL_STEP_BYTES.min(self.max_window / 4) {
+        if self.unpolled >= TUNNEL_STEP_BYTES.min(self.max_window / 4) {
             self.poll();
         }
         match self.bytes.as_slices() {
@@ -430,10 +438,7 @@ impl Channel {
         self.window = (self.window + 2 * bytes).min(self.max_window(log));
         release(&mut self.unread, self.window);
         let free = self.window.saturating_sub(self.memory());
-        if free >= limits::TUNNEL_STEP_BYTES.min(self.window / 4)
-            && !self.has_received_all
-            && self.reset.is_none()
-        {
+        if free >= TUNNEL_STEP_BYTES.min(self.window / 4) && !self.has_received_all && self.reset.is_none() {
             self.granted += free;
             log.push(CREDIT, self.id, free as u32);
         }

@@ -24,6 +24,23 @@ use crate::engine::{
     },
 };
 
+/// How long datagrams may wait to be sent before they are dropped. An initial window takes a round trip to
+/// grow.
+const UDP_QUEUE: Duration = Duration::from_millis(200);
+
+/// Idle timeout of an extra flow whose latest datagram was an answer, while other channels wait for a place.
+const UDP_ANSWERED: Duration = Duration::from_millis(100);
+
+/// Idle timeout of an extra flow that may still get an answer, while other channels wait for a place.
+const UDP_UNANSWERED: Duration = Duration::from_secs(2);
+
+/// Idle timeout of a flow to port 53. Resolvers give up after 5 s; see RFC 4787, REQ-5a.
+const DNS_FLOW_IDLE: Duration = Duration::from_secs(10);
+
+/// Number of QUIC datagrams that a flow may still send while its connection is full, so that a flood does not
+/// starve other flows.
+const UDP_ALLOWANCE: u8 = 4;
+
 /// The state of a channel that carries datagrams.
 #[derive(Default)]
 pub(super) struct Flow {
@@ -63,9 +80,9 @@ impl TunnelEnd {
     /// place.
     pub(super) fn idle_time(&self, channel: &Channel, is_crowded: bool) -> Duration {
         match (&self.service, is_crowded && channel.admission == Admission::Extra) {
-            (_, true) if self.flow.is_answered => limits::UDP_ANSWERED,
-            (_, true) => limits::UDP_UNANSWERED,
-            (Service::Port(port), _) if port.addr.port() == 53 => limits::DNS_FLOW_IDLE,
+            (_, true) if self.flow.is_answered => UDP_ANSWERED,
+            (_, true) => UDP_UNANSWERED,
+            (Service::Port(port), _) if port.addr.port() == 53 => DNS_FLOW_IDLE,
             _ => limits::UDP_FLOW_IDLE,
         }
     }
@@ -127,7 +144,7 @@ impl TunnelEnd {
             flow.leaving = rest.to_vec();
             return Poll::Ready(Ok(()));
         }
-        if flow.waiting_since.take_if(|since| *since + limits::UDP_QUEUE <= now).is_some() {
+        if flow.waiting_since.take_if(|since| *since + UDP_QUEUE <= now).is_some() {
             // Drop the datagrams that have waited too long. A socket holds a few hundred.
             for _ in 0..PORT_SENDERS {
                 if self.socket.get_ref().as_ref().read(&mut [0]).is_err() {
@@ -141,7 +158,7 @@ impl TunnelEnd {
             || resources
                 .route
                 .as_ref()
-                .map_or(room == 0, |route| route.is_full && flow.sent_while_full >= limits::UDP_ALLOWANCE);
+                .map_or(room == 0, |route| route.is_full && flow.sent_while_full >= UDP_ALLOWANCE);
         let (flags, buffer) = if is_blocked {
             (RecvFlags::PEEK, &mut [][..])
         } else {

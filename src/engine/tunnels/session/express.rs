@@ -16,6 +16,9 @@
 use super::{Channel, SendLog, Session, find, number};
 use crate::engine::tunnels::limits;
 
+/// Number of bytes that a channel may send in a burst and still overtake bulk data: a screen of text.
+const TUNNEL_SPARSE_BYTES: usize = 8 * 1024;
+
 const HEADER_BYTES: usize = 16;
 
 /// A channel is sparse while it sends less than one in this many of the tunnel's bytes.
@@ -43,7 +46,7 @@ impl CopyCounters {
     }
 
     pub(super) fn is_sparse(&self, log: &SendLog) -> bool {
-        self.excess(log) < limits::TUNNEL_SPARSE_BYTES
+        self.excess(log) < TUNNEL_SPARSE_BYTES
     }
 
     /// Counts bytes from the main stream, and returns those that have not arrived as a copy already.
@@ -61,7 +64,7 @@ impl Channel {
         let counters = &mut self.counters;
         if counters.is_sparse(log)
             && bytes.len() <= limits::TUNNEL_COPY_BYTES
-            && log.len() >= limits::TUNNEL_SPARSE_BYTES
+            && log.len() >= TUNNEL_SPARSE_BYTES
             && log.copies.len() < limits::TUNNEL_WINDOW
         {
             for number in [log.tunnel, self.id, counters.sent, bytes.len() as u32] {
@@ -69,7 +72,7 @@ impl Channel {
             }
             log.copies.extend_from_slice(bytes);
         }
-        counters.excess = (counters.excess(log) + bytes.len()).min(4 * limits::TUNNEL_SPARSE_BYTES);
+        counters.excess = (counters.excess(log) + bytes.len()).min(4 * TUNNEL_SPARSE_BYTES);
         counters.position = log.position().wrapping_add(bytes.len() as u32);
         counters.sent = counters.sent.wrapping_add(bytes.len() as u32);
     }

@@ -19,6 +19,14 @@ use crate::engine::{
     tunnels::limits,
 };
 
+/// The initial and minimum window of an extra channel, in bytes. It is part of the protocol. A thousand such
+/// channels take 2 MB.
+pub(super) const EXTRA_WINDOW: usize = 2048;
+
+/// The windows of extra channels grow only while the free memory allows other channels a window of this many
+/// bytes.
+const EXTRA_SHARE: usize = 512 * 1024;
+
 /// A service gets no more than this many times the places that are left.
 const SHARE: usize = 16;
 
@@ -125,7 +133,7 @@ impl Channel {
     /// small window of an extra channel.
     pub(super) fn place(&mut self, is_extra: bool, is_narrow: bool) {
         self.admission = if is_extra { Admission::Extra } else { Admission::Ordinary };
-        self.min_window = if is_narrow { limits::EXTRA_WINDOW } else { limits::TUNNEL_WINDOW };
+        self.min_window = if is_narrow { EXTRA_WINDOW } else { limits::TUNNEL_WINDOW };
         self.credit = self.min_window;
         self.granted = self.min_window;
         self.window = self.min_window;
@@ -155,7 +163,7 @@ impl Channel {
 
     /// Returns the channel's current maximum window.
     pub(super) fn max_window(&self, log: &SendLog) -> usize {
-        if log.max_window < limits::EXTRA_SHARE && self.min_window < limits::TUNNEL_WINDOW {
+        if log.max_window < EXTRA_SHARE && self.min_window < limits::TUNNEL_WINDOW {
             self.min_window
         } else {
             log.max_window

@@ -1,7 +1,7 @@
 use std::time::Instant;
 
 use super::*;
-use crate::engine::limits::TUNNEL_PLACES;
+use crate::engine::{limits::TUNNEL_PLACES, tunnels::session::places::EXTRA_WINDOW};
 
 /// `places`: those of the other end, unless it is of 0.2. The initiator wants so many channels to one port.
 fn crowd(places: Option<usize>, channels: usize) -> (End, End) {
@@ -45,8 +45,8 @@ fn extra_channels_have_small_windows_unless_the_other_end_is_older() {
         b.log.set_free(free);
         let sent = send(&mut a, 999, usize::MAX);
         settle(&mut a, &mut b);
-        assert_eq!((sent.len(), read(&mut b, 999)), (limits::EXTRA_WINDOW, sent));
-        assert_eq!(b.channels[999].0.memory() > limits::EXTRA_WINDOW, grows);
+        assert_eq!((sent.len(), read(&mut b, 999)), (EXTRA_WINDOW, sent));
+        assert_eq!(b.channels[999].0.memory() > EXTRA_WINDOW, grows);
         settle(&mut a, &mut b);
     }
     let (a, b) = crowd(None, 100);
