@@ -218,7 +218,7 @@ impl Tunnels {
             self.send(caller.peer, false, TunnelInput::Stream(stream));
             return;
         }
-        logs::debug!("{} has no right to a tunnel", caller.peer);
+        logs::debug!("{} has no permission to open a tunnel", caller.peer);
         let refuse = async move {
             stream.write_all(&REFUSAL).await?;
             stream.flush().await?;
