@@ -377,7 +377,7 @@ fn check_exceptions(exceptions: &Exceptions, version: Version) -> io::Result<()>
     }
     let named = &exceptions.named;
     Err(io::Error::other(format!(
-        "{named}, and the peer's warren takes only whole folders; upgrade it, or send the folder again"
+        "{named}, and the peer's warren accepts only whole folders; upgrade it, or send the folder again"
     )))
 }
 
