@@ -56,6 +56,15 @@ use crate::{
     net::protocols::{Caller, Protocol, StreamEvent, Streams, frame},
 };
 
+/// Maximum number of greetings that a hub reads at once. Each takes one round trip.
+const CONCURRENT_GREETINGS: usize = 64;
+
+/// Maximum size of a greeting, whose longest part is the reason for a refusal.
+const GREETING_BYTES: usize = 1024;
+
+/// Maximum number of received frames, of all streams together, that wait for the node's loop.
+const QUEUED_INPUTS: usize = 64;
+
 /// The subsystem for both roles, hub and leaf.
 pub(crate) struct Leaves {
     pub(crate) hub: Hub,
@@ -100,7 +109,7 @@ impl Leaves {
         streams: &Streams,
         now: Instant,
     ) -> Self {
-        let (sender, inputs) = async_channel::bounded(limits::QUEUED_INPUTS);
+        let (sender, inputs) = async_channel::bounded(QUEUED_INPUTS);
         let faults: &FaultList = &node.faults;
         let [leaves, hub] = ["leaves", "hub"]
             .map(|name| kept.map(|kept| kept.named(name)).inspect(|path| files::remove_leftovers(path)));
@@ -108,7 +117,7 @@ impl Leaves {
             hub: Hub::new(Registry::open(leaves.as_deref(), faults), key, faults),
             leaf: Leaf::new(Uplink::open(hub.as_deref(), faults), faults, now),
             links: Links::new(faults, now),
-            protocol: Protocol::new(streams, wire::PROTOCOL, limits::CONCURRENT_GREETINGS, false),
+            protocol: Protocol::new(streams, wire::PROTOCOL, CONCURRENT_GREETINGS, false),
             streams: streams.clone(),
             pumps: Pumps::new(node.internal(), sender),
             inputs,
@@ -164,8 +173,7 @@ impl Leaves {
             StreamEvent::Inbound(caller, mut stream) => {
                 let greeted = async move {
                     let greeting =
-                        io_timeout(limits::IO_TIMEOUT, frame::read(&mut *stream, limits::GREETING_BYTES))
-                            .await;
+                        io_timeout(limits::IO_TIMEOUT, frame::read(&mut *stream, GREETING_BYTES)).await;
                     greeting.map_or(GreetingResult::Nothing, |greeting| {
                         GreetingResult::ByLeaf(caller, *stream, greeting)
                     })
@@ -282,7 +290,7 @@ impl Leaves {
         let call = async move {
             let mut stream = stream.await?;
             frame::write(&mut stream, &greeting).await?;
-            let answer = frame::read(&mut stream, limits::GREETING_BYTES).await?;
+            let answer = frame::read(&mut stream, GREETING_BYTES).await?;
             Ok((stream, answer))
         };
         self.protocol

@@ -10,7 +10,6 @@ use std::time::Instant;
 use libp2p::{Multiaddr, PeerId, identity::Keypair};
 
 use super::{
-    limits,
     links::{LinkOutput, Links, fault_subject},
     registry::{self, AdmissionError, Enrolment, LeafInvitation, NameUse, Registry},
     wire::Greeting,
@@ -42,6 +41,10 @@ use crate::{
         rooms::{FarEnd, Rooms, private::invitation_id},
     },
 };
+
+/// Number of random bytes in the seed of an invitation. They only distinguish a hub's invitations; the other 12
+/// bytes prove who has created the invitation.
+const NONCE_BYTES: usize = 4;
 
 pub(crate) struct Hub {
     pub(super) registry: Registry,
@@ -186,7 +189,7 @@ impl Hub {
     }
 
     /// Returns the seed of an invitation: the nonce, followed by bytes that only this hub can derive from it.
-    fn seed(&self, room: &Room, nonce: &[u8; limits::NONCE_BYTES], rooms: &Rooms) -> Option<Seed> {
+    fn seed(&self, room: &Room, nonce: &[u8; NONCE_BYTES], rooms: &Rooms) -> Option<Seed> {
         let fleet = rooms.membership().meeting_point(room);
         let derived = self
             .key

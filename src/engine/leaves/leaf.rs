@@ -10,13 +10,13 @@ use async_channel::Sender;
 use libp2p::{Multiaddr, PeerId};
 
 use super::{
-    limits,
     links::{LinkOutput, Links},
     uplink::Uplink,
     wire::Greeting,
 };
 use crate::{
     base::{
+        backoff::Backoff,
         faults::{FaultList, Kind, faults},
         model::{
             Invitation, Nick, Room,
@@ -30,6 +30,9 @@ use crate::{
         rooms::{FarEnd, Rooms, limits::CONFIRM_PATIENCE},
     },
 };
+
+/// Pauses between a leaf's calls to a hub that refuses it.
+const CALL_BACKOFF: Backoff = Backoff { first: Duration::from_millis(500), most: Duration::from_secs(30) };
 
 pub(crate) struct Leaf {
     uplink: Uplink,
@@ -310,7 +313,7 @@ impl Leaf {
             self.uplink.save();
         }
         self.set_obstacle(None);
-        self.next_call = Some(now + limits::CALL_BACKOFF.first);
+        self.next_call = Some(now + CALL_BACKOFF.first);
         self.call_pause = Duration::ZERO;
         let output = links.open(peer, far, answer, &mut rooms.bridge()?);
         if let Some(last) = self.confirmations.last() {
@@ -320,7 +323,7 @@ impl Leaf {
     }
 
     fn back_off(&mut self, now: Instant) {
-        self.call_pause = limits::CALL_BACKOFF.after(self.call_pause);
+        self.call_pause = CALL_BACKOFF.after(self.call_pause);
         self.next_call = Some(now + self.call_pause);
     }
 

@@ -6,7 +6,12 @@
 //! the *mark*: the position in the far end's log up to which this node has stored the messages. A *gap* is a
 //! placeholder for lost messages.
 
-use std::{collections::VecDeque, mem, ops::Range, time::Instant};
+use std::{
+    collections::VecDeque,
+    mem,
+    ops::Range,
+    time::{Duration, Instant},
+};
 
 use async_channel::Sender;
 
@@ -31,6 +36,20 @@ use crate::{
         rooms::{Arrival, Bridge, BridgedLine, FarEnd, Progress, Read},
     },
 };
+
+/// Maximum number of frames queued for a stream. A window has fewer messages, so only a peer that does not read
+/// reaches this limit.
+const QUEUED_FRAMES: usize = 1024;
+
+/// Maximum number of log entries that one link reads in a turn of the node's loop.
+const READS_PER_TURN: usize = 256;
+
+/// Delay of an acknowledgement that the sender is not waiting for. Acknowledging each reading would double a
+/// leaf's traffic.
+const ACKNOWLEDGEMENT_DELAY: Duration = Duration::from_secs(60);
+
+/// Age from which a message counts as part of a backlog, and is acknowledged without delay.
+const BACKLOG_AGE_MS: u64 = 2000;
 
 pub(super) struct Link {
     pub(super) far: FarEnd,
@@ -346,7 +365,7 @@ impl Link {
     pub(super) fn on_stored(&mut self, now: Instant) {
         let received = &mut self.received;
         received.stored += mem::take(&mut received.staged);
-        received.due.get_or_insert(now + limits::ACKNOWLEDGEMENT_DELAY);
+        received.due.get_or_insert(now + ACKNOWLEDGEMENT_DELAY);
         if received.lines.is_empty() {
             received.bodies.clear();
         }
@@ -398,7 +417,7 @@ impl Link {
                 frame.backlog =
                     bridge.end(&far.room, true).saturating_sub(sent.offset) + sent.unsent.len() as u64;
             }
-            if self.output.len() >= limits::QUEUED_FRAMES || self.output.try_send(Box::new(frame)).is_err() {
+            if self.output.len() >= QUEUED_FRAMES || self.output.try_send(Box::new(frame)).is_err() {
                 self.output.close();
             }
         }
@@ -418,7 +437,7 @@ impl Link {
     fn fill(&mut self, frame: &mut Frame, bridge: &mut Bridge<'_>) -> Read {
         let Link { far, sent, .. } = self;
         let mut cost: usize = sent.in_flight.iter().map(|line| line.cost as usize).sum();
-        for _ in 0..limits::READS_PER_TURN {
+        for _ in 0..READS_PER_TURN {
             while cost < limits::WINDOW_BYTES
                 && let Some(mut line) = sent.next_line()
             {
@@ -427,9 +446,8 @@ impl Link {
                     continue;
                 }
                 cost += line.cost();
-                frame.is_urgent |= !far.is_hub()
-                    || cost >= limits::WINDOW_BYTES / 2
-                    || line.age_ms >= limits::BACKLOG_AGE_MS;
+                frame.is_urgent |=
+                    !far.is_hub() || cost >= limits::WINDOW_BYTES / 2 || line.age_ms >= BACKLOG_AGE_MS;
                 sent.in_flight.push_back(InFlight {
                     end: line.end,
                     cost: line.cost() as u32,

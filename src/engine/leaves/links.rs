@@ -5,7 +5,10 @@
 //! sending, the links take turns at reading *pages* of the room's log from disk. All access to the rooms goes
 //! through a [`Bridge`].
 
-use std::{collections::VecDeque, time::Instant};
+use std::{
+    collections::VecDeque,
+    time::{Duration, Instant},
+};
 
 use async_channel::Receiver;
 use libp2p::PeerId;
@@ -25,13 +28,34 @@ use crate::{
             Room, Subject,
             cursor::{Mark, author_of},
         },
-        rate_limit::{self, Bucket},
+        rate_limit::{self, Bucket, Rate},
     },
     engine::{
         api::{Answer, Body, Refusal},
         rooms::{Arrival, Bridge, Crossing, FarEnd, Outcome, Read},
     },
 };
+
+/// Interval between two rounds while a sender waits for its acknowledgement. The node's own clients publish in
+/// between.
+const URGENT_ROUND_INTERVAL: Duration = Duration::from_millis(20);
+
+/// A round accepts no further sender once its messages cost this many bytes. That limits a round to about 200
+/// signatures.
+const ROUND_BYTES: usize = 64 * 1024;
+
+/// Interval at which all links are polled while messages wait for their acknowledgement, or for a disk.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Rate limit for the bytes that a hub accepts from one leaf: 4 KiB/s, with a burst that covers two weeks of one
+/// reading every 10 s. All leaves share the hub's part of each history.
+const LEAF_RATE: Rate = Rate { burst: 8 * 1024 * 1024, interval: Duration::from_micros(244) };
+
+/// Maximum total size of the retained messages of one leaf.
+const RETAINED_BYTES: usize = 64 * 1024;
+
+/// Minimum size that a retained message counts for, which is the smallest frame of a private room.
+const MIN_RETAINED_COST: usize = 512;
 
 pub(crate) struct Links {
     links: FlatMap<PeerId, Box<Link>>,
@@ -59,7 +83,7 @@ pub(crate) struct Links {
     clock_due: Option<Instant>,
     /// When to poll again, unless the rooms wake the node.
     due: Option<Instant>,
-    /// The token buckets for [`limits::LEAF_RATE`]. A bucket outlasts its link.
+    /// The token buckets for [`LEAF_RATE`]. A bucket outlasts its link.
     rates: FlatMap<PeerId, Bucket>,
     faults: FaultList,
     /// At a leaf: its active faults.
@@ -252,7 +276,7 @@ impl Links {
         self.ready.insert(peer);
         if link.waiting_cost() > 0 {
             let due = self.round_ended
-                + if link.is_urgent() { limits::URGENT_ROUND_INTERVAL } else { limits::ROUND_INTERVAL };
+                + if link.is_urgent() { URGENT_ROUND_INTERVAL } else { limits::ROUND_INTERVAL };
             self.round_due = Some(self.round_due.map_or(due, |earlier| earlier.min(due)));
             if !self.senders.contains(&peer) {
                 self.senders.push_back(peer);
@@ -365,7 +389,7 @@ impl Links {
                 self.unrecorded.insert(*peer);
             }
             if link.owes_acknowledgement() || link.offset() < bridge.end(&link.far.room, link.far.is_hub()) {
-                self.sweep_due.get_or_insert(now + limits::SWEEP_INTERVAL);
+                self.sweep_due.get_or_insert(now + SWEEP_INTERVAL);
             }
         }
         if let Some(link) = self.readers.front().and_then(|peer| self.links.get(peer))
@@ -385,14 +409,13 @@ impl Links {
         for peer in std::mem::take(&mut self.senders) {
             let Some(link) = self.links.get_mut(&peer) else { continue };
             let counted = if link.far.is_hub() { 0 } else { link.waiting_cost() as u32 };
-            let Some(bucket) = limits::LEAF_RATE.take_many(self.rates.get(&peer).copied(), counted, now)
-            else {
+            let Some(bucket) = LEAF_RATE.take_many(self.rates.get(&peer).copied(), counted, now) else {
                 self.senders.push_back(peer);
                 continue;
             };
-            if cost >= limits::ROUND_BYTES || *room.get_or_insert(link.far.room.clone()) != link.far.room {
+            if cost >= ROUND_BYTES || *room.get_or_insert(link.far.room.clone()) != link.far.room {
                 self.senders.push_back(peer);
-                pause = limits::URGENT_ROUND_INTERVAL;
+                pause = URGENT_ROUND_INTERVAL;
                 continue;
             }
             cost += link.waiting_cost();
@@ -421,7 +444,7 @@ impl Links {
 
     fn end_round(&mut self, outcome: Outcome, now: Instant) {
         self.round_ended = now;
-        self.round_due = self.round_due.map(|due| due.max(now + limits::URGENT_ROUND_INTERVAL));
+        self.round_due = self.round_due.map(|due| due.max(now + URGENT_ROUND_INTERVAL));
         for peer in std::mem::take(&mut self.round) {
             match (outcome, self.links.get_mut(&peer)) {
                 (Outcome::Published, Some(link)) => link.on_stored(now),
@@ -452,18 +475,16 @@ fn limit_retained(lines: &mut [Arrival], far: &FarEnd, bridge: &mut Bridge<'_>, 
         let subject = line.subject.parse().map_or(0, |subject: Subject| subject.hash());
         let size = if line.bytes.is_empty() { 0 } else { line.bytes.len() + line.properties.len() };
         let others = values.iter().filter(|(other, bytes)| *other != subject && *bytes > 0);
-        let used: usize = others.map(|(_, bytes)| limits::MIN_RETAINED_COST.max(*bytes)).sum();
+        let used: usize = others.map(|(_, bytes)| MIN_RETAINED_COST.max(*bytes)).sum();
         // An empty payload deletes the retained message, which is always allowed.
-        line.is_retained =
-            line.bytes.is_empty() || used + limits::MIN_RETAINED_COST.max(size) <= limits::RETAINED_BYTES;
+        line.is_retained = line.bytes.is_empty() || used + MIN_RETAINED_COST.max(size) <= RETAINED_BYTES;
         if line.is_retained {
             values.retain(|(other, _)| *other != subject);
             values.push((subject, size));
         } else {
             let why = format!(
                 "the leaf '{}' has {} bytes of retained values, so further ones are not retained; delete some",
-                far.name,
-                limits::RETAINED_BYTES
+                far.name, RETAINED_BYTES
             );
             faults!(faults, Kind::OverBudget).occur(&fault_subject(&far.name), why);
         }

@@ -33,11 +33,14 @@ use crate::{
     net::protocols::frame,
 };
 
+/// Maximum number of large payloads that a hub sends at once. Each needs the buffers of a fast connection.
+const CONCURRENT_BODIES: usize = 8;
+
 /// State shared by the tasks of all links.
 pub(super) struct Pumps {
     node: Handle,
     inputs: Sender<Box<Input>>,
-    /// Enforces [`limits::CONCURRENT_BODIES`].
+    /// Enforces [`CONCURRENT_BODIES`].
     bodies: Semaphore,
     /// At a leaf: the large payload that is being received. It outlasts a stream, so that a download can resume.
     partial: Mutex<PartialBody>,
@@ -61,12 +64,7 @@ pub(crate) struct Input {
 
 impl Pumps {
     pub(super) fn new(node: Handle, inputs: Sender<Box<Input>>) -> Arc<Self> {
-        Arc::new(Pumps {
-            node,
-            inputs,
-            bodies: Semaphore::new(limits::CONCURRENT_BODIES),
-            partial: Mutex::default(),
-        })
+        Arc::new(Pumps { node, inputs, bodies: Semaphore::new(CONCURRENT_BODIES), partial: Mutex::default() })
     }
 
     /// Adds the size limit for large payloads and the state of an interrupted download to a leaf's greeting.

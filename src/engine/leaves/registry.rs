@@ -31,6 +31,24 @@ use crate::{
     engine::ports,
 };
 
+/// Bytes of the memory budget that a leaf needs, most of them for its connection.
+const LEAF_BYTES: usize = 96 * 1024;
+
+/// Maximum number of enrolled and removed leaves together. A removal never expires, so a hub that reaches this
+/// number enrols no more leaves.
+const RECORDS: usize = 4 * limits::LEAVES;
+
+/// Maximum number of former names of renamed leaves that a hub withholds from new devices. Beyond one for each
+/// leaf, the oldest name becomes free.
+const FORMER_NAMES: usize = limits::LEAVES;
+
+/// Maximum size of the file `leaves`. No line has more than 256 bytes.
+const REGISTRY_BYTES: u64 = 256 * (RECORDS + FORMER_NAMES + limits::INVITATIONS + 1) as u64;
+
+/// Maximum number of devices that wait for approval. The one whose latest call is oldest is evicted, and returns
+/// with its next call.
+const MAX_APPLICANTS: usize = 64;
+
 const HEADER: &str = "warren leaves 1";
 
 #[derive(Default)]
@@ -134,7 +152,7 @@ pub(super) struct Enrolment {
 
 impl Registry {
     pub(super) fn open(path: Option<&Path>, faults: &FaultList) -> Self {
-        let (file, bytes) = StateFile::open(path, limits::REGISTRY_BYTES, faults);
+        let (file, bytes) = StateFile::open(path, REGISTRY_BYTES, faults);
         let mut registry = Registry { file, ..Registry::default() };
         registry.load(bytes);
         registry
@@ -375,7 +393,7 @@ impl Registry {
         let target = if leaf::is_easy_to_type(name) { name.into() } else { label::short(&applicant.peer) };
         let refusal = AdmissionError::NeedsApproval { reason: applicant.reason.clone(), target };
         self.waiting.retain(|other| other.peer != applicant.peer);
-        self.waiting.truncate(limits::MAX_APPLICANTS - 1);
+        self.waiting.truncate(MAX_APPLICANTS - 1);
         self.waiting.push_front(applicant);
         refusal
     }
@@ -399,9 +417,8 @@ impl Registry {
 
     /// Enrols a device as a leaf, and closes its invitation if that is for a single use.
     pub(super) fn enrol(&mut self, peer: PeerId, new: Enrolment) -> Result<(), AdmissionError> {
-        let most = limits::LEAVES.min(memory::budget() / limits::LEAF_BYTES).min(ports::most_served_peers());
-        if self.leaves.values().filter(|one| !one.is_removed).count() >= most
-            || self.leaves.len() >= limits::RECORDS
+        let most = limits::LEAVES.min(memory::budget() / LEAF_BYTES).min(ports::most_served_peers());
+        if self.leaves.values().filter(|one| !one.is_removed).count() >= most || self.leaves.len() >= RECORDS
         {
             return Err(AdmissionError::Full(most));
         }
@@ -425,7 +442,7 @@ impl Registry {
     }
 
     fn add_former(&mut self, peer: PeerId, old: Enrolment) {
-        if self.former.len() >= limits::FORMER_NAMES {
+        if self.former.len() >= FORMER_NAMES {
             self.former.pop_front();
         }
         self.former.push_back((peer, Enrolment { is_removed: true, ..old }));
@@ -444,7 +461,7 @@ impl Registry {
     /// Marks a leaf or a waiting device as removed, and returns its enrolment.
     pub(super) fn remove(&mut self, peer: &PeerId) -> Option<&Enrolment> {
         if let Some(at) = self.waiting.iter().position(|other| other.peer == *peer)
-            && self.leaves.len() < limits::RECORDS
+            && self.leaves.len() < RECORDS
         {
             let applicant = self.waiting.remove(at)?;
             self.leaves.insert(*peer, Box::new(applicant.enrolment));

@@ -25,6 +25,13 @@ use crate::{
     net::{limits::ADDRESS_BYTES, scope::peer_of},
 };
 
+/// Maximum number of addresses that a leaf stores besides those of its invitation. A hub with two transports and
+/// two IP versions has four, so this covers both locations of a hub that moves.
+const HUB_ADDRESSES: usize = 8;
+
+/// Maximum size of the file `hub`, which has an invitation, the hub's addresses and the IDs of former invitations.
+const UPLINK_BYTES: u64 = 8 * 1024;
+
 const HEADER: &str = "warren hub 1";
 
 #[derive(Default)]
@@ -45,7 +52,7 @@ pub(crate) struct Uplink {
 
 impl Uplink {
     pub(super) fn open(path: Option<&Path>, faults: &FaultList) -> Self {
-        let (file, bytes) = StateFile::open(path, limits::UPLINK_BYTES, faults);
+        let (file, bytes) = StateFile::open(path, UPLINK_BYTES, faults);
         let mut uplink = Uplink { file, ..Uplink::default() };
         uplink.load(bytes);
         uplink
@@ -92,7 +99,7 @@ impl Uplink {
     pub(super) fn addresses(&self) -> impl Iterator<Item = &Multiaddr> {
         self.hub.iter().flat_map(|(hub, invitation)| {
             let announced = self.announced.iter().filter(|addr| peer_of(addr) == Some(*hub));
-            invitation.addrs.iter().chain(announced.take(limits::HUB_ADDRESSES))
+            invitation.addrs.iter().chain(announced.take(HUB_ADDRESSES))
         })
     }
 
@@ -108,11 +115,11 @@ impl Uplink {
                 present.push(addr);
             }
         }
-        present.truncate(limits::HUB_ADDRESSES);
+        present.truncate(HUB_ADDRESSES);
         if present.iter().any(|addr| !self.announced.contains(addr)) {
             self.announced.retain(|addr| !present.contains(addr));
             self.announced.splice(..0, present);
-            self.announced.truncate(limits::HUB_ADDRESSES);
+            self.announced.truncate(HUB_ADDRESSES);
             self.save();
         }
     }
