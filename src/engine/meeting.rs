@@ -18,7 +18,7 @@ mod schedule;
 
 use std::{
     net::SocketAddr,
-    time::{Instant, SystemTime},
+    time::{Duration, Instant, SystemTime},
 };
 
 use libp2p::{PeerId, identity::Keypair};
@@ -46,6 +46,9 @@ use crate::{
         nat::hole_punch::udp::Nat,
     },
 };
+
+/// Minimum interval between two comparisons of the relations with the rooms, contacts and connections.
+const REVIEW_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Connects the [`Schedule`] to the DHT client, and diagnoses why a meeting fails.
 pub(crate) struct Meeting {
@@ -242,7 +245,7 @@ impl Meeting {
         } else {
             self.probe = None;
         }
-        self.review = now + limits::REVIEW_INTERVAL;
+        self.review = now + REVIEW_INTERVAL;
         for action in actions {
             match action {
                 Action::Get(key, urgency) => mainline.get(&Slot { key, salt: Vec::new() }, urgency, now),

@@ -31,6 +31,9 @@ use crate::{
     net::{address::Endpoint, nat::hole_punch::udp::Nat},
 };
 
+/// The size to which the plaintext of an address record is padded.
+const RECORD_BYTES: usize = 480;
+
 /// The random seed from which the key of a node's signalling slot is derived.
 pub(super) type SignalSeed = [u8; 16];
 
@@ -120,7 +123,7 @@ impl PeerRecord {
             addrs: self.place.addrs.iter().map(Multiaddr::to_vec).collect(),
             is_dialable: self.place.is_dialable,
         };
-        while wire.encoded_len() + FRAME_BYTES > limits::RECORD_BYTES {
+        while wire.encoded_len() + FRAME_BYTES > RECORD_BYTES {
             wire.addrs.pop()?;
         }
         let body = wire.encode_to_vec();
@@ -129,7 +132,7 @@ impl PeerRecord {
             prost::encode_length_delimiter(part.len(), &mut bytes).ok()?;
             bytes.extend(part);
         }
-        bytes.resize(limits::RECORD_BYTES, 0);
+        bytes.resize(RECORD_BYTES, 0);
         let nonce: [u8; NONCE_LEN] = random::bytes().ok()?;
         let cipher = derivation(secret).cipher(b"card", &[]).ok()?;
         cipher
@@ -277,7 +280,7 @@ mod tests {
     fn all_cards_have_one_size() {
         let key = Keypair::generate_secp256k1();
         let values = [0, 1, 50].map(|addrs| card(&key, addrs).seal(&key, &SECRET, &SLOT).expect("seals"));
-        assert_eq!(values.each_ref().map(Vec::len), [12 + limits::RECORD_BYTES + 16; 3]);
+        assert_eq!(values.each_ref().map(Vec::len), [12 + RECORD_BYTES + 16; 3]);
         assert!(PeerRecord::open(&values[2], &SECRET, &SLOT).expect("opens").place.addrs.len() >= 3);
     }
 

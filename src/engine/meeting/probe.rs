@@ -2,11 +2,19 @@
 //!
 //! If UDP is blocked, the DHT's hosts still answer by TCP, if only with a refusal.
 
-use std::{io::ErrorKind, net::SocketAddr, time::Instant};
+use std::{
+    io::ErrorKind,
+    net::SocketAddr,
+    time::{Duration, Instant},
+};
 
 use socket2::{Domain, Socket, Type};
 
-use super::limits;
+/// Maximum number of hosts of a silent DHT that are tried by TCP.
+const PROBED_HOSTS: usize = 6;
+
+/// How long to wait for the answers of those hosts.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// One test of the DHT's hosts. A new one starts each time that the DHT falls silent.
 pub(super) struct Probe {
@@ -31,8 +39,8 @@ impl Probe {
             let _ = udp.send(&[0]);
             Some([udp, connect(*host, Type::STREAM)?])
         };
-        let sockets = hosts.iter().take(limits::PROBED_HOSTS).filter_map(of_host).collect();
-        Probe { sockets, end: now + limits::PROBE_TIMEOUT, is_udp_blocked: false }
+        let sockets = hosts.iter().take(PROBED_HOSTS).filter_map(of_host).collect();
+        Probe { sockets, end: now + PROBE_TIMEOUT, is_udp_blocked: false }
     }
 
     /// Evaluates the sockets once the time is up. Until then, returns when to poll again.

@@ -30,15 +30,84 @@ use crate::{
     net::{discovery::mainline::Urgency, nat::hole_punch::Stage},
 };
 
+/// Interval at which an address record is republished.
+const RECORD_REFRESH: Duration = Duration::from_secs(55 * 60);
+
+/// First pause before a record that did not reach its slot is published again. The pause doubles up to
+/// [`RECORD_REFRESH`].
+const RECORD_RETRY: Duration = Duration::from_secs(4);
+
+/// Maximum number of relations whose lookups all fit into the NAT's table at once.
+const FEW_RELATIONS: usize = 3;
+
+/// How many times in a row all records may be republished because this node's addresses have changed.
+const RECORD_BURST: u32 = 8;
+
+/// Interval between such republications once the burst is spent.
+const RECORD_PACE: Duration = Duration::from_secs(5 * 60);
+
+/// How long a node polls quickly after its start, after an invitation, or after it begins to wait for a peer.
+const QUICK_PERIOD: Duration = Duration::from_secs(10 * 60);
+
+/// Interval between polls of a signalling slot while an answer is expected. A poll costs about 1.5 kB, and a put
+/// with its lookup about 25 kB.
+const POLL_CALLING: Duration = Duration::from_millis(700);
+
+/// Interval between polls of a signalling slot during [`QUICK_PERIOD`].
+const POLL_QUICK: Duration = Duration::from_millis(1500);
+
+/// Interval between polls of a signalling slot after [`QUICK_PERIOD`]. Such a poll asks one node, which costs 6 MB
+/// a day. The polls also keep the NAT's mapping alive, which may last only 30 s.
+const POLL_SLOW: Duration = Duration::from_secs(10);
+
+/// Replaces [`POLL_SLOW`] for a node with contacts, whose users wait at a prompt. It costs about 11 MB a day.
+const POLL_CONTACTS: Duration = Duration::from_secs(6);
+
+/// Replaces [`POLL_CONTACTS`] for a node with IPv6. It also costs about 11 MB a day.
+const POLL_CONTACTS_IPV6: Duration = Duration::from_secs(8);
+
+/// Replaces [`POLL_QUICK`] on a metered uplink.
+const POLL_METERED_QUICK: Duration = Duration::from_secs(6);
+
+/// Replaces [`POLL_SLOW`] on a metered uplink. It still keeps the NAT's mapping alive.
+const POLL_METERED_SLOW: Duration = Duration::from_secs(25);
+
+/// Pause between the first two reads of a peer's record. It doubles up to [`limits::READ_QUICK`], [`READ_SLOW`] or
+/// [`READ_MISSING`].
+const READ_FIRST: Duration = Duration::from_secs(1);
+
+/// Maximum pause between reads of an awaited peer's record after [`QUICK_PERIOD`].
+const READ_SLOW: Duration = Duration::from_secs(30);
+
+/// Maximum pause between reads of a missing member's record, to be multiplied by the number of missing members. A
+/// member that returns calls by itself, so these reads matter only if a signalling slot is jammed.
+const READ_MISSING: Duration = Duration::from_secs(20 * 60);
+
+/// The slots of yesterday and tomorrow are read once in this many reads, to find a peer with a wrong clock.
+const OTHER_DAYS: u32 = 8;
+
+/// Replaces [`OTHER_DAYS`] at the pace of [`READ_SLOW`], where each such read costs a lookup.
+const OTHER_DAYS_SLOW: u32 = 64;
+
+/// How long to look for a peer's record before reporting to the user that the DHT has none.
+const RECORD_PATIENCE: Duration = Duration::from_secs(20);
+
+const _: () = assert!(2 * RECORD_REFRESH.as_secs() < limits::RECORD_AGE.as_secs());
+
+const _: () = assert!(
+    POLL_SLOW.as_secs() < POLL_METERED_SLOW.as_secs()
+        && POLL_METERED_SLOW.as_secs() < limits::CALL_PATIENCE.as_secs()
+);
+
 /// Seconds in a day. The slots of records change daily.
 const DAY: u32 = 24 * 60 * 60;
 
 /// Pauses between the puts of a record that do not reach its slot.
-const RETRIES: Backoff = Backoff { first: limits::RECORD_RETRY, most: limits::RECORD_REFRESH };
+const RETRIES: Backoff = Backoff { first: RECORD_RETRY, most: RECORD_REFRESH };
 
 /// Rate limit for republishing all records after a change. The same rate applies separately to rewriting the shared
 /// slots after a member has left.
-const CHANGES: Rate = Rate { burst: limits::RECORD_BURST, interval: limits::RECORD_PACE };
+const CHANGES: Rate = Rate { burst: RECORD_BURST, interval: RECORD_PACE };
 
 /// A relation, and whether this node looks for its other end.
 #[derive(Clone, Copy)]
@@ -207,7 +276,7 @@ impl Schedule {
             let mut entry = match former.iter().position(|entry| entry.wish.relation == wish.relation) {
                 Some(at) => former.swap_remove(at),
                 None => {
-                    self.quick_until = now + limits::QUICK_PERIOD;
+                    self.quick_until = now + QUICK_PERIOD;
                     Entry::new(*wish, is_running && wish.relation.with == With::Guests, now)
                 }
             };
@@ -312,7 +381,7 @@ impl Schedule {
 
     /// Appends the actions that are due, and returns when to poll again.
     pub(super) fn poll(&mut self, time: Time, actions: &mut Vec<Action>) -> Option<Instant> {
-        let has_few_relations = self.entries.len() <= limits::FEW_RELATIONS;
+        let has_few_relations = self.entries.len() <= FEW_RELATIONS;
         let mut due = self.publish(has_few_relations, time, actions);
         let mut wake = |at: Option<Instant>| due = due.into_iter().chain(at).min();
         let missing = self.entries.iter().filter(|entry| entry.wish.want == Want::Missing).count() as u32;
@@ -333,19 +402,19 @@ impl Schedule {
             let is_published =
                 self.entries.iter().any(|entry| entry.wish.is_open == is_open && entry.has_record());
             let pause = match signal_slot.called {
-                Some(called) if time.now < called + limits::CALL_PATIENCE => limits::POLL_CALLING,
+                Some(called) if time.now < called + limits::CALL_PATIENCE => POLL_CALLING,
                 _ if !is_published => continue,
-                _ if self.is_metered && time.now < self.quick_until => limits::POLL_METERED_QUICK,
-                _ if self.is_metered => limits::POLL_METERED_SLOW,
-                _ if time.now < self.quick_until => limits::POLL_QUICK,
-                _ if has_contacts && !is_open && has_ipv6 => limits::POLL_CONTACTS_IPV6,
-                _ if has_contacts && !is_open => limits::POLL_CONTACTS,
-                _ => limits::POLL_SLOW,
+                _ if self.is_metered && time.now < self.quick_until => POLL_METERED_QUICK,
+                _ if self.is_metered => POLL_METERED_SLOW,
+                _ if time.now < self.quick_until => POLL_QUICK,
+                _ if has_contacts && !is_open && has_ipv6 => POLL_CONTACTS_IPV6,
+                _ if has_contacts && !is_open => POLL_CONTACTS,
+                _ => POLL_SLOW,
             };
             if signal_slot.polled.is_none_or(|polled| polled + pause <= time.now) {
                 signal_slot.polled = Some(time.now);
                 let slot = signal_slot.slot.key;
-                actions.push(if pause > limits::POLL_QUICK {
+                actions.push(if pause > POLL_QUICK {
                     Action::GetFromOne(slot)
                 } else {
                     Action::Get(slot, Urgency::Now)
@@ -379,7 +448,7 @@ impl Schedule {
             }
             self.changes = changed.or(self.changes);
             self.is_outdated = false;
-            self.refresh = Some(now + limits::RECORD_REFRESH);
+            self.refresh = Some(now + RECORD_REFRESH);
             for entry in &mut self.entries {
                 entry.next_put = Some(now);
             }
@@ -426,7 +495,7 @@ impl Schedule {
                     remote.obstacle(self.own.place.as_ref()?, is_awaited, now)?,
                     Some(remote.record.peer),
                 )),
-                None => (is_awaited && now >= entry.since + limits::RECORD_PATIENCE)
+                None => (is_awaited && now >= entry.since + RECORD_PATIENCE)
                     .then_some((Obstacle::NoRecord, relation.with.peer())),
             }?;
             let is_proven = match obstacle {
@@ -555,19 +624,19 @@ impl Entry {
     ) -> Option<Instant> {
         let most = match self.wish.want {
             Want::No => return None,
-            Want::Missing => limits::READ_MISSING * missing,
-            Want::Awaited if now < self.since + limits::QUICK_PERIOD => limits::READ_QUICK,
-            Want::Awaited => limits::READ_SLOW,
+            Want::Missing => READ_MISSING * missing,
+            Want::Awaited if now < self.since + QUICK_PERIOD => limits::READ_QUICK,
+            Want::Awaited => READ_SLOW,
         };
         if self.next_read <= now {
-            self.pause = Backoff { first: limits::READ_FIRST, most }.after(self.pause);
+            self.pause = Backoff { first: READ_FIRST, most }.after(self.pause);
             self.next_read = now + self.pause;
             self.reads = self.reads.wrapping_add(1);
             let Relation { secret, with } = self.wish.relation;
             let writer = if self.wish.is_open { None } else { with.peer() };
             // The other end's clock may show another day.
             let today = seconds / DAY;
-            let turns = if most == limits::READ_SLOW { limits::OTHER_DAYS_SLOW } else { limits::OTHER_DAYS };
+            let turns = if most == READ_SLOW { OTHER_DAYS_SLOW } else { OTHER_DAYS };
             let other_day = match self.reads % turns {
                 _ if self.remote.as_ref().is_some_and(|remote| remote.record.is_fresh(seconds)) => None,
                 _ if with == With::Members => None,

@@ -26,8 +26,22 @@ use crate::{
     net::nat::hole_punch::{Stage, udp::Nat},
 };
 
+/// Pause before a call is first repeated, since another caller may have overwritten it. The pause doubles.
+const CALL_FIRST: Duration = Duration::from_secs(12);
+
+/// Calls to a missing member that never signals stop when the pause reaches this length. They resume when the
+/// member republishes its record.
+const CALL_LAST: Duration = Duration::from_secs(96);
+
+/// Maximum pause between calls.
+const CALL_MOST: Duration = Duration::from_secs(20 * 60);
+
+/// Minimum pause before the next call after a peer's signal. If the punch fails, only silence lets a gateway forget
+/// a port that it gave away, which takes 30 s from the last dial.
+const CALL_REST: Duration = Duration::from_secs(60);
+
 /// Pauses between the calls to one peer.
-const CALLS: Backoff = Backoff { first: limits::CALL_FIRST, most: limits::CALL_MOST };
+const CALLS: Backoff = Backoff { first: CALL_FIRST, most: CALL_MOST };
 
 /// The state of the exchange with the other end of a relation.
 pub(super) struct Remote {
@@ -147,8 +161,7 @@ impl Remote {
 
     /// Whether this node keeps calling the peer. It gives up on a missing member, which calls when it returns.
     fn should_call(&self, want: Want) -> bool {
-        want == Want::Awaited
-            || want == Want::Missing && (self.has_signalled || self.pause < limits::CALL_LAST)
+        want == Want::Awaited || want == Want::Missing && (self.has_signalled || self.pause < CALL_LAST)
     }
 
     /// Returns when the next call is due.
@@ -177,8 +190,7 @@ impl Remote {
         if !has_fresh_signal || is_first {
             self.pause = CALLS.after(self.pause);
         }
-        self.again =
-            Some(now + self.pause.max(if has_fresh_signal { limits::CALL_REST } else { Duration::ZERO }));
+        self.again = Some(now + self.pause.max(if has_fresh_signal { CALL_REST } else { Duration::ZERO }));
         let purpose = match (stage, self.record.purpose) {
             (Some(Stage::Go), Purpose::Call) => Some(Purpose::Answer),
             (Some(Stage::Go), _) => None,

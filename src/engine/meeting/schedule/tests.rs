@@ -262,7 +262,7 @@ fn the_cards_of_members_that_have_left_cause_no_traffic_after_ten_minutes() {
     world.run(5);
     (0..5).for_each(|at| world.stop(at));
     world.start(0);
-    world.run(limits::QUICK_PERIOD.as_secs());
+    world.run(QUICK_PERIOD.as_secs());
     (world.nodes[0].gets, world.nodes[0].puts) = (0, 0);
     world.run(30 * 60);
     let Node { gets, puts, .. } = world.nodes[0];
@@ -379,7 +379,7 @@ fn both_ends_learn_why_they_do_not_meet() {
         world.is_walled = true;
         world.nodes.iter_mut().zip(places).for_each(|(node, place)| node.place = place);
         world.start(1);
-        world.run(limits::RECORD_PATIENCE.as_secs() + 1);
+        world.run(RECORD_PATIENCE.as_secs() + 1);
         assert_eq!(world.obstacle(1), Some(Obstacle::NoRecord));
         world.start(0);
         world.run(seconds + limits::READ_QUICK.as_secs());
@@ -479,7 +479,7 @@ fn an_idle_node_answers_a_contact_within_seven_seconds() {
             node.wishes[0] = Wish { is_contact: true, want, ..node.wishes[0] };
         }
         world.start(0);
-        world.run(limits::QUICK_PERIOD.as_secs() + phase);
+        world.run(QUICK_PERIOD.as_secs() + phase);
         world.start(1);
         world.run(7);
         assert!(world.have_met(0, 1), "{phase}");
@@ -491,7 +491,7 @@ fn a_metered_node_polls_seldom_and_is_still_found() {
     let mut world = World::invited(2);
     world.start(0);
     world.nodes[0].schedule.is_metered = true;
-    world.run(limits::QUICK_PERIOD.as_secs());
+    world.run(QUICK_PERIOD.as_secs());
     world.nodes[0].gets = 0;
     world.run(1000);
     assert!((19..=21).contains(&world.nodes[0].gets), "{}", world.nodes[0].gets);
