@@ -3,7 +3,7 @@
 //! A contact is a peer that the user has paired with and named. Each change starts a write of the file and sets
 //! [`Paired::is_changed`], so that the node applies it before its next event. `settings/contacts.rs` has the format.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use libp2p::{Multiaddr, PeerId};
 
@@ -33,6 +33,14 @@ use crate::{
         scope,
     },
 };
+
+/// Minimum interval between two writes of the file that only store new addresses. A contact must not be able to wear
+/// out the flash.
+const CONTACT_ADDRESSES_SAVE: Duration = Duration::from_secs(10 * 60);
+
+/// How long a removed contact stays connected, without its permissions, so that it learns that its channels are
+/// closed.
+const CONTACT_GOODBYE: Duration = Duration::from_millis(300);
 
 pub(crate) struct Paired {
     list: ContactList,
@@ -159,7 +167,7 @@ impl Paired {
     /// Removes a contact and its permissions.
     pub(crate) fn remove(&mut self, peer: PeerId, now: Instant) {
         self.take(&peer);
-        self.leaving.push((peer, now + limits::CONTACT_GOODBYE));
+        self.leaving.push((peer, now + CONTACT_GOODBYE));
         self.withdraw(&Grantee::Peer(peer), &[]);
     }
 
@@ -274,7 +282,7 @@ impl Paired {
     /// Writes new addresses if that is due. Returns a removed contact whose connections should be closed now.
     pub(crate) fn poll(&mut self, now: Instant) -> Option<PeerId> {
         if self.save_due.is_some_and(|due| due <= now) {
-            self.save_after = Some(now + limits::CONTACT_ADDRESSES_SAVE);
+            self.save_after = Some(now + CONTACT_ADDRESSES_SAVE);
             self.save();
         }
         self.leaving.first().is_some_and(|(_, due)| *due <= now).then(|| self.leaving.remove(0).0)
