@@ -45,6 +45,25 @@ use crate::{
     },
 };
 
+/// Timeout for an exchange with one peer, including the dial. The exchange takes four round trips.
+const PAIRING_EXCHANGE: Duration = Duration::from_secs(10);
+
+/// Pause before a peer whose exchange broke off is asked again.
+const PAIRING_RETRY: Duration = Duration::from_secs(2);
+
+/// How long a host that has stored the contact waits for its guest's receipt. A guest whose exchange has timed out can
+/// make another one in that time.
+const PAIRING_RECEIPT: Duration = Duration::from_secs(30);
+
+const _: () = assert!(2 * PAIRING_EXCHANGE.as_secs() + PAIRING_RETRY.as_secs() < PAIRING_RECEIPT.as_secs());
+
+/// Maximum number of exchanges that a node starts at once, and of those that it serves.
+const PAIRING_EXCHANGES: usize = 16;
+
+/// Maximum number of peers that a guest asks without any sign that they have the code. That is more than a node is
+/// connected to and knows on its local network, unless it is a large relay.
+const PAIRING_PEERS: usize = 1024;
+
 /// The open pairings of a node.
 pub(crate) struct Pairing {
     local: PeerId,
@@ -124,7 +143,7 @@ pub(crate) fn new_code() -> Option<Code> {
 
 impl Pairing {
     pub(crate) fn new(local: PeerId, streams: &Streams) -> Self {
-        let protocol = Protocol::new(streams, PROTOCOL, limits::PAIRING_EXCHANGES, false);
+        let protocol = Protocol::new(streams, PROTOCOL, PAIRING_EXCHANGES, false);
         Pairing {
             local,
             streams: streams.clone(),
@@ -199,7 +218,7 @@ impl Pairing {
     /// Adds a peer to those that may be the host: of the pairing with the meeting point `point`, or else of any.
     pub(crate) fn suspect(&mut self, peer: PeerId, point: Option<&Room>, now: Instant) {
         for open in self.open.iter_mut().filter(|open| !open.is_host() && peer != self.local) {
-            let most = limits::PAIRING_PEERS + point.map_or(0, |_| CANDIDATES);
+            let most = PAIRING_PEERS + point.map_or(0, |_| CANDIDATES);
             if open.peers.len() < most && point.is_none_or(|point| *point == open.meeting_point) {
                 open.peers.get_or_insert(peer, Some(now));
             }
@@ -229,7 +248,7 @@ impl Pairing {
                 let peers = [self.local, peer];
                 self.protocol.spawn(async move {
                     let ask = async { meet(lease.open(PROTOCOL).await?, false, peers, ends).await };
-                    io_timeout(limits::PAIRING_EXCHANGE, ask).await.unwrap_or_else(|e| match e.kind() {
+                    io_timeout(PAIRING_EXCHANGE, ask).await.unwrap_or_else(|e| match e.kind() {
                         io::ErrorKind::Unsupported | io::ErrorKind::PermissionDenied => TaskResult::Nothing,
                         _ => TaskResult::Missed(end, peer),
                     })
@@ -246,9 +265,8 @@ impl Pairing {
                 let hosts = self.open.iter().filter(|open| open.is_host());
                 let ends = hosts.map(|open| Arc::downgrade(&open.end)).collect();
                 let answer = meet(*stream, true, [self.local, caller.peer], ends);
-                let answer = async {
-                    io_timeout(limits::PAIRING_EXCHANGE, answer).await.unwrap_or(TaskResult::Nothing)
-                };
+                let answer =
+                    async { io_timeout(PAIRING_EXCHANGE, answer).await.unwrap_or(TaskResult::Nothing) };
                 self.protocol.serve(caller, answer, TaskResult::Nothing);
                 TaskResult::Nothing
             }
@@ -257,14 +275,14 @@ impl Pairing {
             TaskResult::Met(end, mut partner) => {
                 let Some(open) = self.find(&end) else { return Event::Changed };
                 if !open.has_met() {
-                    open.until = deadline_after(limits::PAIRING_RECEIPT);
+                    open.until = deadline_after(PAIRING_RECEIPT);
                 }
                 partner.greeting = open.greeting.get_or_insert(partner.greeting).clone();
                 Event::Met(open.number, Box::new(open.wish.clone()), partner)
             }
             TaskResult::Missed(end, peer) => {
                 if let Some(open) = self.find(&end) {
-                    open.peers.insert(peer, Some(Instant::now() + limits::PAIRING_RETRY));
+                    open.peers.insert(peer, Some(Instant::now() + PAIRING_RETRY));
                 }
                 Event::Changed
             }
@@ -307,7 +325,7 @@ impl Pairing {
             if is_host {
                 let confirmation = wire::confirm(&mut partner.stream, Some(outcome.contact.is_some()));
                 let has_receipts = partner.greeting.split('\n').nth(3) == Some(wire::RECEIPT);
-                if io_timeout(limits::PAIRING_EXCHANGE, confirmation).await.is_err() && has_receipts {
+                if io_timeout(PAIRING_EXCHANGE, confirmation).await.is_err() && has_receipts {
                     Delay::new(until.saturating_duration_since(Instant::now())).await;
                     outcome.message +=
                         "\nthe other end has not confirmed this; if it reports a failure, pair again";

@@ -3,11 +3,11 @@
 //! The host announces itself at its *servers*, which are its relays and bootstrap peers, and the guest asks there.
 //! Both use Kademlia's key and messages, so the other end may have any build.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use libp2p::{Multiaddr, PeerId};
 
-use super::{Pairing, TaskResult, limits};
+use super::{Pairing, TaskResult};
 use crate::{
     base::{features, timeout::io_timeout},
     net::{
@@ -18,6 +18,10 @@ use crate::{
         scope::Networks,
     },
 };
+
+/// Interval at which a build without Kademlia announces or looks up a pairing at its relays, and the timeout for each
+/// request. A user is waiting, and a request costs less than 1 kB.
+const PAIRING_SERVERS_PACE: Duration = Duration::from_secs(5);
 
 impl Pairing {
     /// Returns when to call [`Self::ask_servers`].
@@ -33,7 +37,7 @@ impl Pairing {
         networks: &Networks,
         now: Instant,
     ) {
-        self.servers_due = now + limits::PAIRING_SERVERS_PACE;
+        self.servers_due = now + PAIRING_SERVERS_PACE;
         for open in self.open.iter().filter(|open| !open.has_met()) {
             let announced = open.is_host().then(|| (self.local, own.to_vec()));
             let request = single::request(RoomKey::new(&open.meeting_point), announced);
@@ -47,7 +51,7 @@ impl Pairing {
                 let point = open.meeting_point.clone();
                 self.protocol.spawn(async move {
                     let ask = async { single::ask(stream.await?, request, networks).await };
-                    let found = io_timeout(limits::PAIRING_SERVERS_PACE, ask).await;
+                    let found = io_timeout(PAIRING_SERVERS_PACE, ask).await;
                     found.map_or(TaskResult::Nothing, |peers| TaskResult::Found(point, peers))
                 });
             }

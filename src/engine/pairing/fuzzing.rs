@@ -7,10 +7,7 @@ use libp2p::Multiaddr;
 use prost::Message as _;
 use smol::future::block_on;
 
-use super::{
-    limits,
-    wire::{self, LocalEnd},
-};
+use super::wire::{self, LocalEnd};
 use crate::{
     base::{
         base64,
@@ -32,7 +29,7 @@ pub(crate) fn guest(input: &[u8]) -> bool {
     }
     let mut stream = AllowStdIo::new(Guest(script(&[&[0; 64], input].concat()).into_inner(), &end));
     let Ok(met) = block_on(wire::exchange(&mut stream, true, peers, ends)) else { return false };
-    assert!(met.greeting.len() <= limits::PAIRING_GREETING_BYTES);
+    assert!(met.greeting.len() <= wire::PAIRING_GREETING_BYTES);
     let mut lines = met.greeting.split('\n');
     let [nick, rights, invitation] = [(); 3].map(|()| lines.next().unwrap_or_default());
     for right in rights.split(' ').filter_map(|word| word.parse::<Right>().ok()) {

@@ -28,11 +28,16 @@ use futures::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use libp2p::{PeerId, StreamProtocol};
 use ring::hmac;
 
-use super::limits;
 use crate::{
-    base::{model::code::Code, random},
+    base::{
+        model::{code::Code, limits::INVITATION_BYTES},
+        random,
+    },
     net::protocols::frame,
 };
+
+/// Maximum size of a greeting, which has a name, the granted permissions and an invitation.
+pub(super) const PAIRING_GREETING_BYTES: usize = INVITATION_BYTES + 2048;
 
 pub(super) const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/pair/1.0.0");
 
@@ -127,7 +132,7 @@ pub(super) async fn exchange(
     // The code must not stay valid while this task waits for the peer.
     drop(end);
     frame::write(stream, &greeting).await?;
-    Ok(Met { end: weak_end, secret, greeting: frame::read(stream, limits::PAIRING_GREETING_BYTES).await? })
+    Ok(Met { end: weak_end, secret, greeting: frame::read(stream, PAIRING_GREETING_BYTES).await? })
 }
 
 /// Runs the last step of the exchange. The host sends its `verdict`, which is whether it has stored the contact, and

@@ -120,7 +120,7 @@ fn a_peer_in_the_middle_cannot_pass_the_proofs_on() {
 
 #[test]
 fn a_greeting_above_the_limit_is_not_read() {
-    let long = end(1, &"x".repeat(limits::PAIRING_GREETING_BYTES));
+    let long = end(1, &"x".repeat(PAIRING_GREETING_BYTES));
     let ((host, _), _) = meet(peers(), &[&end(1, "pi")], &long);
     assert!(host.is_err_and(|e| e.kind() == io::ErrorKind::InvalidData));
 }
