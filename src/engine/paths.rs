@@ -60,6 +60,9 @@ use crate::{
     },
 };
 
+/// Maximum number of private addresses at which a relayed contact is dialled: both transports, wired and wireless.
+const NEARBY_ADDRESSES: usize = 4;
+
 /// Whether the build has this subsystem. A build with one transport has few paths to choose from, and has to stay small.
 pub(crate) const IS_BUILT: bool = features::QUIC.is_built;
 
@@ -258,7 +261,7 @@ impl Paths {
                 && ip.is_private()
                 && !connections.book.networks().is_on_link(ip.into())
                 && scope::is_transport_address(addr)
-                && nearby.len() < limits::NEARBY_ADDRESSES
+                && nearby.len() < NEARBY_ADDRESSES
                 && let Ok(addr) = addr.clone().with_p2p(peer)
             {
                 nearby.push(addr);

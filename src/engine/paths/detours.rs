@@ -3,12 +3,20 @@
 //! Each regular dial starts a *round* of two steps: first the other transport at the same port, then the HTTP proxy.
 //! This module does no I/O and takes the time as an argument.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use libp2p::{Multiaddr, PeerId, multiaddr::Protocol, swarm::ConnectionId};
 
 use super::{limits, outages::Outages};
 use crate::net::scope;
+
+/// Minimum pause between the last step of a round and the next round. The first dials of the round have timed out by
+/// then.
+const DETOUR_PAUSE: Duration = Duration::from_secs(8);
+
+/// After this many rounds, only one round in this many tries QUIC, which costs 6 kB where nothing answers. The same
+/// holds for TCP while knocks show that it gets no answer.
+const QUIC_GUESS_ROUNDS: u32 = 8;
 
 #[derive(Default)]
 pub(super) struct Detours(Vec<Host>);
@@ -56,8 +64,8 @@ impl Detours {
                 self.0.remove(at);
             }
             let is_worth_trying = !(scope::is_quic(&twin) || outages.is_knocking(addr))
-                || rounds < limits::QUIC_GUESS_ROUNDS
-                || rounds.is_multiple_of(limits::QUIC_GUESS_ROUNDS);
+                || rounds < QUIC_GUESS_ROUNDS
+                || rounds.is_multiple_of(QUIC_GUESS_ROUNDS);
             let step = Some(if is_worth_trying && !addrs.contains(&twin) {
                 Step::OtherTransport
             } else {
@@ -98,7 +106,7 @@ impl Detours {
             }
             Step::Proxy => {
                 host.step = None;
-                host.due = now + limits::DETOUR_PAUSE;
+                host.due = now + DETOUR_PAUSE;
             }
         }
         let is_twin = step == Step::OtherTransport || scope::is_quic(&host.addr);

@@ -4,12 +4,28 @@
 //! answer, too. When the host is back, the neighbours that were lost with it are dialled. This module only schedules
 //! that work; it does no I/O and takes the time as an argument.
 
-use std::{net::SocketAddr, time::Instant};
+use std::{
+    net::SocketAddr,
+    time::{Duration, Instant},
+};
 
 use libp2p::{Multiaddr, PeerId};
 
 use super::limits;
 use crate::net::gossip::limits::DEAD_LINK;
+
+/// Later in an outage, the pause between knocks is the duration of the outage divided by this.
+const KNOCK_DIVISOR: u32 = 200;
+
+/// Replaces [`KNOCK_DIVISOR`] on a metered uplink, which results in about 140 knocks.
+const KNOCK_DIVISOR_METERED: u32 = 20;
+
+/// How long a lost host gets knocks, about 900 in all. The pauses are then as long as those of the regular dials.
+const KNOCK_DURATION: Duration = Duration::from_secs(2 * 3600);
+
+/// Number of dials of a neighbour that was lost together with a host that is back. The neighbour may need a moment
+/// longer to return.
+const REUNION_DIALS: u8 = 3;
 
 /// The lost hosts and neighbours, the oldest first.
 #[derive(Default)]
@@ -90,11 +106,11 @@ impl Outages {
         lost.tries = lost.tries.saturating_add(1);
         let (due, pause, goes_on) = match &lost.host_addrs {
             Some((socket, _)) => {
-                let divisor = if is_metered { limits::KNOCK_DIVISOR_METERED } else { limits::KNOCK_DIVISOR };
+                let divisor = if is_metered { KNOCK_DIVISOR_METERED } else { KNOCK_DIVISOR };
                 let pause = limits::KNOCK_PAUSE.max(outage / divisor);
-                (Due::Knock(lost.peer, *socket), pause, outage < limits::KNOCK_DURATION)
+                (Due::Knock(lost.peer, *socket), pause, outage < KNOCK_DURATION)
             }
-            None => (Due::Dial(lost.peer), limits::DETOUR_STEP, lost.tries < limits::REUNION_DIALS),
+            None => (Due::Dial(lost.peer), limits::DETOUR_STEP, lost.tries < REUNION_DIALS),
         };
         lost.due = goes_on.then(|| now + pause);
         Some(due)

@@ -31,9 +31,28 @@ use crate::{
         connections::upkeep::PING,
         nat::autonat::exchange::DrivenConnection,
         protocols::Streams,
-        transport::{self, Authenticated, Outbound, TransportSet, Unsecured},
+        transport::{self, Authenticated, Outbound, TransportSet, Unsecured, limits::SLOW_RATE},
     },
 };
+
+/// Number of bytes that a probe sends and gets back. That is more than the burst of a throttle, and takes four round
+/// trips on a new connection.
+const PROBE_BYTES: usize = 48 * 1024;
+
+/// Number of bytes that a probe sends at first. That doubles with each round trip, so a slow link is not filled for
+/// long.
+const PROBE_FIRST_BYTES: usize = PROBE_BYTES / 7;
+
+const _: () = assert!(PROBE_BYTES as u64 / limits::PROBE_DURATION.as_secs() < SLOW_RATE as u64);
+
+/// A measurement is discarded if this node is stalled for this long, since that could make a good path seem slow.
+const STALL: Duration = Duration::from_secs(1);
+
+/// Timeout for the handshake of a probe. Both transports send their first packet three times within this.
+const PROBE_HANDSHAKE: Duration = Duration::from_secs(4);
+
+/// Number of bytes in the last probe, which only tests whether a full packet passes.
+const LAST_PROBE_BYTES: usize = 2048;
 
 /// The measurements of one trial.
 pub(super) struct Probes {
@@ -85,8 +104,8 @@ async fn unless_stalled<T>(measuring: impl Future<Output = T>) -> Option<T> {
     let mut measuring = pin!(measuring);
     loop {
         let began = Instant::now();
-        match timeout(limits::STALL / 4, &mut measuring).await {
-            _ if began.elapsed() > limits::STALL => return None,
+        match timeout(STALL / 4, &mut measuring).await {
+            _ if began.elapsed() > STALL => return None,
             None => {}
             done => return done,
         }
@@ -97,7 +116,7 @@ async fn unless_stalled<T>(measuring: impl Future<Output = T>) -> Option<T> {
 fn measure_new_connection(transport: &mut Authenticated, addr: Multiaddr) -> BoxFuture<'static, Option<u32>> {
     let dial = transport.dial(addr, DialOpts { role: Endpoint::Dialer, port_use: PortUse::New });
     Box::pin(async move {
-        let (_, muxer) = timeout(limits::PROBE_HANDSHAKE, dial.ok()?).await?.ok()?;
+        let (_, muxer) = timeout(PROBE_HANDSHAKE, dial.ok()?).await?.ok()?;
         let mut connection = DrivenConnection(muxer);
         // A new connection permits a stream at once.
         let stream = poll_fn(|cx| connection.poll_open(cx)).now_or_never()?.ok()?;
@@ -113,14 +132,13 @@ async fn rate(stream: BoxFuture<'static, io::Result<Unsecured>>, time: Duration)
     let began = Instant::now();
     let mut sent = 0;
     let mut returned = 0;
-    let all =
-        if time == limits::LAST_PROBE_DURATION { limits::LAST_PROBE_BYTES } else { limits::PROBE_BYTES };
+    let all = if time == limits::LAST_PROBE_DURATION { LAST_PROBE_BYTES } else { PROBE_BYTES };
     let exchange = async {
         let mut stream = pin!(stream.await?);
         let mut bytes = [0; 1024];
         poll_fn(|cx| {
             while returned < all {
-                let most = all.min(limits::PROBE_FIRST_BYTES + 2 * returned);
+                let most = all.min(PROBE_FIRST_BYTES + 2 * returned);
                 while sent < most
                     && let Poll::Ready(count @ 1..) =
                         stream.as_mut().poll_write(cx, &bytes[..bytes.len().min(most - sent)])?

@@ -3,7 +3,11 @@
 //! If TCP is better, the peer's address is *shunned*: the transport refuses QUIC to it and from it. Dials, relays and
 //! hole punches then fall back to TCP as they do where UDP is blocked, even with a peer of an earlier release.
 
-use std::{net::IpAddr, sync::atomic::Ordering::Relaxed, time::Instant};
+use std::{
+    net::IpAddr,
+    sync::atomic::Ordering::Relaxed,
+    time::{Duration, Instant},
+};
 
 use futures::FutureExt;
 use libp2p::{Multiaddr, PeerId, swarm::ConnectionId};
@@ -27,6 +31,13 @@ use crate::{
         },
     },
 };
+
+/// How long QUIC is refused for a shunned address. That outlasts the hole punches of the new connection.
+const SHUN_DURATION: Duration = Duration::from_secs(30 * 60);
+
+/// Interval at which a shunned peer is checked for a connection. Without one, the shun is lifted, since a bad path is
+/// better than none.
+const SHUN_CHECK: Duration = Duration::from_secs(20);
 
 pub(super) struct Replacing {
     /// The running trial. There is only one at a time, or they would measure each other.
@@ -143,12 +154,7 @@ impl Replacing {
                     if self.shuns.len() == limits::ENTRIES {
                         self.shuns.remove(0);
                     }
-                    self.shuns.push(Shun {
-                        peer,
-                        ip,
-                        until: now + limits::SHUN_DURATION,
-                        due: now + limits::SHUN_CHECK,
-                    });
+                    self.shuns.push(Shun { peer, ip, until: now + SHUN_DURATION, due: now + SHUN_CHECK });
                     for id in quic_connections(table, peer) {
                         network.close(id);
                     }
@@ -179,7 +185,7 @@ impl Replacing {
     pub(super) fn poll(&mut self, table: &ConnectionTable, now: Instant) {
         while let Some(at) = self.shuns.iter().position(|shun| shun.due <= now) {
             let shun = &mut self.shuns[at];
-            shun.due = now + limits::SHUN_CHECK;
+            shun.due = now + SHUN_CHECK;
             let is_lost = !table.has(&shun.peer);
             if is_lost || now >= shun.until {
                 self.shuns.remove(at);

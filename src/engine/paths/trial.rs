@@ -7,7 +7,20 @@
 use std::time::{Duration, Instant};
 
 use super::limits;
-use crate::net::transport::{gauge::Symptom, limits::SLOW_RATE};
+use crate::{
+    base::backoff::Backoff,
+    net::transport::{gauge::Symptom, limits::SLOW_RATE},
+};
+
+/// The factor by which TCP has to be faster to replace QUIC. Two flows that share a link differ by less.
+const TCP_ADVANTAGE: u32 = 4;
+
+/// How long a symptom is ignored after trials that found nothing. A trial costs up to 400 kB.
+const TRIAL_PAUSE: Backoff = Backoff::with_doublings(Duration::from_secs(15), 7);
+
+/// Minimum time for which symptoms are ignored if the link or the peer is slow by itself. A trial occupies such a link
+/// for some seconds.
+const SLOW_PAUSE: Duration = Duration::from_secs(120);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
@@ -37,7 +50,7 @@ pub(super) async fn judge(mut measure: impl Measure) -> Verdict {
     }
     let compared = measure.witness().await;
     let (quic, tcp) = compared.unwrap_or_default();
-    let is_beaten = |rate: u32| tcp >= SLOW_RATE && rate < SLOW_RATE.min(tcp / limits::TCP_ADVANTAGE);
+    let is_beaten = |rate: u32| tcp >= SLOW_RATE && rate < SLOW_RATE.min(tcp / TCP_ADVANTAGE);
     let is_worse = is_beaten(rate.max(quic));
     if !is_worse && rate > 0 {
         return if compared.is_some() { Verdict::Slow } else { Verdict::Keep };
@@ -71,16 +84,16 @@ impl SymptomPauses {
         for symptom in [Symptom::Trickle, Symptom::Loss, Symptom::Void] {
             self.on_kept(symptom, now);
             let (_, pause) = &mut self.0[symptom as usize];
-            *pause = limits::SLOW_PAUSE.max(*pause);
+            *pause = SLOW_PAUSE.max(*pause);
         }
     }
 
     /// Ignores a symptom for a time that grows while the symptom keeps coming back.
     pub(super) fn on_kept(&mut self, symptom: Symptom, now: Instant) {
         let (since, pause) = &mut self.0[symptom as usize];
-        let has_lasted = now < *since + *pause + limits::TRIAL_PAUSE.most;
+        let has_lasted = now < *since + *pause + TRIAL_PAUSE.most;
         *since = now;
-        *pause = limits::TRIAL_PAUSE.after(if has_lasted { *pause } else { Duration::ZERO });
+        *pause = TRIAL_PAUSE.after(if has_lasted { *pause } else { Duration::ZERO });
     }
 }
 
