@@ -1,10 +1,11 @@
-//! The writer of the history files of 0.2 and 0.3. A node stores its history in a database, so only programs that
-//! use the released type [`Disk`] write such files. [`disk`] describes the format and reads it.
+//! The writer of the history files of 0.2 and 0.3. A node stores its history in a database, so only programs
+//! that use the released type [`Disk`] write such files. [`disk`] describes the format and reads it.
 //!
-//! A write appends to the latest file of this process while that file is small. Otherwise it creates a new file
-//! atomically, so that the file is either complete or missing after a power cut. When there are many files, or
-//! much of their content has expired, they are compacted: new files with the whole history replace them. A damaged
-//! file is set aside at that point instead of being removed. Files of other programs are never touched.
+//! A write appends to the latest file of this process while that file is small. Otherwise it creates a new
+//! file atomically, so that the file is either complete or missing after a power cut. When there are many
+//! files, or much of their content has expired, they are compacted: new files with the whole history replace
+//! them. A damaged file is set aside at that point instead of being removed. Files of other programs are
+//! never touched.
 
 use std::{
     fs, io,
@@ -37,12 +38,12 @@ const LOG_TARGET: &str = "warren::rooms::history::disk";
 /// Maximum bytes of messages in one file. A whole file is in memory while it is written or read.
 const FILE_BYTES: usize = 3 * limits::HISTORY_SAVE_BYTES;
 
-/// Interval between checks for expired messages in the files. Without them, a quiet room would be compacted only
-/// after months, when it has filled [`limits::HISTORY_FILES`].
+/// Interval between checks for expired messages in the files. Without them, a quiet room would be compacted
+/// only after months, when it has filled [`limits::HISTORY_FILES`].
 const CHECK_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// A check compacts the files if their expired bytes exceed the size of the history divided by this. So retained
-/// values are not rewritten daily for the sake of a few lines.
+/// A check compacts the files if their expired bytes exceed the size of the history divided by this. So
+/// retained values are not rewritten daily for the sake of a few lines.
 const EXPIRED_PART: usize = 8;
 
 /// A room, and the envelope of one of its messages.
@@ -68,8 +69,8 @@ pub struct Disk {
     next_check: Option<Instant>,
     /// The number of the latest file.
     latest: Option<u32>,
-    /// Bytes that may still be appended to the latest file. 0 for a file of an earlier process, whose end may be
-    /// incomplete.
+    /// Bytes that may still be appended to the latest file. 0 for a file of an earlier process, whose end may
+    /// be incomplete.
     slack: usize,
     /// The result of the write that is under way.
     saving: Option<Receiver<Saved>>,
@@ -82,7 +83,8 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// Reads the existing files in order, and calls `found` for each message. Creates the directory if it is missing.
+    /// Reads the existing files in order, and calls `found` for each message. Creates the directory if it is
+    /// missing.
     ///
     /// # Errors
     /// The directory cannot be created or read.
@@ -259,7 +261,8 @@ impl Disk {
     }
 }
 
-/// Writes the messages to new files with the first free numbers after `latest`, and then removes the `replaced` files.
+/// Writes the messages to new files with the first free numbers after `latest`, and then removes the
+/// `replaced` files.
 fn write_new(dir: &Path, latest: Option<u32>, mut messages: &[Stored], replaced: &[(u32, bool)]) -> Saved {
     let mut number = latest.map_or(0, |latest| latest.wrapping_add(1));
     let mut numbers = Vec::new();
