@@ -4,16 +4,33 @@
 //! reservation, but a silent address takes ten seconds, and the next dial waits for that. So the circuits are tried
 //! again meanwhile.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use libp2p::{PeerId, swarm::ConnectionId};
 
 use super::{
     Connections, Network,
     dialer::{dial_opts, one_circuit_each},
-    limits,
 };
-use crate::{base::logs, net::scope};
+use crate::{
+    base::logs,
+    net::{relay::limits::RELAY_BURST_PER_PEER, scope},
+};
+
+/// Maximum number of lost peers that get extra dials. A further one evicts the oldest.
+const COMEBACKS: usize = 3;
+
+/// Maximum number of extra dials of one peer. Together they last as long as two dials that hang.
+const COMEBACK_TRIES: u8 = 7;
+
+/// Pause between two extra dials.
+const COMEBACK_PAUSE: Duration = Duration::from_secs(3);
+
+/// A dial that has lasted this long is considered to hang. A circuit takes about five round trips.
+const DIAL_HANGS: Duration = Duration::from_millis(1500);
+
+// A relay's rate limit must leave room for regular dials.
+const _: () = assert!(COMEBACKS * (COMEBACK_TRIES as usize) < RELAY_BURST_PER_PEER as usize);
 
 /// The recently lost peers, the oldest first.
 #[derive(Default)]
@@ -31,11 +48,11 @@ struct Comeback {
 impl Comebacks {
     pub(super) fn on_lost(&mut self, peer: PeerId, now: Instant) {
         self.0.retain(|comeback| comeback.peer != peer);
-        if self.0.len() >= limits::COMEBACKS {
+        if self.0.len() >= COMEBACKS {
             self.0.remove(0);
         }
-        let due = now + limits::COMEBACK_PAUSE;
-        self.0.push(Comeback { peer, due, left: limits::COMEBACK_TRIES, dials: Vec::new() });
+        let due = now + COMEBACK_PAUSE;
+        self.0.push(Comeback { peer, due, left: COMEBACK_TRIES, dials: Vec::new() });
     }
 
     pub(super) fn next_timeout(&self) -> Option<Instant> {
@@ -60,10 +77,9 @@ impl Connections {
             if comeback.left == 0 || table.has(&peer) {
                 return false;
             }
-            comeback.due = now + limits::COMEBACK_PAUSE;
+            comeback.due = now + COMEBACK_PAUSE;
             comeback.left -= 1;
-            let hangs =
-                dialing.values().any(|dial| dial.peer == peer && now >= dial.since + limits::DIAL_HANGS);
+            let hangs = dialing.values().any(|dial| dial.peer == peer && now >= dial.since + DIAL_HANGS);
             let mut addrs = book.dialable(peer);
             addrs.retain(|addr| scope::relay_of(addr).is_some_and(|relay| table.has(&relay)));
             one_circuit_each(&mut addrs, table);

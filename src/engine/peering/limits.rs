@@ -10,24 +10,8 @@ use crate::{
         discovery::kademlia::limits::{DHT_PATHS, DHT_PROVIDERS_PER_KEY, DHT_QUERIES},
         gossip::limits::MESH,
         limits::PENDING_OUTBOUND,
-        relay::limits::RELAY_BURST_PER_PEER,
     },
 };
-
-/// Maximum number of lost peers that get extra dials. A further one evicts the oldest.
-pub(crate) const COMEBACKS: usize = 3;
-
-/// Maximum number of extra dials of one peer. Together they last as long as two dials that hang.
-pub(crate) const COMEBACK_TRIES: u8 = 7;
-
-/// Pause between two extra dials.
-pub(crate) const COMEBACK_PAUSE: Duration = Duration::from_secs(3);
-
-/// A dial that has lasted this long is considered to hang. A circuit takes about five round trips.
-pub(crate) const DIAL_HANGS: Duration = Duration::from_millis(1500);
-
-// A relay's rate limit must leave room for regular dials.
-const _: () = assert!(COMEBACKS * (COMEBACK_TRIES as usize) < RELAY_BURST_PER_PEER as usize);
 
 const _: () = assert!(DHT_PROVIDERS_PER_KEY > 4 * ROOM_NEIGHBOURS);
 
@@ -45,11 +29,6 @@ pub const SURPLUS_GRACE: Duration = Duration::from_secs(5);
 /// cannot be asked for lost messages. This is longer than any message is in flight.
 pub const SURPLUS_QUIET: Duration = Duration::from_secs(2);
 
-/// How long two connections to one peer are both kept while the worse one carries an exchange. A pairing or a direct
-/// message takes at most 10 s for each step. Longer exchanges, such as that of a history, continue over the better
-/// connection.
-pub(crate) const SURPLUS_EXCHANGE: Duration = Duration::from_secs(30);
-
 /// Interval at which a second connection that is kept for its circuits is checked for whether they have closed.
 pub const SURPLUS_CIRCUIT: Duration = Duration::from_secs(30);
 
@@ -64,11 +43,6 @@ pub const CHECK_SETTLE: Duration = Duration::from_millis(250);
 /// Minimum interval between two checks of the connections that carry this node's messages, while it sends some. The
 /// transports may take `DEAD_LINK` to notice that nothing arrives any more. These checks halve that time.
 pub const TALK_CHECK: Duration = Duration::from_secs(12);
-
-/// How long a check waits for a sign of life on the gossip stream before it sends a ping, which costs 650 bytes. This
-/// is longer than a round trip over a mobile network. The ping gets that much less time, so a dead link is noticed just
-/// as soon.
-pub(crate) const MESH_ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Minimum interval between two checks of bootstrap peers and relays while a user asks for their state.
 pub const NAMED_CHECK: Duration = Duration::from_secs(2);

@@ -19,6 +19,11 @@ use crate::{
     net::{connections::limits::DIAL_ADDRESSES, gossip::link, scope},
 };
 
+/// How long a check waits for a sign of life on the gossip stream before it sends a ping, which costs 650 bytes. This
+/// is longer than a round trip over a mobile network. The ping gets that much less time, so a dead link is noticed just
+/// as soon.
+const MESH_ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
+
 /// A connection to a relay that has migrated to another uplink, and the new connection that replaces it. A relay
 /// attests only the address at which a connection began, since the handshake has validated that address.
 pub(super) struct Replacement {
@@ -184,7 +189,7 @@ impl Connections {
             self.mesh_check.has_asked = false;
             for peer in network.take_silent() {
                 if let Some(entry) = self.table.peers.get(&peer) {
-                    self.checks.request_late(peer, entry, limits::MESH_ANSWER_TIMEOUT);
+                    self.checks.request_late(peer, entry, MESH_ANSWER_TIMEOUT);
                 }
             }
         }
@@ -205,7 +210,7 @@ impl Connections {
                 // An answer does not say which of several connections work.
                 if link::IS_BUILT && entry.connections.len() == 1 && network.ask(peer) {
                     self.mesh_check.has_asked = true;
-                    self.mesh_check.due = Some(now + limits::MESH_ANSWER_TIMEOUT);
+                    self.mesh_check.due = Some(now + MESH_ANSWER_TIMEOUT);
                 } else {
                     self.checks.request_all(peer, entry);
                 }

@@ -3,7 +3,7 @@
 //!
 //! The rules that choose among peers are in `net/connections/pruning.rs`. This module rates each peer and applies them.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use libp2p::{PeerId, swarm::ConnectionId};
 
@@ -17,6 +17,11 @@ use crate::{
         table::Surplus,
     },
 };
+
+/// How long two connections to one peer are both kept while the worse one carries an exchange. A pairing or a direct
+/// message takes at most 10 s for each step. Longer exchanges, such as that of a history, continue over the better
+/// connection.
+const SURPLUS_EXCHANGE: Duration = Duration::from_secs(30);
 
 impl Connections {
     /// Closes connections that this node dialled and whose peers are in none of its rooms. Only the end that dialled
@@ -123,7 +128,7 @@ impl Connections {
     /// program or version 0.1, both connections are kept until no message was sent or received for a while.
     ///
     /// A connection that may carry a circuit is kept, since the relayed connection would close with it. One that carries
-    /// an exchange is kept until that has finished, for at most [`limits::SURPLUS_EXCHANGE`].
+    /// an exchange is kept until that has finished, for at most [`SURPLUS_EXCHANGE`].
     pub(super) fn close_surplus(&mut self, messages: (u32, u32), network: &mut dyn Network, now: Instant) {
         let Some(surplus) = self.table.surplus.as_mut().filter(|surplus| surplus.due <= now) else { return };
         let messages = Some(messages);
@@ -148,7 +153,7 @@ impl Connections {
                 continue;
             }
             for id in surplus {
-                if now < entry.latest + limits::SURPLUS_EXCHANGE && self.streams.has_exchange_on(id) {
+                if now < entry.latest + SURPLUS_EXCHANGE && self.streams.has_exchange_on(id) {
                     is_left = true;
                     continue;
                 }
