@@ -37,6 +37,20 @@ use crate::{
     },
 };
 
+/// The limit of open files to which a node raises its own. It allows a few full tunnels, and two descriptors for each
+/// sender of datagrams.
+const FILES_WANTED: u64 = 8192;
+
+/// Number of file descriptors that the extra channels of tunnels leave to the rest of the node.
+const FILES_RESERVED: u64 = 160;
+
+/// Maximum number of clients that wait at a forwarded TCP port, also while its node restarts. The kernel caps this at
+/// `net.core.somaxconn`.
+const PORT_BACKLOG: i32 = 4096;
+
+/// Size of the receive buffer requested for a forwarded UDP port. It holds a burst of a thousand queries.
+const PORT_QUEUE_BYTES: usize = 512 * 1024;
+
 /// The node's answers to a request for a channel. The receiver is closed when the channel has ended.
 type Answers = Receiver<Result<Answer, Refusal>>;
 
@@ -76,12 +90,12 @@ pub(crate) fn bind(port: &mut Port, is_localhost: bool) -> Result<Vec<Socket>, R
         socket.set_reuse_address(!port.is_udp)?;
         socket.bind(&addr.into())?;
         if port.is_udp {
-            socket.set_recv_buffer_size(limits::PORT_QUEUE_BYTES)?;
+            socket.set_recv_buffer_size(PORT_QUEUE_BYTES)?;
         } else {
             memory::sockets::bound(&socket);
             // Accepted connections inherit the linger time, so one that no channel has served is reset.
             socket.set_linger(Some(Duration::ZERO))?;
-            socket.listen(limits::PORT_BACKLOG)?;
+            socket.listen(PORT_BACKLOG)?;
         }
         Ok(socket)
     };
@@ -109,13 +123,13 @@ pub(crate) fn most_served_peers() -> usize {
 
 /// Returns [`most_served_peers`] for a limit of open files.
 pub(crate) fn served_peers_within(files: u64) -> usize {
-    let others = limits::FILES_RESERVED + u64::from(CONNECTIONS + PENDING_INBOUND + PENDING_OUTBOUND);
+    let others = FILES_RESERVED + u64::from(CONNECTIONS + PENDING_INBOUND + PENDING_OUTBOUND);
     usize::try_from(files.saturating_sub(others)).unwrap_or(usize::MAX)
 }
 
 /// Returns the limit of open files after [`raise_file_limit`].
 fn raised(Rlimit { current, maximum }: Rlimit) -> u64 {
-    maximum.unwrap_or(u64::MAX).min(limits::FILES_WANTED).max(current.unwrap_or(u64::MAX))
+    maximum.unwrap_or(u64::MAX).min(FILES_WANTED).max(current.unwrap_or(u64::MAX))
 }
 
 /// Estimates how many more files channels may open. A new file gets the lowest free descriptor, so a result of 0 is
@@ -123,7 +137,7 @@ fn raised(Rlimit { current, maximum }: Rlimit) -> u64 {
 pub(crate) fn spare_files() -> usize {
     let Ok(probe) = Socket::new(Domain::UNIX, Type::DGRAM, None) else { return 0 };
     let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX).min(u32::MAX.into());
-    limit.saturating_sub(probe.as_raw_fd() as u64 + limits::FILES_RESERVED) as usize
+    limit.saturating_sub(probe.as_raw_fd() as u64 + FILES_RESERVED) as usize
 }
 
 /// Whether another client would use one of the last, reserved descriptors.
