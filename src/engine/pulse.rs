@@ -26,12 +26,19 @@ use libp2p::{PeerId, Stream, StreamProtocol};
 use self::patience::Patience;
 use crate::{
     base::{delay::Delay, flat::FlatSet, model::OfflineAfter, timeout::timeout},
-    engine::{limits, rooms::Rooms},
+    engine::rooms::Rooms,
     net::{
         connections::upkeep::{PING, ping_once},
         protocols::{Caller, Protocol, StreamEvent, Streams},
     },
 };
+
+/// Number of neighbours in each room that get this node's beats. The second one covers the seconds in which the first
+/// is replaced.
+const WATCHERS: usize = 2;
+
+/// Maximum number of peers whose beats a node watches. The centre of a star gets beats on all its connections.
+const WATCHED: usize = 128;
 
 const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/pulse/1.0.0");
 
@@ -82,7 +89,7 @@ pub(crate) enum PulseResult {
 
 impl Pulse {
     pub(crate) fn new(own: Option<OfflineAfter>, streams: &Streams, now: Instant) -> Self {
-        let protocol = Protocol::new(streams, PROTOCOL, limits::WATCHED, own.is_some());
+        let protocol = Protocol::new(streams, PROTOCOL, WATCHED, own.is_some());
         Pulse {
             patience: own.map(|own| Patience::new(own, now)),
             known: FlatSet::default(),
@@ -245,7 +252,7 @@ impl Pulse {
 
     /// Returns the neighbours that should get this node's beats.
     fn wanted_watchers(&self, rooms: &Rooms) -> FlatSet<PeerId> {
-        let mut wanted = successors(rooms, limits::WATCHERS);
+        let mut wanted = successors(rooms, WATCHERS);
         for peer in self.requesters.iter().filter(|peer| self.known.contains(peer)) {
             wanted.insert(*peer);
         }

@@ -6,10 +6,18 @@
 
 use std::time::{Duration, Instant};
 
-use crate::{
-    base::{model::OfflineAfter, rate_limit::Bucket},
-    engine::limits,
+use crate::base::{
+    model::OfflineAfter,
+    rate_limit::{Bucket, Rate},
 };
+
+/// Maximum number of times that `--offline-after` doubles while nodes are late. A setting of 5 s is then about as slow
+/// as the default.
+const PATIENCE_DOUBLINGS: u32 = 3;
+
+/// The rate of questions for living members that is normal in a calm room. A newcomer causes a few when it closes
+/// surplus connections.
+const NEEDLESS_DOUBTS: Rate = Rate { burst: 3, interval: Duration::from_secs(5) };
 
 pub(super) struct Patience {
     /// The value of `--offline-after`.
@@ -17,7 +25,7 @@ pub(super) struct Patience {
     doublings: u32,
     /// When the patience last changed, or had reason to grow.
     changed: Instant,
-    /// The token bucket for [`limits::NEEDLESS_DOUBTS`].
+    /// The token bucket for [`NEEDLESS_DOUBTS`].
     needless: Option<Bucket>,
 }
 
@@ -46,7 +54,7 @@ impl Patience {
     /// count once.
     pub(super) fn on_late(&mut self, now: Instant) {
         if self.doublings == 0 || now >= self.changed + self.least.beat() {
-            self.doublings = (self.doublings + 1).min(limits::PATIENCE_DOUBLINGS);
+            self.doublings = (self.doublings + 1).min(PATIENCE_DOUBLINGS);
             self.changed = now;
         }
     }
@@ -58,7 +66,7 @@ impl Patience {
     /// Notes that the room was asked for a member that is alive. Many such questions show that gossip lags, even if
     /// this node does not.
     pub(super) fn on_needless_doubt(&mut self, now: Instant) {
-        if !limits::NEEDLESS_DOUBTS.admit(&mut self.needless, now) {
+        if !NEEDLESS_DOUBTS.admit(&mut self.needless, now) {
             self.on_late(now);
         }
     }
