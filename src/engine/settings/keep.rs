@@ -13,6 +13,9 @@ use crate::{
     engine::limits::HISTORY_BYTES_MOST,
 };
 
+/// The default of `--keep-bytes` is the machine's memory divided by this. A router with 128 MB gets the minimum, 4 MB.
+const HISTORY_MEMORY_SHARE: u64 = 32;
+
 /// Parses `--keep` and `--keep-bytes`.
 pub(crate) fn keep(age: Option<&str>, bytes: Option<&str>) -> Result<Keep, ConfigError> {
     let age = match age {
@@ -43,7 +46,7 @@ pub(crate) fn disk_bytes(value: &str) -> Result<u64, ConfigError> {
 /// process or its control groups. `read` returns the text of a system file, or an empty string.
 fn default_bytes(read: &dyn Fn(&str) -> String) -> usize {
     let Machine { total, limit } = Machine::read(read);
-    let share = (total.min(limit) / limits::HISTORY_MEMORY_SHARE) >> 20 << 20;
+    let share = (total.min(limit) / HISTORY_MEMORY_SHARE) >> 20 << 20;
     share.clamp(limits::HISTORY_BYTES as u64, HISTORY_BYTES_MOST) as usize
 }
 

@@ -4,9 +4,6 @@ use std::time::Duration;
 
 use crate::engine::limits::HISTORY_YOUNG;
 
-/// The default of `--keep-bytes` is the machine's memory divided by this. A router with 128 MB gets the minimum, 4 MB.
-pub(crate) const HISTORY_MEMORY_SHARE: u64 = 32;
-
 /// Maximum number of peers in each of `--allow` and `--deny`. A configuration file has room for some more.
 pub const LISTED_PEERS: usize = 1024;
 
