@@ -2,13 +2,9 @@
 
 use std::time::Duration;
 
-use crate::{
-    base::rate_limit::Rate,
-    net::{
-        connections::limits::{DELIVERY_PING, SAVED_ADDRESSES},
-        discovery::kademlia::limits::DHT_RECORD_TTL,
-        transport::limits::STREAM_INTERVAL,
-    },
+use crate::net::{
+    connections::limits::{DELIVERY_PING, SAVED_ADDRESSES},
+    discovery::kademlia::limits::DHT_RECORD_TTL,
 };
 
 /// First pause before retrying something that the configuration names but that does not work yet, such as an address
@@ -131,12 +127,6 @@ pub const DHT_LOOKUP_FIRST: Duration = Duration::from_secs(2);
 /// which have to be dialled for it, and costs 60 kB.
 pub const DHT_LOOKUP_MOST: Duration = Duration::from_secs(10 * 60);
 
-/// Replaces [`limits::DHT_LOOKUP_MOST`] on a metered uplink, or if the DHT is a single relay at which this node can be
-/// reached.
-///
-/// A member that comes later finds this node by its own lookup.
-pub(crate) const DHT_LOOKUP_RARE: Duration = Duration::from_secs(60 * 60);
-
 /// Minimum interval between the queries of a room that has enough neighbours, even if the number of known nodes has
 /// doubled or this node has new addresses. A random part of up to a half is added or subtracted.
 ///
@@ -152,9 +142,6 @@ pub const DHT_LOOKUP_SATISFIED: Duration = Duration::from_secs(20 * 60);
 /// Maximum number of queries for rooms that start in a burst. Each opens up to two streams to a peer. In a small DHT
 /// they all go to one peer and finish at once, and that peer closes the connection beyond `STREAM_BURST` streams.
 pub(crate) const DHT_QUERY_BURST: u32 = 12;
-
-/// Interval between queries once the burst is spent. That uses a fifth of the streams that a peer accepts.
-pub(crate) const DHT_QUERY_PACE: Duration = STREAM_INTERVAL.saturating_mul(10);
 
 /// Minimum interval between the announcements of a node whose addresses have changed.
 ///
@@ -177,37 +164,10 @@ pub(crate) const TUNNEL_PLACES: usize = 1280;
 /// scarce. Further channels are called *extra*.
 pub(crate) const SERVICE_CHANNELS: usize = 32;
 
-/// The limit of open files to which a node raises its own. It allows a few full tunnels, and two descriptors for each
-/// sender of datagrams.
-pub(crate) const FILES_WANTED: u64 = 8192;
-
-/// Number of file descriptors that the extra channels of tunnels leave to the rest of the node.
-pub(crate) const FILES_RESERVED: u64 = 160;
-
-/// Maximum number of clients that wait at a forwarded TCP port, also while its node restarts. The kernel caps this at
-/// `net.core.somaxconn`.
-pub(crate) const PORT_BACKLOG: i32 = 4096;
-
 /// Maximum number of senders to one forwarded UDP port. The sender that was silent longest is evicted.
 pub(crate) const PORT_SENDERS: usize = 1024;
 
-/// Size of the receive buffer requested for a forwarded UDP port. It holds a burst of a thousand queries.
-pub(crate) const PORT_QUEUE_BYTES: usize = 512 * 1024;
-
-/// Number of neighbours in each room that get this node's beats. The second one covers the seconds in which the first
-/// is replaced.
-pub(crate) const WATCHERS: usize = 2;
-
-/// Maximum number of times that `--offline-after` doubles while nodes are late. A setting of 5 s is then about as slow
-/// as the default.
-pub(crate) const PATIENCE_DOUBLINGS: u32 = 3;
-
-/// The rate of questions for living members that is normal in a calm room. A newcomer causes a few when it closes
-/// surplus connections.
-pub(crate) const NEEDLESS_DOUBTS: Rate = Rate { burst: 3, interval: Duration::from_secs(5) };
-
-/// Maximum number of peers whose beats a node watches. The centre of a star gets beats on all its connections.
-pub(crate) const WATCHED: usize = 128;
+// ---- monitoring ---------------------------------------------------------------------------------
 
 /// How long a node that meets nobody looks for members before it reports that it is ready. A cluster's DNS caches a
 /// missing name for 5 s.

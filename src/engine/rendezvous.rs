@@ -16,14 +16,26 @@ use crate::{
         rate_limit::{Bucket, Rate},
     },
     engine::{limits, pairing::limits::PAIRINGS},
-    net::discovery::{
-        dht_query::{DhtQuery, RoomKey},
-        kademlia::limits::DHT_QUERIES,
+    net::{
+        discovery::{
+            dht_query::{DhtQuery, RoomKey},
+            kademlia::limits::DHT_QUERIES,
+        },
+        transport::limits::STREAM_INTERVAL,
     },
 };
 
+/// Replaces [`limits::DHT_LOOKUP_MOST`] on a metered uplink, or if the DHT is a single relay at which this node can be
+/// reached.
+///
+/// A member that comes later finds this node by its own lookup.
+const DHT_LOOKUP_RARE: Duration = Duration::from_secs(60 * 60);
+
+/// Interval between queries once [`limits::DHT_QUERY_BURST`] is spent. That uses a fifth of the streams that a peer accepts.
+const DHT_QUERY_PACE: Duration = STREAM_INTERVAL.saturating_mul(10);
+
 /// Rate limit for the queries of all rooms together.
-const PACE: Rate = Rate { burst: limits::DHT_QUERY_BURST, interval: limits::DHT_QUERY_PACE };
+const PACE: Rate = Rate { burst: limits::DHT_QUERY_BURST, interval: DHT_QUERY_PACE };
 
 /// The rooms of this node, with the times of their next queries.
 pub struct Rendezvous {
@@ -268,7 +280,7 @@ impl Rendezvous {
                 (&mut state.lookup, limits::DHT_LOOKUP_SATISFIED)
             }
             DhtQuery::Lookup(_) if self.is_metered || self.is_findable && self.routes == 1 => {
-                (&mut state.lookup, limits::DHT_LOOKUP_RARE)
+                (&mut state.lookup, DHT_LOOKUP_RARE)
             }
             DhtQuery::Lookup(_) => (&mut state.lookup, limits::DHT_LOOKUP_MOST),
         };
