@@ -218,6 +218,7 @@ impl Leaf {
             } else {
                 return true;
             }
+            false
         });
         Some(())
     }
