@@ -305,11 +305,11 @@ impl Schedule {
     /// Sets the addresses that this node publishes. A new external address restarts all searches.
     pub(super) fn set_place(&mut self, place: Place, now: Instant) {
         let former = self.own.place.as_ref();
+        self.is_outdated |= former != Some(&place);
         if former.is_none_or(|former| former.nat != place.nat || former.ipv6 != place.ipv6) {
             self.own.number = fastrand::u32(1..);
             self.restart_all(now);
         }
-        self.is_outdated |= former != Some(&place);
         self.own.place = Some(place);
     }
 
