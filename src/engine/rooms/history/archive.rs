@@ -31,11 +31,38 @@ use super::{
     record::{Extent, Opened, StoredRoom, Tidy, Write},
 };
 use crate::base::{
+    backoff::Backoff,
     faults::{FaultList, Kind, faults},
     flat::FlatMap,
+    limits::STORE_RETRY,
     memory,
     model::{DiskKeep, Room, dating::Steady},
 };
+
+/// How long a message for which nobody waits stays uncommitted, so that the next messages share its commit.
+const COMMIT_DELAY: Duration = Duration::from_secs(1);
+
+/// How long another member's sensor reading stays uncommitted if nothing depends on it. It then shares the
+/// commit of this node's own next reading. If all members lose power at once, this much of the data of an
+/// author without a disk is lost.
+const COMMIT_DEFERRED: Duration = Duration::from_secs(30);
+
+/// With `--sync lazy`, how long a retained value waits for further ones before it is committed.
+const RETAINED_SAVE: Duration = Duration::from_secs(2);
+
+/// Minimum interval between two such commits: at most 8,640 a day, each with the new messages alone.
+const RETAINED_SAVE_EVERY: Duration = Duration::from_secs(10);
+
+/// Maximum bytes of messages that wait for the database. Beyond that, the node accepts no more from clients
+/// or neighbours.
+const UNWRITTEN_BYTES: usize = 1024 * 1024;
+
+/// The number of checks without an answer from the thread after which the disk counts as failed. A hard disk
+/// takes up to 10 s to spin up.
+const MAX_MISSED_CHECKS: u32 = 8;
+
+/// The pauses between attempts to use a failed disk. A disk that works again is in use within a minute.
+const DISK_RETRY: Backoff = Backoff { first: STORE_RETRY, most: Duration::from_secs(30) };
 
 /// Batches writes, schedules commits, and tracks failures of the disk. The caller identifies each query by a
 /// value of `A`, and each wait for a commit by a value of `W`.
@@ -133,7 +160,7 @@ impl<A, W> Archive<A, W> {
             rooms: FlatMap::default(),
             unwritten: 0,
             uncommitted: 0,
-            backlog: transaction.min(limits::UNWRITTEN_BYTES),
+            backlog: transaction.min(UNWRITTEN_BYTES),
             due: None,
             undeferred: None,
             waiters: Vec::new(),
@@ -189,7 +216,7 @@ impl<A, W> Archive<A, W> {
         self.write_or_defer(room, write, false, now);
     }
 
-    /// Like [`Self::write`]. With `may_wait`, the commit is deferred for [`limits::COMMIT_DEFERRED`], or
+    /// Like [`Self::write`]. With `may_wait`, the commit is deferred for [`COMMIT_DEFERRED`], or
     /// until [`Self::hurry`].
     pub(crate) fn write_or_defer(&mut self, room: &Room, write: Write, may_wait: bool, now: Instant) {
         let is_retained = matches!(write, Write::Retain(_));
@@ -216,10 +243,10 @@ impl<A, W> Archive<A, W> {
             let due = if self.uncommitted > limits::HISTORY_SAVE_BYTES || self.is_behind() {
                 now
             } else if self.keep.is_lazy && is_retained {
-                (now + limits::RETAINED_SAVE).max(self.latest + limits::RETAINED_SAVE_EVERY)
+                (now + RETAINED_SAVE).max(self.latest + RETAINED_SAVE_EVERY)
             } else if !self.keep.is_lazy && may_wait {
-                self.undeferred.get_or_insert(now + limits::COMMIT_DELAY);
-                now + limits::COMMIT_DEFERRED
+                self.undeferred.get_or_insert(now + COMMIT_DELAY);
+                now + COMMIT_DEFERRED
             } else {
                 now + self.delay()
             };
@@ -236,7 +263,7 @@ impl<A, W> Archive<A, W> {
 
     /// Returns how long a change for which nobody waits stays uncommitted.
     pub(crate) fn delay(&self) -> Duration {
-        if self.keep.is_lazy { limits::HISTORY_SAVE } else { limits::COMMIT_DELAY }
+        if self.keep.is_lazy { limits::HISTORY_SAVE } else { COMMIT_DELAY }
     }
 
     /// Schedules a commit of a room's ledger for the time `at`, after a change that its counts do not show.
@@ -248,7 +275,7 @@ impl<A, W> Archive<A, W> {
     /// Requests a commit. [`News::Stored`] reports when all writes so far are on the disk, or have failed.
     pub(crate) fn wait(&mut self, waiter: W, now: Instant) {
         // The user may just have freed space, so a waiter justifies an early attempt.
-        let may_try = self.thread.accepts_jobs() && now >= self.latest + limits::COMMIT_DELAY;
+        let may_try = self.thread.accepts_jobs() && now >= self.latest + COMMIT_DELAY;
         if let Some((why, _)) = &self.failure
             && !self.is_writing
             && !may_try
@@ -385,7 +412,7 @@ impl<A, W> Archive<A, W> {
     /// Waits until the thread has finished a job, and handles all answers that are ready. If a busy node
     /// handled only one answer in each turn, the disk would be idle and still count as behind.
     pub(crate) async fn next(&mut self, now: impl Fn() -> Instant) {
-        let done = self.thread.next(limits::MAX_MISSED_CHECKS).await;
+        let done = self.thread.next(MAX_MISSED_CHECKS).await;
         self.on_done(done, now());
         while let Some(done) = self.thread.ready() {
             self.on_done(Some(done), now());
@@ -511,7 +538,7 @@ impl<A, W> Archive<A, W> {
         }
         let waiters = self.take_waiters().into_iter();
         self.news.extend(waiters.map(|waiter| News::Stored(waiter, Some(why.clone()))));
-        let pause = limits::DISK_RETRY.after(self.failure.take().map_or(Duration::ZERO, |(_, pause)| pause));
+        let pause = DISK_RETRY.after(self.failure.take().map_or(Duration::ZERO, |(_, pause)| pause));
         self.failure = Some((why, pause));
         self.latest = now;
         self.is_writing = false;

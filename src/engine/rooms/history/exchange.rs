@@ -145,8 +145,9 @@ pub(super) async fn ask(
                     if sweep.terms.is_some() {
                         return stream.close().await;
                     }
-                    // The first exchange of a sweep fetches the unnumbered lines too, since an author wrote those before its
-                    // numbered ones. Retained values wait for the last exchange, or they would overtake the lines.
+                    // The first exchange of a sweep fetches the unnumbered lines too, since an author wrote
+                    // those before its numbered ones. Retained values wait for the last exchange, or they
+                    // would overtake the lines.
                     window.only_fetches = true;
                     has_last = false;
                 }

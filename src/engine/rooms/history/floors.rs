@@ -7,13 +7,18 @@
 //! gives new runs lower IDs, and the steady time stands still while this node is off. A floor may cover too
 //! much: it also covers older lines that never arrived.
 
-use super::{limits, runs::RunId};
+use super::runs::RunId;
 use crate::base::model::{cursor::Author, dating::Steady};
 
-/// The floors of one room. Their owner chooses the clock: steady time for runs, and shown time for lines without a number.
+/// Maximum number of authors in a room that have a floor of their own. Each commit writes the room's floors,
+/// and so many take up to 2 KiB.
+const FLOORS: usize = 64;
+
+/// The floors of one room. Their owner chooses the clock: steady time for runs, and shown time for lines
+/// without a number.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Floors {
-    /// The floors of up to [`limits::FLOORS`] authors, the greatest run first.
+    /// The floors of up to [`FLOORS`] authors, the greatest run first.
     #[prost(message, repeated, tag = "1")]
     authors: Vec<Floor>,
     /// The shared floor of all other authors. It exists once `authors` has overflowed.
@@ -52,8 +57,9 @@ impl Floors {
         let floor = Floor { author, run, said }.above(self.of(author));
         self.authors.retain(|other| other.author != author);
         self.authors.insert(self.authors.partition_point(|other| other.run > floor.run), floor);
-        // The lowest floor becomes the shared one, so that a clock that is years ahead does not raise the floor of all authors.
-        if self.authors.len() > limits::FLOORS {
+        // The lowest floor becomes the shared one, so that a clock that is years ahead does not raise the
+        // floor of all authors.
+        if self.authors.len() > FLOORS {
             self.others = self.authors.pop().map(|lowest| lowest.above(self.others));
         }
     }
@@ -86,12 +92,12 @@ mod tests {
 
     #[test]
     fn authors_share_a_floor_only_when_they_are_too_many_and_then_the_lowest() {
-        let (mut floors, most) = (Floors::default(), limits::FLOORS as u64);
+        let (mut floors, most) = (Floors::default(), FLOORS as u64);
         floors.raise((0, u64::MAX), 0);
         (1..most).for_each(|author| floors.raise((author, author), 10 * author as Steady));
         assert_eq!([(2, 2), (2, 3), (999, 1)].map(|run| floors.until(run)), [Some(20), None, None]);
         floors.raise((most, most), 5);
         assert_eq!([(1, 1), (999, 1), (999, 2)].map(|run| floors.until(run)), [Some(10), Some(10), None]);
-        assert_eq!(floors.authors.len(), limits::FLOORS);
+        assert_eq!(floors.authors.len(), FLOORS);
     }
 }

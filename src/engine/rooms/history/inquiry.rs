@@ -23,6 +23,13 @@ use crate::{
     net::protocols::{Caller, Protocol, StreamEvent, Streams, frame},
 };
 
+/// Maximum number of questions that are served at once. cron starts the jobs of many machines in the same
+/// second.
+const INQUIRIES: usize = 16;
+
+/// Maximum bytes of a question, with a topic and a proof.
+const INQUIRY_BYTES: usize = 1024;
+
 const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/version/1.0.0");
 
 /// Sends questions to peers, and serves theirs.
@@ -55,7 +62,7 @@ impl Inquiries {
     /// `is_offered`: whether this node keeps retained values, and so answers questions.
     pub(crate) fn new(streams: &Streams, is_offered: bool) -> Self {
         Inquiries {
-            protocol: Protocol::new(streams, PROTOCOL, limits::INQUIRIES, is_offered),
+            protocol: Protocol::new(streams, PROTOCOL, INQUIRIES, is_offered),
             step: Mutex::default(),
         }
     }
@@ -67,7 +74,7 @@ impl Inquiries {
                 StreamEvent::Done(step) => *self.step.get_mut() = step,
                 StreamEvent::Inbound(caller, mut stream) => {
                     let read = async move {
-                        let question = frame::read(&mut *stream, limits::INQUIRY_BYTES);
+                        let question = frame::read(&mut *stream, INQUIRY_BYTES);
                         let question = io_timeout(limits::INQUIRY_PATIENCE, question).await.ok()?;
                         Some(Step::Asked(caller, question, stream))
                     };

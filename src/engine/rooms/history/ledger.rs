@@ -38,19 +38,25 @@ use crate::{
     engine::rooms::limits::SPREADING,
 };
 
+/// Maximum number of neighbours in a room whose checkpoints are kept. With any other neighbour, all runs are
+/// compared.
+const CHECKPOINTS: usize = 32;
+
 /// The ledger of one room.
 #[derive(Debug, Default)]
 pub(crate) struct Ledger {
     runs: FlatMap<RunId, Box<Run>>,
     pub(crate) run_order: RunOrder,
-    /// The ID of this start of the node. Its upper half is the same at all starts, and its lowest two bits are 0.
+    /// The ID of this start of the node. Its upper half is the same at all starts, and its lowest two bits
+    /// are 0.
     pub(crate) id: u64,
     pub(crate) counts: Counts,
     /// The ID and the final counts of each earlier start, the oldest first.
     starts: Vec<(u64, Counts)>,
     /// One checkpoint for each neighbour, the most recently updated one last.
     checkpoints: Vec<(Author, Checkpoint)>,
-    /// When this node first joined the room other than as a visitor: in steady time, and in milliseconds since 1970.
+    /// When this node first joined the room other than as a visitor: in steady time, and in milliseconds
+    /// since 1970.
     pub(crate) joined: Option<(Steady, u64)>,
     /// Whether the room was public at the time of `joined`.
     pub(crate) is_public: bool,
@@ -128,8 +134,8 @@ impl Ledger {
         self.get((author, first.run)).is_some_and(|run| run.had.missing(Span { first, lines: 1 }) == 0)
     }
 
-    /// Returns the time before which a line may be a duplicate from a run that this node has forgotten. If such a run has
-    /// continued since, the floor applies only to the lines before the run's new record.
+    /// Returns the time before which a line may be a duplicate from a run that this node has forgotten. If
+    /// such a run has continued since, the floor applies only to the lines before the run's new record.
     pub(crate) fn floor(&self, id: RunId, number: u32) -> Steady {
         let first = || self.get(id)?.had.iter().next();
         match self.floors.until(id).max(self.disk_floors.until(id)) {
@@ -221,7 +227,7 @@ impl Ledger {
         if let Some(checkpoint) = checkpoint {
             self.checkpoints.push((author_of(peer), checkpoint));
         }
-        if self.checkpoints.len() > limits::CHECKPOINTS {
+        if self.checkpoints.len() > CHECKPOINTS {
             self.checkpoints.remove(0);
         }
     }

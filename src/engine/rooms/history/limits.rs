@@ -4,11 +4,10 @@
 use std::time::Duration;
 
 use crate::{
-    base::{backoff::Backoff, limits::STORE_RETRY, model::limits::ROOMS},
+    base::model::limits::ROOMS,
     engine::rooms::limits::{ENVELOPE_BYTES, HISTORY_SYNC_BYTES},
     net::{
         connections::limits::CONNECTION_YOUNG, gossip::limits::PUBLISH_PATIENCE, limits::STREAMS_PER_PEER,
-        relay::limits::CONNECTIONS,
     },
 };
 
@@ -36,13 +35,6 @@ pub const RETAINED_SUBJECTS: usize = 1000;
 /// Maximum number of neighbours that a writer asks for the version of a subject. Some may run older versions,
 /// or have just started themselves.
 pub(crate) const INQUIRY_PEERS: usize = 8;
-
-/// Maximum number of questions that are served at once. cron starts the jobs of many machines in the same
-/// second.
-pub(crate) const INQUIRIES: usize = 16;
-
-/// Maximum bytes of a question, with a topic and a proof.
-pub(crate) const INQUIRY_BYTES: usize = 1024;
 
 /// How long a retained value waits for the first answer about its version: two round trips on a bad mobile
 /// link.
@@ -150,9 +142,6 @@ pub(crate) const SHORT_HALVINGS: u8 = 3;
 
 const _: () = assert!((HISTORY_SYNC_BYTES - 2 * HISTORY_ENTRIES) >> HISTORY_HALVINGS > ENVELOPE_BYTES);
 
-/// After an exchange that took less than this, a halved window is doubled again.
-pub(crate) const HISTORY_QUICK: Duration = Duration::from_secs(4);
-
 /// How long a node that has nothing of a room yet fetches from one neighbour only. Others would send it the
 /// same messages.
 pub const HISTORY_FIRST: Duration = Duration::from_secs(10);
@@ -173,9 +162,6 @@ pub const HISTORY_RETRY: Duration = Duration::from_secs(2);
 
 /// The number of failures in a row after which a comparison with a neighbour is given up.
 pub const HISTORY_TRIES: u32 = 12;
-
-/// The number of retries that follow eight times as soon if messages wait for the exchange.
-pub(crate) const HISTORY_QUICK_TRIES: u32 = 2;
 
 /// Interval between comparisons of a room's history with a random neighbour's. One costs 2 to 4 kB if the
 /// histories are equal.
@@ -206,29 +192,11 @@ pub const HISTORY_PACE_ALL: Duration = Duration::from_secs(2);
 /// How long an exchange counts against the share of its peer's network.
 pub const HISTORY_PACE_PER_OWNER: Duration = Duration::from_secs(10);
 
-/// The burst of exchanges that a network may begin beyond its usual share, out of a second pool of the same
-/// size as the first.
-pub(crate) const HISTORY_RESERVE: u32 = 12;
-
-/// Interval at which [`HISTORY_RESERVE`] refills by one exchange. It is so long that the networks of all
-/// connections together cannot drain the second pool.
-pub(crate) const HISTORY_PACE_RESERVE: Duration = HISTORY_PACE_ALL.saturating_mul(CONNECTIONS + 20);
-
-/// Maximum number of peers whose next exchange is exempt from the limits of networks, because it continues
-/// after a full window.
-pub(crate) const HISTORY_SWEEPS: usize = 16;
-
 const _: () = assert!(HISTORY_MESSAGE_BYTES < 1 << 21);
 
 const _: () = assert!(HISTORY_STEP_BYTES > ENVELOPE_BYTES && HISTORY_RANGE_BYTES >= 4096);
 
 const _: () = assert!(HISTORY_SYNC_BYTES / HISTORY_STEP_BYTES < HISTORY_STEPS / 2);
-
-/// With `--sync lazy`, how long a retained value waits for further ones before it is committed.
-pub(crate) const RETAINED_SAVE: Duration = Duration::from_secs(2);
-
-/// Minimum interval between two such commits: at most 8,640 a day, each with the new messages alone.
-pub(crate) const RETAINED_SAVE_EVERY: Duration = Duration::from_secs(10);
 
 /// Maximum number of versions of one line whose IDs are kept: twice what an honest author makes. In a private
 /// room any member can wrap a version in a new envelope, and those IDs count in the author's share.
@@ -252,58 +220,12 @@ pub(crate) const QUERY_RUNS: usize = 256;
 /// each.
 pub(crate) const RUNS: usize = 2 * QUERY_RUNS;
 
-/// Maximum number of runs of one author whose order a node knows, at 48 bytes each. Each start of the author
-/// takes two, and its endings name eight.
-pub(crate) const ORDERED_RUNS: usize = 32;
-
-/// Maximum words of 8 bytes for the stored order of runs whose IDs are misleading. Each commit writes them,
-/// so they take no more than the floors do.
-pub(crate) const STORED_ORDER_WORDS: usize = 256;
-
-/// Maximum number of authors in a room that have a floor of their own. Each commit writes the room's floors,
-/// and so many take up to 2 KiB.
-pub(crate) const FLOORS: usize = 64;
-
 /// Bytes of `--keep-bytes` that each run beyond [`RUNS`] takes, as measured with authors who write one line
 /// each.
 pub(crate) const RUN_BYTES: usize = 450;
 
-/// Maximum number of ranges of lines that one exchange asks for, at up to 40 bytes each. They fit into a
-/// step.
-pub(crate) const WANTS: usize = HISTORY_STEP_BYTES / 40;
-
-/// Bytes of lines after which a step ends. Such a step passes in time at 64 kbit/s, and is not lost if the
-/// exchange fails later.
-pub(crate) const LINES_STEP_BYTES: usize = 32 * 1024;
-
-const _: () = assert!(HISTORY_SYNC_BYTES / LINES_STEP_BYTES < HISTORY_STEPS);
-
-/// The pause before a neighbour that had nothing new is asked for more, so that no neighbour can keep this
-/// node busy.
-pub(crate) const FRUITLESS_PAUSE: Duration = Duration::from_millis(500);
-
-/// Maximum number of neighbours in a room whose checkpoints are kept. With any other neighbour, all runs are
-/// compared.
-pub(crate) const CHECKPOINTS: usize = 32;
-
-/// The number of earlier starts for which cursors and checkpoints stay valid, at 20 bytes each in every
-/// commit.
-pub(crate) const STARTS: usize = 64;
-
 /// Bytes of the latest messages that stay in memory beside a database, for readers that are slightly behind.
 pub(crate) const CACHE_BYTES: usize = 1024 * 1024;
-
-/// Maximum bytes of messages that wait for the database. Beyond that, the node accepts no more from clients
-/// or neighbours.
-pub(crate) const UNWRITTEN_BYTES: usize = 1024 * 1024;
-
-/// How long a message for which nobody waits stays uncommitted, so that the next messages share its commit.
-pub(crate) const COMMIT_DELAY: Duration = Duration::from_secs(1);
-
-/// How long another member's sensor reading stays uncommitted if nothing depends on it. It then shares the
-/// commit of this node's own next reading. If all members lose power at once, this much of the data of an
-/// author without a disk is lost.
-pub(crate) const COMMIT_DEFERRED: Duration = Duration::from_secs(30);
 
 /// Stack size of the database's thread. SQLite's parser is recursive, and only the pages that are used take
 /// memory.
@@ -313,24 +235,6 @@ pub(crate) const DATABASE_STACK_BYTES: usize = 512 * 1024;
 /// clock.
 pub(crate) const FIRST_EXPIRY: Duration = Duration::from_secs(15);
 
-/// Interval between checks whether the database's thread has answered. Counting checks instead of time
-/// ignores the time for which the process was paused.
-pub(crate) const ANSWER_CHECK_INTERVAL: Duration = Duration::from_secs(2);
-
-/// The number of checks without an answer from the thread after which the disk counts as failed. A hard disk
-/// takes up to 10 s to spin up.
-pub(crate) const MAX_MISSED_CHECKS: u32 = 8;
-
 /// The number of checks without an answer after which a stopping node gives up on its disk. The node has 10 s
 /// in all to stop.
 pub(crate) const MAX_MISSED_CHECKS_AT_STOP: u32 = 3;
-
-/// Interval at which a stopping node checks whether the database is closed. Closing takes a few syncs.
-pub(crate) const CLOSE_CHECK_INTERVAL: Duration = Duration::from_millis(1);
-
-/// The pauses between attempts to use a failed disk. A disk that works again is in use within a minute.
-pub(crate) const DISK_RETRY: Backoff = Backoff { first: STORE_RETRY, most: Duration::from_secs(30) };
-
-/// The pauses between two rebuilds of the database, each of which reads and writes all of it.
-pub(crate) const REBUILD_PAUSES: Backoff =
-    Backoff { first: Duration::from_secs(10), most: Duration::from_secs(24 * 60 * 60) };

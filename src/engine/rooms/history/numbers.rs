@@ -18,8 +18,8 @@
 //! want    = author, run, first number, lines, 1 for chat only, age
 //! lines   = (age * 4 + 1 if exact + 2 if dated)*      in `ranges`, one for each of the step's `envelopes`
 //! ```
-//! Ages are milliseconds: see [`Dating`]. In a step with lines, `handled` is 1 if another one follows, and 2 if the rest is left
-//! for the next exchange.
+//! Ages are milliseconds: see [`Dating`]. In a step with lines, `handled` is 1 if another one follows, and 2
+//! if the rest is left for the next exchange.
 
 use super::{
     ledger::{Checkpoint, Ledger},
@@ -36,6 +36,10 @@ use crate::base::{
     },
     protobuf::{varints, write_varints},
 };
+
+/// Maximum number of ranges of lines that one exchange asks for, at up to 40 bytes each. They fit into a
+/// step.
+const WANTS: usize = limits::HISTORY_STEP_BYTES / 40;
 
 /// A run that a neighbour has listed.
 pub(crate) struct Offered {
@@ -123,11 +127,13 @@ pub(crate) fn decode_runs(mut bytes: &[u8], now: Steady) -> Vec<Offered> {
     runs
 }
 
-/// Decodes the runs of one author from a neighbour's list, with only the lines that the neighbour has surely received.
+/// Decodes the runs of one author from a neighbour's list, with only the lines that the neighbour has surely
+/// received.
 pub(crate) fn decode_receipts(bytes: &[u8], author: Author, now: Steady) -> Vec<Offered> {
     let mut runs = decode_runs(bytes, now);
     runs.retain(|run| run.id.0 == author);
-    // A member with 0.4 may list lines that it has given up as if they had arrived, so doubtful spans are no receipt.
+    // A member with 0.4 may list lines that it has given up as if they had arrived, so doubtful spans are no
+    // receipt.
     for run in &mut runs {
         run.had.doubt_if_full();
         run.had.remove_doubtful();
@@ -155,8 +161,8 @@ pub(crate) fn wants<'a>(
         let Interest { had, needed, since } = interest(run);
         let [chat, data] = run.bytes.map(|bytes| run.first_fitting(bytes, level).min(needed));
         let all = chat.max(data);
-        // Three ranges: where only chat fits the budget, where all lines fit, and the needed lines. A run without
-        // chat skips the first.
+        // Three ranges: where only chat fits the budget, where all lines fit, and the needed lines. A run
+        // without chat skips the first.
         let parts =
             [(chat..all, true, since), (all..needed, false, since), (needed..u32::MAX, false, Steady::MIN)];
         for (part, is_chat, since) in parts.into_iter().skip(usize::from(run.bytes[0] == 0)) {
@@ -180,7 +186,7 @@ pub(crate) fn wants<'a>(
 pub(crate) fn encode_wants(wants: &[Want], after: Timestamp, now: Steady) -> Vec<u8> {
     let mut bytes = Vec::new();
     write_varints(&mut bytes, &[after.bits()]);
-    for Want { run, numbers, is_chat, since } in wants.iter().take(limits::WANTS) {
+    for Want { run, numbers, is_chat, since } in wants.iter().take(WANTS) {
         let first = numbers.start.into();
         let lines = numbers.len() as u64;
         write_varints(&mut bytes, &[run.0, run.1, first, lines, (*is_chat).into(), age(*since, now)]);
@@ -195,7 +201,7 @@ pub(crate) fn decode_wants(mut bytes: &[u8], most: usize, now: Steady) -> Option
     let mut wants = Vec::<Want>::new();
     while let Some([author, run, first, lines, is_chat, age]) = varints(&mut bytes)
         && wants.last().is_none_or(|last| (last.run, last.numbers.end) <= ((author, run), first as u32))
-        && wants.len() < limits::WANTS
+        && wants.len() < WANTS
     {
         let numbers = first as u32..(first as u32).saturating_add(lines as u32);
         wants.push(Want { run: (author, run), numbers, is_chat: is_chat != 0, since: time_of(age, now) });

@@ -21,6 +21,14 @@ use crate::{
     engine::rooms::limits::SPREADING,
 };
 
+/// Maximum number of runs of one author whose order a node knows, at 48 bytes each. Each start of the author
+/// takes two, and its endings name eight.
+const ORDERED_RUNS: usize = 32;
+
+/// Maximum words of 8 bytes for the stored order of runs whose IDs are misleading. Each commit writes them,
+/// so they take no more than the floors do.
+const STORED_ORDER_WORDS: usize = 256;
+
 /// The order of the latest runs of a room's authors.
 #[derive(Debug, Default)]
 pub(crate) struct RunOrder {
@@ -35,7 +43,8 @@ pub(crate) struct RunOrder {
 struct RunTimes {
     author: Author,
     run: u64,
-    /// The run began no later than this. An age can only be too low, since no node counts the time for which it is off.
+    /// The run began no later than this. An age can only be too low, since no node counts the time for which
+    /// it is off.
     began: Steady,
     /// Whether `began` was computed from an exact age.
     is_exact: bool,
@@ -44,7 +53,8 @@ struct RunTimes {
     alive: Steady,
     /// The ID of the next run according to the author's endings, or 0.
     successor: u64,
-    /// When the run began by the author's clock, in milliseconds since 1970, if another clock has confirmed that one.
+    /// When the run began by the author's clock, in milliseconds since 1970, if another clock has confirmed
+    /// that one.
     shown: Option<i64>,
     /// Whether the run was restored from the disk. This node has then been off since `began`, so the run is
     /// older than it seems.
@@ -54,7 +64,8 @@ struct RunTimes {
     was_live: bool,
 }
 
-/// Evidence that one run precedes another, the weakest first. IDs are no evidence: they only give a new run its first position.
+/// Evidence that one run precedes another, the weakest first. IDs are no evidence: they only give a new run
+/// its first position.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Evidence {
     Age,
@@ -63,8 +74,8 @@ enum Evidence {
 }
 
 impl RunOrder {
-    /// Rebuilds the order after a restart. `words` come from [`Self::encode`]. `stored` has the ID and the beginning of each
-    /// run on the disk, sorted by ID.
+    /// Rebuilds the order after a restart. `words` come from [`Self::encode`]. `stored` has the ID and the
+    /// beginning of each run on the disk, sorted by ID.
     pub(super) fn restore(mut words: &[u64], stored: &[(RunId, Steady)]) -> Self {
         let mut order = RunOrder::default();
         for &(id, began) in stored {
@@ -89,8 +100,8 @@ impl RunOrder {
         order
     }
 
-    /// Encodes the order as a list of author, number of runs, and run IDs. An author is left out if IDs and ages both give the
-    /// right order.
+    /// Encodes the order as a list of author, number of runs, and run IDs. An author is left out if IDs and
+    /// ages both give the right order.
     pub(super) fn encode(&self, stored: &[(RunId, Steady)]) -> Vec<u64> {
         let mut words = Vec::new();
         for known in self.runs.chunk_by(|one, other| one.author == other.author) {
@@ -100,7 +111,7 @@ impl RunOrder {
             let is_stored = |run: &u64| stored.binary_search_by_key(run, |(id, _)| id.1).is_ok();
             let runs: Vec<_> = known.iter().map(|known| known.run).filter(is_stored).collect();
             let is_plain = runs.is_sorted() && stored.is_sorted_by_key(|(_, began)| began);
-            if !is_plain && words.len() + runs.len() < limits::STORED_ORDER_WORDS {
+            if !is_plain && words.len() + runs.len() < STORED_ORDER_WORDS {
                 words.extend([author, runs.len() as u64]);
                 words.extend(runs);
             }
@@ -121,7 +132,8 @@ impl RunOrder {
         self.review((new.author, new.run));
     }
 
-    /// Links each run that a post names as ended to its successor. `goodbyes` has those runs, the earliest first.
+    /// Links each run that a post names as ended to its successor. `goodbyes` has those runs, the earliest
+    /// first.
     pub(crate) fn note_endings(&mut self, post: &Post, goodbyes: &[Post]) {
         let author = author_of(&post.author);
         let mut successor = post.place.run;
@@ -130,7 +142,8 @@ impl RunOrder {
             self.note(goodbye);
             let run = goodbye.place.run;
             let Some(at) = self.position((author, run)) else { return };
-            // An author's first line begins a new run, so a post from before that line names a successor that stays empty.
+            // An author's first line begins a new run, so a post from before that line names a successor that
+            // stays empty.
             let is_empty = successor == post.place.run && post.place.after(post.lines).number == 0;
             let known = self.position((author, self.runs[at].successor));
             if !is_empty || known.is_none_or(|known| self.runs[known].alive == Steady::MIN) {
@@ -152,7 +165,8 @@ impl RunOrder {
         {
             return;
         }
-        // Evidence can be contradictory. Each step picks the run that has the weakest evidence against being next.
+        // Evidence can be contradictory. Each step picks the run that has the weakest evidence against being
+        // next.
         for next in start..end {
             let rest = &self.runs[next..end];
             let objection =
@@ -230,7 +244,7 @@ impl RunOrder {
         self.runs.insert(at, new);
         self.note_change(new.author);
         let known = self.of(new.author);
-        if known.len() > limits::ORDERED_RUNS {
+        if known.len() > ORDERED_RUNS {
             self.runs.remove(known.start);
         } else if self.runs.len() >= limits::RUNS
             && let Some(oldest) =
@@ -242,8 +256,8 @@ impl RunOrder {
         debug_assert!(self.runs.is_sorted_by_key(|known| known.author));
     }
 
-    /// Notes that adding or removing a run may change an author's ranks. While the author's IDs are in order, each rank is just
-    /// the run's ID, and so cannot change.
+    /// Notes that adding or removing a run may change an author's ranks. While the author's IDs are in order,
+    /// each rank is just the run's ID, and so cannot change.
     fn note_change(&mut self, author: Author) {
         self.has_changed |= !self.runs[self.of(author)].is_sorted_by_key(|known| known.run);
     }
@@ -351,7 +365,8 @@ impl RunTimes {
             (false, false) if other.seems_older(self) => false,
             // After a crash, IDs are ahead of the clock for a while.
             _ if self.shares_clock(other) => (self.shown, self.run) < (other.shown, other.run),
-            // The runs seem to overlap, which only a delayed post can cause. A delay distorts the middle of a run least.
+            // The runs seem to overlap, which only a delayed post can cause. A delay distorts the middle of a
+            // run least.
             (true, true) => self.began.midpoint(self.alive) < other.began.midpoint(other.alive),
             _ => self.run < other.run,
         }

@@ -20,6 +20,16 @@ use crate::{
     engine::rooms::limits::ORDER_TICK,
 };
 
+/// After an exchange that took less than this, a halved window is doubled again.
+const HISTORY_QUICK: Duration = Duration::from_secs(4);
+
+/// The number of retries that follow eight times as soon if messages wait for the exchange.
+const HISTORY_QUICK_TRIES: u32 = 2;
+
+/// The pause before a neighbour that had nothing new is asked for more, so that no neighbour can keep this
+/// node busy.
+const FRUITLESS_PAUSE: Duration = Duration::from_millis(500);
+
 #[derive(Default)]
 pub(crate) struct Schedule {
     /// The planned exchanges, by room and neighbour.
@@ -212,8 +222,8 @@ impl Schedule {
                 } else {
                     match latest_old {
                         None => sweep.from,
-                        // The neighbour sends messages that this node has no space for. They are skipped, or it
-                        // would send them again.
+                        // The neighbour sends messages that this node has no space for. They are skipped, or
+                        // it would send them again.
                         Some(latest) if latest.ms() > sweep.from.ms() => latest.min(ended.until),
                         Some(_) => ended.until,
                     }
@@ -226,10 +236,10 @@ impl Schedule {
                 }
                 let terms = Some(ended.window.terms);
                 let has_pushed = sweep.has_pushed || ended.has_pushed;
-                let is_quick = now < ended.began + limits::HISTORY_QUICK;
+                let is_quick = now < ended.began + HISTORY_QUICK;
                 let halvings = sweep.halvings.saturating_sub(u8::from(is_quick));
                 (
-                    if is_stuck { now + limits::FRUITLESS_PAUSE } else { now },
+                    if is_stuck { now + FRUITLESS_PAUSE } else { now },
                     Sweep { from, terms, has_pushed, halvings, is_fetching: has_news, failures: 0, ..sweep },
                 )
             }
@@ -243,7 +253,7 @@ impl Schedule {
                 let mut pause = (limits::HISTORY_RETRY * failures.min(2)).mul_f64(0.5 + fastrand::f64());
                 // When a room forms, each node is briefly busy with its first exchange. Readers are waiting,
                 // so the retry comes sooner.
-                if sweep.is_awaited && failures <= limits::HISTORY_QUICK_TRIES {
+                if sweep.is_awaited && failures <= HISTORY_QUICK_TRIES {
                     pause /= 8;
                 }
                 // The neighbour has answered, but its messages took too long. They may still come, so other

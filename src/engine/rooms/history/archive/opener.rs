@@ -12,6 +12,7 @@ use std::{
 
 use crate::{
     base::{
+        backoff::Backoff,
         faults::FaultList,
         files::{self, mounts::Mount},
         limits::DISK_SILENCE,
@@ -26,6 +27,10 @@ use crate::{
         record::{Identify, Import, Opened},
     },
 };
+
+/// The pauses between two rebuilds of the database, each of which reads and writes all of it.
+const REBUILD_PAUSES: Backoff =
+    Backoff { first: Duration::from_secs(10), most: Duration::from_secs(24 * 60 * 60) };
 
 /// The settings for opening the database, and the state that lasts from one attempt to the next.
 pub(crate) struct Opener {
@@ -164,7 +169,8 @@ impl Opener {
         let path = self.dir.join("history.db");
         if !store::exists(&path) && self.note.has(&self.dir) && !self.has_opened && !is_in_memory(&self.dir) {
             logs::warn!("the history '{}' was removed, so a new one begins", path.display());
-            // An empty file is set aside below, which reports the loss and protects the backup. If this fails, so does opening.
+            // An empty file is set aside below, which reports the loss and protects the backup. If this
+            // fails, so does opening.
             let _ = files::write_atomically(&path, &[]);
         }
         // If the disk is not mounted, an empty file is the user's request for a new history, and stays.
@@ -202,7 +208,7 @@ impl Opener {
     pub(super) fn rebuild(&mut self, identify: Option<Identify<'_>>) -> io::Result<()> {
         let result = Database::rebuild(&self.dir, identify, &self.faults);
         self.rebuilt = Instant::now();
-        self.rebuild_pause = limits::REBUILD_PAUSES.after(self.rebuild_pause);
+        self.rebuild_pause = REBUILD_PAUSES.after(self.rebuild_pause);
         result
     }
 

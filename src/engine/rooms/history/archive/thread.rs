@@ -4,7 +4,7 @@
 use std::{
     io,
     thread::{JoinHandle, sleep},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use async_channel::{Receiver, Sender};
@@ -15,6 +15,13 @@ use crate::{
     base::{delay::Delay, on_thread},
     engine::rooms::history::limits,
 };
+
+/// Interval between checks whether the database's thread has answered. Counting checks instead of time
+/// ignores the time for which the process was paused.
+const ANSWER_CHECK_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Interval at which a stopping node checks whether the database is closed. Closing takes a few syncs.
+const CLOSE_CHECK_INTERVAL: Duration = Duration::from_millis(1);
 
 pub(super) struct Thread {
     jobs: Sender<Box<Job>>,
@@ -100,7 +107,7 @@ impl Thread {
                 if self.running == 0 || self.is_silent {
                     return future::pending().await;
                 }
-                self.check_timer.get_or_insert_with(|| Delay::new(limits::ANSWER_CHECK_INTERVAL)).await;
+                self.check_timer.get_or_insert_with(|| Delay::new(ANSWER_CHECK_INTERVAL)).await;
                 None
             };
             if let Some(done) = future::or(done, check).await {
@@ -124,12 +131,12 @@ impl Thread {
 impl Drop for Thread {
     fn drop(&mut self) {
         self.jobs.close();
-        let give_up = Instant::now() + limits::ANSWER_CHECK_INTERVAL * limits::MAX_MISSED_CHECKS_AT_STOP;
+        let give_up = Instant::now() + ANSWER_CHECK_INTERVAL * limits::MAX_MISSED_CHECKS_AT_STOP;
         while !self.is_silent
             && self.handle.as_ref().is_ok_and(|handle| !handle.is_finished())
             && Instant::now() < give_up
         {
-            sleep(limits::CLOSE_CHECK_INTERVAL);
+            sleep(CLOSE_CHECK_INTERVAL);
         }
     }
 }

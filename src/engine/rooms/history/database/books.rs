@@ -25,6 +25,10 @@ use crate::{
     },
 };
 
+/// Maximum number of shares that a room's tally holds itself, at 20 bytes each. A message of such a share
+/// changes two pages fewer.
+const HOT_SHARES: usize = 16;
+
 /// The options and counters, and their state before the open transaction.
 #[derive(Default)]
 pub(super) struct Books {
@@ -333,7 +337,7 @@ impl Books {
             return Ok(());
         }
         tally.hot.push(new);
-        if tally.hot.len() > limits::HOT_SHARES {
+        if tally.hot.len() > HOT_SHARES {
             let Share { id, count, cost } = tally.hot.remove(0);
             sql.change("REPLACE INTO shares VALUES(?, ?, ?, ?)", &[&room, &id, &count, &cost])?;
         }

@@ -10,7 +10,6 @@ use super::{
     View,
     books::Share,
     failure::Result,
-    limits,
     rows::{RoomId, cost_of, signed},
     sql::numbers_of,
     walk::{Direction, IndexKey, walk},
@@ -22,6 +21,14 @@ use crate::engine::{
         window::Terms,
     },
 };
+
+/// Maximum number of shares that are fitted to a budget one by one. With more, the budget gets the latest
+/// messages of any author. At this number, each share would get one message of a budget of 4 MB.
+const COMPARED_SHARES: u64 = 8192;
+
+/// Cutoffs that took more rows than this to compute are reused although the room has changed a little. So
+/// many rows take some 20 ms.
+const CUTOFF_ROWS: u64 = 32 * 1024;
 
 /// The value of the column `time` up to which messages do not fit.
 #[derive(Clone)]
@@ -77,7 +84,7 @@ impl Cutoffs {
             room,
             most: signed(terms.map_or(HISTORY_ENTRIES, |terms| terms.budget) as u64),
             is_count: terms.is_none(),
-            has_shares: terms.is_none_or(|terms| !terms.is_keeper) && tally.shares <= limits::COMPARED_SHARES,
+            has_shares: terms.is_none_or(|terms| !terms.is_keeper) && tally.shares <= COMPARED_SHARES,
         };
         if budget.of_share(&total) <= budget.most {
             return Ok(Cut::Common(i64::MIN));
@@ -85,7 +92,7 @@ impl Cutoffs {
         budget.most = budget.most.min(signed(HISTORY_BYTES_MOST));
         if let Some(known) = self.latest.as_ref().filter(|known| known.budget == budget) {
             let drift = added.abs_diff(known.added) + total.count.abs_diff(known.total.count);
-            let is_near = known.rows > limits::CUTOFF_ROWS && drift < known.rows / HISTORY_EVICTED as u64;
+            let is_near = known.rows > CUTOFF_ROWS && drift < known.rows / HISTORY_EVICTED as u64;
             if is_near || (added, total) == (known.added, known.total) {
                 return Ok(known.cut.clone());
             }
@@ -125,7 +132,7 @@ impl Budget {
     /// Returns the cut that limits the largest shares, and [`Cached::rows`].
     fn cut_by_share(self, view: &View<'_, '_>) -> Result<(Cut, u64)> {
         let Budget { room, most, .. } = self;
-        let shares = view.books.largest_shares(view.sql, room, limits::COMPARED_SHARES as usize)?;
+        let shares = view.books.largest_shares(view.sql, room, COMPARED_SHARES as usize)?;
         // A binary search for the largest size to which the shares can be capped so that all fit.
         let mut level = 0;
         for bit in (0..=most.max(1).ilog2()).rev() {

@@ -6,12 +6,14 @@ use super::{
     Work,
     books::Share,
     failure::{Failure, Result},
-    limits,
     rows::{RoomId, cost_of},
     sql::numbers_of,
     walk::Direction,
 };
 use crate::{base::model::dating::Steady, engine::rooms::history::limits::HISTORY_EVICTED};
+
+/// Maximum number of messages that are evicted before the largest room and share are chosen again.
+const EVICTED_ROWS: usize = 32;
 
 impl Work<'_> {
     /// Evicts messages until a row with `data` bytes fits.
@@ -22,7 +24,7 @@ impl Work<'_> {
             }
             // With so little space, each message would evict one that was just acknowledged.
             let is_cramped = self.space.ceiling < self.space.least;
-            let most = limits::EVICTED_ROWS.min(self.space.step_rows());
+            let most = EVICTED_ROWS.min(self.space.step_rows());
             let has_evicted = if is_cramped { false } else { self.evict(most)? };
             if !has_evicted && !self.space.stretch_for_retained() {
                 return Err(if self.space.is_disk_short { Failure::DiskFull } else { Failure::BoundReached });

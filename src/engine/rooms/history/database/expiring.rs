@@ -1,11 +1,12 @@
 //! Removes expired messages, forgotten rooms, and the envelopes of denied authors. The work is done in small
 //! steps, since everything that a transaction removes passes through the write-ahead log.
 
+use std::time::Duration;
+
 use super::{
     Work,
     books::{Denial, Share},
     failure::{Failure, Result},
-    limits,
     rows::{LANES, NOT_CHAT, RoomId, cost_of, lane_start, signed},
     sql::numbers_of,
 };
@@ -13,6 +14,9 @@ use crate::{
     base::model::dating::{Steady, millis},
     engine::rooms::history::record::Tidy,
 };
+
+/// How long the record of a run outlives its messages: three times as long as 0.3 can keep them.
+const EMPTY_RUN_AGE: Duration = Duration::from_secs(90 * 24 * 60 * 60);
 
 /// The limit of expiry, by the steady clock and by the wall clock. A message that arrived before either time
 /// has expired.
@@ -29,7 +33,7 @@ impl Work<'_> {
         let age = millis(self.books.age());
         let wall_ms = now.confirmed_ms.map_or(i64::MIN, |ms| signed(ms) - age);
         let horizon = Horizon { steady: now.steady.saturating_sub(age), wall_ms };
-        let long_ago = now.steady.saturating_sub(millis(limits::EMPTY_RUN_AGE));
+        let long_ago = now.steady.saturating_sub(millis(EMPTY_RUN_AGE));
         if self.remove_unwanted()? {
             return Ok(true);
         }

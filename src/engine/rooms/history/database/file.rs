@@ -36,6 +36,19 @@ use crate::base::{
     memory, store,
 };
 
+/// Size limit of the database's files if `--keep-disk` was never given: some two million short messages.
+const DISK_BYTES: u64 = 1 << 30;
+
+/// KiB of SQLite's page cache: enough for the upper levels of all indexes, and a transaction.
+const CACHE_KIB: u64 = 1024;
+
+/// The factor by which the write-ahead log may exceed its limit while a backup copies the main file. Its
+/// index then takes 512 KiB of memory.
+const BACKUP_WAL_TIMES: u64 = 16;
+
+/// How long a start waits for the lock of a node that is still stopping.
+const LOCK_PATIENCE: Duration = Duration::from_secs(1);
+
 /// The name of the main file.
 pub(super) const NAME: &str = "history.db";
 
@@ -91,7 +104,7 @@ impl File {
         connection.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;
         // Without this, new parameter values can make SQLite prepare a statement again.
         connection.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_QPSG, true)?;
-        connection.busy_timeout(limits::LOCK_PATIENCE)?;
+        connection.busy_timeout(LOCK_PATIENCE)?;
         let is_on_fat = rustix::fs::statfs(path).is_ok_and(|disk| FAT_TYPES.contains(&disk.f_type.into()));
         let file = File {
             connection,
@@ -131,7 +144,7 @@ impl File {
         }
         sql.pragma("journal_mode=WAL")?;
         let allowed_kib = memory::budget() / memory::limits::BUFFER_PART / 1024;
-        sql.pragma(&format!("cache_size=-{}", limits::CACHE_KIB.min(allowed_kib as u64)))?;
+        sql.pragma(&format!("cache_size=-{}", CACHE_KIB.min(allowed_kib as u64)))?;
         // A read creates the log. The log of a killed node may hold a commit that is not synced yet, so it is
         // synced here.
         sql.pragma("schema_version")?;
@@ -256,7 +269,7 @@ impl File {
         let bytes = self.wal_bytes();
         let (bound, _) = self.wal_limits.get();
         let has_space = store::Disk::of(&self.path).is_none_or(|disk| disk.free > bytes.max(bound));
-        if has_space && bytes < bound * limits::BACKUP_WAL_TIMES { Err(in_use) } else { Ok(None) }
+        if has_space && bytes < bound * BACKUP_WAL_TIMES { Err(in_use) } else { Ok(None) }
     }
 
     /// Suspends or resumes automatic checkpoints.
@@ -297,9 +310,9 @@ pub(super) fn peek(path: &Path) -> Result<Connection> {
 /// files take memory.
 pub(super) fn default_bytes(path: &Path) -> u64 {
     if rustix::fs::statfs(path).is_ok_and(|disk| i128::from(disk.f_type) == TMPFS_TYPE) {
-        limits::DISK_BYTES.min((memory::budget() / memory::limits::KEEP_TIMES) as u64)
+        DISK_BYTES.min((memory::budget() / memory::limits::KEEP_TIMES) as u64)
     } else {
-        limits::DISK_BYTES
+        DISK_BYTES
     }
 }
 

@@ -12,7 +12,7 @@ use std::{cmp::Reverse, fs, io, path::Path};
 
 use libp2p::PeerId;
 
-use super::{Database, Work, failure::Result, limits, rows::time_column, space::Space};
+use super::{Database, Work, failure::Result, rows::time_column, space::Space};
 use crate::{
     base::{
         faults::{Kind, faults},
@@ -28,6 +28,14 @@ use crate::{
     },
     engine::rooms::history::{Entry, disk, record::Import, runs::Run},
 };
+
+/// The default size limit of an imported history, as a multiple of `--keep-bytes`. 0.3 gave its large values
+/// as much, and its messages half as much.
+const IMPORTED_TIMES: u64 = 8;
+
+/// Maximum memory for the messages that an import reads ahead, unless `--keep-bytes` is less. They are sorted
+/// again after each file.
+const IMPORT_AHEAD_BYTES: u64 = 4 << 20;
 
 /// Decides what to do with an envelope from a file.
 type Describe<'a> = &'a mut dyn FnMut(&Room, &[u8]) -> Import;
@@ -119,13 +127,12 @@ impl Database {
         // keeps its limit.
         let inherits = may_grow && self.books.head.start == 1 && !paths.is_empty();
         if inherits {
-            self.books.set_bytes(self.books.bytes().min(keep.memory_bytes * limits::IMPORTED_TIMES));
+            self.books.set_bytes(self.books.bytes().min(keep.memory_bytes * IMPORTED_TIMES));
             self.space = Space::new(&self.file, self.books.bytes()).map_err(|e| e.explain(dir))?;
         }
         let mut ahead = ReadAhead::default();
         for (number, path) in paths.iter().enumerate() {
-            let most =
-                if number + 1 < paths.len() { keep.memory_bytes.min(limits::IMPORT_AHEAD_BYTES) } else { 0 };
+            let most = if number + 1 < paths.len() { keep.memory_bytes.min(IMPORT_AHEAD_BYTES) } else { 0 };
             let read = self.read_source((number, path), newest, describe, &mut ahead);
             match read.and_then(|()| self.import_beyond(most, may_grow, &mut ahead)) {
                 Ok(()) => {}

@@ -8,7 +8,15 @@ use std::{collections::HashMap, fs::File, io, os::unix::fs::FileExt};
 
 use rusqlite::types::Value;
 
-use super::{failure::Result, limits, wal};
+use super::{failure::Result, wal};
+
+/// Maximum number of unreadable pages that a rebuild skips: a few erase blocks of flash. With more, the disk
+/// counts as failed.
+const UNREADABLE_PAGES: usize = 1024;
+
+/// Maximum bytes of a row. One that claims more is damaged. The largest valid rows have an envelope or the
+/// state of a room.
+const ROW_BYTES: u64 = 256 * 1024;
 
 /// The type of an inner page of an index. This and the next two are the types of pages that have records. A
 /// table without row IDs has the pages of an index.
@@ -52,7 +60,7 @@ impl<'a> Pages<'a> {
                     visit(&row)?;
                 }
             }
-            if self.errors > limits::UNREADABLE_PAGES {
+            if self.errors > UNREADABLE_PAGES {
                 return Err(io::Error::from(rustix::io::Errno::IO).into());
             }
         }
@@ -79,7 +87,7 @@ impl<'a> Pages<'a> {
     fn row(&mut self, kind: u8, cell: &[u8]) -> Option<Vec<Value>> {
         let mut cell = if kind == INDEX_INNER { cell.get(4..)? } else { cell };
         let page = self.page_bytes;
-        let size = varint(&mut cell).filter(|size| *size <= limits::ROW_BYTES)? as usize;
+        let size = varint(&mut cell).filter(|size| *size <= ROW_BYTES)? as usize;
         let id = if kind == TABLE_LEAF { Some(varint(&mut cell)? as i64) } else { None };
         let most = if kind == TABLE_LEAF { page - 35 } else { (page - 12) * 64 / 255 - 23 };
         let least = (page - 12) * 32 / 255 - 23;

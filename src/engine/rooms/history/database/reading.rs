@@ -19,6 +19,10 @@ use crate::{
     },
 };
 
+/// Maximum number of waiting messages, and of messages with large values, that a start reads of a room. A
+/// node knows at most as many bodies of large values.
+const OPENED_ENTRIES: usize = 4096;
+
 /// The result of a query while it is being filled.
 struct Page {
     found: Found,
@@ -43,7 +47,7 @@ impl View<'_, '_> {
             };
             let mut retained = read("SELECT * FROM retained WHERE room = ?", usize::MAX, usize::MAX)?;
             Entry::sort(&mut retained);
-            let mut large = read(LARGE, limits::OPENED_ENTRIES, limits::ANSWER_BYTES)?;
+            let mut large = read(LARGE, OPENED_ENTRIES, limits::ANSWER_BYTES)?;
             large.reverse();
             rooms.push(StoredRoom {
                 room,
@@ -55,7 +59,7 @@ impl View<'_, '_> {
                 runs: self.latest_runs(id)?,
                 floors: tally.floors.clone(),
                 retained,
-                waiting: read(WAITING, limits::OPENED_ENTRIES, limits::ANSWER_BYTES)?,
+                waiting: read(WAITING, OPENED_ENTRIES, limits::ANSWER_BYTES)?,
                 large,
             });
         }

@@ -11,7 +11,6 @@ use libp2p::PeerId;
 use super::{
     View, Work,
     failure::{Failure, Result},
-    limits,
     rows::{RoomId, seal, shares_of, signed, unseal},
     sql::numbers_of,
 };
@@ -23,6 +22,14 @@ use crate::{
         runs::{End, Heard, Run, RunId, UnseenStart},
     },
 };
+
+/// The length of a period in milliseconds. A run's entry in the index `by_period` is written once in this
+/// time, and not with each message.
+const RUN_PERIOD_MS: i64 = 15 * 60 * 1000;
+
+/// One run without messages is kept for so many bytes of the size limit. Together such runs take a sixteenth
+/// of it.
+const EMPTY_RUN_BYTES: u64 = 4096;
 
 /// The stored form of a [`Run`].
 #[derive(Clone, PartialEq, prost::Message)]
@@ -172,7 +179,7 @@ impl Work<'_> {
     /// Removes some runs that have been empty since before a time, or the longest empty ones if there are too
     /// many. Returns whether it has found any.
     pub(super) fn prune_runs(&mut self, before: Steady) -> Result<bool> {
-        let surplus = self.books.head.empty_runs.saturating_sub(self.space.ceiling / limits::EMPTY_RUN_BYTES);
+        let surplus = self.books.head.empty_runs.saturating_sub(self.space.ceiling / EMPTY_RUN_BYTES);
         let (before, most) = if surplus > 0 { (Steady::MAX, surplus) } else { (before, u64::MAX) };
         let text =
             "SELECT room, author, run, said FROM runs INDEXED BY emptied WHERE emptied < ? ORDER BY emptied";
@@ -201,7 +208,7 @@ impl Work<'_> {
 }
 
 fn period_of(said: Steady) -> i64 {
-    said.div_euclid(limits::RUN_PERIOD_MS)
+    said.div_euclid(RUN_PERIOD_MS)
 }
 
 fn encode(run: &Run) -> Record {

@@ -10,6 +10,43 @@ use crate::base::{
     store::Disk,
 };
 
+/// Maximum bytes that the database leaves free on its disk as headroom. Beyond [`limits::DISK_BYTES_LEAST`],
+/// it leaves as many bytes free as it takes, up to this. A tenth of a router's flash is less than one large
+/// transaction, and jffs2 gets very slow when it is nearly full.
+pub(super) const HEADROOM_BYTES: u64 = 4 * 1024 * 1024;
+
+/// The database may always take the size of its file system divided by this, since a large one that is nearly
+/// full still has gigabytes free.
+const GRANTED_PART: u64 = 1000;
+
+/// While the database has the only copy of some lines, it leaves only the size of a large disk divided by
+/// this free, plus the headroom.
+const QUEUE_FREE_PART: u64 = 100;
+
+/// Maximum pages that one row adds beside its data, if its table and each index have to split.
+const ROW_PAGES: u64 = 8;
+
+/// The write-ahead log gets the size limit divided by this.
+const WAL_PART: u64 = 8;
+
+/// Maximum bytes of the write-ahead log. A start after a crash reads all of it.
+const WAL_BYTES: u64 = 16 * 1024 * 1024;
+
+/// Maximum bytes of the write-ahead log on FAT, where the first start fills it with zeros.
+const FAT_WAL_BYTES: u64 = 2 * 1024 * 1024;
+
+/// Minimum pages that the write-ahead log and the main file each need for tables and indexes.
+const LEAST_PAGES: u64 = 40;
+
+/// Minimum bytes that each of the two files needs in addition, for a few of the largest messages.
+pub(super) const LEAST_DATA_BYTES: u64 = 96 * 1024;
+
+const _: () = assert!(limits::DISK_BYTES_LEAST >= 2 * (LEAST_PAGES * limits::PAGE_BYTES + LEAST_DATA_BYTES));
+
+/// Free pages are returned to the file system when they exceed the size of the file divided by this. Fewer
+/// are soon used again.
+const UNUSED_PART: u64 = 8;
+
 /// The size limits of the files, and the space that the open transaction uses. All sizes are in bytes.
 #[derive(Default)]
 pub(super) struct Space {
@@ -45,10 +82,10 @@ pub(super) struct Space {
 impl Space {
     pub(super) fn new(file: &File, bytes: u64) -> Result<Self> {
         let page = Sql::new(&file.connection).pragma("page_size")?;
-        let least = limits::LEAST_PAGES * page + limits::LEAST_DATA_BYTES;
-        let most = if file.is_on_fat { limits::FAT_WAL_BYTES } else { limits::WAL_BYTES };
+        let least = LEAST_PAGES * page + LEAST_DATA_BYTES;
+        let most = if file.is_on_fat { FAT_WAL_BYTES } else { WAL_BYTES };
         let usual = allowed(Disk::of(&file.path), file.bytes()).usual;
-        let wal = (bytes.min(usual) / limits::WAL_PART).min(most).max(least);
+        let wal = (bytes.min(usual) / WAL_PART).min(most).max(least);
         file.limit_wal(wal, page)?;
         Ok(Space { page, least, wal, is_on_fat: file.is_on_fat, ..Space::default() })
     }
@@ -129,7 +166,7 @@ impl Space {
 
     /// Reserves space for a row with `data` bytes. Returns `false` if there is not enough.
     pub(super) fn reserve(&mut self, sql: &Sql<'_>, data: usize) -> Result<bool> {
-        let needed = data as u64 + limits::ROW_PAGES * self.page;
+        let needed = data as u64 + ROW_PAGES * self.page;
         if self.spare < needed {
             self.spare = self.ceiling.saturating_sub(self.measure(sql)?.1);
         }
@@ -153,7 +190,7 @@ impl Space {
 
     /// Returns the bytes of data that one step of expiry or eviction removes.
     pub(super) fn step_bytes(&self) -> u64 {
-        self.wal / limits::WAL_PART
+        self.wal / WAL_PART
     }
 
     /// Returns the number of rows that such a step removes. They fit into the log even if no two of them
@@ -166,7 +203,7 @@ impl Space {
     /// result is whether the file has shrunk.
     pub(super) fn shrink(&mut self, sql: &Sql<'_>) -> Result<bool> {
         let (size, used) = self.measure(sql)?;
-        let has_many_free_pages = size - used > (size / limits::UNUSED_PART).max(self.least);
+        let has_many_free_pages = size - used > (size / UNUSED_PART).max(self.least);
         let is_worthwhile = has_many_free_pages && (!self.is_on_fat || used <= size / 2);
         if size == used || (size <= self.bound && !is_worthwhile) {
             return Ok(false);
@@ -192,7 +229,7 @@ fn allowed(disk: Option<Disk>, taken: u64) -> Allowed {
 
 /// Returns the bytes that the disk allows while lines are queued. A router's flash has nothing to spare.
 fn allowed_for_queue(disk: Disk, taken: u64) -> u64 {
-    let free = disk.size / limits::QUEUE_FREE_PART + limits::HEADROOM_BYTES;
+    let free = disk.size / QUEUE_FREE_PART + HEADROOM_BYTES;
     if disk.size < limits::SMALL_DISK_BYTES {
         0
     } else {
@@ -203,8 +240,8 @@ fn allowed_for_queue(disk: Disk, taken: u64) -> u64 {
 /// Returns what a disk allows for files that take `taken` bytes of it already.
 pub(super) fn allowed_of(disk: Disk, taken: u64) -> Allowed {
     let usable = disk.free.saturating_add(taken);
-    let granted = (disk.size / limits::GRANTED_PART).min(usable / 2);
-    let headroom = limits::HEADROOM_BYTES.min(usable.saturating_sub(limits::DISK_BYTES_LEAST) / 2);
+    let granted = (disk.size / GRANTED_PART).min(usable / 2);
+    let headroom = HEADROOM_BYTES.min(usable.saturating_sub(limits::DISK_BYTES_LEAST) / 2);
     let leaving = |free: u64| disk.allows(taken).min(usable - free).max(granted);
     Allowed { usual: leaving(headroom), for_retained: leaving(headroom / 2) }
 }

@@ -11,15 +11,24 @@ use crate::{
         model::MessageId,
         protobuf::{varints, write_varints},
     },
-    engine::rooms::history::{
-        ledger::Checkpoint,
-        limits,
-        link::{Link, Need, Supply},
-        numbers,
-        sync::{self, Step, Violation},
-        window::Window,
+    engine::rooms::{
+        history::{
+            ledger::Checkpoint,
+            limits,
+            link::{Link, Need, Supply},
+            numbers,
+            sync::{self, Step, Violation},
+            window::Window,
+        },
+        limits::HISTORY_SYNC_BYTES,
     },
 };
+
+/// Bytes of lines after which a step ends. Such a step passes in time at 64 kbit/s, and is not lost if the
+/// exchange fails later.
+const LINES_STEP_BYTES: usize = 32 * 1024;
+
+const _: () = assert!(HISTORY_SYNC_BYTES / LINES_STEP_BYTES < limits::HISTORY_STEPS);
 
 /// The value of `handled` in a step with lines if another such step follows.
 const ANOTHER_STEP: u32 = 1;
@@ -85,7 +94,7 @@ async fn send(stream: &mut (impl AsyncWrite + Unpin), lines: &Supply) -> io::Res
     let mut entries = lines.found.entries.iter();
     loop {
         let mut step = Step::default();
-        while step.envelopes.len() < limits::LINES_STEP_BYTES
+        while step.envelopes.len() < LINES_STEP_BYTES
             && let Some(entry) = entries.next()
         {
             sync::append(&mut step.envelopes, entry.data.as_deref().unwrap_or_default());

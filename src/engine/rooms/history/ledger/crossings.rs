@@ -83,7 +83,8 @@ pub(crate) struct Crossing {
     greeted_start: u32,
     #[prost(fixed32, tag = "14")]
     linked_start: u32,
-    /// At a hub: the number of commands that the leaf has not acknowledged, without retained ones and those with QoS 0.
+    /// At a hub: the number of commands that the leaf has not acknowledged, without retained ones and those
+    /// with QoS 0.
     #[prost(uint32, tag = "15")]
     pub(crate) commands: u32,
     /// At a hub: whether commands were kept for the leaf even before it first connected, so that `cut_run`

@@ -11,8 +11,8 @@ const PREFIXES: usize = 4096;
 /// The known prefixes of a room, and the progress of the search for more.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct UsedPrefixes {
-    /// The lower halves of the [keys](crate::base::model::leaf::name_key), with the most recently used one last. A collision
-    /// only makes a leaf wait for approval.
+    /// The lower halves of the [keys](crate::base::model::leaf::name_key), with the most recently used one
+    /// last. A collision only makes a leaf wait for approval.
     #[prost(fixed32, repeated, tag = "1")]
     keys: Vec<u32>,
     /// The offsets of the log that have yet to be searched.

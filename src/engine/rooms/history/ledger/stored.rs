@@ -14,6 +14,10 @@ use crate::{
     },
 };
 
+/// The number of earlier starts for which cursors and checkpoints stay valid, at 20 bytes each in every
+/// commit.
+const STARTS: usize = 64;
+
 /// The stored form of a ledger, without its runs. Most fields are those of [`Ledger`].
 #[derive(Clone, PartialEq, prost::Message)]
 struct State {
@@ -52,13 +56,13 @@ struct State {
 }
 
 impl Ledger {
-    /// Rebuilds a ledger from the database, with a new start ID. If `state` is unreadable, the cursors and checkpoints that
-    /// name earlier starts are treated like those of another node.
+    /// Rebuilds a ledger from the database, with a new start ID. If `state` is unreadable, the cursors and
+    /// checkpoints that name earlier starts are treated like those of another node.
     pub(crate) fn restore(counts: Counts, state: &[u8], runs: Vec<Run>) -> Self {
         let state = State::decode(state).unwrap_or_default();
         let mut ledger = Ledger::new();
         let (starts, _) = state.starts.as_chunks::<3>();
-        let old = starts.len().saturating_sub(limits::STARTS);
+        let old = starts.len().saturating_sub(STARTS);
         let needed = starts[..old].iter().filter(|[id, ..]| state.crossings.needs_start(*id));
         for [id, length, changes] in needed.chain(&starts[old..]) {
             ledger.starts.push((*id, Counts { length: *length, changes: *changes }));

@@ -54,7 +54,7 @@ fn right_clocks_cost_no_sorting_and_no_storage_and_the_list_stays_bounded() {
     let mut order = RunOrder::default();
     for author in (0..40).map(|_| PeerId::random()) {
         (1..50).for_each(|run| order.note(&post(author, run, 10 * run.cast_signed(), true)));
-        assert!(order.of(author_of(&author)).len() <= limits::ORDERED_RUNS);
+        assert!(order.of(author_of(&author)).len() <= ORDERED_RUNS);
     }
     assert!(order.runs.len() < limits::RUNS && !order.take_change());
     let stored: Vec<_> = order.runs.iter().map(|known| ((known.author, known.run), known.began)).collect();

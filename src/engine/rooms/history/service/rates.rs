@@ -4,7 +4,7 @@
 //! There are token buckets for each peer, for each network (the *owner* of a range of addresses), and for all
 //! peers together.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use libp2p::PeerId;
 
@@ -21,6 +21,18 @@ use crate::{
     net::{protocols::Caller, relay::limits::CONNECTIONS, scope::Prefix},
 };
 
+/// The burst of exchanges that a network may begin beyond its usual share, out of a second pool of the same
+/// size as the first.
+const HISTORY_RESERVE: u32 = 12;
+
+/// Interval at which [`HISTORY_RESERVE`] refills by one exchange. It is so long that the networks of all
+/// connections together cannot drain the second pool.
+const HISTORY_PACE_RESERVE: Duration = limits::HISTORY_PACE_ALL.saturating_mul(CONNECTIONS + 20);
+
+/// Maximum number of peers whose next exchange is exempt from the limits of networks, because it continues
+/// after a full window.
+const HISTORY_SWEEPS: usize = 16;
+
 /// The rate of exchanges that one peer may begin.
 const PEER: Rate = Rate { burst: limits::HISTORY_BURST, interval: HISTORY_PACE };
 
@@ -32,7 +44,7 @@ const ALL: Rate = Rate { burst: limits::HISTORY_BURST_ALL, interval: limits::HIS
 /// A network's rate in the reserve pool. More than five networks that keep asking take each token of [`ALL`]
 /// as it comes, since their own buckets refill faster. This rate is so slow that the reserve is left to
 /// networks that have not asked for a long time.
-const RESERVE: Rate = Rate { burst: limits::HISTORY_RESERVE, interval: limits::HISTORY_PACE_RESERVE };
+const RESERVE: Rate = Rate { burst: HISTORY_RESERVE, interval: HISTORY_PACE_RESERVE };
 
 /// The state of all rate limits.
 #[derive(Default)]
@@ -88,7 +100,7 @@ impl SyncRates {
             self.sweeps.iter().position(|served| served.peer == peer).map(|at| self.sweeps.remove(at));
         let is_full = window.until < Timestamp::END && window.bytes >= limits::HISTORY_PUSH_BYTES;
         if is_full && before.is_none_or(|before| before.until <= window.from) {
-            if self.sweeps.len() >= limits::HISTORY_SWEEPS {
+            if self.sweeps.len() >= HISTORY_SWEEPS {
                 self.sweeps.remove(0);
             }
             self.sweeps.push(Served { peer, until: window.until, is_back: false });
@@ -113,8 +125,6 @@ impl Pool {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     fn caller(network: u8) -> Caller {
@@ -131,7 +141,7 @@ mod tests {
             served += hostile.iter().filter(|caller| rates.admit(**caller, now)).count();
             if second % 300 == 299 {
                 let newcomer = caller(100 + (second / 300) as u8);
-                assert!((0..limits::HISTORY_RESERVE).all(|_| rates.admit(newcomer, now)), "at {second} s");
+                assert!((0..HISTORY_RESERVE).all(|_| rates.admit(newcomer, now)), "at {second} s");
             }
         }
         assert!(served < 2400, "{served} exchanges of hostile peers");

@@ -79,5 +79,5 @@ fn only_a_queue_uses_the_last_tenth_of_a_large_disk() {
     database.put(&den(), [Write::HasQueue(true)].into_iter().chain(lines(100..300)));
     assert!(first > 0 && database.numbers().into_iter().eq(first..300));
     database.put(&den(), lines(300..1200));
-    assert!(Disk::of(&disk.0.0).expect("its size").free > limits::HEADROOM_BYTES);
+    assert!(Disk::of(&disk.0.0).expect("its size").free > space::HEADROOM_BYTES);
 }
