@@ -331,7 +331,7 @@ impl Connections {
     /// Returns when [`Self::poll`] has something to do.
     pub fn next_timeout(&self) -> Option<Instant> {
         let always = [Some(self.prune_due), self.store.next_timeout(), self.bootstraps.next_due()];
-        let comeback = if HAS_COMEBACKS { self.comebacks.next_timeout() } else { None };
+        let comeback = self.comebacks.next_timeout();
         let others = [self.table.next_due(), self.check_due, self.mesh_check.due, self.lease_due, comeback];
         let dials = if self.is_static { None } else { self.due };
         always.into_iter().chain(others).flatten().chain(dials).min()

@@ -238,9 +238,8 @@ impl Connections {
         now: Instant,
     ) -> Option<(Multiaddr, String)> {
         self.dialing.remove(&id);
-        let is_comeback = super::HAS_COMEBACKS && self.comebacks.has_dial(id);
         if let Some(peer) = peer
-            && !is_comeback
+            && !self.comebacks.has_dial(id)
         {
             self.note_failure(peer, error, rooms, now);
             if features::PRIVATE.is_built && has_failed_in_handshake(error) {
