@@ -216,7 +216,7 @@ impl Leaves {
 
     /// Answers a call with the reason for its refusal.
     fn refuse(&mut self, Call { caller, mut stream, .. }: Call, refusal: String) {
-        logs::info!("the board {} is refused: {refusal}", caller.peer);
+        logs::info!("the device {} is refused: {refusal}", caller.peer);
         let refuse = async move {
             frame::write(&mut stream, &Greeting { refusal, ..Greeting::default() }).await?;
             // A reset could overtake the refusal, so wait until the leaf closes the stream.

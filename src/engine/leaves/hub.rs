@@ -161,7 +161,7 @@ impl Hub {
         let time = unix_seconds(rooms);
         let use_of = &mut |name: &str| name_use(name, &room, rooms);
         let Some(name) = self.registry.admit(peer, greeting, time, use_of)? else {
-            logs::info!("the board {peer} waits until the history of '{room}' is searched for its name");
+            logs::info!("the device {peer} waits until the history of '{room}' is searched for its name");
             return Ok(None);
         };
         if self.registry.is_unstored(&peer) {
@@ -397,27 +397,27 @@ impl Hub {
         let applicant = found.as_ref().and_then(|found| self.registry.applicant(&found.peer));
         let Some((FoundLeaf { peer, room, .. }, applicant)) = found.zip(applicant) else {
             return Err(Refusal::Private(format!(
-                "no board '{name}' waits; 'warren members' lists those that do"
+                "no device '{name}' waits; 'warren members' lists those that do"
             )));
         };
         let new = applicant.enrolment.clone();
         if rooms.roster(&room)?.has_name(new.name.as_str()) {
             return Err(Refusal::Private(format!(
-                "a member is called '{}' by now, or looks like it; give the board another --nick",
+                "a member is called '{}' by now, or looks like it; give the device another --nick",
                 new.name
             )));
         }
         let replaced = self.registry.predecessors(&new);
         if let [one, other, ..] = &replaced[..] {
             return Err(Refusal::Private(format!(
-                "several leaves look like '{}', such as {one} and {other}; remove them first, or give the board another --nick",
+                "several leaves look like '{}', such as {one} and {other}; remove them first, or give the device another --nick",
                 new.name
             )));
         }
         if let Some(old) = replaced.iter().find(|old| !is_forced && links.has(old)) {
             return Err(Refusal::Private(format!(
-                "the leaf {} is online, and the board would replace it for good; to keep both, rename that leaf or start the \
-                 board with another --nick; to replace it, give --force",
+                "the leaf {} is online, and the device would replace it for good; to keep both, rename that leaf or start the \
+                 device with another --nick; to replace it, give --force",
                 label::device(old, new.name.as_str(), "")
             )));
         }

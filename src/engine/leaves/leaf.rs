@@ -132,7 +132,7 @@ impl Leaf {
     fn report_mismatch(&self, enrolment: Option<(&Room, &Nick)>, nick: &Nick) {
         let message = enrolment.map(|(room, name)| {
             format!(
-                "this node has the nickname '{nick}', but is enrolled as '{name}', and writes only below '{room}/{name}'; \
+                "this node has the nickname '{nick}', but is enrolled as '{name}', and writes only under '{room}/{name}'; \
                  start it with that nickname, or run at the hub: {}. If its state directory is a copy, empty that instead",
                 rename_command(name, nick)
             )
