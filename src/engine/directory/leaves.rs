@@ -65,7 +65,7 @@ pub(crate) fn find(
     let Some(first) = found.first() else { return Ok(None) };
     if let Some(other) = found.iter().find(|other| other.peer != first.peer) {
         return Err(Refusal::Contact(format!(
-            "several boards are called '{name}'; give a peer ID, as {} or {}",
+            "several devices are called '{name}'; give a peer ID, as {} or {}",
             first.peer, other.peer
         )));
     }
