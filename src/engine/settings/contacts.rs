@@ -97,7 +97,7 @@ impl ContactList {
                 (true, false) => continue,
                 (true, true) => "has no line end, so the file may be cut short",
                 (false, true) => "has no line end, and is left out",
-                (false, false) => "is no contact, former name or right, and is left out",
+                (false, false) => "is no contact, former name or permission, and is left out",
             };
             logs::warn!("line {number} of the file of contacts {why}");
             is_damaged = true;
