@@ -57,7 +57,7 @@ pub(super) fn settle(kept: &Kept, has_page: bool, faults: &FaultList) {
         && store::read(&path(kept), limits::WEB_TOKEN_FILE_BYTES).is_ok_and(is_damaged)
     {
         let message = format!(
-            "'{}' is damaged, so the node's page has the fewest rights; delete '{}', and restart the node",
+            "'{}' is damaged, so the node's page has the fewest permissions; delete '{}', and restart the node",
             path(kept).display(),
             kept.web_token.display()
         );
