@@ -11,7 +11,6 @@
 
 use libp2p::PeerId;
 
-use super::limits;
 use crate::{
     base::{
         model::Timestamp,
@@ -19,6 +18,17 @@ use crate::{
     },
     net::gossip::link::{Abridger, Parts, Proof},
 };
+
+/// The multiple of bytes to which a gossip link pads the subject and payload of a private room's data. It is
+/// small, since a device pays for each byte.
+const DATA_PADDING: usize = 32;
+
+/// The multiple of bytes to which a gossip link pads all other messages of a private room. Most chat lines
+/// fit into the first step.
+const TEXT_PADDING: usize = 64;
+
+/// Length of an Ed25519 signature in bytes. An envelope with a shorter signature is not abridged.
+const LEAST_SIGNATURE_BYTES: u8 = 64;
 
 /// Bytes of the fields `time` and `kind`.
 const STAMP_BYTES: usize = 11;
@@ -55,7 +65,7 @@ impl Abridger for Envelopes {
         let (stamp, numbers) = parts.counters.split_at_checked(STAMP_BYTES)?;
         let (&[high, low, length], mut rest) = parts.rest.split_first_chunk()?;
         // Without a signature, a few bytes could expand to a hundred times as many.
-        if length < limits::LEAST_SIGNATURE_BYTES {
+        if length < LEAST_SIGNATURE_BYTES {
             return None;
         }
         let signature = take(&mut rest, length.into())?;
@@ -78,7 +88,7 @@ pub(super) fn time_of(parts: &Parts) -> Option<Timestamp> {
 /// within a padding step their length lies.
 pub(super) fn padding_of(parts: &Parts) -> Option<usize> {
     let is_data = *parts.counters.get(STAMP_BYTES - 1)? == KIND_DATA;
-    let step = if is_data { limits::DATA_PADDING } else { limits::TEXT_PADDING };
+    let step = if is_data { DATA_PADDING } else { TEXT_PADDING };
     let (&[.., signature_length], rest) = parts.rest.split_first_chunk::<3>()?;
     let length = rest.len().checked_sub(signature_length.into())?;
     Some(length.max(1).next_multiple_of(step) - length)

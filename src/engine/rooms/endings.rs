@@ -15,9 +15,9 @@
 //! A restored node cannot know what it has sent since its backup. It reports an empty, cut run to each room,
 //! which members show as a gap of unknown size.
 
-use std::path::Path;
+use std::{path::Path, time::Duration};
 
-use super::{history::runs::Run, limits};
+use super::history::runs::Run;
 use crate::base::{
     faults::FaultList,
     features,
@@ -31,6 +31,20 @@ use crate::base::{
     protobuf::{varints, write_varints},
     store::StateFile,
 };
+
+/// Number of earlier runs in a room that an announcement lists, at about 16 bytes each.
+const ENDINGS: usize = 8;
+
+/// Maximum number of endings in all rooms together. Their file is rewritten at the start of each run, so it
+/// has to stay small.
+const ENDINGS_ALL: usize = 256;
+
+/// Maximum size of the file of endings, in bytes. The five varints of an ending take less than 40.
+const ENDINGS_FILE_BYTES: u64 = 40 * ENDINGS_ALL as u64;
+
+/// The running time during which a restored node reports its restore to each room that it joins. That leaves
+/// time to be invited again to rooms that the backup lacks. A room that is joined later counts as new.
+const RESTORE_NEWS: Duration = Duration::from_secs(24 * 60 * 60);
 
 const FIRST_LINE: &[u8] = b"warren runs 1\n";
 
@@ -68,7 +82,7 @@ struct Ending {
 
 impl Endings {
     pub(super) fn open(path: Option<&Path>, now: Steady, faults: &FaultList) -> Self {
-        let (file, bytes) = StateFile::open_cache(path, limits::ENDINGS_FILE_BYTES, faults);
+        let (file, bytes) = StateFile::open_cache(path, ENDINGS_FILE_BYTES, faults);
         Self::decode(file, &bytes.unwrap_or_default(), now)
     }
 
@@ -139,7 +153,7 @@ impl Endings {
     pub(super) fn tell_of_restore(&mut self, room: &Room, time: Timestamp, now: Steady) {
         let room = key_of(room);
         if let Some(&Ending { room: RESTORED, began, .. }) = self.runs.first()
-            && now - began < millis(limits::RESTORE_NEWS)
+            && now - began < millis(RESTORE_NEWS)
             && self.runs.iter().all(|other| other.room != room)
         {
             // Cursors use the ID just after a cut run, so the next run must not have that ID.
@@ -160,10 +174,10 @@ impl Endings {
     fn add(&mut self, ending: Ending, now: Steady) {
         let room = ending.room;
         if let Some(earliest) = self.runs.iter().position(|other| other.room == room)
-            && self.runs.iter().filter(|other| other.room == room).count() > limits::ENDINGS
+            && self.runs.iter().filter(|other| other.room == room).count() > ENDINGS
         {
             self.runs.remove(earliest);
-        } else if self.runs.len() >= limits::ENDINGS_ALL {
+        } else if self.runs.len() >= ENDINGS_ALL {
             self.runs.remove(0);
         }
         self.runs.push(ending);
@@ -215,7 +229,7 @@ impl Ending {
 /// post without lines that marks the end of a run. It is dated like the run's first line.
 pub(super) fn goodbyes(post: &Post, mut endings: &[u8]) -> Vec<Post> {
     let mut goodbyes = Vec::new();
-    while goodbyes.len() <= limits::ENDINGS
+    while goodbyes.len() <= ENDINGS
         && let Some([run, lines, flags, age]) = varints(&mut endings)
     {
         let began = Timestamp::from_bits(run);

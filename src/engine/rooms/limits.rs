@@ -57,16 +57,6 @@ const _: () = assert!(GOSSIP_RPC_BYTES >= 3 * ENVELOPE_BYTES);
 
 const _: () = assert!(ENVELOPE_BYTES < STALLED_BYTES * PUBLISH_HEARTBEATS as usize);
 
-/// Delay above which a live message counts as late, judged by the estimate of its author's clock.
-pub(crate) const AUTHOR_CLOCK_DELAY: Duration = Duration::from_secs(8);
-
-/// How long an author's live messages may be late before the estimate of its clock is reset: the author's
-/// link is slow, or its clock was set back. The sum with [`AUTHOR_CLOCK_DELAY`] is below `MQTT_STALE`.
-pub(crate) const AUTHOR_CLOCK_DOUBT: Duration = Duration::from_secs(3);
-
-/// Allowed drift of an author's clock: it may lose one second in this many since the author's last message.
-pub(crate) const AUTHOR_CLOCK_DECAY: u32 = 128;
-
 /// Maximum size of a file of room names, in bytes: enough for 900 of the longest names.
 pub(crate) const ROOM_NAMES_FILE_BYTES: u64 = 64 * 1024;
 
@@ -86,17 +76,6 @@ pub const FRAME_MESSAGE_BYTES: usize = ENVELOPE_BYTES - 160;
 
 /// The sizes in bytes to which messages of a private room are padded, so that most chat lines look the same.
 pub const FRAME_SIZES: [usize; 5] = [512, 1024, 4096, 16 * 1024, FRAME_MESSAGE_BYTES];
-
-/// The multiple of bytes to which a gossip link pads the subject and payload of a private room's data. It is
-/// small, since a device pays for each byte.
-pub(crate) const DATA_PADDING: usize = 32;
-
-/// The multiple of bytes to which a gossip link pads all other messages of a private room. Most chat lines
-/// fit into the first step.
-pub(crate) const TEXT_PADDING: usize = 64;
-
-/// Length of an Ed25519 signature in bytes. An envelope with a shorter signature is not abridged.
-pub(crate) const LEAST_SIGNATURE_BYTES: u8 = 64;
 
 /// Maximum number of edits of one line. The line's deletion carries a replacement for the line and for each
 /// edit, and has to fit into one envelope.
@@ -131,9 +110,6 @@ pub const AUTHORS: usize = 1024;
 /// Silence after which the replay filter keeps only an author's latest timestamp. By then, the author's
 /// messages have left a history with the default settings.
 pub(crate) const AUTHOR_SILENCE: Duration = HISTORY_AGE;
-
-/// Minimum time between two searches for silent authors, since each search visits all authors.
-pub(crate) const AUTHOR_SWEEP: Duration = Duration::from_secs(60 * 60);
 
 /// Number of latest timestamps remembered per author. A message older than all of them is stale, so this is
 /// how far gossip may reorder one author's messages.
@@ -201,34 +177,6 @@ pub const CLOCK_SAVES: u32 = 3;
 /// day, and at most 15 whatever peers send: timestamps that exceed one of [`CLOCK_LEADS`] cost one more.
 pub const CLOCK_SAVE_EVERY: Duration = Duration::from_secs(5 * 60 * 60);
 
-/// Maximum random offset of the first timestamp after a start at which the system clock is unusable. That
-/// timestamp identifies a run of lines, and a restored file would otherwise produce the same ID again. The
-/// offset leaves most of [`CLOCK_COUNT`] unused.
-pub(crate) const CLOCK_SCATTER: Duration = Duration::from_millis(256);
-
-/// How long a marker file confirms the system clock after NTP has touched the file. systemd-timesyncd polls
-/// at least every 2,048 s.
-pub(crate) const NTP_NOTE_AGE: Duration = Duration::from_secs(40 * 60);
-
-/// Minimum time between two checks of the marker files.
-pub(crate) const NTP_LOOK: Duration = Duration::from_secs(10);
-
-/// Maximum number of open challenges and pending answers. Each takes 8 bytes of an announcement. The oldest
-/// is evicted, and is repeated at its author's next message.
-pub(crate) const ECHOES: usize = 128;
-
-/// How long the answer to a challenge is accepted. It is several times [`PRESENCE_INTERVAL`], because the
-/// members on the path may challenge the author first.
-pub(crate) const ECHO_WAIT: Duration = Duration::from_secs(60);
-
-/// How much further than the elapsed time an author's timestamps may advance after it has answered a
-/// challenge. It is twice [`CLOCK_FOLLOWED`].
-pub(crate) const ECHO_SLACK: Duration = Duration::from_secs(2 * 60);
-
-/// Number of an author's latest timestamps that stay known when it answers a challenge, including those of
-/// its goodbyes. They count towards the [`REPLAY_WINDOW`].
-pub(crate) const ECHO_KEPT: usize = 32;
-
 /// Maximum size of the file that holds the upper bound, in bytes.
 pub const CLOCK_FILE_BYTES: u64 = 1024;
 
@@ -269,13 +217,6 @@ const _: () = assert!(CONTROL_EVENT_BYTES > 16 * ENVELOPE_BYTES);
 /// been silent longest is evicted.
 pub(crate) const ORDER_AUTHORS: usize = MEMBERS;
 
-/// Maximum number of tracked authors that have been silent for [`AUTHOR_SILENCE`]. If one of these returns,
-/// the lines that it wrote meanwhile count as a gap.
-pub(crate) const ORDER_SILENT_AUTHORS: usize = 64;
-
-/// Maximum number of readers per room whose cursors decide which earlier messages are worth waiting for.
-pub(crate) const ORDER_READERS: usize = 4;
-
 /// The messages that wait for earlier ones, in all rooms together, may use `--keep-bytes` divided by this.
 pub(crate) const ORDER_SHARE: usize = 4;
 
@@ -283,15 +224,9 @@ pub(crate) const ORDER_SHARE: usize = 4;
 /// Above the budget, a hole of the author with the most waiting bytes is given up.
 pub(crate) const ORDER_BYTES: usize = 3 * HISTORY_SYNC_BYTES / 2;
 
-/// Bytes that a waiting message costs in addition to its content.
-pub(crate) const ORDER_ITEM_BYTES: usize = 448;
-
 /// How long gossip may fill a hole before neighbours are asked, and how often waiting messages are checked.
 /// Messages that take different paths overtake each other by less.
 pub(crate) const ORDER_TICK: Duration = Duration::from_millis(100);
-
-/// Maximum number of neighbours that are asked for missing messages in one round.
-pub(crate) const ORDER_ASKED: usize = 4;
 
 /// Minimum time between two rounds. After a burst, neighbours allow one exchange per [`HISTORY_PACE`].
 pub(crate) const ORDER_PACE: Duration = HISTORY_PACE;
@@ -299,18 +234,9 @@ pub(crate) const ORDER_PACE: Duration = HISTORY_PACE;
 /// How long the first messages of a run wait for further answers, in case earlier messages exist.
 pub(crate) const ORDER_SETTLE: Duration = Duration::from_secs(4);
 
-/// How long a new reader's node may take to reach an author, with a relay and a hole punch. If the author's
-/// first line arrives later, and no neighbour has the line before it, the reader is notified of a possible
-/// loss.
-pub(crate) const ORDER_JOINING: Duration = Duration::from_secs(20);
-
 /// How long the node waits for the messages of a hole, unless all members have answered. A neighbour may yet
 /// get the messages from its own neighbours. After this time, the neighbours are asked once more.
 pub(crate) const ORDER_PATIENCE: Duration = Duration::from_secs(20);
-
-/// How long a round waits for a neighbour that does not answer. After an outage, the neighbour is busy with
-/// its own recovery, and refuses exchanges.
-pub(crate) const ORDER_SILENCE: Duration = Duration::from_secs(60);
 
 /// Maximum wait for the messages of a hole. It applies while this node has no neighbour, while exchanges keep
 /// going, or while neighbours are still fetching.
@@ -351,10 +277,6 @@ pub(crate) const BATCH_LINES: usize = 512;
 /// control socket accepts. A client that is forgotten sends its lines again.
 pub(crate) const CHAINS: usize = 32;
 
-/// How long a neighbour that has not announced itself is assumed to run 0.1 or 0.2, which prevents batches.
-/// Other libp2p programs never announce themselves.
-pub(crate) const BATCH_UNSURE: Duration = Duration::from_secs(3);
-
 // ---- presence -----------------------------------------------------------------------------------
 
 /// Maximum size of a room in which the node asks the others about a lost member. In a larger room, members
@@ -365,23 +287,11 @@ pub(crate) const WATCHED_MEMBERS: usize = 128;
 /// answers would delay the heartbeats.
 pub(crate) const LATER_ANSWERS: Duration = Duration::from_millis(400);
 
-/// Maximum number of departed members that get their nicknames back when they return: enough for a small room
-/// whose members all restart at once.
-pub(crate) const DEPARTED_NAMES: usize = FEW_MEMBERS;
-
 /// Maximum number of members of a small room. They all stay connected, and can all be asked for at once.
 pub(crate) const FEW_MEMBERS: usize = 16;
 
-/// Minimum delay before the room is asked about a lost member. A random delay of up to twice this is added.
-/// Meanwhile the member may return, or another member may ask.
-pub(crate) const MISSING_DELAY: Duration = Duration::from_secs(1);
-
 /// Minimum time between a member's last announcement and the one with which it answers a question about it.
 pub(crate) const MISSING_ANSWER: Duration = Duration::from_secs(5);
-
-/// How long a member has to answer a question about it. With [`MISSING_DELAY`] and
-/// [`DEAD_LINK`](crate::net::gossip::limits::DEAD_LINK), a dead member is removed after 45 s.
-pub(crate) const MISSING_WAIT: Duration = Duration::from_secs(12);
 
 /// How far the time of a question about a missing member may differ from this node's clock. An older question
 /// is stale, and so might not reach the member.
@@ -390,27 +300,7 @@ pub(crate) const MISSING_AGE: Duration = Duration::from_secs(60);
 /// Minimum time between two typing marks that this node sends in a room.
 pub(crate) const ROOM_TYPING_SENT: Duration = Duration::from_secs(3);
 
-/// Minimum time between two typing marks of a member that this node shows and forwards. It is shorter than
-/// [`ROOM_TYPING_SENT`], since the network may move two marks closer together.
-pub(crate) const ROOM_TYPING_SHOWN: Duration = Duration::from_secs(2);
-
-const _: () = assert!(2 * MISSING_ANSWER.as_secs() < MISSING_WAIT.as_secs());
-
 const _: () = assert!(RELAY_SLOW_BURST as usize * 1024 > ENVELOPE_BYTES);
-
-/// Number of earlier runs in a room that an announcement lists, at about 16 bytes each.
-pub(crate) const ENDINGS: usize = 8;
-
-/// Maximum number of endings in all rooms together. Their file is rewritten at the start of each run, so it
-/// has to stay small.
-pub(crate) const ENDINGS_ALL: usize = 256;
-
-/// Maximum size of the file of endings, in bytes. The five varints of an ending take less than 40.
-pub(crate) const ENDINGS_FILE_BYTES: u64 = 40 * ENDINGS_ALL as u64;
-
-/// The running time during which a restored node reports its restore to each room that it joins. That leaves
-/// time to be invited again to rooms that the backup lacks. A room that is joined later counts as new.
-pub(crate) const RESTORE_NEWS: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// An envelope states the age of its run if the age implied by its timestamp is wrong by more than this.
 pub(crate) const RUN_AGE_ERROR: Duration = Duration::from_secs(1);

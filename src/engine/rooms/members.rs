@@ -33,6 +33,18 @@ use crate::{
     net::shares,
 };
 
+/// How long a neighbour that has not announced itself is assumed to run 0.1 or 0.2, which prevents batches.
+/// Other libp2p programs never announce themselves.
+const BATCH_UNSURE: Duration = Duration::from_secs(3);
+
+/// Maximum number of departed members that get their nicknames back when they return: enough for a small room
+/// whose members all restart at once.
+const DEPARTED_NAMES: usize = limits::FEW_MEMBERS;
+
+/// Minimum time between two typing marks of a member that this node shows and forwards. It is shorter than
+/// [`limits::ROOM_TYPING_SENT`], since the network may move two marks closer together.
+const ROOM_TYPING_SHOWN: Duration = Duration::from_secs(2);
+
 /// The members of one room, without this node.
 #[derive(Default)]
 pub struct Members {
@@ -156,7 +168,7 @@ impl Members {
 
     /// Whether any member runs version 0.1 or 0.2, or has joined too recently to know.
     pub(super) fn has_older(&self, now: Instant) -> bool {
-        let is_new = |member: &Member| member.nick.is_none() && now < member.joined + limits::BATCH_UNSURE;
+        let is_new = |member: &Member| member.nick.is_none() && now < member.joined + BATCH_UNSURE;
         self.all.values().any(|member| member.is_older || is_new(member))
     }
 
@@ -169,7 +181,7 @@ impl Members {
     /// the peer is no member.
     pub(crate) fn on_typing(&mut self, peer: &PeerId, now: Instant) -> Option<bool> {
         let typed = &mut self.all.get_mut(peer)?.typed;
-        if typed.is_some_and(|last| now < last + limits::ROOM_TYPING_SHOWN) {
+        if typed.is_some_and(|last| now < last + ROOM_TYPING_SHOWN) {
             return Some(false);
         }
         *typed = Some(now);
@@ -303,7 +315,7 @@ impl Members {
     fn forget(&mut self, peer: &PeerId) -> bool {
         let Some(member) = self.all.remove(peer) else { return false };
         self.neighbours -= usize::from(member.neighbour);
-        if self.departed.len() >= limits::DEPARTED_NAMES {
+        if self.departed.len() >= DEPARTED_NAMES {
             self.departed.remove(0);
         }
         self.departed.push((*peer, member.names));

@@ -51,6 +51,10 @@ use crate::{
     engine::api::start_point::LineInfo,
 };
 
+/// Maximum number of tracked authors that have been silent for [`limits::AUTHOR_SILENCE`]. If one of these returns,
+/// the lines that it wrote meanwhile count as a gap.
+const ORDER_SILENT_AUTHORS: usize = 64;
+
 /// The ordering stage of one room.
 pub(crate) struct Order {
     /// The state of each author, by [`sequence::key_of`].
@@ -107,7 +111,7 @@ impl Order {
         if !self.sequences.contains_key(&key) {
             let since = self.sequences.values().map(|sequence| sequence.waits_since);
             let silent = since.filter(|since| now > *since + limits::AUTHOR_SILENCE).count();
-            if self.sequences.len() >= limits::ORDER_AUTHORS || silent > limits::ORDER_SILENT_AUTHORS {
+            if self.sequences.len() >= limits::ORDER_AUTHORS || silent > ORDER_SILENT_AUTHORS {
                 self.evict(now);
             }
             self.sequences.insert(key, Box::new(Sequence::new(post.author, now)));

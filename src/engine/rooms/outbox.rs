@@ -17,7 +17,7 @@ use std::{
         Arc,
         atomic::{AtomicBool, Ordering},
     },
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use async_channel::{Receiver, Sender};
@@ -39,6 +39,17 @@ use crate::{
     engine::api::{Answer, LineState, OutboxLine, Refusal, reply},
     net::gossip::message_id,
 };
+
+/// Maximum bytes of the texts of all waiting lines. An edit rewrites the whole file.
+const BYTES: usize = 512 * 1024;
+
+/// Maximum size of the file, in bytes. The file has a text twice once it is signed. A deletion, which has the
+/// most signatures, takes less than 16 kB. Half of the file may be outdated.
+const FILE_BYTES: u64 = 2 * (2 * BYTES + 16 * 1024 * limits::LINES) as u64;
+
+/// How long new lines wait for the receipts of older ones when a member returns. It covers [`limits::MISSES`]
+/// exchanges.
+const ORDER_PATIENCE: Duration = Duration::from_secs(20);
 
 /// The unconfirmed chat lines of all rooms, and the file that stores them.
 pub(super) struct Outbox {
@@ -130,7 +141,7 @@ impl Outbox {
         if let Some(path) = path {
             files::remove_leftovers(path);
         }
-        let (file, bytes) = StateFile::open(path, limits::FILE_BYTES, faults);
+        let (file, bytes) = StateFile::open(path, FILE_BYTES, faults);
         let mut outbox = Outbox {
             trays: Vec::new(),
             file,
@@ -206,7 +217,7 @@ impl Outbox {
             count += 1;
             bytes += line.content.size() + line.corrected.len();
         }
-        count <= limits::LINES && bytes <= limits::BYTES
+        count <= limits::LINES && bytes <= BYTES
     }
 
     /// Starts writing the changes, by appending to the file if possible.
@@ -367,7 +378,7 @@ impl Tray {
             self.contact = has_contact.then_some(now);
             self.asked = 0;
             self.question = is_behind.then_some(now + limits::FIRST_QUESTION);
-            self.pause = is_behind.then_some(now + limits::ORDER_PATIENCE);
+            self.pause = is_behind.then_some(now + ORDER_PATIENCE);
         }
     }
 }

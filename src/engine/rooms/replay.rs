@@ -12,6 +12,7 @@ mod traces;
 use std::{
     collections::{HashMap, VecDeque},
     net::IpAddr,
+    time::Duration,
 };
 
 use libp2p::PeerId;
@@ -20,6 +21,17 @@ pub(crate) use self::echoes::Echoes;
 use self::traces::{HashedMap, Traces};
 use super::limits;
 use crate::{base::model::Timestamp, net::shares};
+
+/// Minimum time between two searches for silent authors, since each search visits all authors.
+const AUTHOR_SWEEP: Duration = Duration::from_secs(60 * 60);
+
+/// How much further than the elapsed time an author's timestamps may advance after it has answered a
+/// challenge. It is twice [`limits::CLOCK_FOLLOWED`].
+const ECHO_SLACK: Duration = Duration::from_secs(2 * 60);
+
+/// Number of an author's latest timestamps that stay known when it answers a challenge, including those of
+/// its goodbyes. They count towards the [`limits::REPLAY_WINDOW`].
+const ECHO_KEPT: usize = 32;
 
 /// The result of the filter for a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -156,7 +168,7 @@ impl Replay {
         self.evict(arrival.now);
         let mut seen =
             self.authors.get_mut(&author).map(|window| std::mem::take(&mut window.seen)).unwrap_or_default();
-        while seen.len() > limits::ECHO_KEPT {
+        while seen.len() > ECHO_KEPT {
             seen.pop_front();
         }
         let proof = Some((time, arrival.now));
@@ -201,7 +213,7 @@ impl Replay {
         if !is_full && now < self.next_sweep {
             return;
         }
-        self.next_sweep = now.ahead(limits::AUTHOR_SWEEP);
+        self.next_sweep = now.ahead(AUTHOR_SWEEP);
         let network = shares::greatest(self.authors.values().map(|window| Some(window.from)));
         let is_in_network =
             |window: &Window| is_full && network.is_none_or(|network| network.contains(window.from));
@@ -244,7 +256,7 @@ impl Window {
     /// Whether `time` is further beyond the proven timestamp than the author's clock can have run by `now`.
     fn outruns_proof(&self, time: Timestamp, now: Timestamp) -> bool {
         self.proof.is_some_and(|(proven, then)| {
-            time.back(limits::ECHO_SLACK).bits().saturating_sub(proven.bits())
+            time.back(ECHO_SLACK).bits().saturating_sub(proven.bits())
                 > now.bits().saturating_sub(then.bits())
         })
     }

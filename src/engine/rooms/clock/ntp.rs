@@ -1,7 +1,7 @@
 //! Detects whether NTP has set the system clock, and nobody else has set it since. The evidence is the
 //! modification time of a marker file. [`PersistentClock`](super::PersistentClock) trusts such a clock.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use crate::{base::model::Timestamp, engine::rooms::limits};
 
@@ -9,6 +9,13 @@ use crate::{base::model::Timestamp, engine::rooms::limits};
 /// systemd-timesyncd(8), and the other to warren's hotplug script on OpenWrt.
 pub(super) const MARKER_FILES: [&str; 2] =
     ["/run/systemd/timesync/synchronized", "/var/run/warren-service/clock-set"];
+
+/// How long a marker file confirms the system clock after NTP has touched the file. systemd-timesyncd polls
+/// at least every 2,048 s.
+const MARKER_AGE: Duration = Duration::from_secs(40 * 60);
+
+/// Minimum time between two checks of the marker files.
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
 /// What the marker files have shown about the system clock.
 #[derive(Default)]
@@ -23,7 +30,7 @@ impl Ntp {
     /// Checks the marker files, if a check is due. A file counts only while the system clock is shortly after
     /// the file's modification time.
     pub(super) fn poll(&mut self, markers: &[&str], wall: Timestamp, now: Instant) {
-        if self.last_poll.is_some_and(|last| now < last + limits::NTP_LOOK) || self.confirms(wall, now) {
+        if self.last_poll.is_some_and(|last| now < last + POLL_INTERVAL) || self.confirms(wall, now) {
             return;
         }
         self.last_poll = Some(now);
@@ -32,7 +39,7 @@ impl Ntp {
             let Ok(stat) = rustix::fs::stat(*marker) else { continue };
             let set = Timestamp::from_ms((stat.st_mtime as u64).saturating_mul(1000));
             // After the clock has jumped, only a file from the time of the jump or later confirms it.
-            let age = if self.confirmed_at.is_some() { limits::CLOCK_STEP } else { limits::NTP_NOTE_AGE };
+            let age = if self.confirmed_at.is_some() { limits::CLOCK_STEP } else { MARKER_AGE };
             if (set..=set.ahead(age)).contains(&wall) {
                 self.confirmed_at = Some((wall, now));
             }
@@ -47,8 +54,6 @@ impl Ntp {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     #[test]

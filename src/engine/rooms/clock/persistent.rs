@@ -4,7 +4,7 @@
 use std::{
     hash::{BuildHasher, RandomState},
     net::IpAddr,
-    time::{Instant, SystemTime},
+    time::{Duration, Instant, SystemTime},
 };
 
 use libp2p::PeerId;
@@ -19,6 +19,11 @@ use crate::{
     base::{limits::DISK_PATIENCE, logs, model::Timestamp, store::StateFile, timeout::timeout},
     engine::rooms::{Settings, envelope::Header, limits},
 };
+
+/// Maximum random offset of the first timestamp after a start at which the system clock is unusable. That
+/// timestamp identifies a run of lines, and a restored file would otherwise produce the same ID again. The
+/// offset leaves most of [`limits::CLOCK_COUNT`] unused.
+const CLOCK_SCATTER: Duration = Duration::from_millis(256);
 
 /// A [`Clock`] and its file, if it has one.
 pub struct PersistentClock {
@@ -68,12 +73,12 @@ impl PersistentClock {
     }
 
     /// Creates the clock. If it cannot start from the system clock, `random` offsets its first timestamp, see
-    /// [`limits::CLOCK_SCATTER`].
+    /// [`CLOCK_SCATTER`].
     fn start(file: StateFile, bound: Option<Bound>, random: u64, wall: SystemTime, now: Instant) -> Self {
         let mut clock = Clock::new(bound, wall, now);
         let time = Timestamp::from_wall(wall);
         if !time.is_plausible() || !clock.latest.is_near(time, limits::CLOCK_FOLLOWED) {
-            let offset = random % Timestamp::default().ahead(limits::CLOCK_SCATTER).bits();
+            let offset = random % Timestamp::default().ahead(CLOCK_SCATTER).bits();
             clock.latest = Timestamp::from_bits(clock.latest.bits().saturating_add(offset));
         }
         PersistentClock {

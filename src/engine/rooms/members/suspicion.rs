@@ -22,6 +22,16 @@ use crate::{
     net::gossip::limits::DEAD_LINK,
 };
 
+/// Minimum delay before the room is asked about a lost member. A random delay of up to twice this is added.
+/// Meanwhile the member may return, or another member may ask.
+const MISSING_DELAY: Duration = Duration::from_secs(1);
+
+/// How long a member has to answer a question about it. With [`MISSING_DELAY`] and
+/// [`DEAD_LINK`], a dead member is removed after 45 s.
+const MISSING_WAIT: Duration = Duration::from_secs(12);
+
+const _: () = assert!(2 * limits::MISSING_ANSWER.as_secs() < MISSING_WAIT.as_secs());
+
 /// How long the lines of a failed member do not make it a member again. A node that receives nothing can keep
 /// sending until its connections time out.
 const FAILURE_MEMORY: Duration = DEAD_LINK;
@@ -79,7 +89,7 @@ impl Member {
 
     /// Returns how long the member has to answer a question.
     fn answer_timeout(&self, patience: Option<OfflineAfter>) -> Duration {
-        self.pulse.map_or(limits::MISSING_WAIT, |pulse| patience.unwrap_or(pulse).max(pulse).answer())
+        self.pulse.map_or(MISSING_WAIT, |pulse| patience.unwrap_or(pulse).max(pulse).answer())
     }
 }
 
@@ -87,7 +97,7 @@ impl Suspicion {
     /// Whether the member has shown no sign of life since the suspicion began. This is checked lazily, so
     /// that it adds no cost to each message.
     fn still_applies(&self, member: &Member) -> bool {
-        let is_silent = member.answers() || member.last_message + limits::MISSING_WAIT <= self.deadline;
+        let is_silent = member.answers() || member.last_message + MISSING_WAIT <= self.deadline;
         member.may_be_suspected() && member.announced == self.announced && is_silent
     }
 }
@@ -223,8 +233,7 @@ impl Members {
         let fiftieths = fastrand::u32(50..150);
         let most = if was_in_mesh { limits::WATCHED_MEMBERS } else { limits::FEW_MEMBERS };
         for (peer, member) in self.all.iter().filter(|(_, member)| count <= most && !member.neighbour) {
-            let ask_at =
-                now + member.pulse.map_or(limits::MISSING_DELAY, OfflineAfter::ping) / 50 * fiftieths;
+            let ask_at = now + member.pulse.map_or(MISSING_DELAY, OfflineAfter::ping) / 50 * fiftieths;
             let is_lost = peer == lost;
             let is_few = count <= limits::FEW_MEMBERS;
             if is_lost && is_few || member.answers() && (is_lost || is_few) {
@@ -288,7 +297,7 @@ impl Members {
             }
             if suspicion.ask_at.is_some_and(|ask_at| ask_at <= now) && peers.len() < PRESENCE_ADDRESSES {
                 peers.push(suspicion.peer);
-                suspicion.ask_at = Some(now + limits::MISSING_DELAY);
+                suspicion.ask_at = Some(now + MISSING_DELAY);
             }
         }
         peers

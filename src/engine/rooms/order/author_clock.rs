@@ -5,9 +5,19 @@
 //! one burst. If messages keep arriving late, the link is slow or the author's clock was set back, and the
 //! estimate is reset.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use crate::{base::model::Timestamp, engine::rooms::limits};
+use crate::base::model::Timestamp;
+
+/// Delay above which a live message counts as late, judged by the estimate of its author's clock.
+const AUTHOR_CLOCK_DELAY: Duration = Duration::from_secs(8);
+
+/// How long an author's live messages may be late before the estimate of its clock is reset: the author's
+/// link is slow, or its clock was set back. The sum with [`AUTHOR_CLOCK_DELAY`] is below `MQTT_STALE`.
+const AUTHOR_CLOCK_DOUBT: Duration = Duration::from_secs(3);
+
+/// Allowed drift of an author's clock: it may lose one second in this many since the author's last message.
+const AUTHOR_CLOCK_DECAY: u32 = 128;
 
 /// The estimate of one author's clock.
 #[derive(Default)]
@@ -32,13 +42,13 @@ impl AuthorClock {
         let (before, taken) = self.reading.unwrap_or((time, now));
         let expected = before.ahead(now - taken);
         // The message with the least delay gives the best estimate, until the clock has drifted.
-        let mut reading = expected.back((now - taken) / limits::AUTHOR_CLOCK_DECAY).max(time);
-        let is_late = reading > time.ahead(limits::AUTHOR_CLOCK_DELAY);
+        let mut reading = expected.back((now - taken) / AUTHOR_CLOCK_DECAY).max(time);
+        let is_late = reading > time.ahead(AUTHOR_CLOCK_DELAY);
         if is_late {
             self.late_since.get_or_insert(now);
         }
         let is_doubted =
-            !self.is_exact || self.late_since.is_some_and(|since| since + limits::AUTHOR_CLOCK_DOUBT <= now);
+            !self.is_exact || self.late_since.is_some_and(|since| since + AUTHOR_CLOCK_DOUBT <= now);
         if is_doubted {
             reading = time;
         }
@@ -55,8 +65,6 @@ impl AuthorClock {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
     use crate::app::frontend::limits;
 

@@ -16,6 +16,9 @@ use crate::{
     },
 };
 
+/// Maximum number of readers per room whose cursors decide which earlier messages are worth waiting for.
+const ORDER_READERS: usize = 4;
+
 /// The times since which this node and its readers expect a room's lines.
 pub(crate) struct Listening {
     /// Since when the node would have noticed new lines. With a disk, it is the time of the first join.
@@ -71,7 +74,7 @@ impl Listening {
 
     /// Adds a reader that wants lines from the past. At the limit, the oldest reader is forgotten.
     pub(crate) fn add_reader(&mut self, start_point: StartPoint) {
-        if self.readers.len() >= limits::ORDER_READERS {
+        if self.readers.len() >= ORDER_READERS {
             self.readers.remove(0);
         }
         self.readers.push(start_point);

@@ -1,11 +1,18 @@
 //! Tracks a *round*: one request to a few neighbours for missing messages, and their answers.
 //! [`Order`](super::Order) begins the rounds, and `waiting.rs` decides from their state when to stop waiting.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use libp2p::PeerId;
 
 use crate::engine::rooms::limits;
+
+/// Maximum number of neighbours that are asked for missing messages in one round.
+const ORDER_ASKED: usize = 4;
+
+/// How long a round waits for a neighbour that does not answer. After an outage, the neighbour is busy with
+/// its own recovery, and refuses exchanges.
+const ORDER_SILENCE: Duration = Duration::from_secs(60);
 
 /// The peers that this node can ask for missing messages.
 pub(crate) struct Neighbours {
@@ -55,7 +62,7 @@ impl Neighbours {
         let (before, behind) = self.peers.split_at(fastrand::usize(..=self.peers.len()));
         let mut chosen = Vec::new();
         for peer in authors.iter().chain(behind).chain(before) {
-            if chosen.len() < limits::ORDER_ASKED && self.peers.contains(peer) && !chosen.contains(peer) {
+            if chosen.len() < ORDER_ASKED && self.peers.contains(peer) && !chosen.contains(peer) {
                 chosen.push(*peer);
             }
         }
@@ -89,7 +96,7 @@ impl Round {
     pub(super) fn state(&self, neighbours: &Neighbours, now: Instant) -> RoundState {
         let is_silent_for = |time| !neighbours.is_exchanging && now >= self.active + time;
         let has_ended = !self.pending.iter().any(|peer| neighbours.peers.contains(peer))
-            || is_silent_for(limits::ORDER_SILENCE)
+            || is_silent_for(ORDER_SILENCE)
             || now >= self.began + limits::ORDER_PATIENCE_MOST;
         let has_one_answer = !self.answered.is_empty() && now >= self.began + limits::ORDER_SETTLE;
         let has_all_answers = neighbours

@@ -6,7 +6,10 @@
 //! or a goodbye, only shows how far its author has counted. A line is *heard* if it was written while this
 //! node listened, so that its absence is a loss.
 
-use std::{collections::VecDeque, time::Instant};
+use std::{
+    collections::VecDeque,
+    time::{Duration, Instant},
+};
 
 use libp2p::PeerId;
 
@@ -31,6 +34,14 @@ use crate::{
     },
     net::gossip::limits::PUBLISH_PATIENCE,
 };
+
+/// Bytes that a waiting message costs in addition to its content.
+pub(super) const ORDER_ITEM_BYTES: usize = 448;
+
+/// How long a new reader's node may take to reach an author, with a relay and a hole punch. If the author's
+/// first line arrives later, and no neighbour has the line before it, the reader is notified of a possible
+/// loss.
+const ORDER_JOINING: Duration = Duration::from_secs(20);
 
 /// The ordering state of one author.
 pub(super) struct Sequence {
@@ -145,7 +156,7 @@ impl Held {
     }
 
     fn bytes(&self) -> usize {
-        limits::ORDER_ITEM_BYTES + self.post.message.as_ref().map_or(0, |message| message.content.size())
+        ORDER_ITEM_BYTES + self.post.message.as_ref().map_or(0, |message| message.content.size())
     }
 }
 
@@ -423,7 +434,7 @@ impl Sequence {
             // No neighbour had the previous line. A node that connects promptly has merely joined in the
             // middle of a stream, so the time allowed for connecting is subtracted.
             None if post.lines > 0 && features::HISTORY.is_built => {
-                Some(post.said.at - millis(limits::ORDER_JOINING))
+                Some(post.said.at - millis(ORDER_JOINING))
             }
             None => None,
         }

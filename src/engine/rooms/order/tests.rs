@@ -406,16 +406,16 @@ fn made_up_authors_neither_fill_the_memory_nor_cause_a_gap() {
 #[test]
 fn few_of_the_authors_that_have_been_silent_for_days_stay() {
     let mut test = Test::settled();
-    for _ in 0..2 * limits::ORDER_SILENT_AUTHORS {
+    for _ in 0..2 * ORDER_SILENT_AUTHORS {
         test.now += limits::AUTHOR_SILENCE + Duration::from_secs(1);
         test.author = PeerId::random();
         test.say(START + 1, &[0]);
     }
-    assert_eq!(test.order.sequences.len(), limits::ORDER_SILENT_AUTHORS + 1);
+    assert_eq!(test.order.sequences.len(), ORDER_SILENT_AUTHORS + 1);
 }
 
 #[test]
 fn a_held_post_is_counted_with_at_least_its_size() {
     let size = size_of::<sequence::Held>();
-    assert!(size <= limits::ORDER_ITEM_BYTES, "{size}");
+    assert!(size <= sequence::ORDER_ITEM_BYTES, "{size}");
 }

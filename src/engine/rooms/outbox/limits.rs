@@ -8,13 +8,6 @@ use crate::{base::rate_limit::Rate, engine::rooms::history::limits::HISTORY_PACE
 /// Maximum number of waiting lines in all rooms: more than a person types while the others are on holiday.
 pub(crate) const LINES: usize = 1000;
 
-/// Maximum bytes of the texts of all waiting lines. An edit rewrites the whole file.
-pub(crate) const BYTES: usize = 512 * 1024;
-
-/// Maximum size of the file, in bytes. The file has a text twice once it is signed. A deletion, which has the
-/// most signatures, takes less than 16 kB. Half of the file may be outdated.
-pub(super) const FILE_BYTES: u64 = 2 * (2 * BYTES + 16 * 1024 * LINES) as u64;
-
 /// The pause after the publisher has refused a line, so that the node does not spin.
 pub(crate) const RETRY: Duration = Duration::from_secs(2);
 
@@ -35,7 +28,3 @@ pub(crate) const QUESTIONS: Rate = Rate { burst: 16, interval: HISTORY_PACE_PER_
 /// Number of exchanges after which a neighbour evidently does not accept an envelope. Normally one exchange
 /// delivers the envelope, and the next brings the receipt.
 pub(crate) const MISSES: u32 = 3;
-
-/// How long new lines wait for the receipts of older ones when a member returns. It covers [`MISSES`]
-/// exchanges.
-pub(crate) const ORDER_PATIENCE: Duration = Duration::from_secs(20);

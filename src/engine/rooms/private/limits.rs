@@ -2,11 +2,7 @@
 
 use std::time::Duration;
 
-use crate::{
-    base::model::limits::ROOMS,
-    engine::limits::{DHT_QUERY_BURST, PRIVATE_INVITATIONS},
-    net::transport::limits::{STREAM_BURST, STREAM_INTERVAL},
-};
+use crate::{base::model::limits::ROOMS, engine::limits::PRIVATE_INVITATIONS};
 
 /// Maximum number of members of a private room. Each costs about 160 bytes of the notice, and with each
 /// change 2 ms of an owner's time on a slow router.
@@ -56,14 +52,6 @@ pub const NOTICE_BURST: u32 = 2 * PRIVATE_ROOMS as u32;
 /// Interval between the accepted requests of one peer, once its burst is spent.
 pub const NOTICE_PACE: Duration = Duration::from_secs(1);
 
-/// Maximum burst of questions, and so of streams, that this node sends to one peer. The peer closes the
-/// connection above [`STREAM_BURST`], of which the DHT needs some, and each room one to compare histories.
-pub(crate) const NOTICE_OWN_BURST: u32 = 32;
-
-/// Interval between questions to one peer once the burst is spent. Half of the streams that a peer accepts
-/// are left for other protocols.
-pub(crate) const NOTICE_OWN_PACE: Duration = STREAM_INTERVAL.saturating_mul(2);
-
 /// Initial interval at which peers are asked again for a room that this node cannot open yet.
 pub const NOTICE_RETRY: Duration = Duration::from_secs(10);
 
@@ -81,16 +69,9 @@ pub(crate) const FORKS: usize = 8;
 /// winner's.
 pub(crate) const FORK_EPOCHS: usize = PRIVATE_EPOCHS / 2;
 
-/// How long a message with an unknown key is requested again. Owners may have been out of contact for as long
-/// as a long holiday.
-pub(crate) const FORK_AGE: Duration = Duration::from_secs(30 * 24 * 60 * 60);
-
 /// Maximum number of successions (changes of the owners' key) in a lineage. A newcomer checks a signature for
 /// each.
 pub(crate) const SUCCESSIONS: usize = 64;
-
-/// Number of successions that owners leave unused, so that they can still end a dispute.
-pub(crate) const SPARE_SUCCESSIONS: usize = 4;
 
 /// Maximum number of recoveries in a lineage, and likewise of codes: one of each per year for a generation.
 pub(crate) const RECOVERIES: usize = 32;
@@ -108,19 +89,10 @@ pub(crate) const DIGEST_BYTES: usize = 16;
 /// many as a roster can have.
 pub(crate) const SIGHTINGS: usize = PRIVATE_MEMBERS + PRIVATE_REMOVED + PRIVATE_INVITATIONS;
 
-/// Minimum interval between writes to flash that only update last-seen times. A clean stop writes them, too.
-pub(crate) const SIGHTINGS_PACE: Duration = Duration::from_secs(24 * 60 * 60);
-
 /// Maximum bytes of a request for a notice.
 pub const NOTICE_ASK_BYTES: usize = 512;
-
-const _: () = assert!((NOTICE_OWN_BURST + 2 * DHT_QUERY_BURST) as usize + ROOMS < STREAM_BURST as usize);
 
 const _: () = assert!(
     NOTICE_BYTES
         > PRIVATE_MEMBERS * 240 + PRIVATE_REMOVED * 100 + PRIVATE_INVITATIONS * 160 + PRIVATE_EPOCHS * 50
 );
-
-/// Number of newcomers from which on a further one evicts an ephemeral newcomer. Each takes about 300 bytes.
-/// An evicted newcomer proves its invitation again with its next message.
-pub(crate) const NEWCOMERS: usize = 2 * PRIVATE_MEMBERS;

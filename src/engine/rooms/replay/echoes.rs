@@ -6,14 +6,19 @@
 //! the announcement that challenged it. Nobody knew that ID before, so the answer is newer than the
 //! challenge. An answer is no challenge itself, so the exchange ends there.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use libp2p::PeerId;
 
-use crate::{
-    base::model::{MessageId, Room},
-    engine::rooms::limits,
-};
+use crate::base::model::{MessageId, Room};
+
+/// Maximum number of open challenges and pending answers. Each takes 8 bytes of an announcement. The oldest
+/// is evicted, and is repeated at its author's next message.
+pub(super) const ECHOES: usize = 128;
+
+/// How long the answer to a challenge is accepted. It is several times `PRESENCE_INTERVAL`, because the
+/// members on the path may challenge the author first.
+pub(super) const ECHO_WAIT: Duration = Duration::from_secs(60);
 
 /// The last 8 bytes of a peer ID in a challenge, or of a message ID in an answer.
 type Token = [u8; 8];
@@ -90,7 +95,7 @@ impl Echoes {
     pub(crate) fn on_announced(&mut self, room: &Room, id: &MessageId, now: Instant) {
         for echo in self.all.iter_mut().filter(|echo| echo.room == *room) {
             echo.announcements.extend_from_slice(&token(id));
-            echo.expires.get_or_insert(if echo.is_challenge { now + limits::ECHO_WAIT } else { now });
+            echo.expires.get_or_insert(if echo.is_challenge { now + ECHO_WAIT } else { now });
         }
         self.all.retain(|echo| echo.is_open(now));
     }
@@ -99,7 +104,7 @@ impl Echoes {
         if self.all.iter().any(|echo| echo.token == token && echo.room == *room && echo.is_open(now)) {
             return;
         }
-        if self.all.len() >= limits::ECHOES {
+        if self.all.len() >= ECHOES {
             self.all.remove(0);
         }
         self.all.push(Echo {

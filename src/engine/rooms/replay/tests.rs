@@ -278,11 +278,11 @@ fn an_answer_counts_once_for_its_author_and_not_for_long() {
     author.on_announced(&room, &[2; 32], now);
     assert!(author.encode(&room, now).is_empty());
     assert!(reader.is_answer(&ada, &answer, now) && !reader.is_answer(&bob, &answer, now));
-    assert!(!reader.is_answer(&ada, &answer, now + limits::ECHO_WAIT));
+    assert!(!reader.is_answer(&ada, &answer, now + echoes::ECHO_WAIT));
     reader.settle(&other, &ada);
     reader.ask(&room, &ada, now);
     reader.on_announced(&room, &[3; 32], now);
     assert!(!reader.is_answer(&ada, &answer, now));
     (0..1000).for_each(|_| reader.ask(&room, &PeerId::random(), now));
-    assert_eq!(reader.encode(&room, now).len(), 8 * limits::ECHOES);
+    assert_eq!(reader.encode(&room, now).len(), 8 * echoes::ECHOES);
 }

@@ -5,7 +5,7 @@
 //! The *lineage* is the chain of the owners' keys, and a *head* is a key that has not been replaced. A
 //! *rival* is a notice by another head. `docs/design/succession.md` has the rules.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use libp2p::PeerId;
 use zeroize::Zeroizing;
@@ -23,6 +23,10 @@ use crate::{
         notice::{Member, Notice, State},
     },
 };
+
+/// How long a message with an unknown key is requested again. Owners may have been out of contact for as long
+/// as a long holiday.
+const FORK_AGE: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 
 /// A notice that has lost against the current one, but has something that the current one lacks.
 pub(super) struct Fork {
@@ -76,7 +80,7 @@ impl Access {
     pub(crate) fn may_be_of_fork(&self, data: &[u8], now: Timestamp) -> bool {
         let (Some(keys), Ok(frame)) = (self.member(), Frame::read(data)) else { return false };
         keys.ring.iter().all(|epoch| !frame.is_for(epoch.topic()))
-            && (!keys.ring.may_lack_old_epochs() || frame.time() > now.back(limits::FORK_AGE))
+            && (!keys.ring.may_lack_old_epochs() || frame.time() > now.back(FORK_AGE))
     }
 
     /// Returns a fork under the current owners' key, to pass to an owner. Returns `None` if this node is an

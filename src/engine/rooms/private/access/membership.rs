@@ -17,6 +17,10 @@ use crate::{
     },
 };
 
+/// Number of newcomers from which on a further one evicts an ephemeral newcomer. Each takes about 300 bytes.
+/// An evicted newcomer proves its invitation again with its next message.
+const NEWCOMERS: usize = 2 * limits::PRIVATE_MEMBERS;
+
 impl Access {
     /// Whether a peer may send messages now, because it is listed or was invited. A valid `admission` also
     /// records the peer as a newcomer.
@@ -47,7 +51,7 @@ impl Access {
                 // notice.
                 let changed = self.revision.time.saturating_add(1);
                 let newcomer = admission.member(peer, invited.is(Role::Owner), changed);
-                if keys.newcomers.len() >= limits::NEWCOMERS {
+                if keys.newcomers.len() >= NEWCOMERS {
                     let other = keys.newcomers.keys().copied().find(|other| keys.ephemeral(other).is_some());
                     keys.newcomers.retain(|peer, _| Some(*peer) != other);
                 }

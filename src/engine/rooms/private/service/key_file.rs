@@ -1,7 +1,10 @@
 //! Loads the file with the keys of the private rooms, decides when to write it, and tracks whether it was
 //! damaged. `stored.rs` has its format.
 
-use std::{fmt::Display, time::Instant};
+use std::{
+    fmt::Display,
+    time::{Duration, Instant},
+};
 
 use smol::future;
 
@@ -13,9 +16,12 @@ use crate::{
     },
     engine::rooms::{
         Settings,
-        private::{Identity, known_rooms::KnownRooms, limits, stored},
+        private::{Identity, known_rooms::KnownRooms, stored},
     },
 };
+
+/// Minimum interval between writes to flash that only update last-seen times. A clean stop writes them, too.
+const SIGHTINGS_PACE: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// The file of private rooms, and its pending writes.
 #[derive(Default)]
@@ -108,7 +114,7 @@ impl KeyFile {
         self.is_unsaved = true;
     }
 
-    /// Records that a device was seen. That alone causes at most one write per [`limits::SIGHTINGS_PACE`].
+    /// Records that a device was seen. That alone causes at most one write per [`SIGHTINGS_PACE`].
     pub(super) fn on_activity(&mut self) {
         self.has_activity = true;
     }
@@ -116,7 +122,7 @@ impl KeyFile {
     pub(super) fn poll(&mut self, now: Instant) {
         debug_assert!(self.has_activity || self.activity_due.is_none(), "a write clears the deadline");
         if self.has_activity {
-            let due = *self.activity_due.get_or_insert(now + limits::SIGHTINGS_PACE);
+            let due = *self.activity_due.get_or_insert(now + SIGHTINGS_PACE);
             self.is_unsaved |= due <= now;
         }
     }
@@ -167,7 +173,7 @@ mod tests {
 
     #[test]
     fn further_activity_does_not_postpone_the_write() {
-        let (mut file, start, pace) = (KeyFile::default(), Instant::now(), limits::SIGHTINGS_PACE);
+        let (mut file, start, pace) = (KeyFile::default(), Instant::now(), SIGHTINGS_PACE);
         for (now, is_due) in [(start, false), (start + pace / 2, false), (start + pace, true)] {
             file.on_activity();
             file.poll(now);

@@ -24,6 +24,9 @@ use crate::{
     },
 };
 
+/// Number of successions that owners leave unused, so that they can still end a dispute.
+const SPARE_SUCCESSIONS: usize = 4;
+
 /// A function that applies changes to the next notice.
 type Edit<'a> = &'a mut dyn FnMut(&mut Amendment<'_>) -> Result<(), Denied>;
 
@@ -144,7 +147,7 @@ impl PrivateRooms {
 
     /// Whether an owner can be removed without the recovery code.
     pub(crate) fn may_succeed(&self, name: &Room) -> bool {
-        self.get(name).is_some_and(|access| access.lineage.free_successions() > limits::SPARE_SUCCESSIONS)
+        self.get(name).is_some_and(|access| access.lineage.free_successions() > SPARE_SUCCESSIONS)
     }
 
     /// Checks that `code` is the room's current code, and returns its keys. They are derived anew, so a

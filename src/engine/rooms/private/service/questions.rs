@@ -19,18 +19,35 @@ use libp2p::PeerId;
 use crate::{
     base::{
         flat::FlatMap,
-        model::Room,
+        model::{Room, limits::ROOMS},
         rate_limit::{Bucket, Rate},
     },
-    engine::rooms::private::{
-        known::KnownRoom,
-        limits::{self, NOTICE_SETTLE, NOTICE_TIMEOUT},
+    engine::{
+        limits::DHT_QUERY_BURST,
+        rooms::private::{
+            known::KnownRoom,
+            limits::{NOTICE_SETTLE, NOTICE_TIMEOUT},
+        },
     },
-    net::{connections::table::PendingPeer, limits::STREAMS_PER_PEER},
+    net::{
+        connections::table::PendingPeer,
+        limits::STREAMS_PER_PEER,
+        transport::limits::{STREAM_BURST, STREAM_INTERVAL},
+    },
 };
 
+/// Maximum burst of questions, and so of streams, that this node sends to one peer. The peer closes the
+/// connection above [`STREAM_BURST`], of which the DHT needs some, and each room one to compare histories.
+const NOTICE_OWN_BURST: u32 = 32;
+
+/// Interval between questions to one peer once the burst is spent. Half of the streams that a peer accepts
+/// are left for other protocols.
+const NOTICE_OWN_PACE: Duration = STREAM_INTERVAL.saturating_mul(2);
+
+const _: () = assert!((NOTICE_OWN_BURST + 2 * DHT_QUERY_BURST) as usize + ROOMS < STREAM_BURST as usize);
+
 /// Rate limit for the questions to one peer.
-const PACE: Rate = Rate { burst: limits::NOTICE_OWN_BURST, interval: limits::NOTICE_OWN_PACE };
+const PACE: Rate = Rate { burst: NOTICE_OWN_BURST, interval: NOTICE_OWN_PACE };
 
 /// The queued and running questions to all peers.
 #[derive(Default)]
@@ -205,7 +222,6 @@ impl Queue {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::model::limits;
 
     fn room(number: usize) -> Room {
         format!("r{number}").parse().expect("a room")
@@ -237,7 +253,7 @@ mod tests {
 
     #[test]
     fn a_peer_gets_no_more_questions_at_once_than_it_serves_and_holds_up_no_other() {
-        let ((mut questions, silent), now) = (asking(limits::ROOMS), Instant::now());
+        let ((mut questions, silent), now) = (asking(ROOMS), Instant::now());
         assert_eq!(std::iter::from_fn(|| questions.next(now)).count(), STREAMS_PER_PEER);
         assert_eq!(questions.next_timeout(now), None);
         let other = PeerId::random();
@@ -250,9 +266,9 @@ mod tests {
 
     #[test]
     fn questions_beyond_the_burst_are_paced() {
-        let (asked, time) = work_off(&mut asking(limits::ROOMS).0, |_| Outcome::Answered);
-        assert_eq!(asked.len(), limits::ROOMS);
-        assert_eq!(time, PACE.interval * (limits::ROOMS as u32 - PACE.burst));
+        let (asked, time) = work_off(&mut asking(ROOMS).0, |_| Outcome::Answered);
+        assert_eq!(asked.len(), ROOMS);
+        assert_eq!(time, PACE.interval * (ROOMS as u32 - PACE.burst));
     }
 
     #[test]
