@@ -1,5 +1,5 @@
-//! A hybrid logical clock: wall-clock milliseconds that never run backwards (Kulkarni et al., "Logical Physical Clocks",
-//! 2014).
+//! A hybrid logical clock: wall-clock milliseconds that never run backwards (Kulkarni et al., "Logical
+//! Physical Clocks", 2014).
 //!
 //! A node uses this clock to timestamp its own messages, and to judge which received messages are old.
 //! Routers without a clock chip boot in 1970, or at the date of their firmware, and peers may lie. So the
@@ -169,7 +169,8 @@ impl Clock {
         self.neighbours.on_message(peer, ip, time, header.is_borrowed, now);
         let wall = Timestamp::from_wall(wall);
         self.is_disputed |= !time.is_near(wall, limits::CLOCK_FOLLOWED);
-        // A neighbour with a lead may have had the same power cut, and its clock may have stood still as long.
+        // A neighbour with a lead may have had the same power cut, and its clock may have stood still as
+        // long.
         if !self.is_disputed && header.lead == 0 {
             self.resume_at(time.max(wall));
         }

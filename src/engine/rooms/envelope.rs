@@ -38,14 +38,15 @@
 //! }
 //! ```
 //!
-//! The signature covers the received bytes of `content`, so it does not depend on how a protobuf library encodes them,
-//! and any peer can forward a message later with its proof. `Sealed` itself has exactly one valid encoding: the fields
-//! in order, and nothing else. So a message has one gossip ID, the SHA-256 of the data. A forged copy has other bytes
-//! and so another ID: it cannot suppress the original.
+//! The signature covers the received bytes of `content`, so it does not depend on how a protobuf library
+//! encodes them, and any peer can forward a message later with its proof. `Sealed` itself has exactly one
+//! valid encoding: the fields in order, and nothing else. So a message has one gossip ID, the SHA-256 of the
+//! data. A forged copy has other bytes and so another ID: it cannot suppress the original.
 //!
-//! A message of an unknown kind is forwarded but not shown; one of another version is neither.
-//! Signatures are those of libp2p keys: ed25519 as in RFC 8032; secp256k1 as ECDSA over SHA-256 in DER, with the lower
-//! of the two valid values of `s`. Envelopes of an ed25519 key of small order are ignored: one signature is valid for any content.
+//! A message of an unknown kind is forwarded but not shown; one of another version is neither. Signatures are
+//! those of libp2p keys: ed25519 as in RFC 8032; secp256k1 as ECDSA over SHA-256 in DER, with the lower of
+//! the two valid values of `s`. Envelopes of an ed25519 key of small order are ignored: one signature is
+//! valid for any content.
 
 mod header;
 mod large;
@@ -99,13 +100,13 @@ pub struct Envelope {
 /// The contents of a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Body {
-    /// What a user says.
+    /// A message from a user: a text, an action, or data with a subject.
     Said(Said),
     /// An announcement that the author is in the room. It has the addresses at which the author can be
     /// dialled, so that a new member that knows one member finds the others. The bytes are the encoded record
     /// of the author's mailbox, or empty if it has none.
     Here(Vec<Multiaddr>, Vec<u8>),
-    /// A text to one peer. In a room it counts as unknown.
+    /// A direct message to one peer. In a room it counts as unknown.
     Letter(String),
     /// The author leaves the room.
     Gone,
@@ -310,8 +311,8 @@ const VERSION: u32 = 1;
 /// The prefix of the signed bytes, which keeps the signature from being valid for anything but an envelope.
 const DOMAIN: &[u8] = b"warren-envelope:";
 
-/// Encodes and signs a message. The caller must refuse contents larger than [`TEXT_BYTES`], because peers reject
-/// such an envelope.
+/// Encodes and signs a message. The caller must refuse contents larger than [`TEXT_BYTES`], because peers
+/// reject such an envelope.
 pub fn seal(
     key: &Keypair,
     room: &Room,

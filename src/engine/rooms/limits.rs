@@ -147,8 +147,8 @@ pub const CLOCK_NETWORKS: usize = 3;
 /// Maximum downtime after which a node believes its system clock without a neighbour that agrees.
 pub const CLOCK_PAUSE: Duration = Duration::from_secs(2 * 365 * 24 * 60 * 60);
 
-/// How far ahead of its clock a node persists the upper bound of its timestamps. After a power cut its messages are
-/// at most this much ahead, if it sends one before it knows the time.
+/// How far ahead of its clock a node persists the upper bound of its timestamps. After a power cut its
+/// messages are at most this much ahead, if it sends one before it knows the time.
 pub const CLOCK_RESERVE: Duration = Duration::from_secs(6 * 60 * 60);
 
 /// The possible bounds on how far a node's timestamps are ahead of its system clock. After a crash, the node
@@ -162,8 +162,8 @@ pub const CLOCK_WAIT: Duration = Duration::from_secs(12);
 /// The next upper bound is persisted when this much of the last one is left.
 pub const CLOCK_LEFT: Duration = Duration::from_secs(10 * 60);
 
-/// How far ahead the upper bound is on a node that only counts up, because its wall clock is behind. Each millisecond
-/// has 65,536 timestamps.
+/// How far ahead the upper bound is on a node that only counts up, because its wall clock is behind. Each
+/// millisecond has 65,536 timestamps.
 pub const CLOCK_COUNT: Duration = Duration::from_secs(1);
 
 /// A wall clock that differs this much from its expected value has been set.
@@ -311,7 +311,8 @@ pub(crate) const RUN_AGE_ERROR: Duration = Duration::from_secs(1);
 /// has missed older commands, the hub searches the log.
 pub(crate) const INDEXED_COMMANDS: usize = 32 * 1024;
 
-/// How long an enrolment or a leaf's acknowledgement stays uncommitted, so that those of many leaves share a commit.
+/// How long an enrolment or a leaf's acknowledgement stays uncommitted, so that those of many leaves share a
+/// commit.
 pub(crate) const CROSSINGS_SAVE: Duration = Duration::from_millis(250);
 
 /// Maximum bytes of leaves' messages in one batch. With the envelope's own bytes, they fill a frame of 4 KiB.

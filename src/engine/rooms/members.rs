@@ -64,7 +64,7 @@ pub struct Members {
 /// The state of one member.
 #[derive(Clone, Debug)]
 pub struct Member {
-    /// Its last nickname; none before its first message.
+    /// The member's last nickname. `None` before its first message.
     pub nick: Option<Nick>,
     /// The nicknames that it has used.
     names: UsedNames,
@@ -398,9 +398,9 @@ impl Announcer {
 /// Returns the probability with which each of `members` answers a new member, so that about
 /// [`limits::PRESENCE_ANSWERS`] do.
 ///
-/// With a full table it is 0, since an unknown peer may only have been evicted. In a room of more than about 544
-/// members (`warren-bench sim`) each answer would otherwise look like a new member, which other members answer, without
-/// end.
+/// With a full table it is 0, since an unknown peer may only have been evicted. In a room of more than about
+/// 544 members (`warren-bench sim`) each answer would otherwise look like a new member, which other members
+/// answer, without end.
 pub fn answer_chance(members: usize) -> f64 {
     if members >= MEMBERS {
         return 0.0;

@@ -51,8 +51,8 @@ use crate::{
     engine::api::start_point::LineInfo,
 };
 
-/// Maximum number of tracked authors that have been silent for [`limits::AUTHOR_SILENCE`]. If one of these returns,
-/// the lines that it wrote meanwhile count as a gap.
+/// Maximum number of tracked authors that have been silent for [`limits::AUTHOR_SILENCE`]. If one of these
+/// returns, the lines that it wrote meanwhile count as a gap.
 const ORDER_SILENT_AUTHORS: usize = 64;
 
 /// The ordering stage of one room.
@@ -104,7 +104,8 @@ impl Order {
     /// Holds or releases a post. If `is_new`, this node has not seen the post before, and appends it even if
     /// it is late.
     ///
-    /// A released post gets its offset at once. The log takes it from [`Self::next_appended`], for `Readers::deliver`.
+    /// A released post gets its offset at once. The log takes it from [`Self::next_appended`], for
+    /// `Readers::deliver`.
     pub(crate) fn push(&mut self, post: Post, is_new: bool, now: Instant) {
         let key = sequence::key_of(&post);
         self.note_runs(&post, &[]);

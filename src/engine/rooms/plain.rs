@@ -1,8 +1,8 @@
 //! Signs and verifies the messages of plain rooms: bare text under libp2p's pubsub policy *StrictSign*, for
 //! programs that do not know warren's envelopes.
 //!
-//! A message has its author, a sequence number that rises, and a signature over `libp2p-pubsub:` and the encoded message
-//! without signature and key. Source: libp2p/specs, pubsub/README.md.
+//! A message has its author, a sequence number that rises, and a signature over `libp2p-pubsub:` and the
+//! encoded message without signature and key. Source: libp2p/specs, pubsub/README.md.
 
 use libp2p::{
     PeerId,

@@ -7,7 +7,8 @@
 //!   impersonate another, or replay a message in another epoch.
 //! - A *notice* is the room's state, signed by an owner. It has the epoch's secret, *sealed* (encrypted) to
 //!   each member and each open invitation, and the list of both, which only members can read.
-//! - An invitation has keys of its own. With them a newcomer opens the notice, and proves that it was invited.
+//! - An invitation has keys of its own. With them a newcomer opens the notice, and proves that it was
+//!   invited.
 //! - The *lineage* determines the owners' shared key, which changes when an owner is removed.
 //! - A *keeper* stores a room's frames, but cannot read them.
 //!

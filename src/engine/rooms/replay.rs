@@ -125,11 +125,11 @@ impl Replay {
         Replay { authors: HashMap::new(), max_authors: authors, traces, messages: 0, next_sweep }
     }
 
-    /// Checks a message of `author` at `time`, and remembers it if it is fresh. The first message of an unknown author
-    /// is compared with this node's time.
+    /// Checks a message of `author` at `time`, and remembers it if it is fresh. The first message of an
+    /// unknown author is compared with this node's time.
     ///
-    /// To be called only for messages with a valid signature: otherwise a peer could make the messages of another
-    /// author stale.
+    /// To be called only for messages with a valid signature: otherwise a peer could make the messages of
+    /// another author stale.
     pub fn check(&mut self, author: PeerId, time: Timestamp, arrival: Arrival) -> Freshness {
         if !self.authors.contains_key(&author) {
             let Some(floor) = self.floor(&author, time, arrival) else { return Freshness::Stale };
@@ -176,8 +176,8 @@ impl Replay {
         self.check(author, time, arrival)
     }
 
-    /// Whether [`Self::check`] would find a forwarded message of `author` at `time` not fresh. It changes nothing, so
-    /// the message's signature need not be checked before.
+    /// Whether [`Self::check`] would find a forwarded message of `author` at `time` not fresh. It changes
+    /// nothing, so the message's signature need not be checked before.
     pub fn knows(&self, author: &PeerId, time: Timestamp) -> bool {
         match self.authors.get(author) {
             Some(window) => time <= window.floor || window.seen.binary_search(&time).is_ok(),
@@ -261,8 +261,8 @@ impl Window {
         })
     }
 
-    /// Whether the author's clock has jumped: `time` is far behind the known timestamps, and would be stale, or it is
-    /// above the ceiling.
+    /// Whether the author's clock has jumped: `time` is far behind the known timestamps, and would be stale,
+    /// or it is above the ceiling.
     fn is_from_restarted_author(&self, time: Timestamp) -> bool {
         time > self.ceiling || time <= self.floor.back(limits::STALE_AFTER)
     }

@@ -1,13 +1,14 @@
 //! Detects Ed25519 keys of small order, so that their messages can be ignored. Anybody can sign for such a
 //! key: one signature is valid for at least every eighth message.
 //!
-//! libp2p accepts them in all their encodings. ed25519-dalek's `is_weak` needs the decompressed point, which libp2p does
-//! not hand out, and decompressing it again would cost a tenth of the time of each verification.
+//! libp2p accepts them in all their encodings. ed25519-dalek's `is_weak` needs the decompressed point, which
+//! libp2p does not hand out, and decompressing it again would cost a tenth of the time of each verification.
 
 use libp2p::identity::PublicKey;
 
-/// The eight points of small order by their `y`, with the lowest byte first: 0, 1, -1 and two others, and the encodings of 0 and 1
-/// as `p` and `p + 1`. The highest bit is the sign of `x`. Source: libsodium, `ge25519_has_small_order`.
+/// The eight points of small order by their `y`, with the lowest byte first: 0, 1, -1 and two others, and the
+/// encodings of 0 and 1 as `p` and `p + 1`. The highest bit is the sign of `x`. Source: libsodium,
+/// `ge25519_has_small_order`.
 const POINTS: [[u8; 32]; 7] = [
     [0; 32],
     sparse(0x01, 0, 0),

@@ -17,7 +17,7 @@ const MARKER_AGE: Duration = Duration::from_secs(40 * 60);
 /// Minimum time between two checks of the marker files.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
-/// What the marker files have shown about the system clock.
+/// The state of the checks for marker files.
 #[derive(Default)]
 pub(super) struct Ntp {
     /// The system clock and the monotonic clock when a marker file last confirmed the system clock.

@@ -1,5 +1,5 @@
-//! The upper bound of a node's timestamps, persisted in a small file. With it the clock never runs backwards, neither
-//! over a reboot of a router without a clock chip nor over a power cut.
+//! The upper bound of a node's timestamps, persisted in a small file. With it the clock never runs backwards,
+//! neither over a reboot of a router without a clock chip nor over a power cut.
 //!
 //! Peers recognise replays by their author's timestamps, which must rise. If an author restarts in 1970, its
 //! neighbours accept the messages that they get from it directly, but all other peers drop the forwarded
@@ -58,7 +58,8 @@ pub struct Renewal {
     pub(super) is_urgent: bool,
 }
 
-/// A guarantee that from the time `since` on, no timestamp is further ahead of the system clock than `max_ahead`.
+/// A guarantee that from the time `since` on, no timestamp is further ahead of the system clock than
+/// `max_ahead`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Lead {
     pub(super) since: Timestamp,
@@ -167,7 +168,8 @@ impl UpperBound {
     }
 }
 
-/// Opens the file. Returns its bound, if it has a plausible one, and whether the machine has been up since that was written.
+/// Opens the file. Returns its bound, if it has a plausible one, and whether the machine has been up since
+/// that was written.
 pub(super) fn load(path: Option<&Path>, faults: &FaultList) -> (StateFile, Option<(Bound, bool)>) {
     let (file, bytes) = StateFile::open_cache(path, limits::CLOCK_FILE_BYTES, faults);
     let bytes = bytes.unwrap_or_default();

@@ -8,7 +8,8 @@ use crate::base::{
 /// The tag of `content` in `Sealed`.
 const CONTENT: u64 = 1;
 
-/// The tags in `Content` of a line's text, of a batch of lines, and of the reference that has an attachment's name.
+/// The tags in `Content` of a line's text, of a batch of lines, and of the reference that has an attachment's
+/// name.
 const TEXT: u64 = 7;
 const BYTES: u64 = 10;
 const LARGE: u64 = 14;

@@ -84,8 +84,8 @@ pub(super) struct Held {
     /// When the post arrived. For a post that was fetched during a round, it is the beginning of that round.
     arrived: Instant,
     held_since: Instant,
-    /// The next number to append in the post's run, if any of the run has been appended. This field and the next four are
-    /// valid only for the first held post.
+    /// The next number to append in the post's run, if any of the run has been appended. This field and the
+    /// next four are valid only for the first held post.
     expected: Option<u32>,
     /// Whether the lines missing before the post were written while this node listened.
     is_heard: bool,
@@ -261,7 +261,8 @@ impl Sequence {
         }
     }
 
-    /// Releases the first held post, if it follows the previous one or its wait `is_over`. Returns whether a post was released.
+    /// Releases the first held post, if it follows the previous one or `is_over` ends its wait. Returns
+    /// whether a post was released.
     pub(super) fn release(
         &mut self,
         is_over: &dyn Fn(&Sequence, &Held) -> bool,
@@ -398,7 +399,8 @@ impl Sequence {
         // The ledger also counts the held posts, so it is consulted only for runs other than the current one.
         let is_current_run = self.next.is_some_and(|next| next.shares_run(*place));
         let run = if is_current_run { None } else { ledger.get((self.key(), place.run)) };
-        // An announcement or an ending may be the first news of lines that their author wrote while it was cut off.
+        // An announcement or a goodbye may be the first evidence of lines that their author wrote while it
+        // was cut off.
         let may_have_continued = post.lines == 0
             && self.unseen_until(post, ledger).is_some_and(|until| listening.overlaps(&post.author, until));
         let is_heard = listening.heard_from(&first, run, self.hears(place.run, ledger)).is_some()

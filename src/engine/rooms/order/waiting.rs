@@ -19,14 +19,15 @@ pub(super) enum Trigger<'a> {
     None,
     /// This node has fetched all of one neighbour's lines from before this timestamp.
     Compared(Timestamp),
-    /// A neighbour has sent all its lines up to this time, and has more. Only holes wait for other neighbours.
+    /// A neighbour has sent all its lines up to this time, and has more. Only holes wait for other
+    /// neighbours.
     Fetched(Timestamp),
     /// This node has nobody to ask.
     Alone,
     /// Neighbours were asked in this round, which has reached this state.
     Asked(&'a Round, RoundState),
-    /// This node has written a line, which never waits. Its earlier lines are released first, unless lines that a reader would
-    /// miss are absent before them.
+    /// This node has written a line, which never waits. Its earlier lines are released first, unless lines
+    /// that a reader would miss are absent before them.
     Written,
     /// The post cannot be held: the memory is full, or this node leaves the room.
     Forced,
@@ -52,7 +53,8 @@ impl Trigger<'_> {
             Trigger::Fetched(until) => !is_hole && sequence.has_fetched(until),
             Trigger::Alone => !is_hole || waited >= limits::ORDER_SETTLE,
             Trigger::Asked(round, state) => {
-                // A neighbour that was still fetching may have answered too early, so wait a while for the author.
+                // A neighbour that was still fetching may have answered too early, so wait a while for the
+                // author.
                 let is_answered = !round.has_early_answer
                     || round.has_answer_of(&sequence.author)
                     || waited >= limits::ORDER_PATIENCE;
@@ -69,14 +71,16 @@ impl Trigger<'_> {
         match self {
             Trigger::Alone => has_waited_longest,
             Trigger::Asked(round, state) if state.has_ended && sequence.was_waiting_at(round.began) => {
-                // Nobody is left who could have the lines. The author's answer is checked separately, since a newcomer may not
-                // be listed yet. While lines still spread (`is_spreading`), an answer may be out of date.
+                // Nobody is left who could have the lines. The author's answer is checked separately, since a
+                // newcomer may not be listed yet. While lines still spread (`is_spreading`), an answer may be
+                // out of date.
                 if state.has_all_answers && !round.is_spreading && round.has_answer_of(&sequence.author) {
                     true
                 } else if round.may_bring_lines_of(&sequence.author) {
                     has_waited_longest
                 } else {
-                    // The first answers of a long round are out of date by its end, so the round has to begin after the wait.
+                    // The first answers of a long round are out of date by its end, so the round has to begin
+                    // after the wait.
                     let seen = round.began.checked_sub(limits::ORDER_PATIENCE);
                     seen.is_some_and(|seen| sequence.waits_since <= seen && sequence.knew_hole_at(seen))
                 }

@@ -514,8 +514,9 @@ impl Access {
 
     /// Returns the [pass](Self::pass) for the room's history and large values.
     ///
-    /// The holders of an expired invitation can get the room's key until an owner changes it, also under a new peer ID. Until
-    /// then the key alone proves nothing, and the peer also has to be a known member or a keeper.
+    /// The holders of an expired invitation can get the room's key until an owner changes it, also under a
+    /// new peer ID. Until then the key alone proves nothing, and the peer also has to be a known member or a
+    /// keeper.
     pub(crate) fn pass_for_content(&self, own: &PeerId, peer: &PeerId) -> Pass {
         let is_known = self.includes(peer) || self.is_lasting_member(peer);
         if is_known || !self.expiries.has_any_expired() {

@@ -2,9 +2,9 @@
 //! online for it. The holders of an *ephemeral* invitation are members only until it expires. This module
 //! does no I/O and takes the time as an argument.
 //!
-//! The system clock may be unset or wrong, and may step in either direction. An invitation therefore ends for good only when
-//! elapsed time or a confirmed clock shows that it is over. A clock that starts or jumps beyond the end merely suspends the
-//! invitation, until that clock is corrected.
+//! The system clock may be unset or wrong, and may step in either direction. An invitation therefore ends for
+//! good only when elapsed time or a confirmed clock shows that it is over. A clock that starts or jumps
+//! beyond the end merely suspends the invitation, until that clock is corrected.
 
 use std::time::Duration;
 
@@ -24,7 +24,8 @@ pub(super) struct Expiries(Vec<Tracked>);
 pub(crate) struct ClockReading {
     /// The time of day, as far as this node knows it.
     pub(crate) time: Timestamp,
-    /// The later of `time` and this node's latest timestamp. It does not fall back when the system clock loses its time.
+    /// The later of `time` and this node's latest timestamp. It does not fall back when the system clock
+    /// loses its time.
     pub(crate) latest: Timestamp,
     /// Whether NTP or a neighbour agrees with the system clock.
     pub(crate) is_confirmed: bool,
@@ -96,8 +97,8 @@ impl Expiries {
         self.0.iter().filter(|tracked| tracked.status != Status::Valid).map(store).collect()
     }
 
-    /// Whether the ephemeral invitation with this number has expired. Returns `None` for any other invitation, and before the
-    /// first review.
+    /// Whether the ephemeral invitation with this number has expired. Returns `None` for any other
+    /// invitation, and before the first review.
     pub(super) fn has_expired(&self, invitation: u32) -> Option<bool> {
         let tracked = self.0.iter().find(|tracked| tracked.invitation == invitation)?;
         Some(tracked.status != Status::Valid)

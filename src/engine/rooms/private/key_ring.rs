@@ -36,7 +36,8 @@ impl KeyRing {
         self.past.len() >= limits::PRIVATE_EPOCHS
     }
 
-    /// Appends the unknown `epochs` as the oldest ones, until the ring is full. `epochs` must have no duplicates.
+    /// Appends the unknown `epochs` as the oldest ones, until the ring is full. `epochs` must have no
+    /// duplicates.
     pub(super) fn keep(&mut self, epochs: Vec<Epoch>) {
         let unknown = epochs.into_iter().filter(|epoch| !self.has(epoch.secret()));
         let unknown: Vec<Epoch> = unknown.take(limits::KEPT_EPOCHS.saturating_sub(self.past.len())).collect();

@@ -71,7 +71,8 @@ pub(super) struct ClosedRoom {
     pub(super) unread: Option<Box<StoredRoom>>,
     /// The room as this node could last read it. A merge or a recovery may admit the node again.
     pub(super) former: Option<Box<Access>>,
-    /// The notice that has shut this node out. It is passed on, since its owner may have lost it before a member got it.
+    /// The notice that has shut this node out. It is passed on, since its owner may have lost it before a
+    /// member got it.
     pub(super) notice: Option<Arc<[u8]>>,
 }
 
@@ -229,7 +230,8 @@ impl KnownRoom {
         self.proven.get_or_insert(Proven { at: now, answered: Vec::new() });
     }
 
-    /// Whether a peer is likely to have the room's notice: it is listed, or was seen as a newcomer or a keeper.
+    /// Whether a peer is likely to have the room's notice: it is listed, or was seen as a newcomer or a
+    /// keeper.
     pub(super) fn may_have_notice(&self, peer: &PeerId) -> bool {
         self.lists(peer) || self.sightings.has(peer)
     }

@@ -22,7 +22,8 @@ pub const PRIVATE_EPOCHS: usize = 32;
 /// new key each week for 39 years. Each takes 32 bytes of the file, and about 500 of memory.
 pub(crate) const KEPT_EPOCHS: usize = 2048;
 
-/// How long after a pairing its invitation counts as new, whatever the clocks say. An owner lists the guest within seconds.
+/// How long after a pairing its invitation counts as new, whatever the clocks say. An owner lists the guest
+/// within seconds.
 pub(crate) const PAIRED_WAIT: Duration = Duration::from_secs(2 * 60);
 
 /// Maximum number of private rooms that a node knows, including those that it is not in now.

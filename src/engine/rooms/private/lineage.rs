@@ -1,8 +1,9 @@
 //! Decides which key may sign the notices of a private room. `docs/design/succession.md` has the rules.
 //!
-//! A *lineage* is a chain of signed links that begins at the *root*, the first key of the owners. A *succession* hands the room
-//! to a new owners' key. A *code* link names a recovery code. A *recovery* is signed by that code, and names an owners' key
-//! that overrules all earlier ones. A *head* is an owners' key that was neither succeeded nor overruled.
+//! A *lineage* is a chain of signed links that begins at the *root*, the first key of the owners. A
+//! *succession* hands the room to a new owners' key. A *code* link names a recovery code. A *recovery* is
+//! signed by that code, and names an owners' key that overrules all earlier ones. A *head* is an owners' key
+//! that was neither succeeded nor overruled.
 //!
 //! ```proto
 //! message Lineage {
@@ -100,7 +101,8 @@ impl Lineage {
     pub(super) fn heads(&self) -> Vec<&[u8]> {
         let mut keys = self.live_keys();
         keys.retain(|key| self.of_kind(SUCCESSION).all(|link| link.from != *key));
-        // A full chain counts as a dispute. Otherwise a thief could fill it to keep the honest succession out.
+        // A full chain counts as a dispute. Otherwise a thief could fill it to keep the honest succession
+        // out.
         if self.free_successions() == 0 { Vec::new() } else { keys }
     }
 
@@ -132,7 +134,8 @@ impl Lineage {
         (is_signed && !self.has_foreign_code()).then_some(seal)
     }
 
-    /// Whether the code's X25519 key rests on a link by a key that never was the owners'. Nodes with 0.4 store such links.
+    /// Whether the code's X25519 key rests on a link by a key that never was the owners'. Nodes with 0.4
+    /// store such links.
     pub(super) fn has_foreign_code(&self) -> bool {
         let is_foreign = |first: &Link| self.recovery_before(&first.from).is_none();
         self.self_signed_seal().is_none() && self.of_kind(CODE).next().is_some_and(is_foreign)
@@ -151,7 +154,8 @@ impl Lineage {
         self.rival.is_some()
     }
 
-    /// Whether a code was replaced by two different codes, and this node cannot tell which of them is a thief's.
+    /// Whether a code was replaced by two different codes, and this node cannot tell which of them is a
+    /// thief's.
     pub(super) fn is_code_disputed(&self) -> bool {
         self.rival.as_ref().is_some_and(|rival| self.may_dispute(&rival.from))
     }
@@ -263,7 +267,8 @@ impl Lineage {
         self.sign(room, from, Link { kind: SUCCESSION, to: to.into(), ..Link::default() })
     }
 
-    /// Names a new recovery code. `from` signs the link: the head for the first code, and the present code for a later one.
+    /// Names a new recovery code. `from` signs the link: the head for the first code, and the present code
+    /// for a later one.
     pub(super) fn set_code(
         &mut self,
         room: &RoomId,

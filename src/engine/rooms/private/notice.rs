@@ -129,10 +129,10 @@ pub(super) struct Member {
 /// The entry of one invitation in a notice. A keeper is listed only by its invitation.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct InvitationEntry {
-    /// Its Ed25519 public key.
+    /// The invitation's Ed25519 public key.
     #[prost(bytes = "vec", tag = "1")]
     pub(super) sign: Vec<u8>,
-    /// Its X25519 public key.
+    /// The invitation's X25519 public key.
     #[prost(bytes = "vec", tag = "2")]
     pub(super) seal: Vec<u8>,
     /// When it expires, in seconds since 1970, or 0 for never.

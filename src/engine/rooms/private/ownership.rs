@@ -1,5 +1,5 @@
-//! A snapshot of who owns a private room. `KnownRoom::update` compares the snapshots before and after it applies
-//! a notice (the room's signed state), so that the user can be notified of the changes.
+//! A snapshot of who owns a private room. `KnownRoom::update` compares the snapshots before and after it
+//! applies a notice (the room's signed state), so that the user can be notified of the changes.
 
 use libp2p::PeerId;
 

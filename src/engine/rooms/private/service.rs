@@ -1,8 +1,9 @@
-//! Keeps the private rooms of a node up to date. A *notice* is a room's state, signed by an owner: its members and its key. The
-//! node asks peers for newer notices, and passes them on.
+//! Keeps the private rooms of a node up to date. A *notice* is a room's state, signed by an owner: its
+//! members and its key. The node asks peers for newer notices, and passes them on.
 //!
-//! [`PrivateRooms`] decides when to ask, and passes events between four parts: `KnownRooms` has the rooms, `KeyFile` stores
-//! them, `Questions` queues the questions to each peer, and `Exchanges` runs them on streams.
+//! [`PrivateRooms`] decides when to ask, and passes events between four parts: `KnownRooms` has the rooms,
+//! `KeyFile` stores them, `Questions` queues the questions to each peer, and `Exchanges` runs them on
+//! streams.
 
 mod exchange;
 #[cfg(test)]
@@ -127,7 +128,8 @@ impl PrivateRooms {
         self.known(room)?.access()
     }
 
-    /// Looks up a room. In a build without private rooms this is always `None`, so the compiler drops the callers' code.
+    /// Looks up a room. In a build without private rooms this is always `None`, so the compiler drops the
+    /// callers' code.
     #[inline(always)]
     fn known(&self, room: &Room) -> Option<&KnownRoom> {
         if features::PRIVATE.is_built { self.rooms.get(room) } else { None }
@@ -399,8 +401,8 @@ impl PrivateRooms {
         }
     }
 
-    /// Handles the user's command to leave a room. A room that refuses this node, or that was left before, may be forgotten.
-    /// Returns whether the room was forgotten.
+    /// Handles the user's command to leave a room. A room that refuses this node, or that was left before,
+    /// may be forgotten. Returns whether the room was forgotten.
     pub fn forget(&mut self, name: &Room, was_joined: bool) -> bool {
         let Some(known) = self.rooms.get_mut(name) else { return false };
         let is_forgotten = known.may_forget(was_joined);
@@ -583,8 +585,8 @@ impl PrivateRooms {
     /// Issues a new notice in each room that this node owns and that has pending changes.
     fn amend_untidy(&mut self, time: Timestamp) {
         let is_untidy = |access: &Access| access.is_untidy(seconds(time)) && access.may_amend(&self.own.peer);
-        // Wait for a confirmed key, since another owner may have updated the notice already. Forks and guests do not wait,
-        // because this node may be the only one that knows of them.
+        // Wait for a confirmed key, since another owner may have updated the notice already. Forks and guests
+        // do not wait, because this node may be the only one that knows of them.
         let is_due = |known: &KnownRoom| {
             known.is_joined
                 && known.access().is_some_and(|access| {
@@ -621,7 +623,8 @@ impl PrivateRooms {
         features::PRIVATE.is_built.then_some(self.file.state_file())
     }
 
-    /// Delays `PrivateEvent::Opened` until the key file is written, so that a client gets the answer to its command first.
+    /// Delays `PrivateEvent::Opened` until the key file is written, so that a client gets the answer to its
+    /// command first.
     pub(crate) fn open_when_stored(&mut self) {
         if features::PRIVATE.is_built {
             self.file.await_write();

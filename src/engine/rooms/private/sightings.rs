@@ -16,7 +16,7 @@ use crate::{
 #[derive(Default)]
 pub(super) struct Sightings(FlatMap<PeerId, Sighting>);
 
-/// What this node has observed of one device, in the form in which it is stored.
+/// This node's observations of one device, in the form in which they are stored.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Sighting {
     #[prost(bytes = "vec", tag = "1")]

@@ -122,8 +122,9 @@ impl Access {
         self.move_expiries(time, &|invited| is_far(invited).then(|| end(invited, time)))
     }
 
-    /// Returns a notice in which an open invitation has the latest possible end, until [`Self::shorten_invitations`] dates it
-    /// by a confirmed clock. Returns `None` if the invitation is closed, or this node is no owner.
+    /// Returns a notice in which an open invitation has the latest possible end, until
+    /// [`Self::shorten_invitations`] dates it by a confirmed clock. Returns `None` if the invitation is
+    /// closed, or this node is no owner.
     pub(in crate::engine::rooms::private) fn prolong_invitation(
         &self,
         id: InvitationId,
@@ -257,8 +258,8 @@ impl Amendment<'_> {
         }
     }
 
-    /// Names a device as [`Self::name`] does, but never replaces the device's part of `name`. Returns whether the device has the
-    /// name now.
+    /// Names a device as [`Self::name`] does, but never replaces the device's part of `name`. Returns whether
+    /// the device has the name now.
     pub(crate) fn rename(&mut self, peer: &PeerId, name: &RosterName, nick: Option<Nick>) -> bool {
         let bytes = peer.to_bytes();
         let is_taken = |other: &Member| other.peer != bytes && name.looks_like(&other.name);

@@ -156,7 +156,8 @@ impl Access {
         if is_offer_sound {
             self.lineage.adopt(&self.id, &self.owner, offered);
         }
-        // The caller has absorbed the offer. More of its links can only follow from keys that were unknown then.
+        // The caller has absorbed the offer. More of its links can only follow from keys that were unknown
+        // then.
         if self.lineage != before {
             self.lineage.absorb(&self.id, offered);
         }
@@ -250,8 +251,9 @@ impl Access {
         self.member().map_or(&[], |keys| &keys.forks)
     }
 
-    /// Whether a merge with a rival would leave the roster as it is, and add no earlier key. Such a rival may come from a
-    /// removed owner, whose node has merged the removal of another owner before it heard of its own.
+    /// Whether a merge with a rival would leave the roster as it is, and add no earlier key. Such a rival may
+    /// come from a removed owner, whose node has merged the removal of another owner before it heard of its
+    /// own.
     pub(super) fn is_harmless(&self, rival: &State) -> bool {
         let Some(keys) = self.member() else { return false };
         let mut merged = keys.roster().clone();

@@ -34,14 +34,15 @@ impl Access {
         match self.name_of(peer) {
             _ if is_removed => Validity::Ended,
             Some(name) if naming.fits(name) && self.grants(peer) => Validity::Holds,
-            // Only another device name ends the naming. An owner with 0.2 or 0.3 drops names, and a newcomer may have only the
-            // name of its person.
+            // Only a different device name invalidates the record. An owner with 0.2 or 0.3 drops names, and
+            // a newcomer may have only the name of its person.
             Some(name) if !naming.fits(name) && name.device().is_some() => Validity::Ended,
             _ => Validity::Unknown,
         }
     }
 
-    /// Builds the room's roster, in which no device is marked as online yet. Returns `None` if this node is a keeper.
+    /// Builds the room's roster, in which no device is marked as online yet. Returns `None` if this node is a
+    /// keeper.
     pub(in crate::engine::rooms::private) fn roster(&self, room: &Room, seen: &Sightings) -> Option<Roster> {
         let keys = self.member()?;
         let mut roster = self.roster_of(room, keys.roster(), &keys.newcomers, seen);
@@ -123,7 +124,8 @@ impl Access {
             .is_some_and(|keys| keys.newcomers.contains_key(peer) || keys.roster().member(peer).is_some())
     }
 
-    /// Finds the keeper invitation whose key has signed a peer's [pass](Self::pass), and returns the invitation's number.
+    /// Finds the keeper invitation whose key has signed a peer's [pass](Self::pass), and returns the
+    /// invitation's number.
     pub(in crate::engine::rooms::private) fn keeper_by(
         &self,
         own: &PeerId,

@@ -1,6 +1,8 @@
-//! The protocol by which two peers compare their notices of one private room, so that both end up with the newer one.
+//! The protocol by which two peers compare their notices of one private room, so that both end up with the
+//! newer one.
 //!
-//! - A *notice* is the room's signed state: its members, and its key sealed to each of them. *Revisions* order notices.
+//! - A *notice* is the room's signed state: its members, and its key sealed to each of them. *Revisions*
+//!   order notices.
 //! - The *lineage* is the chain of keys with which the owners have signed notices.
 //! - A *fork* is a notice that has lost against a concurrent one, and that an owner has yet to merge.
 //!
@@ -17,7 +19,8 @@
 //! A responder that does not know the room learns nothing, and closes the stream. Any peer that knows the
 //! room's ID gets the notice, which only its recipients can open.
 //!
-//! [`Exchanges`] does the I/O, [`Question`] and [`Reply`] build the messages, and `notices.rs` acts on those that arrive.
+//! [`Exchanges`] does the I/O, [`Question`] and [`Reply`] build the messages, and `notices.rs` acts on those
+//! that arrive.
 
 use std::{io, sync::Arc, time::Instant};
 
@@ -120,7 +123,8 @@ pub struct Message {
     /// The sender's notice, if the receiver needs it.
     #[prost(bytes = "vec", tag = "6")]
     notice: Vec<u8>,
-    /// A signature that shows that the sender has the room's present key, or is a keeper. See [`Access::pass`].
+    /// A signature that shows that the sender has the room's present key, or is a keeper. See
+    /// [`Access::pass`].
     #[prost(bytes = "vec", tag = "7")]
     pub(super) proof: Vec<u8>,
     /// Whether the caller has a fork. An owner with 0.2 or 0.3 then asks back, and gets the fork in `lost`.
@@ -235,7 +239,8 @@ impl Exchanges {
         });
     }
 
-    /// Reads the request on a new stream, which leads to [`Exchanged::Asked`]. Drops the stream if the caller asks too often.
+    /// Reads the request on a new stream, which leads to [`Exchanged::Asked`]. Drops the stream if the caller
+    /// asks too often.
     pub(super) fn accept(&mut self, caller: Caller, mut stream: Box<Stream>, now: Instant) {
         if !self.admit(caller.peer, now) {
             return;
@@ -255,7 +260,8 @@ impl Exchanges {
         PACE.admit_key(&mut self.paces, CONNECTIONS as usize, peer, now)
     }
 
-    /// Writes the answer. If this node needs the caller's notice, it then reads the push, which leads to [`Exchanged::Pushed`].
+    /// Writes the answer. If this node needs the caller's notice, it then reads the push, which leads to
+    /// [`Exchanged::Pushed`].
     pub(super) fn answer(&mut self, caller: Caller, request: &Message, reply: Reply, mut stream: Stream) {
         let Reply { room, answer } = reply;
         let expects_push = answer.needs_notice_of(request);
@@ -340,7 +346,8 @@ impl Question {
     /// Checks an answer. Returns the push, if the responder needs this node's notice.
     ///
     /// # Errors
-    /// [`io::ErrorKind::UnexpectedEof`] if the hash is wrong. Like a closed stream, that means that the peer does not know the room.
+    /// [`io::ErrorKind::UnexpectedEof`] if the hash is wrong. Like a closed stream, that means that the peer
+    /// does not know the room.
     pub(super) fn push_after(&self, answer: &Message) -> io::Result<Option<Message>> {
         if answer.room_hash != self.answer_hash {
             return Err(io::ErrorKind::UnexpectedEof.into());
@@ -363,7 +370,8 @@ impl Question {
         let answer: Message = frame::read(&mut stream, ANSWER_BYTES).await?;
         if let Some(push) = self.push_after(&answer)? {
             frame::write(&mut stream, &push).await?;
-            // Wait until the peer has read the push and ends the stream. An earlier next question would displace this exchange.
+            // Wait until the peer has read the push and closes the stream. A next question before that would
+            // displace this exchange.
             let _ = stream.read(&mut [0]).await;
         } else {
             stream.close().await?;

@@ -10,11 +10,11 @@ impl PrivateRooms {
         self.exchanges.hold_questions();
     }
 
-    /// Does what the streams between two nodes would do, in both directions, for the questions that [`Self::poll`] has begun.
-    /// Returns whether there were any; then both nodes have to be polled again.
+    /// Does what the streams between two nodes would do, in both directions, for the questions that
+    /// [`Self::poll`] has begun. Returns whether there were any; then both nodes have to be polled again.
     ///
-    /// Both need [`Self::stay_in_memory`], and [`Self::on_peer`] for the other one. A question does not time out: it waits
-    /// for the next call, and [`Self::on_disconnected`] drops it.
+    /// Both need [`Self::stay_in_memory`], and [`Self::on_peer`] for the other one. A question does not time
+    /// out: it waits for the next call, and [`Self::on_disconnected`] drops it.
     pub(super) fn exchange_with(&mut self, other: &mut PrivateRooms, now: Instant) -> bool {
         self.put_questions(other, now) | other.put_questions(self, now)
     }

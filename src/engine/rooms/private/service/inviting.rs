@@ -32,8 +32,8 @@ impl PrivateRooms {
         self.invite_on(name, role, None, Terms::default(), time)
     }
 
-    /// Makes an invitation. If this node has no name in the roster and its nickname is the person of `guest`, it also names
-    /// itself as a device of that person.
+    /// Makes an invitation. If this node has no name in the roster and its nickname is the person of `guest`,
+    /// it also names itself as a device of that person.
     pub(crate) fn invite_on(
         &mut self,
         name: &Room,
@@ -78,8 +78,9 @@ impl PrivateRooms {
         }
     }
 
-    /// Ends the membership of those whose ephemeral invitation has expired. Returns the rooms in which a corrected clock has
-    /// made such an invitation valid again. `read_clock` is called only for rooms that have ephemeral invitations.
+    /// Ends the membership of those whose ephemeral invitation has expired. Returns the rooms in which a
+    /// corrected clock has made such an invitation valid again. `read_clock` is called only for rooms that
+    /// have ephemeral invitations.
     pub(crate) fn review_expiries(
         &mut self,
         read_clock: &dyn Fn() -> ClockReading,
@@ -123,8 +124,8 @@ impl PrivateRooms {
         roster.devices
     }
 
-    /// Shortens the invitations that an owner has made under a fast clock, which could otherwise stay open for years. `time`
-    /// must come from a confirmed clock.
+    /// Shortens the invitations that an owner has made under a fast clock, which could otherwise stay open
+    /// for years. `time` must come from a confirmed clock.
     pub(crate) fn shorten_invitations(&mut self, time: Timestamp) {
         for name in self.rooms.names_of(&|known| known.is_joined && known.is_confirmed) {
             if let Some(notice) = self.get(&name).and_then(|access| access.shorten_invitations(time))
@@ -136,7 +137,8 @@ impl PrivateRooms {
         }
     }
 
-    /// Keeps an invitation open until it is used, or until [`Self::shorten_invitations`] gives it a proper end.
+    /// Keeps an invitation open until it is used, or until [`Self::shorten_invitations`] gives it a proper
+    /// end.
     pub(crate) fn prolong_invitation(&mut self, name: &Room, id: InvitationId, time: Timestamp) {
         if let Some(notice) = self.get(name).and_then(|access| access.prolong_invitation(id, time))
             && let Some(event) =

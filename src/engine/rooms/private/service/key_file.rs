@@ -37,7 +37,7 @@ pub(super) struct KeyFile {
     awaited: Option<Written>,
     /// Why the file cannot be read, for the user. See [`Self::doubt`].
     obstacle: Option<String>,
-    /// What the user should do about a damaged file.
+    /// Advice for the user, if the file is damaged.
     damage: Option<String>,
     /// The room within whose record the file was truncated.
     truncated: Option<Room>,
@@ -56,7 +56,8 @@ impl KeyFile {
         let obstacle = file.obstacle();
         if !settings.owns_files {
             file = match settings.state_key {
-                // The identity is temporary only because its key file cannot be opened, so writes fail with that reason.
+                // The identity is temporary only because its key file cannot be opened, so writes fail with
+                // that reason.
                 Some(key) if files::open(key).is_err() => {
                     StateFile::refusing(format!("this node cannot keep its key in '{}'", key.display()))
                 }

@@ -134,8 +134,8 @@ impl PrivateRooms {
         features::PRIVATE.is_built && self.rooms.iter().any(|(_, known)| known.proven.is_some())
     }
 
-    /// Returns the peers that should be asked before a proven key is confirmed, each with its room. These are the room's
-    /// owners, and its members among `others`.
+    /// Returns the peers that should be asked before a proven key is confirmed, each with its room. These are
+    /// the room's owners, and its members among `others`.
     pub(crate) fn key_holders(&self, others: &[PeerId]) -> Vec<(&Room, PeerId)> {
         let mut holders = Vec::new();
         for (name, known) in self.rooms.iter().filter(|(_, known)| known.proven.is_some()) {

@@ -19,7 +19,8 @@ use crate::{
 };
 
 impl KnownRoom {
-    /// Applies `news` to the room, and passes each change of its owners to `report`. Returns `None` if nothing is new.
+    /// Applies `news` to the room, and passes each change of its owners to `report`. Returns `None` if
+    /// nothing is new.
     pub(super) fn update(
         &mut self,
         name: &Room,
@@ -100,7 +101,8 @@ impl ClosedRoom {
     /// Tries to open the room with a notice. A former member first tries the access that it had.
     ///
     /// # Errors
-    /// [`Denied::NotInvited`] if a new notice shuts this node out. Any other error means that the notice changes nothing.
+    /// [`Denied::NotInvited`] if a new notice shuts this node out. Any other error means that the notice
+    /// changes nothing.
     fn open(&mut self, mut news: NoticeBundle<'_>, own: &Identity) -> Result<Box<Access>, Denied> {
         let is_new = |notice: &Notice| {
             notice.room() == Some(self.secret.room)
@@ -136,7 +138,8 @@ impl ClosedRoom {
         self.open_anew(&notice.ok_or(Denied::Forged)?, news, own)
     }
 
-    /// Tries to open the room as a newcomer, which trusts only the key that its invitation or recovery code names.
+    /// Tries to open the room as a newcomer, which trusts only the key that its invitation or recovery code
+    /// names.
     fn open_anew(
         &mut self,
         notice: &Notice,
@@ -158,8 +161,8 @@ impl ClosedRoom {
         }
         let mut access = Access::open(news.notice, own, Some(ticket)).map_err(|_| self.refuse(notice))?;
         access.lineage = lineage;
-        // The peer has to prove the room's earlier lineage, or this node would not know the recovery code's key. A peer in a
-        // dispute may be unable to do so.
+        // The peer has to prove the room's earlier lineage, or this node would not know the recovery code's
+        // key. A peer in a dispute may be unable to do so.
         let is_whole = access.adopt_past(&offered) && access.lineage.keys().any(|key| key == named);
         access.review();
         if is_whole { Ok(Box::new(access)) } else { Err(Denied::Forged) }
