@@ -53,7 +53,8 @@ pub(crate) struct Contents {
     pub(crate) private_rooms: Vec<Room>,
     /// The rooms that the node rejoins at its start, other than the private ones.
     pub(crate) public_rooms: Vec<Room>,
-    /// The private rooms that were left, and whose keys the node still has. They are not among `private_rooms`.
+    /// The private rooms that were left, and whose keys the node still has. They are not among
+    /// `private_rooms`.
     pub(crate) left_rooms: Vec<Room>,
     pub(crate) contacts: Vec<Nick>,
     pub(crate) has_history: bool,

@@ -65,7 +65,8 @@ pub(crate) fn note(
     Some(file)
 }
 
-/// Like [`is_among_state_files`], but compares only the absolute paths if the history's disk does not respond.
+/// Like [`is_among_state_files`], but compares only the absolute paths if the history's disk does not
+/// respond.
 fn is_history_among_state_files(kept: &Kept, history: &Path) -> bool {
     let owned_kept = kept.clone();
     let owned_history = history.to_owned();
