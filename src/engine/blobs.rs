@@ -104,7 +104,7 @@ pub(crate) struct Blobs {
     /// Bodies that clients want to publish, and that wait for space in the budget.
     pending: Vec<PendingBody>,
     confirmations: Vec<Confirmation>,
-    /// What has been offered to each keeper in each room.
+    /// The state of the offers to each keeper in each room.
     keepers: Vec<KeeperOffers>,
     /// Counts the changes of entries, so that keepers are offered only what is new to them.
     serial: u32,

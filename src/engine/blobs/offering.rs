@@ -44,7 +44,7 @@ pub(super) struct Confirmation {
     due: Instant,
 }
 
-/// What has been offered to one keeper in one room.
+/// The state of the offers to one keeper in one room.
 pub(super) struct KeeperOffers {
     room: Room,
     pub(super) keeper: PeerId,

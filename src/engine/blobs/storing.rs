@@ -36,9 +36,9 @@ use crate::{
 /// message waits for its predecessors.
 const BODY_AWAITED: Duration = Duration::from_secs(15 * 60);
 
-/// Delay before a node with lazy storage writes an important body (see [`Entry::is_important`]) to disk. Other
-/// bodies wait as long as messages do, so that most of a camera's snapshots are gone before they wear the
-/// flash.
+/// Delay before a node with lazy storage writes an important body (see [`Entry::is_important`]) to disk.
+/// Other bodies wait as long as messages do, so that most of a camera's snapshots are gone before they wear
+/// the flash.
 const BODY_SAVE: Duration = Duration::from_secs(3);
 
 /// A body that a client wants to publish, and that waits for space in the budget.
