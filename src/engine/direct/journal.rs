@@ -3,8 +3,8 @@
 //! Each change appends a record, which supersedes earlier records of the same letter or peer. So a letter
 //! wears the flash only by its own size. The file is rewritten when enough of it may be obsolete.
 //!
-//! A *field* is its length in two bytes, big-endian, and its bytes. A record is a field, followed by the first four bytes of its
-//! SHA-256. It contains five fields:
+//! A *field* is its length in two bytes, big-endian, and its bytes. A record is a field, followed by the
+//! first four bytes of its SHA-256. It contains five fields:
 //!
 //! | | | | | |
 //! |---|---|---|---|---|
@@ -126,8 +126,8 @@ impl Journal {
     }
 }
 
-/// Encodes the changed peers and letters, or all of them if `includes_all` is set, and clears their `is_changed`
-/// flags.
+/// Encodes the changed peers and letters, or all of them if `includes_all` is set, and clears their
+/// `is_changed` flags.
 pub(super) fn encode(store: &mut Store, seen: &mut Seen, includes_all: bool) -> Vec<u8> {
     let mut bytes = Vec::new();
     for known in &mut seen.all {

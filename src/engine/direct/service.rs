@@ -105,7 +105,7 @@ pub(crate) enum Outcome {
     Offered(u32, io::Result<Verdict>),
     /// The node that is configured as this node's mailbox refuses that role.
     MailboxRefused,
-    /// That node confirms that it is this node's mailbox.
+    /// The node that is configured as this node's mailbox confirms that role.
     MailboxConfirmed,
     Nothing,
 }

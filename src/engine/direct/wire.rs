@@ -62,8 +62,8 @@ impl From<u8> for Verdict {
     }
 }
 
-/// What a sender needs to write to an offline peer through its mailbox. The peer announces its card in its
-/// rooms.
+/// The data that a sender needs to write to an offline peer through its mailbox. The peer announces its card
+/// in its rooms.
 #[derive(prost::Message)]
 pub struct Card {
     /// The X25519 key to which letters are sealed.
