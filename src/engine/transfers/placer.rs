@@ -132,8 +132,8 @@ impl Placer {
         Ok(self.listings.last().is_some_and(|(_, hashes)| hashes.binary_search(&hash).is_ok()))
     }
 
-    /// Drops the cached listings, because the next [`Created::Perhaps`] concerns an entry that this run may have
-    /// created.
+    /// Drops the cached listings, because the next [`Created::Perhaps`] concerns an entry that this run may
+    /// have created.
     pub(super) fn forget_listings(&mut self) {
         self.listings.clear();
     }

@@ -1,7 +1,7 @@
 //! Loads the transfers that earlier runs have saved.
 //!
-//! Most records become slots at once. A record waits in [`PendingRecords`] if its file cannot be read yet, or if the
-//! disk of its received file does not respond.
+//! Most records become slots at once. A record waits in [`PendingRecords`] if its file cannot be read yet, or
+//! if the disk of its received file does not respond.
 
 use std::{
     sync::Arc,
