@@ -396,8 +396,8 @@ impl Future for Tunnel {
     }
 }
 
-/// Connects a channel that the peer has opened to its local service. `free` is the memory that is left for all
-/// tunnels.
+/// Connects a channel that the peer has opened to its local service. `free` is the memory that is left for
+/// all tunnels.
 fn connect(
     peer: PeerId,
     channel: &Channel,

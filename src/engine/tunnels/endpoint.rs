@@ -201,15 +201,14 @@ impl TunnelEnd {
             self.flow.sent_while_full = 0;
         }
         for _ in 0..TUNNEL_CALLS {
-            let written;
-            let read;
-            if self.is_udp() {
-                written = self.write_datagram(channel, log, cx);
-                read = self.read_datagram((channel, log), resources, now, cx)?;
+            let is_udp = self.is_udp();
+            let written =
+                if is_udp { self.write_datagram(channel, log, cx) } else { self.write(channel, log, cx) };
+            let read = if is_udp {
+                self.read_datagram((channel, log), resources, now, cx)?
             } else {
-                written = self.write(channel, log, cx);
-                read = self.read(channel, log, resources.buffer, cx)?;
-            }
+                self.read(channel, log, resources.buffer, cx)?
+            };
             if written.is_pending() && read.is_pending() {
                 return if self.is_broken && channel.has_sent_all { Err(Reason::Lost) } else { Ok(()) };
             }

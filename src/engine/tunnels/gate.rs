@@ -1,7 +1,8 @@
 //! Decides which new channels of a tunnel must wait for memory before they get a socket.
 //!
 //! While the process's memory is exhausted, each service is limited to a few channels, so that many downloads
-//! from one port do not lock out, say, SSH. The driver creates a [`MemoryGate`] for each poll. It does no I/O.
+//! from one port do not lock out, say, SSH. The driver creates a [`MemoryGate`] for each poll. It does no
+//! I/O.
 
 use super::session::Channel;
 use crate::base::{flat::FlatMap, memory::Usage};
@@ -16,7 +17,8 @@ impl MemoryGate {
     /// Counts the channels that have a socket, if the memory is exhausted and any channel lacks one.
     pub(super) fn new<E>(usage: Option<Usage>, channels: &[(Channel, Option<E>)]) -> Self {
         let has_new = || channels.iter().any(|(_, endpoint)| endpoint.is_none());
-        if !usage.is_some_and(|usage| usage.is_exhausted() && has_new()) {
+        let is_limiting = usage.is_some_and(|usage| usage.is_exhausted() && has_new());
+        if !is_limiting {
             return MemoryGate(None);
         }
         let mut gate = MemoryGate(Some(FlatMap::default()));

@@ -87,7 +87,7 @@ struct Served {
     calls: Arc<dyn Calls>,
 }
 
-/// What has woken [`Tunnels::next`].
+/// The event that has woken [`Tunnels::next`].
 enum Wakeup {
     Tunnel(StreamEvent<()>),
     Express(StreamEvent<()>),
@@ -191,7 +191,8 @@ impl Tunnels {
             let express = async { Wakeup::Express(express.next().await) };
             match or(or(tunnel, express), forward).await {
                 Wakeup::Tunnel(StreamEvent::Inbound(caller, stream)) => return (caller, stream),
-                // Only a permitted peer has a tunnel. If its queue is full, it does without an express stream.
+                // Only a permitted peer has a tunnel. If its queue is full, it does without an express
+                // stream.
                 Wakeup::Express(StreamEvent::Inbound(Caller { peer, .. }, stream)) => {
                     if let Some(tunnel) =
                         self.tunnels.iter_mut().find(|it| it.peer == peer && !it.is_initiator)
