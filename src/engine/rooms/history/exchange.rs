@@ -180,14 +180,24 @@ pub(super) async fn ask(
         if sweep.has_pushed || ended.has_pushed {
             side.push_nothing();
         }
-        while let Some(step) = side.next_step() {
-            write(&mut stream, step).await?;
-            let response = read_with_timeout(&mut stream).await?;
-            ended.envelopes.extend(side.receive(response)?);
-        }
-        ended.has_pushed |= side.has_pushed();
+        run_steps(&mut stream, &mut side, ended).await?;
     }
     stream.close().await
+}
+
+/// Sends the initiator's steps of a comparison by time, and adds the envelopes of the responses to `ended`.
+async fn run_steps(
+    stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
+    side: &mut Initiator,
+    ended: &mut Ended,
+) -> io::Result<()> {
+    while let Some(step) = side.next_step() {
+        write(stream, step).await?;
+        let response = read_with_timeout(stream).await?;
+        ended.envelopes.extend(side.receive(response)?);
+    }
+    ended.has_pushed |= side.has_pushed();
+    Ok(())
 }
 
 /// Runs the responder's side of an exchange that a peer has begun with `hello`.
