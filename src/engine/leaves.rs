@@ -1,9 +1,9 @@
 //! Hubs and their leaves.
 //!
 //! A *leaf* is a device that exchanges messages with a single member of a room, its *hub*. The leaf is not a
-//! member itself. It has a private room of its own under the same name, and one stream to the hub, the *link*,
-//! carries messages between the two rooms. The leaf *calls* the hub by opening that stream and sending a
-//! greeting. `docs/use/leaves.md` describes the guarantees.
+//! member itself. It has a private room of its own under the same name, and one stream to the hub, the
+//! *link*, carries messages between the two rooms. The leaf *calls* the hub by opening that stream and
+//! sending a greeting. `docs/use/leaves.md` describes the guarantees.
 //!
 //! [`Hub`], [`Leaf`] and [`Links`] do no networking and take the time as an argument. This file runs their
 //! streams, and is polled by the node's loop.
@@ -262,15 +262,16 @@ impl Leaves {
             .min()
     }
 
-    /// Saves pending changes, drives the links, and calls the hub if that is due. Returns `Some` if a call has
-    /// started.
+    /// Saves pending changes, drives the links, and calls the hub if that is due. Returns `Some` if a call
+    /// has started.
     pub(crate) fn poll(
         &mut self,
         rooms: &mut Rooms,
         is_connected: &dyn Fn(&PeerId) -> bool,
         now: Instant,
     ) -> Option<()> {
-        // Any node with a history on disk accepts calls, since a restored hub may not know that it has leaves.
+        // Any node with a history on disk accepts calls, since a restored hub may not know that it has
+        // leaves.
         self.protocol.offer(self.hub.is_used() || rooms.log().has_disk());
         self.held.poll(&mut self.hub.registry);
         if self.save_due.take_if(|due| *due <= now).is_some() {
@@ -303,8 +304,8 @@ impl Leaves {
         self.leaf.review(rooms, &mut self.links, now);
     }
 
-    /// Returns advice for the user if a room's history shows that this node was a hub or a leaf, but the state
-    /// file of that role is gone.
+    /// Returns advice for the user if a room's history shows that this node was a hub or a leaf, but the
+    /// state file of that role is gone.
     pub(crate) fn lost_file(&self, rooms: &Rooms) -> Option<&'static str> {
         const LOST_LEAVES: &str = "this hub has lost its file 'leaves', and refuses its leaves; restore a backup, or \
                                    'warren approve' those that you trust";

@@ -1,14 +1,14 @@
 //! Paces the commands that a hub sends to a leaf that has no history on disk.
 //!
-//! A *command* is a message from the hub to a leaf that is not retained. A diskless leaf forgets at each start
-//! which commands it has received. If it has not acknowledged a command, the hub cannot know whether the command
-//! was carried out, so the hub reports a gap instead of sending the command again. To keep that rare, the hub
-//! sends no command into a link that may be dead: it probes the leaf first.
+//! A *command* is a message from the hub to a leaf that is not retained. A diskless leaf forgets at each
+//! start which commands it has received. If it has not acknowledged a command, the hub cannot know whether
+//! the command was carried out, so the hub reports a gap instead of sending the command again. To keep that
+//! rare, the hub sends no command into a link that may be dead: it probes the leaf first.
 
 use crate::engine::rooms::BridgedLine;
 
-/// Maximum number of commands that one answer to a probe releases. Each such batch takes one round trip and one
-/// commit, and a leaf that restarts in the middle of a backlog loses about one batch.
+/// Maximum number of commands that one answer to a probe releases. Each such batch takes one round trip and
+/// one commit, and a leaf that restarts in the middle of a backlog loses about one batch.
 pub(super) const COMMANDS_PER_PROBE: usize = 64;
 
 /// The state of probing on one link.
@@ -21,13 +21,14 @@ pub(super) struct Handover {
 }
 
 impl Handover {
-    /// Returns whether a message has to wait for the answer to a probe. Retained messages and gaps never wait,
-    /// since they may be delivered twice.
+    /// Returns whether a message has to wait for the answer to a probe. Retained messages and gaps never
+    /// wait, since they may be delivered twice.
     pub(super) fn holds(&self, line: &BridgedLine) -> bool {
         !line.is_retained && line.lost.is_none() && line.end > self.released
     }
 
-    /// Starts a probe if the message `next` needs one and none is under way. Returns whether to send the probe.
+    /// Starts a probe if the message `next` needs one and none is under way. Returns whether to send the
+    /// probe.
     pub(super) fn begin_probe(&mut self, next: &BridgedLine) -> bool {
         if self.is_probing || !self.holds(next) {
             return false;

@@ -1,9 +1,9 @@
-//! The hub's role: decides which calling devices become leaves, and carries out the user's commands to invite,
-//! approve, rename, remove and list them.
+//! The hub's role: decides which calling devices become leaves, and carries out the user's commands to
+//! invite, approve, rename, remove and list them.
 //!
 //! The stored state is in the [`Registry`], which identifies a room by its *fleet*: the room's meeting point.
-//! How far messages have been exchanged with each leaf is recorded in a *crossing*, which is part of the room's
-//! *ledger* and is stored with the history.
+//! How far messages have been exchanged with each leaf is recorded in a *crossing*, which is part of the
+//! room's *ledger* and is stored with the history.
 
 use std::time::Instant;
 
@@ -42,8 +42,8 @@ use crate::{
     },
 };
 
-/// Number of random bytes in the seed of an invitation. They only distinguish a hub's invitations; the other 12
-/// bytes prove who has created the invitation.
+/// Number of random bytes in the seed of an invitation. They only distinguish a hub's invitations; the other
+/// 12 bytes prove who has created the invitation.
 const NONCE_BYTES: usize = 4;
 
 pub(crate) struct Hub {
@@ -100,8 +100,8 @@ impl Hub {
     }
 
     /// Opens a crossing for every leaf whenever a ledger has been loaded, so that commands are queued for the
-    /// leaf. The file of leaves and the history are written separately, so after a crash the history may lack a
-    /// leaf that was just approved, or have its former name.
+    /// leaf. The file of leaves and the history are written separately, so after a crash the history may lack
+    /// a leaf that was just approved, or have its former name.
     pub(super) fn prepare_ledgers(&mut self, rooms: &mut Rooms) {
         let ledgers = rooms.membership().order().iter().filter_map(|room| rooms.log().ledger_id(room));
         if !self.is_used() || !rooms.log().has_disk() || ledgers.clone().eq(self.prepared.iter().copied()) {
@@ -197,8 +197,8 @@ impl Hub {
         [&nonce[..], &derived].concat().first_chunk().copied()
     }
 
-    /// Registers an invitation again that this hub has created but forgotten, for example after a restore. The
-    /// invitation counts as closed, since the hub may also have forgotten that it was stolen.
+    /// Registers an invitation again that this hub has created but forgotten, for example after a restore.
+    /// The invitation counts as closed, since the hub may also have forgotten that it was stolen.
     fn recall_invitation(&mut self, presented_seed: &[u8], rooms: &Rooms) -> Option<Secret> {
         let nonce = presented_seed.first_chunk()?;
         let hash = registry::hash_of(presented_seed);
@@ -299,8 +299,8 @@ impl Hub {
         self.registry.close_invitations(&|one| one.id == invitation && !keeps_invitation).pop()
     }
 
-    /// Returns a leaf that has moved to another room of this hub, and drops the commands that are queued for it
-    /// in its former room.
+    /// Returns a leaf that has moved to another room of this hub, and drops the commands that are queued for
+    /// it in its former room.
     pub(crate) fn take_moved(&mut self, rooms: &mut Rooms) -> Option<PeerId> {
         let (peer, fleet) = self.registry.moved.pop()?;
         if let Some(room) = room_of(&fleet, rooms)
@@ -362,7 +362,8 @@ impl Hub {
         Ok(Renaming { is_changed, dropped_commands })
     }
 
-    /// Rejects a leaf's new name if another device has it, or if the leaf could overwrite the subjects of members.
+    /// Rejects a leaf's new name if another device has it, or if the leaf could overwrite the subjects of
+    /// members.
     fn check_free(&self, name: &Nick, fleet: &Room, room: &Room, rooms: &mut Rooms) -> Result<(), Refusal> {
         let obstacle = match self.look_alike(name.as_str(), fleet) {
             Some(twin) => format!("looks like the leaf {twin}"),
@@ -383,8 +384,8 @@ impl Hub {
         Err(Refusal::Private(format!("'{name}' {obstacle}; choose another name")))
     }
 
-    /// Enrols a device that waits for approval, and removes the leaf that has its name. If that leaf is online,
-    /// the approval fails unless `is_forced`.
+    /// Enrols a device that waits for approval, and removes the leaf that has its name. If that leaf is
+    /// online, the approval fails unless `is_forced`.
     pub(crate) fn approve(
         &mut self,
         name: &PeerName,
@@ -438,8 +439,8 @@ impl Hub {
         Ok(Approval { room, peer, replaced, dropped_commands })
     }
 
-    /// Lists a room's leaves and the open invitations for leaves. With a `subject`, the entry of each leaf that
-    /// receives the subject also says whether the leaf has its retained message.
+    /// Lists a room's leaves and the open invitations for leaves. With a `subject`, the entry of each leaf
+    /// that receives the subject also says whether the leaf has its retained message.
     pub(crate) fn fleet(
         &self,
         room: &Room,

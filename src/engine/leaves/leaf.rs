@@ -1,8 +1,8 @@
-//! The leaf's role: decides when to call the hub, handles the hub's answer, and keeps the clients that wait for
-//! the hub to acknowledge their messages.
+//! The leaf's role: decides when to call the hub, handles the hub's answer, and keeps the clients that wait
+//! for the hub to acknowledge their messages.
 //!
-//! A *call* is an attempt to open the link by exchanging greetings. The stored state is in [`Uplink`], and the
-//! open link is in [`Links`].
+//! A *call* is an attempt to open the link by exchanging greetings. The stored state is in [`Uplink`], and
+//! the open link is in [`Links`].
 
 use std::time::{Duration, Instant};
 
@@ -115,8 +115,8 @@ impl Leaf {
         }
     }
 
-    /// Reports a fault while the nickname differs from the enrolled name, and schedules a report of all faults
-    /// to the hub.
+    /// Reports a fault while the nickname differs from the enrolled name, and schedules a report of all
+    /// faults to the hub.
     pub(super) fn review(&mut self, rooms: &Rooms, links: &mut Links, now: Instant) {
         let Some(&(hub, _)) = self.hub() else { return };
         let nick = rooms.membership().nick();
@@ -140,7 +140,8 @@ impl Leaf {
         faults!(self.faults, Kind::Configuration).set(&"leaf name", message);
     }
 
-    /// Returns the room and the name of this leaf, if its hub has accepted the name and the node is in the room.
+    /// Returns the room and the name of this leaf, if its hub has accepted the name and the node is in the
+    /// room.
     fn enrolment(&self, rooms: &Rooms) -> Option<(&Room, &Nick)> {
         let room = &self.hub()?.1.room;
         rooms.membership().order().contains(room).then_some((room, self.uplink.name.as_ref()?))
@@ -284,8 +285,8 @@ impl Leaf {
         Some(Greeting { seed, version, is_diskless: !has_disk, ..links.greeting(hub, far, bridge)? })
     }
 
-    /// Handles the result of a call: the greeting of the called peer, or `None` if the call has failed. Returns
-    /// the new link if the hub has accepted this leaf.
+    /// Handles the result of a call: the greeting of the called peer, or `None` if the call has failed.
+    /// Returns the new link if the hub has accepted this leaf.
     pub(crate) fn on_answer(
         &mut self,
         peer: PeerId,
@@ -340,8 +341,8 @@ impl Leaf {
     }
 }
 
-/// Returns the command with which a hub renames a leaf. A nickname can have any characters, so one that is hard
-/// to type is replaced by a placeholder.
+/// Returns the command with which a hub renames a leaf. A nickname can have any characters, so one that is
+/// hard to type is replaced by a placeholder.
 fn rename_command(from: &Nick, to: &Nick) -> String {
     let [from, to] = [(from, "NAME"), (to, "NEW-NAME")]
         .map(|(name, stand_in)| if leaf::is_easy_to_type(name.as_str()) { name.as_str() } else { stand_in });

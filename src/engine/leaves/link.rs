@@ -1,10 +1,10 @@
 //! One end of the link between a hub and a leaf, for as long as their stream lasts. Both ends use this type.
 //!
-//! A link reads messages (*lines* in the code) from the room's log, and sends them in frames as far as its window
-//! allows. It buffers received messages until `Links` stores them in a *round*, and then acknowledges them. The
-//! state that outlasts a stream is the *crossing*, which the rooms' [`Bridge`] stores with the history. It includes
-//! the *mark*: the position in the far end's log up to which this node has stored the messages. A *gap* is a
-//! placeholder for lost messages.
+//! A link reads messages (*lines* in the code) from the room's log, and sends them in frames as far as its
+//! window allows. It buffers received messages until `Links` stores them in a *round*, and then acknowledges
+//! them. The state that outlasts a stream is the *crossing*, which the rooms' [`Bridge`] stores with the
+//! history. It includes the *mark*: the position in the far end's log up to which this node has stored the
+//! messages. A *gap* is a placeholder for lost messages.
 
 use std::{
     collections::VecDeque,
@@ -37,8 +37,8 @@ use crate::{
     },
 };
 
-/// Maximum number of frames queued for a stream. A window has fewer messages, so only a peer that does not read
-/// reaches this limit.
+/// Maximum number of frames queued for a stream. A window has fewer messages, so only a peer that does not
+/// read reaches this limit.
 const QUEUED_FRAMES: usize = 1024;
 
 /// Maximum number of log entries that one link reads in a turn of the node's loop.
@@ -75,12 +75,13 @@ struct Sent {
     in_flight: VecDeque<InFlight>,
     /// The offset up to which an immediate acknowledgement is wanted, for example by a waiting client.
     awaited: Option<u64>,
-    /// Whether the link waits for a commit that records it, before which no message may be sent. Otherwise a crash
-    /// and many restarts could make this node forget the start that the far end's mark refers to.
+    /// Whether the link waits for a commit that records it, before which no message may be sent. Otherwise a
+    /// crash and many restarts could make this node forget the start that the far end's mark refers to.
     is_unrecorded: bool,
     /// The state of probing, if the far end is a leaf without a disk.
     handover: Option<Handover>,
-    /// For a renamed leaf: the offsets that are still to be searched for retained messages under its new name.
+    /// For a renamed leaf: the offsets that are still to be searched for retained messages under its new
+    /// name.
     renamed: Option<Range<u64>>,
     /// At a leaf: the faults that the hub knows of.
     faults: FaultKinds,
@@ -141,8 +142,8 @@ impl Sent {
         self.unsent.pop_front()
     }
 
-    /// Returns whether to send a probe now. A probe waits for a pending commit, since its answer needs a commit
-    /// of its own.
+    /// Returns whether to send a probe now. A probe waits for a pending commit, since its answer needs a
+    /// commit of its own.
     fn begin_probe(&mut self) -> bool {
         match (&mut self.handover, self.unsent.front()) {
             (Some(handover), Some(next)) => !self.is_unrecorded && handover.begin_probe(next),
@@ -172,8 +173,8 @@ impl Link {
         }
     }
 
-    /// Whether the link should be replaced by a new one, whose greetings compare the clocks again. A frame also
-    /// seems late if the hub's clock has stood still, and then all further frames would seem late, too.
+    /// Whether the link should be replaced by a new one, whose greetings compare the clocks again. A frame
+    /// also seems late if the hub's clock has stood still, and then all further frames would seem late, too.
     pub(super) fn needs_new_greeting(&self) -> bool {
         self.received.has_late_frame && self.received.lines.is_empty() && self.received.staged == 0
     }
@@ -189,8 +190,8 @@ impl Link {
         self.sent.awaited = Some(self.sent.offset);
     }
 
-    /// Makes the link start with the retained messages for a renamed leaf's new name, which were skipped while
-    /// the leaf had another name.
+    /// Makes the link start with the retained messages for a renamed leaf's new name, which were skipped
+    /// while the leaf had another name.
     pub(super) fn begin_with_new_name(&mut self) {
         self.sent.renamed = Some(0..self.sent.offset);
     }
@@ -210,7 +211,8 @@ impl Link {
         self.sent.is_unrecorded && !self.sent.unsent.is_empty()
     }
 
-    /// Notes the large payloads that the leaf has `missed`, and queues `values`, those that a hub can send again.
+    /// Notes the large payloads that the leaf has `missed`, and queues `values`, those that a hub can send
+    /// again.
     pub(super) fn begin_with_missed(&mut self, missed: Vec<u64>, values: Vec<BridgedLine>) {
         self.received.missed = missed;
         for line in values.into_iter().filter(|line| line.end <= self.sent.offset) {
@@ -310,8 +312,8 @@ impl Link {
     }
 
     /// Converts a received message to the form in which it is published in the room. A message that the room
-    /// cannot accept becomes a gap, since it would otherwise be resent for ever. Returns `None` if the far end may
-    /// not use the subject.
+    /// cannot accept becomes a gap, since it would otherwise be resent for ever. Returns `None` if the far
+    /// end may not use the subject.
     pub(super) fn for_room(&mut self, mut line: BridgedLine) -> Option<BridgedLine> {
         if !line.large.is_empty() && self.far.is_hub() {
             let missed = &mut self.received.missed;
@@ -338,8 +340,8 @@ impl Link {
         })
     }
 
-    /// Removes the buffered messages for a round, and returns them with the mark that follows them. A leaf omits
-    /// stale commands, and only acknowledges them.
+    /// Removes the buffered messages for a round, and returns them with the mark that follows them. A leaf
+    /// omits stale commands, and only acknowledges them.
     pub(super) fn take_lines(&mut self, now: Steady) -> Option<(Vec<Arrival>, Progress)> {
         let received = &mut self.received;
         let mark = Mark { log: received.log, offset: received.lines.last()?.arrival.0.end };
@@ -371,7 +373,8 @@ impl Link {
         }
     }
 
-    /// Sends what the window allows, and the acknowledgement if it is due. Returns why reading the log stopped.
+    /// Sends what the window allows, and the acknowledgement if it is due. Returns why reading the log
+    /// stopped.
     ///
     /// `faults` are this node's active faults, which a leaf reports to its hub.
     pub(super) fn poll(&mut self, bridge: &mut Bridge<'_>, faults: FaultKinds, now: Instant) -> Read {
@@ -463,7 +466,8 @@ impl Link {
             if let Some(offsets) = sent.renamed.as_mut().filter(|offsets| !offsets.is_empty()) {
                 let next = bridge.read_own_values(far, offsets.clone(), &mut sent.unsent);
                 offsets.start = next.unwrap_or(offsets.end);
-                // The leaf's mark must not move back, or it would get the retained messages under `all/` again.
+                // The leaf's mark must not move back, or it would get the retained messages under `all/`
+                // again.
                 for line in &mut sent.unsent {
                     line.first_end = Some(mem::replace(&mut line.end, sent.offset));
                 }

@@ -1,9 +1,9 @@
 //! Schedules all links of a node: one for each leaf at a hub, or the one to the hub at a leaf.
 //!
-//! Received messages (*lines* in the code) are stored in *rounds*. A round is one commit to the history, with the
-//! messages of several links and their *marks*, the positions up to which each far end's log is stored. For
-//! sending, the links take turns at reading *pages* of the room's log from disk. All access to the rooms goes
-//! through a [`Bridge`].
+//! Received messages (*lines* in the code) are stored in *rounds*. A round is one commit to the history, with
+//! the messages of several links and their *marks*, the positions up to which each far end's log is stored.
+//! For sending, the links take turns at reading *pages* of the room's log from disk. All access to the rooms
+//! goes through a [`Bridge`].
 
 use std::{
     collections::VecDeque,
@@ -36,8 +36,8 @@ use crate::{
     },
 };
 
-/// Interval between two rounds while a sender waits for its acknowledgement. The node's own clients publish in
-/// between.
+/// Interval between two rounds while a sender waits for its acknowledgement. The node's own clients publish
+/// in between.
 const URGENT_ROUND_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A round accepts no further sender once its messages cost this many bytes. That limits a round to about 200
@@ -47,8 +47,8 @@ const ROUND_BYTES: usize = 64 * 1024;
 /// Interval at which all links are polled while messages wait for their acknowledgement, or for a disk.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Rate limit for the bytes that a hub accepts from one leaf: 4 KiB/s, with a burst that covers two weeks of one
-/// reading every 10 s. All leaves share the hub's part of each history.
+/// Rate limit for the bytes that a hub accepts from one leaf: 4 KiB/s, with a burst that covers two weeks of
+/// one reading every 10 s. All leaves share the hub's part of each history.
 const LEAF_RATE: Rate = Rate { burst: 8 * 1024 * 1024, interval: Duration::from_micros(244) };
 
 /// Maximum total size of the retained messages of one leaf.
@@ -163,8 +163,8 @@ impl Links {
         }
     }
 
-    /// Closes a peer's link, and returns this node's greeting for the next link. Returns `None` while the peer's
-    /// messages are in a round, since the mark is uncertain until that round has finished.
+    /// Closes a peer's link, and returns this node's greeting for the next link. Returns `None` while the
+    /// peer's messages are in a round, since the mark is uncertain until that round has finished.
     pub(super) fn greeting(
         &mut self,
         peer: &PeerId,
@@ -299,7 +299,8 @@ impl Links {
         }
     }
 
-    /// Finishes and starts commits, lets the links send, and closes the links of rooms that cannot be written.
+    /// Finishes and starts commits, lets the links send, and closes the links of rooms that cannot be
+    /// written.
     pub(crate) fn poll(&mut self, bridge: &mut Bridge<'_>, now: Instant) {
         if let Some(outcome) = bridge.take_outcome() {
             self.end_round(outcome, now);
@@ -354,8 +355,8 @@ impl Links {
         self.recording = room.map(|room| Recording { result: bridge.store(room), links, began: now });
     }
 
-    /// Allows the links of a commit to send once it has finished. They may also send if it has failed, so that a
-    /// leaf with a broken disk can deliver the messages in its memory.
+    /// Allows the links of a commit to send once it has finished. They may also send if it has failed, so
+    /// that a leaf with a broken disk can deliver the messages in its memory.
     fn end_recording(&mut self) {
         let Some(recording) = self.recording.take_if(|recording| recording.has_ended()) else { return };
         for (peer, number) in recording.links {
@@ -367,8 +368,8 @@ impl Links {
         }
     }
 
-    /// Polls the links that are ready or wait for a page. All waiting links try the present page before the first
-    /// of them asks for another.
+    /// Polls the links that are ready or wait for a page. All waiting links try the present page before the
+    /// first of them asks for another.
     fn poll_links(&mut self, bridge: &mut Bridge<'_>, now: Instant) {
         let readers = if bridge.awaits_page() { VecDeque::new() } else { std::mem::take(&mut self.readers) };
         for peer in readers.iter().chain(std::mem::take(&mut self.ready).iter()) {

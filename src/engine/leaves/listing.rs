@@ -20,8 +20,8 @@ use crate::{
 };
 
 impl Leaves {
-    /// Returns the state of the link to the hub if this node is a leaf in `room`, and otherwise the state of the
-    /// link to each leaf of that room.
+    /// Returns the state of the link to the hub if this node is a leaf in `room`, and otherwise the state of
+    /// the link to each leaf of that room.
     pub(crate) fn link_states(&self, room: &Room, rooms: &Rooms) -> Vec<LinkState> {
         if self.leaf.is_in(room) {
             let is_up = self.leaf.hub().is_some_and(|(peer, _)| self.links.has(peer));

@@ -1,7 +1,7 @@
 //! The task of a link, which moves frames between the link's stream and the node's loop.
 //!
-//! It also transfers large payloads, which only a hub sends. A frame has just a reference to such a payload, and
-//! the payload's *body* follows the frame in pieces.
+//! It also transfers large payloads, which only a hub sends. A frame has just a reference to such a payload,
+//! and the payload's *body* follows the frame in pieces.
 
 use std::{io, sync::Arc};
 
@@ -42,7 +42,8 @@ pub(super) struct Pumps {
     inputs: Sender<Box<Input>>,
     /// Enforces [`CONCURRENT_BODIES`].
     bodies: Semaphore,
-    /// At a leaf: the large payload that is being received. It outlasts a stream, so that a download can resume.
+    /// At a leaf: the large payload that is being received. It outlasts a stream, so that a download can
+    /// resume.
     partial: Mutex<PartialBody>,
 }
 
@@ -53,7 +54,7 @@ struct PartialBody {
     bytes: Vec<u8>,
 }
 
-/// What a link's task passes to the node's loop.
+/// A message from a link's task to the node's loop.
 pub(crate) struct Input {
     pub(super) peer: PeerId,
     /// The number of the link.
@@ -80,9 +81,9 @@ impl Pumps {
 
     /// Runs until the stream or the link closes.
     ///
-    /// At a hub, `greetings` are the leaf's greeting and the hub's answer, which is yet to be sent. At a leaf, it is
-    /// `None`. The greetings are boxed, since the task would otherwise keep room for several copies as long as the
-    /// link lasts.
+    /// At a hub, `greetings` are the leaf's greeting and the hub's answer, which is yet to be sent. At a
+    /// leaf, it is `None`. The greetings are boxed, since the task would otherwise keep room for several
+    /// copies as long as the link lasts.
     pub(super) async fn run(
         self: Arc<Self>,
         peer: PeerId,

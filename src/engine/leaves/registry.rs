@@ -1,7 +1,7 @@
 //! A hub's invitations and leaves, the rules for admitting a new leaf, and the state file `leaves`.
 //!
-//! A *fleet* is the set of leaves of one room. It is identified by the room's meeting point, so another room of
-//! the same name has other leaves. The file has this format:
+//! A *fleet* is the set of leaves of one room. It is identified by the room's meeting point, so another room
+//! of the same name has other leaves. The file has this format:
 //!
 //! ```text
 //! warren leaves 1
@@ -34,19 +34,19 @@ use crate::{
 /// Bytes of the memory budget that a leaf needs, most of them for its connection.
 const LEAF_BYTES: usize = 96 * 1024;
 
-/// Maximum number of enrolled and removed leaves together. A removal never expires, so a hub that reaches this
-/// number enrols no more leaves.
+/// Maximum number of enrolled and removed leaves together. A removal never expires, so a hub that reaches
+/// this number enrols no more leaves.
 const RECORDS: usize = 4 * limits::LEAVES;
 
-/// Maximum number of former names of renamed leaves that a hub withholds from new devices. Beyond one for each
-/// leaf, the oldest name becomes free.
+/// Maximum number of former names of renamed leaves that a hub withholds from new devices. Beyond one for
+/// each leaf, the oldest name becomes free.
 const FORMER_NAMES: usize = limits::LEAVES;
 
 /// Maximum size of the file `leaves`. No line has more than 256 bytes.
 const REGISTRY_BYTES: u64 = 256 * (RECORDS + FORMER_NAMES + limits::INVITATIONS + 1) as u64;
 
-/// Maximum number of devices that wait for approval. The one whose latest call is oldest is evicted, and returns
-/// with its next call.
+/// Maximum number of devices that wait for approval. The one whose latest call is oldest is evicted, and
+/// returns with its next call.
 const MAX_APPLICANTS: usize = 64;
 
 const HEADER: &str = "warren leaves 1";
@@ -58,8 +58,8 @@ pub(crate) struct Registry {
     pub(super) invitations: Vec<LeafInvitation>,
     /// The leaves, including removed ones.
     pub(super) leaves: FlatMap<PeerId, Box<Enrolment>>,
-    /// The enrolments that leaves had before they were renamed or moved, the oldest first. Only the hub's user can
-    /// give those names out again.
+    /// The enrolments that leaves had before they were renamed or moved, the oldest first. Only the hub's
+    /// user can give those names out again.
     former: VecDeque<(PeerId, Enrolment)>,
     /// Devices that wait for approval by the hub's user. They are not stored, since they call again.
     pub(super) waiting: VecDeque<Applicant>,
@@ -282,8 +282,8 @@ impl Registry {
         if self.invitations.len() >= limits::INVITATIONS {
             self.invitations.remove(self.invitations.iter().position(|old| !old.admits(seconds))?);
         }
-        // An invitation that the hub recognises from its seed is closed. It must not cause a write that replaces a
-        // lost file, whose absence protects the backup.
+        // An invitation that the hub recognises from its seed is closed. It must not cause a write that
+        // replaces a lost file, whose absence protects the backup.
         self.is_unsaved |= new.is_open;
         self.invitations.push(new);
         Some(())
@@ -313,8 +313,8 @@ impl Registry {
         }
     }
 
-    /// Returns the name of a calling leaf, and enrols the leaf first if it is new. Returns `Ok(None)` if it is not
-    /// known yet whether the name is free.
+    /// Returns the name of a calling leaf, and enrols the leaf first if it is new. Returns `Ok(None)` if it
+    /// is not known yet whether the name is free.
     pub(super) fn admit(
         &mut self,
         peer: PeerId,
@@ -405,8 +405,8 @@ impl Registry {
         all.chain(former).filter(move |(_, old)| old.key == new.key && old.fleet == new.fleet)
     }
 
-    /// Returns the leaves that an approved device would replace. There can be several, since version 0.5 enrolled
-    /// names that look alike. If a leaf has exactly the device's name, only that leaf is returned.
+    /// Returns the leaves that an approved device would replace. There can be several, since version 0.5
+    /// enrolled names that look alike. If a leaf has exactly the device's name, only that leaf is returned.
     pub(super) fn predecessors(&self, new: &Enrolment) -> Vec<PeerId> {
         let mut present: Vec<_> = self.namesakes(new).filter(|(_, old)| !old.is_removed).collect();
         if present.iter().any(|(_, old)| old.name == new.name) {

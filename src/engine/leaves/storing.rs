@@ -1,5 +1,5 @@
-//! Delays a hub's answers to new leaves until their enrolments are on disk, so that a crash cannot make the hub
-//! forget a leaf that it has accepted. One write serves all calls that arrived before it.
+//! Delays a hub's answers to new leaves until their enrolments are on disk, so that a crash cannot make the
+//! hub forget a leaf that it has accepted. One write serves all calls that arrived before it.
 
 use std::{io, mem};
 

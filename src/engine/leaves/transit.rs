@@ -1,12 +1,13 @@
-//! Measures at a leaf how long the hub's frames were delayed, for example in the buffers of a network link that
-//! was down. The leaf adds that delay to the age of commands, so that it can drop stale ones.
+//! Measures at a leaf how long the hub's frames were delayed, for example in the buffers of a network link
+//! that was down. The leaf adds that delay to the age of commands, so that it can drop stale ones.
 //!
-//! The measurement compares the steady clocks of both ends, so a wrong time of day does not matter. It does no I/O.
+//! The measurement compares the steady clocks of both ends, so a wrong time of day does not matter. It does
+//! no I/O.
 
 use crate::base::model::dating::Steady;
 
-/// The two clocks are assumed to drift apart by at most one part in this many. Crystals are ten times better, and
-/// NTP slews by half of that rate.
+/// The two clocks are assumed to drift apart by at most one part in this many. Crystals are ten times better,
+/// and NTP slews by half of that rate.
 const DRIFT_PARTS: i64 = 1000;
 
 /// The timing of the quickest frame so far, which counts as having no delay.

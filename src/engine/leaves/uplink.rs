@@ -25,11 +25,12 @@ use crate::{
     net::{limits::ADDRESS_BYTES, scope::peer_of},
 };
 
-/// Maximum number of addresses that a leaf stores besides those of its invitation. A hub with two transports and
-/// two IP versions has four, so this covers both locations of a hub that moves.
+/// Maximum number of addresses that a leaf stores besides those of its invitation. A hub with two transports
+/// and two IP versions has four, so this covers both locations of a hub that moves.
 const HUB_ADDRESSES: usize = 8;
 
-/// Maximum size of the file `hub`, which has an invitation, the hub's addresses and the IDs of former invitations.
+/// Maximum size of the file `hub`, which has an invitation, the hub's addresses and the IDs of former
+/// invitations.
 const UPLINK_BYTES: u64 = 8 * 1024;
 
 const HEADER: &str = "warren hub 1";
@@ -41,8 +42,8 @@ pub(crate) struct Uplink {
     pub(super) hub: Option<(PeerId, Invitation)>,
     /// The name under which the hub has enrolled this leaf.
     pub(super) name: Option<Nick>,
-    /// Whether the leaf has run with a history on disk. It then does not call the hub when started without that
-    /// history, as for a single command, since it would acknowledge commands and then forget them.
+    /// Whether the leaf has run with a history on disk. It then does not call the hub when started without
+    /// that history, as for a single command, since it would acknowledge commands and then forget them.
     pub(super) has_history: bool,
     /// The invitations that this leaf has replaced. An outdated configuration must not move it back to them.
     former: Vec<InvitationId>,
@@ -103,8 +104,8 @@ impl Uplink {
         })
     }
 
-    /// Remembers the addresses that the hub announces, which are given best first. To spare the flash, only a new
-    /// address causes a write.
+    /// Remembers the addresses that the hub announces, which are given best first. To spare the flash, only a
+    /// new address causes a write.
     pub(super) fn learn_addresses(&mut self, addrs: impl Iterator<Item = Multiaddr>) {
         let Some((hub, invitation)) = &self.hub else { return };
         let mut present = Vec::new();

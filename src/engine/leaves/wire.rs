@@ -1,8 +1,8 @@
-//! The protobuf messages of `/warren/leaf/1.0.0`, the protocol between a leaf and its hub. Each is prefixed with
-//! its length.
+//! The protobuf messages of `/warren/leaf/1.0.0`, the protocol between a leaf and its hub. Each is prefixed
+//! with its length.
 //!
-//! The leaf opens the stream, both ends send a [`Greeting`], and [`Frame`]s follow in both directions. A frame is
-//! followed by the [`Piece`]s of its large payloads.
+//! The leaf opens the stream, both ends send a [`Greeting`], and [`Frame`]s follow in both directions. A
+//! frame is followed by the [`Piece`]s of its large payloads.
 
 use libp2p::StreamProtocol;
 
@@ -17,7 +17,8 @@ pub(crate) struct Greeting {
     /// The ID that the sender's log has since the sender's latest start. Its offsets refer to that log.
     #[prost(fixed64, tag = "1")]
     pub(super) log: u64,
-    /// With `stored_offset`, the position in the receiver's log up to which the sender has stored the messages.
+    /// With `stored_offset`, the position in the receiver's log up to which the sender has stored the
+    /// messages.
     #[prost(fixed64, tag = "2")]
     pub(super) stored_log: u64,
     #[prost(uint64, tag = "3")]
@@ -25,8 +26,8 @@ pub(crate) struct Greeting {
     /// The name that the leaf wants, or that the hub has for it.
     #[prost(string, tag = "4")]
     pub(super) name: String,
-    /// The secret of the leaf's invitation. It is safe to send, since the connection is encrypted and authenticated
-    /// as leading to the inviting hub.
+    /// The secret of the leaf's invitation. It is safe to send, since the connection is encrypted and
+    /// authenticated as leading to the inviting hub.
     #[prost(bytes = "vec", tag = "5")]
     pub(super) seed: Vec<u8>,
     /// The leaf's version of warren.
@@ -71,11 +72,13 @@ pub(crate) struct Frame {
     /// The approximate number of further messages that are queued at the leaf.
     #[prost(uint64, tag = "4")]
     pub(super) backlog: u64,
-    /// Sent with a leaf's acknowledgement: the `end` offset of each large payload for which it has only a gap.
+    /// Sent with a leaf's acknowledgement: the `end` offset of each large payload for which it has only a
+    /// gap.
     #[prost(uint64, repeated, tag = "5")]
     pub(super) missed: Vec<u64>,
-    /// The hub's steady clock when it sent the frame, from which the leaf learns the frame's delay. A hub sends it
-    /// with each command of QoS 0, and periodically in between. Version 0.5 neither sends nor reads it.
+    /// The hub's steady clock when it sent the frame, from which the leaf learns the frame's delay. A hub
+    /// sends it with each command of QoS 0, and periodically in between. Version 0.5 neither sends nor reads
+    /// it.
     #[prost(sint64, optional, tag = "6")]
     pub(super) clock_ms: Option<i64>,
     /// Sent by a leaf whenever the kinds of its active faults have changed. A link starts with no faults.
@@ -94,8 +97,8 @@ pub(crate) struct FaultReport {
     pub(super) kinds: Vec<String>,
 }
 
-/// A part of a large payload, without the room's encryption. An empty piece means that the hub cannot send the
-/// payload.
+/// A part of a large payload, without the room's encryption. An empty piece means that the hub cannot send
+/// the payload.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Piece {
     #[prost(uint64, tag = "1")]
