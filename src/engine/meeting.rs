@@ -1,14 +1,15 @@
-//! Meeting without a server: nodes that share a secret find each other in BitTorrent's mainline DHT, and then punch
-//! through their NATs without a relay.
+//! Meeting without a server: nodes that share a secret find each other in BitTorrent's mainline DHT, and then
+//! punch through their NATs without a relay.
 //!
 //! For each shared secret, or [`Relation`](crate::base::model::relation::Relation), a node publishes an
-//! [address record](peer_record) in a slot of the DHT. The record names the node's *signalling slot*, a random slot
-//! into which callers write their own records. So a waiting node polls one slot, however many peers it waits for.
-//! [`schedule`] decides when to read and write slots, and `node/meeting.rs` decides which peers to look for.
+//! [address record](peer_record) in a slot of the DHT. The record names the node's *signalling slot*, a
+//! random slot into which callers write their own records. So a waiting node polls one slot, however many
+//! peers it waits for. [`schedule`] decides when to read and write slots, and `node/meeting.rs` decides which
+//! peers to look for.
 //!
-//! Reading the records of a dozen members, of which most are offline, takes minutes. So the members of a room also
-//! write their records into one *shared slot* (`board` in the code), when they start and when another member
-//! leaves. The latest writer of that slot is likely online.
+//! Reading the records of a dozen members, of which most are offline, takes minutes. So the members of a room
+//! also write their records into one *shared slot*, when they start and when another member leaves. The
+//! latest writer of that slot is likely online.
 
 pub(crate) mod limits;
 mod obstacle;
@@ -128,7 +129,8 @@ impl Meeting {
         self.schedule.is_some()
     }
 
-    /// Notes that the user joins by an invitation that asks for the DHT, or returns to rooms that have used it.
+    /// Notes that the user joins by an invitation that asks for the DHT, or returns to rooms that have used
+    /// it.
     pub(crate) fn on_needed(&mut self) {
         self.is_needed = true;
     }
@@ -171,8 +173,8 @@ impl Meeting {
         self.due
     }
 
-    /// Returns whether to call [`Self::poll`] now. Any event of the node may have changed the relations, so if the
-    /// poll is not due yet, this schedules it for the next review.
+    /// Returns whether to call [`Self::poll`] now. Any event of the node may have changed the relations, so
+    /// if the poll is not due yet, this schedules it for the next review.
     pub(crate) fn is_due(&mut self, now: Instant) -> bool {
         self.due = self.is_on().then_some(self.review);
         self.due.is_some_and(|due| due <= now)
@@ -265,8 +267,8 @@ impl Meeting {
 
     /// Returns why this node fails to meet a peer, if it does.
     ///
-    /// `has_udp` is whether other UDP traffic is known to get answers. `is_alone` is whether no member of any room
-    /// is connected.
+    /// `has_udp` is whether other UDP traffic is known to get answers. `is_alone` is whether no member of any
+    /// room is connected.
     pub(crate) fn trouble(&self, has_udp: bool, is_alone: bool, now: Instant) -> Option<Trouble> {
         // A DHT that has answered before may be silent because the uplink is congested.
         let has_udp = has_udp || self.mainline()?.counts().answers > 0;

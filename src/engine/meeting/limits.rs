@@ -5,7 +5,8 @@ use std::time::Duration;
 /// How long an address record is valid. The DHT may forget an item after that (BEP 44).
 pub(crate) const RECORD_AGE: Duration = Duration::from_secs(2 * 60 * 60);
 
-/// Maximum pause between reads of a peer's record during the first minutes in which a user waits for that peer.
+/// Maximum pause between reads of a peer's record during the first minutes in which a user waits for that
+/// peer.
 pub(crate) const READ_QUICK: Duration = Duration::from_secs(4);
 
 /// How long a call may take, including the callee's poll, its answer and the hole punch.

@@ -16,7 +16,8 @@ pub(crate) enum Obstacle {
     RandomPorts,
     /// The peer has signalled through the DHT, but no packet got through.
     NoPath,
-    /// The peer has an address record, and a call has reached its signalling slot, but the peer does not answer.
+    /// The peer has an address record, and a call has reached its signalling slot, but the peer does not
+    /// answer.
     NoAnswer,
     /// The DHT nodes that would store the peer's address record have answered without one.
     NoRecord,

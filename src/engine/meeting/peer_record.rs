@@ -1,15 +1,16 @@
-//! The address record: a signed and encrypted item in the mainline DHT that gives a node's addresses to the peers
-//! that share a secret with it. On the wire it is labelled "card".
+//! The address record: a signed and encrypted item in the mainline DHT that gives a node's addresses to the
+//! peers that share a secret with it. On the wire it is labelled "card".
 //!
-//! This module encodes records, and derives the keys of their slots. It does no I/O except for drawing a nonce.
+//! This module encodes records, and derives the keys of their slots. It does no I/O except for drawing a
+//! nonce.
 //!
 //! ```text
 //!   value      nonce (12), then ChaCha20-Poly1305 of the plaintext, with the slot's public key as associated data
 //!   plaintext  the signature and the record, each prefixed with its length as a varint; zeros up to RECORD_BYTES
 //!   signature  by the writer's identity, over "warren-card:", the slot's public key and the record
 //! ```
-//! The key of a slot is derived from the secret, the writer and the day, so the DHT cannot link the slots of two
-//! days.
+//! The key of a slot is derived from the secret, the writer and the day, so the DHT cannot link the slots of
+//! two days.
 
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
@@ -108,8 +109,8 @@ struct Wire {
 const FRAME_BYTES: usize = 72 + 3;
 
 impl PeerRecord {
-    /// Signs and encrypts the record for a slot. Addresses that do not fit are omitted. Returns `None` if that
-    /// fails, for example because the system has no random numbers.
+    /// Signs and encrypts the record for a slot. Addresses that do not fit are omitted. Returns `None` if
+    /// that fails, for example because the system has no random numbers.
     pub(super) fn seal(&self, key: &Keypair, secret: &[u8; 32], slot: &[u8; 32]) -> Option<Vec<u8>> {
         let mut wire = Wire {
             purpose: self.purpose as u32,
@@ -141,7 +142,8 @@ impl PeerRecord {
         Some([&nonce[..], &bytes].concat())
     }
 
-    /// Decrypts and verifies a slot's value. Returns `None` if it belongs to another relation or slot, or is forged.
+    /// Decrypts and verifies a slot's value. Returns `None` if it belongs to another relation or slot, or is
+    /// forged.
     pub(super) fn open(value: &[u8], secret: &[u8; 32], slot: &[u8; 32]) -> Option<PeerRecord> {
         let (nonce, sealed) = value.split_first_chunk()?;
         let cipher = derivation(secret).cipher(b"card", &[]).ok()?;
@@ -177,8 +179,8 @@ impl PeerRecord {
         })
     }
 
-    /// Whether the addresses may still be valid at `time`, in seconds since 1970. Otherwise the record is old, or a
-    /// clock is wrong.
+    /// Whether the addresses may still be valid at `time`, in seconds since 1970. Otherwise the record is
+    /// old, or a clock is wrong.
     pub(super) fn is_fresh(&self, time: u32) -> bool {
         let left = self.expires.saturating_sub(time);
         (1..=2 * limits::RECORD_AGE.as_secs() as u32).contains(&left)
@@ -192,8 +194,8 @@ pub(super) struct SlotKey {
 }
 
 impl SlotKey {
-    /// Derives the key of the slot that holds a relation's record on a day. `writer` is `None` if the relation has
-    /// only one such slot.
+    /// Derives the key of the slot that holds a relation's record on a day. `writer` is `None` if the
+    /// relation has only one such slot.
     pub(super) fn of_record(secret: &[u8; 32], writer: Option<PeerId>, day: u32) -> Option<Self> {
         let writer = writer.map(PeerId::to_bytes).unwrap_or_default();
         Self::new(secret, &[&day.to_be_bytes()[..], &writer].concat())
@@ -210,8 +212,8 @@ impl SlotKey {
     }
 }
 
-/// Derives the token that identifies the hole punch between two nodes from the `number`s of their records. It does
-/// not depend on the relation through which they have met.
+/// Derives the token that identifies the hole punch between two nodes from the `number`s of their records. It
+/// does not depend on the relation through which they have met.
 pub(super) fn token(numbers: [u32; 2]) -> Option<[u8; 16]> {
     derivation(&(numbers[0] ^ numbers[1]).to_be_bytes()).secret(b"punch", &[]).ok()?.first_chunk().copied()
 }

@@ -1,8 +1,8 @@
 //! Decides when to publish and read address records in the mainline DHT, and when to poll signalling slots.
 //!
-//! The schedule has one [`Entry`] for each relation, which is a secret shared with a peer or a group. An entry
-//! publishes this node's record, reads the other end's record, and *calls* that end by writing to its signalling
-//! slot (see [`call`]). The parent module explains the slots.
+//! The schedule has one [`Entry`] for each relation, which is a secret shared with a peer or a group. An
+//! entry publishes this node's record, reads the other end's record, and *calls* that end by writing to its
+//! signalling slot (see [`call`]). The parent module explains the slots.
 //!
 //! The schedule does no I/O except for drawing random numbers. It takes the time as an argument, and returns
 //! [`Action`]s.
@@ -49,15 +49,15 @@ const RECORD_PACE: Duration = Duration::from_secs(5 * 60);
 /// How long a node polls quickly after its start, after an invitation, or after it begins to wait for a peer.
 const QUICK_PERIOD: Duration = Duration::from_secs(10 * 60);
 
-/// Interval between polls of a signalling slot while an answer is expected. A poll costs about 1.5 kB, and a put
-/// with its lookup about 25 kB.
+/// Interval between polls of a signalling slot while an answer is expected. A poll costs about 1.5 kB, and a
+/// put with its lookup about 25 kB.
 const POLL_CALLING: Duration = Duration::from_millis(700);
 
 /// Interval between polls of a signalling slot during [`QUICK_PERIOD`].
 const POLL_QUICK: Duration = Duration::from_millis(1500);
 
-/// Interval between polls of a signalling slot after [`QUICK_PERIOD`]. Such a poll asks one node, which costs 6 MB
-/// a day. The polls also keep the NAT's mapping alive, which may last only 30 s.
+/// Interval between polls of a signalling slot after [`QUICK_PERIOD`]. Such a poll asks one node, which costs
+/// 6 MB a day. The polls also keep the NAT's mapping alive, which may last only 30 s.
 const POLL_SLOW: Duration = Duration::from_secs(10);
 
 /// Replaces [`POLL_SLOW`] for a node with contacts, whose users wait at a prompt. It costs about 11 MB a day.
@@ -72,15 +72,15 @@ const POLL_METERED_QUICK: Duration = Duration::from_secs(6);
 /// Replaces [`POLL_SLOW`] on a metered uplink. It still keeps the NAT's mapping alive.
 const POLL_METERED_SLOW: Duration = Duration::from_secs(25);
 
-/// Pause between the first two reads of a peer's record. It doubles up to [`limits::READ_QUICK`], [`READ_SLOW`] or
-/// [`READ_MISSING`].
+/// Pause between the first two reads of a peer's record. It doubles up to [`limits::READ_QUICK`],
+/// [`READ_SLOW`] or [`READ_MISSING`].
 const READ_FIRST: Duration = Duration::from_secs(1);
 
 /// Maximum pause between reads of an awaited peer's record after [`QUICK_PERIOD`].
 const READ_SLOW: Duration = Duration::from_secs(30);
 
-/// Maximum pause between reads of a missing member's record, to be multiplied by the number of missing members. A
-/// member that returns calls by itself, so these reads matter only if a signalling slot is jammed.
+/// Maximum pause between reads of a missing member's record, to be multiplied by the number of missing
+/// members. A member that returns calls by itself, so these reads matter only if a signalling slot is jammed.
 const READ_MISSING: Duration = Duration::from_secs(20 * 60);
 
 /// The slots of yesterday and tomorrow are read once in this many reads, to find a peer with a wrong clock.
@@ -105,15 +105,16 @@ const DAY: u32 = 24 * 60 * 60;
 /// Pauses between the puts of a record that do not reach its slot.
 const RETRIES: Backoff = Backoff { first: RECORD_RETRY, most: RECORD_REFRESH };
 
-/// Rate limit for republishing all records after a change. The same rate applies separately to rewriting the shared
-/// slots after a member has left.
+/// Rate limit for republishing all records after a change. The same rate applies separately to rewriting the
+/// shared slots after a member has left.
 const CHANGES: Rate = Rate { burst: RECORD_BURST, interval: RECORD_PACE };
 
 /// A relation, and whether this node looks for its other end.
 #[derive(Clone, Copy)]
 pub(crate) struct Wish {
     pub(crate) relation: Relation,
-    /// Whether the secret is derived from a peer ID, so that anybody can know it. Only that peer publishes a record.
+    /// Whether the secret is derived from a peer ID, so that anybody can know it. Only that peer publishes a
+    /// record.
     pub(crate) is_open: bool,
     /// Whether the other end is a member of a room that has a shared slot.
     pub(crate) has_board: bool,
@@ -194,8 +195,8 @@ struct Own {
     place: Option<Place>,
     /// See [`PeerRecord::number`].
     number: u32,
-    /// The signalling slots for trusted and for open relations, indexed by `is_open`. They are separate so that a
-    /// stranger cannot jam the first.
+    /// The signalling slots for trusted and for open relations, indexed by `is_open`. They are separate so
+    /// that a stranger cannot jam the first.
     signal_slots: [SignalSlot; 2],
 }
 
@@ -268,7 +269,8 @@ impl Schedule {
         }
     }
 
-    /// Replaces the set of relations, keeping the state of known ones, and notes which other ends are connected.
+    /// Replaces the set of relations, keeping the state of known ones, and notes which other ends are
+    /// connected.
     pub(super) fn review(&mut self, wishes: &[Wish], is_connected: &dyn Fn(&PeerId) -> bool, now: Instant) {
         let mut former = std::mem::take(&mut self.entries);
         let is_running = !former.is_empty();
@@ -313,7 +315,8 @@ impl Schedule {
         self.own.place = Some(place);
     }
 
-    /// Sets whether the DHT is silent. When it answers again, everything that was asked meanwhile is asked again.
+    /// Sets whether the DHT is silent. When it answers again, everything that was asked meanwhile is asked
+    /// again.
     pub(super) fn set_silent(&mut self, is_silent: bool, now: Instant) {
         let was_silent = std::mem::replace(&mut self.is_silent, is_silent);
         if was_silent && !is_silent {
@@ -347,8 +350,8 @@ impl Schedule {
                 }
             }
         }
-        // The call uses the secret of the two members, so a shared slot leads only to a member that this node would
-        // look for anyway.
+        // The call uses the secret of the two members, so a shared slot leads only to a member that this node
+        // would look for anyway.
         if let Some(record) = shared_record {
             for entry in &mut self.entries {
                 if entry.wish.has_board && entry.wish.relation.with == With::Peer(record.peer) {
@@ -358,8 +361,8 @@ impl Schedule {
         }
     }
 
-    /// Handles the end of an operation on a slot, and schedules a retry if a put has failed. `is_reached` is whether
-    /// the operation has reached the DHT nodes that other peers find, too.
+    /// Handles the end of an operation on a slot, and schedules a retry if a put has failed. `is_reached` is
+    /// whether the operation has reached the DHT nodes that other peers find, too.
     pub(super) fn on_done(&mut self, slot: &[u8; 32], is_reached: bool, now: Instant) {
         let note = |visit: &mut TrackedSlot| {
             if visit.key == *slot {
@@ -389,7 +392,8 @@ impl Schedule {
         let is_sought = |entry: &&Entry| !entry.wish.is_open && entry.wish.want != Want::No;
         let trusted: Vec<_> = self.entries.iter().filter(is_sought).map(writer).collect();
         for entry in &mut self.entries {
-            // Prefer a trusted relation with the same peer: its call achieves more, and shows strangers nothing.
+            // Prefer a trusted relation with the same peer: its call achieves more, and shows strangers
+            // nothing.
             let is_redundant = entry.wish.is_open && trusted.contains(&writer(entry));
             if self.own.place.is_some() && !self.is_silent && !is_redundant {
                 wake(entry.call(&mut self.own, has_few_relations, time, actions));
@@ -435,7 +439,8 @@ impl Schedule {
         if self.own.place.is_none() || self.is_silent {
             return None;
         }
-        // The bucket after taking a token, if the records are outdated and the rate limit allows republishing.
+        // The bucket after taking a token, if the records are outdated and the rate limit allows
+        // republishing.
         let changed = if self.is_outdated { CHANGES.take(self.changes, now) } else { None };
         let today = seconds / DAY;
         let is_new_day = self.day != today;
@@ -457,8 +462,8 @@ impl Schedule {
         if is_shared_slot_due {
             self.has_departure = false;
         }
-        // Polling the signalling slots wakes the node often enough to notice a new day, or that the rate limit allows
-        // rewriting a shared slot.
+        // Polling the signalling slots wakes the node often enough to notice a new day, or that the rate
+        // limit allows rewriting a shared slot.
         let mut due = self.refresh?;
         for entry in self.entries.iter_mut().filter(|entry| entry.has_record()) {
             let Relation { secret, with } = entry.wish.relation;
@@ -483,8 +488,8 @@ impl Schedule {
 
     /// Returns the most certain obstacle between this node and a peer, and that peer if it is known.
     ///
-    /// `is_alone` is whether no member is connected. Unless it is set, nothing is reported about a peer that is just
-    /// offline, or that this node does not look for.
+    /// `is_alone` is whether no member is connected. Unless it is set, nothing is reported about a peer that
+    /// is just offline, or that this node does not look for.
     pub(super) fn obstacle(&self, is_alone: bool, now: Instant) -> Option<Trouble> {
         let obstacle_of = |entry: &Entry| {
             let Wish { relation, is_open, want, .. } = entry.wish;
@@ -525,7 +530,8 @@ impl Own {
         }
     }
 
-    /// Returns the action that writes this node's record to `slot`. See [`PeerRecord`] for `purpose` and `opened`.
+    /// Returns the action that writes this node's record to `slot`. See [`PeerRecord`] for `purpose` and
+    /// `opened`.
     fn put(
         &self,
         wish: &Wish,
@@ -581,7 +587,8 @@ impl Entry {
         }
     }
 
-    /// Returns the urgency of publishing and reading the relation's records. `is_pressing` forces the highest.
+    /// Returns the urgency of publishing and reading the relation's records. `is_pressing` forces the
+    /// highest.
     fn urgency(&self, is_pressing: bool) -> Urgency {
         match (self.wish.want, self.wish.relation.with) {
             _ if is_pressing => Urgency::Now,
@@ -591,8 +598,8 @@ impl Entry {
         }
     }
 
-    /// Handles a record of the other end. A member's records are in two slots, its own and the shared one, and one
-    /// of them may date from before the member's restart.
+    /// Handles a record of the other end. A member's records are in two slots, its own and the shared one,
+    /// and one of them may date from before the member's restart.
     fn on_record(&mut self, record: PeerRecord, is_from_shared_slot: bool, now: Instant) {
         if self.wish.has_board && self.remote.as_ref().is_some_and(|remote| remote.outdates(&record, now)) {
             return;
@@ -613,8 +620,8 @@ impl Entry {
         }
     }
 
-    /// Reads the other end's record if that is due, and returns when the next read is. `missing` is the number of
-    /// relations with [`Want::Missing`].
+    /// Reads the other end's record if that is due, and returns when the next read is. `missing` is the
+    /// number of relations with [`Want::Missing`].
     fn read(
         &mut self,
         missing: u32,

@@ -1,5 +1,5 @@
-//! The exchange through the DHT that leads to a hole punch with one peer, once this node has the peer's address
-//! record. It does no I/O and takes the time as an argument.
+//! The exchange through the DHT that leads to a hole punch with one peer, once this node has the peer's
+//! address record. It does no I/O and takes the time as an argument.
 //!
 //! A *signal* is a record that a node writes to the other's signalling slot: either a call or an answer.
 //!
@@ -9,10 +9,10 @@
 //!           ── call, to the callee's signalling slot ──▶    opens its NAT, and dials
 //!   dials   ◀── answer, to the caller's signalling slot ──
 //! ```
-//! No packet may reach the far NAT before that NAT is open. So a node dials only after a signal that names its
-//! present record, and replies to any other signal with a call of its own. A signalling slot is new at each start,
-//! so a signal proves that its writer is online whatever the clocks say. The writer of an expired record is called,
-//! but gets no packet.
+//! No packet may reach the far NAT before that NAT is open. So a node dials only after a signal that names
+//! its present record, and replies to any other signal with a call of its own. A signalling slot is new at
+//! each start, so a signal proves that its writer is online whatever the clocks say. The writer of an expired
+//! record is called, but gets no packet.
 
 use std::time::{Duration, Instant};
 
@@ -36,8 +36,8 @@ const CALL_LAST: Duration = Duration::from_secs(96);
 /// Maximum pause between calls.
 const CALL_MOST: Duration = Duration::from_secs(20 * 60);
 
-/// Minimum pause before the next call after a peer's signal. If the punch fails, only silence lets a gateway forget
-/// a port that it gave away, which takes 30 s from the last dial.
+/// Minimum pause before the next call after a peer's signal. If the punch fails, only silence lets a gateway
+/// forget a port that it gave away, which takes 30 s from the last dial.
 const CALL_REST: Duration = Duration::from_secs(60);
 
 /// Pauses between the calls to one peer.
@@ -79,8 +79,8 @@ pub(super) struct Step {
 }
 
 impl Remote {
-    /// Returns the state after a record has been read. The `former` state is kept if the peer's addresses and its
-    /// signalling slot are unchanged.
+    /// Returns the state after a record has been read. The `former` state is kept if the peer's addresses and
+    /// its signalling slot are unchanged.
     pub(super) fn after(former: Option<Remote>, record: PeerRecord, now: Instant) -> Self {
         let is_pending = record.purpose != Purpose::Listing;
         let is_same = |former: &Remote| {
@@ -132,8 +132,8 @@ impl Remote {
         self.has_signalled = self.is_pending;
     }
 
-    /// Whether `record` is a listing that is older than a record that was just read. This holds only briefly, since
-    /// the writer's clock may have been set back.
+    /// Whether `record` is a listing that is older than a record that was just read. This holds only briefly,
+    /// since the writer's clock may have been set back.
     pub(super) fn outdates(&self, record: &PeerRecord, now: Instant) -> bool {
         record.purpose == Purpose::Listing
             && record.expires < self.record.expires
@@ -159,7 +159,8 @@ impl Remote {
         needs_check
     }
 
-    /// Whether this node keeps calling the peer. It gives up on a missing member, which calls when it returns.
+    /// Whether this node keeps calling the peer. It gives up on a missing member, which calls when it
+    /// returns.
     fn should_call(&self, want: Want) -> bool {
         want == Want::Awaited || want == Want::Missing && (self.has_signalled || self.pause < CALL_LAST)
     }
@@ -178,7 +179,8 @@ impl Remote {
             _ if has_fresh_signal => Some(Stage::Open),
             _ if !self.should_call(wish.want) => return Step::default(),
             Some(again) if now < again => return Step::default(),
-            // Repeated calls send no packets, so a record without a node behind it costs its network only one dial.
+            // Repeated calls send no packets, so a record without a node behind it costs its network only one
+            // dial.
             Some(_) => None,
             None => self.record.is_fresh(seconds).then_some(Stage::Open),
         };
