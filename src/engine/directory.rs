@@ -1,12 +1,13 @@
 //! Resolves the names that a user types to peer IDs, and chooses the name to show for a peer.
 //!
-//! The name of a contact ([`Paired`]) means that contact in every command. Next come the names in the *rosters*
-//! (member lists) of private rooms, and the names of this hub's leaves. A leaf chooses its own name, so it never
-//! wins a name against another peer: the name is refused as ambiguous instead.
+//! The name of a contact ([`Paired`]) means that contact in every command. Next come the names in the
+//! *rosters* (member lists) of private rooms, and the names of this hub's leaves. A leaf chooses its own
+//! name, so it never wins a name against another peer: the name is refused as ambiguous instead.
 //!
-//! Last come nicknames. The rooms know those of their members, and [`Seen`] those of peers that are away. A peer is
-//! *addressed* once the user has written to it or reached it by its nickname. Each command searches the groups in the
-//! following table in turn, until one has the name. A name that several peers of that group have is refused.
+//! Last come nicknames. The rooms know those of their members, and [`Seen`] those of peers that are away. A
+//! peer is *addressed* once the user has written to it or reached it by its nickname. Each command searches
+//! the groups in the following table in turn, until one has the name. A name that several peers of that group
+//! have is refused.
 //!
 //! | Command | Looks among | Then among |
 //! |---|---|---|
@@ -71,8 +72,8 @@ impl<'a> Directory<'a> {
         Directory { rooms, leaves, seen }
     }
 
-    /// Resolves the name of a single recipient. Addressed peers rank equally with members, so that a member cannot
-    /// take over the name of an addressed peer that is away.
+    /// Resolves the name of a single recipient. Addressed peers rank equally with members, so that a member
+    /// cannot take over the name of an addressed peer that is away.
     pub(crate) fn recipient(&self, name: &PeerName) -> Result<PeerId, Refusal> {
         match self.leaf_to_reach(name)? {
             Some(leaf) => Ok(leaf),
@@ -99,8 +100,8 @@ impl<'a> Directory<'a> {
         if devices.is_empty() { Ok(vec![self.member_or_contact(name)?]) } else { Ok(devices) }
     }
 
-    /// Resolves a name among the leaves that are in one of `states`, in one room or in any. A name that also means a
-    /// member there is refused, except that a member takes precedence over a removed leaf.
+    /// Resolves a name among the leaves that are in one of `states`, in one room or in any. A name that also
+    /// means a member there is refused, except that a member takes precedence over a removed leaf.
     pub(crate) fn leaf(
         &self,
         name: &PeerName,
@@ -150,8 +151,8 @@ impl<'a> Directory<'a> {
         peers
     }
 
-    /// Resolves a name to a leaf for a direct message, a file, a port or a service. These commands also accept the
-    /// nicknames of peers outside the rosters, so those nicknames make a name ambiguous, too.
+    /// Resolves a name to a leaf for a direct message, a file, a port or a service. These commands also
+    /// accept the nicknames of peers outside the rosters, so those nicknames make a name ambiguous, too.
     fn leaf_to_reach(&self, name: &PeerName) -> Result<Option<PeerId>, Refusal> {
         let PeerName::Word(word) = name else { return Ok(None) };
         let Some(leaf) = self.leaf(name, None, &[LeafState::Enrolled])? else { return Ok(None) };
@@ -164,11 +165,12 @@ impl<'a> Directory<'a> {
         Ok(Some(leaf.peer))
     }
 
-    /// Resolves the device that gets a permission, and returns it with the roster names on which that permission
-    /// depends.
+    /// Resolves the device that gets a permission, and returns it with the roster names on which that
+    /// permission depends.
     ///
-    /// A script may give a permission to a name long after that name's device has gone. So a leaf is refused under a
-    /// name that the user has given to anybody else, also in the past. `contacts` has the former names of contacts.
+    /// A script may give a permission to a name long after that name's device has gone. So a leaf is refused
+    /// under a name that the user has given to anybody else, also in the past. `contacts` has the former
+    /// names of contacts.
     pub(crate) fn grantee(
         &self,
         name: &PeerName,
@@ -196,7 +198,8 @@ impl<'a> Directory<'a> {
         self.leaves.names_of(peer).map(|(_, name)| name.clone())
     }
 
-    /// Returns the name to show for a peer: its name as a contact, in a roster or as a leaf, or else its nickname.
+    /// Returns the name to show for a peer: its name as a contact, in a roster or as a leaf, or else its
+    /// nickname.
     pub(crate) fn name_of(&self, peer: &PeerId) -> Option<Nick> {
         let membership = self.rooms.membership();
         match self.leaf_name(peer) {
@@ -214,8 +217,8 @@ impl<'a> Directory<'a> {
         only(name, &self.devices(name)?)
     }
 
-    /// Returns the roster names of the device that `name` means, one for each room in which it means that device.
-    /// The result is empty if the name means no device.
+    /// Returns the roster names of the device that `name` means, one for each room in which it means that
+    /// device. The result is empty if the name means no device.
     fn namings(&self, name: &PeerName) -> Result<Vec<Naming>, Refusal> {
         let (Some(peer), PeerName::Word(word)) = (self.device(name)?, name) else { return Ok(Vec::new()) };
         let mut rosters = self.rooms.rosters();
@@ -238,8 +241,8 @@ impl<'a> Directory<'a> {
         }
     }
 
-    /// Whether the contact `word` is a device that a room has removed, while the person of that name still has
-    /// another device in the room.
+    /// Whether the contact `word` is a device that a room has removed, while the person of that name still
+    /// has another device in the room.
     fn is_lost_contact(&self, word: &Nick) -> bool {
         let is_of_person =
             |device: &&Device| device.name.as_ref().is_some_and(|name| name.is_of(word.as_str()));
@@ -353,9 +356,11 @@ impl<'a> Directory<'a> {
         self.in_roster(&self.rooms.roster(room)?, name, &[false])
     }
 
-    /// Resolves a name to one device of a roster, or to the devices of one person there. The result is never empty.
+    /// Resolves a name to one device of a roster, or to the devices of one person there. The result is never
+    /// empty.
     ///
-    /// `search_order` gives the order of the search: `false` stands for the present devices, and `true` for the removed ones.
+    /// `search_order` gives the order of the search: `false` stands for the present devices, and `true` for
+    /// the removed ones.
     pub(crate) fn in_roster(
         &self,
         roster: &Roster,
@@ -368,8 +373,8 @@ impl<'a> Directory<'a> {
                     people::in_one(roster, word, *is_removed),
                     self.rooms.membership().contact_called(word),
                 ) {
-                    // If a contact has its person's name, the name must mean all of that person's devices, so that a
-                    // removal leaves none in the room.
+                    // If a contact has its person's name, the name must mean all of that person's devices, so
+                    // that a removal leaves none in the room.
                     (Ok(found), contact)
                         if contact.map_or(!found.is_empty(), |peer| found.contains(&peer)) =>
                     {
@@ -388,8 +393,8 @@ impl<'a> Directory<'a> {
         self.seen.see(peer, self.rooms.membership().nick_of(&peer))
     }
 
-    /// Returns a peer's name as a contact, a person or a leaf, or else its remembered nickname, which is marked if
-    /// another member used it first.
+    /// Returns a peer's name as a contact, a person or a leaf, or else its remembered nickname, which is
+    /// marked if another member used it first.
     pub(crate) fn nick_of(&self, peer: &PeerId) -> Option<Nick> {
         let seen = || Some(self.rooms.membership().marked(peer, self.seen.get(peer)?.nick.clone()?));
         self.rooms

@@ -1,4 +1,5 @@
-//! Resolves a name to one of this hub's leaves, the devices that exchange messages with a room through this node.
+//! Resolves a name to one of this hub's leaves, the devices that exchange messages with a room through this
+//! node.
 //!
 //! The directory reads the leaves through [`LeafList`], which `engine/leaves` implements.
 
@@ -53,7 +54,8 @@ pub(crate) struct FoundLeaf {
     pub(crate) name: Nick,
 }
 
-/// Finds the device in one of `states` that a name means, in one room or in any. Refuses a name that means several.
+/// Finds the device in one of `states` that a name means, in one room or in any. Refuses a name that means
+/// several.
 pub(crate) fn find(
     mut entries: Vec<LeafEntry<'_>>,
     name: &PeerName,
@@ -74,8 +76,8 @@ pub(crate) fn find(
 
 /// Returns the entries that match `NAME`, `GROUP/NAME`, a peer ID or the end of one.
 ///
-/// An exact spelling takes precedence over a look-alike, a leaf over a waiting device with the same name, and both
-/// over a removed leaf.
+/// An exact spelling takes precedence over a look-alike, a leaf over a waiting device with the same name, and
+/// both over a removed leaf.
 pub(crate) fn matching<'a>(entries: &[LeafEntry<'a>], name: &PeerName) -> Vec<LeafEntry<'a>> {
     let select = |is_meant: &dyn Fn(&LeafEntry<'a>) -> bool| -> Vec<LeafEntry<'a>> {
         entries.iter().copied().filter(is_meant).collect()

@@ -1,7 +1,9 @@
-//! A node's contacts, the permissions (`Right`s) that its user has granted, and the state file that stores both.
+//! A node's contacts, the permissions (`Right`s) that its user has granted, and the state file that stores
+//! both.
 //!
-//! A contact is a peer that the user has paired with and named. Each change starts a write of the file and sets
-//! [`Paired::is_changed`], so that the node applies it before its next event. `settings/contacts.rs` has the format.
+//! A contact is a peer that the user has paired with and named. Each change starts a write of the file and
+//! sets [`Paired::is_changed`], so that the node applies it before its next event. `settings/contacts.rs` has
+//! the format.
 
 use std::time::{Duration, Instant};
 
@@ -34,12 +36,12 @@ use crate::{
     },
 };
 
-/// Minimum interval between two writes of the file that only store new addresses. A contact must not be able to wear
-/// out the flash.
+/// Minimum interval between two writes of the file that only store new addresses. A contact must not be able
+/// to wear out the flash.
 const CONTACT_ADDRESSES_SAVE: Duration = Duration::from_secs(10 * 60);
 
-/// How long a removed contact stays connected, without its permissions, so that it learns that its channels are
-/// closed.
+/// How long a removed contact stays connected, without its permissions, so that it learns that its channels
+/// are closed.
 const CONTACT_GOODBYE: Duration = Duration::from_millis(300);
 
 pub(crate) struct Paired {
@@ -84,15 +86,16 @@ impl Paired {
         list
     }
 
-    /// Loads the file if it has become readable since it was opened, and reapplies the changes made since the start.
-    /// Returns whether it has loaded the file.
+    /// Loads the file if it has become readable since it was opened, and reapplies the changes made since the
+    /// start. Returns whether it has loaded the file.
     pub(crate) fn take_returned(&mut self) -> bool {
         let Some(bytes) = self.file.take_returned() else { return false };
         let recent = std::mem::replace(&mut self.list, Self::read(&self.file, bytes));
         for (grantee, rights) in std::mem::take(&mut self.withdrawn) {
             self.withdraw(&grantee, &rights);
         }
-        // These calls fail only if the list is full, and the user was warned that the changes were not stored.
+        // These calls fail only if the list is full, and the user was warned that the changes were not
+        // stored.
         for Contact { name, peer, secret, .. } in recent.contacts {
             let _ = self.add(self.free_name(&name, &peer), peer, secret);
         }
@@ -129,10 +132,11 @@ impl Paired {
         }
     }
 
-    /// Chooses a name for a peer that the user has not named: its present name, or else one like its nickname.
+    /// Chooses a name for a peer that the user has not named: its present name, or else one like its
+    /// nickname.
     ///
-    /// The name is never one that another contact has or had. Otherwise a peer could pick up the permissions that a
-    /// configuration gives to that name.
+    /// The name is never one that another contact has or had. Otherwise a peer could pick up the permissions
+    /// that a configuration gives to that name.
     pub(crate) fn free_name(&self, nick: &Nick, peer: &PeerId) -> Nick {
         if let Some(contact) = self.list.get(peer) {
             return contact.name.clone();
@@ -176,8 +180,8 @@ impl Paired {
         self.grant_named(grantee, rights, &[])
     }
 
-    /// Like [`Self::grant_all`], but the permissions last only while the grantee keeps the roster names `namings`.
-    /// This replaces the terms of a permission that the grantee already has.
+    /// Like [`Self::grant_all`], but the permissions last only while the grantee keeps the roster names
+    /// `namings`. This replaces the terms of a permission that the grantee already has.
     pub(crate) fn grant_named(
         &mut self,
         to: &Grantee,
@@ -200,8 +204,8 @@ impl Paired {
         Ok(())
     }
 
-    /// Pauses or resumes the permissions that depend on roster names. Revokes and returns those whose device was
-    /// renamed or removed.
+    /// Pauses or resumes the permissions that depend on roster names. Revokes and returns those whose device
+    /// was renamed or removed.
     pub(crate) fn review_names(&mut self, validity: &dyn Fn(&Naming) -> Validity) -> Vec<Grant> {
         let mut ended = Vec::new();
         for grant in &mut self.list.rights {
@@ -237,8 +241,8 @@ impl Paired {
         &self.file
     }
 
-    /// Adds the contacts' last known addresses to the address book, in place of those that the book has saved itself.
-    /// Both together could fill a peer's entry, and no newly reported address would displace them.
+    /// Adds the contacts' last known addresses to the address book, in place of those that the book has saved
+    /// itself. Both together could fill a peer's entry, and no newly reported address would displace them.
     pub(crate) fn fill(&self, book: &mut Book, now: Instant) {
         for Contact { peer, addrs, .. } in
             self.list.contacts.iter().filter(|contact| !contact.addrs.is_empty())
@@ -253,8 +257,8 @@ impl Paired {
         }
     }
 
-    /// Stores the best addresses that the address book has for a peer, if that peer is a contact. The book forgets
-    /// peers, but a contact must still be found next month.
+    /// Stores the best addresses that the address book has for a peer, if that peer is a contact. The book
+    /// forgets peers, but a contact must still be found next month.
     pub(crate) fn note_addresses(&mut self, peer: PeerId, book: &Book, now: Instant) {
         if !features::PAIRING.is_built {
             return;

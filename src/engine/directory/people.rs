@@ -1,7 +1,7 @@
 //! Resolves a name to devices in the rosters of private rooms, for the directory.
 //!
-//! A roster lists a room's members under names of the form `person/device`, which the room's owners give. A word can
-//! mean a person, a device, a nickname, or the end of a peer ID. The functions here do no I/O.
+//! A roster lists a room's members under names of the form `person/device`, which the room's owners give. A
+//! word can mean a person, a device, a nickname, or the end of a peer ID. The functions here do no I/O.
 
 use libp2p::PeerId;
 
@@ -14,11 +14,11 @@ use crate::{
     engine::api::roster::{Device, Roster},
 };
 
-/// Returns the devices that a word means in all rosters together: one device, or those of a person. The result is
-/// empty if no roster has that name.
+/// Returns the devices that a word means in all rosters together: one device, or those of a person. The
+/// result is empty if no roster has that name.
 ///
-/// An owner can give any name in its own room. So a name is refused if it means another peer in another private
-/// room, or if the user has addressed another peer by that name.
+/// An owner can give any name in its own room. So a name is refused if it means another peer in another
+/// private room, or if the user has addressed another peer by that name.
 pub(super) fn in_all(rosters: &[Roster], seen: &Seen, word: &Nick) -> Result<Vec<PeerId>, PeerNameError> {
     let mut found = Vec::new();
     let mut rivals = addressed(rosters, seen, word);
@@ -64,8 +64,8 @@ pub(super) fn addressed(rosters: &[Roster], seen: &Seen, word: &Nick) -> Vec<Pee
     peers
 }
 
-/// Returns all present devices of a roster that a word can mean. Here even a device with a roster name matches by
-/// its last nickname.
+/// Returns all present devices of a roster that a word can mean. Here even a device with a roster name
+/// matches by its last nickname.
 pub(super) fn candidates(roster: &Roster, word: &Nick) -> Vec<PeerId> {
     let Matches { named, claimants, .. } = Matches::new(roster, word, false);
     let others = roster.devices.iter().filter(|device| !device.is_removed && !device.is_local);
@@ -78,7 +78,8 @@ pub(super) fn was_person(roster: &Roster, word: &Nick) -> bool {
     Matches::new(roster, word, true).is_person
 }
 
-/// Whether an owner has given a word as a name to a removed device, or to an invited guest that has yet to join.
+/// Whether an owner has given a word as a name to a removed device, or to an invited guest that has yet to
+/// join.
 pub(super) fn is_reserved(roster: &Roster, word: &Nick) -> bool {
     let mut guests = roster.invitations.iter().filter_map(|invitation| invitation.name.as_ref());
     let is_called = |name: &RosterName| {
@@ -88,8 +89,8 @@ pub(super) fn is_reserved(roster: &Roster, word: &Nick) -> bool {
     !Matches::new(roster, word, true).named.is_empty() || guests.any(is_called)
 }
 
-/// Returns the present devices of one roster that a word means, or the removed ones if `is_removed`. Fails if the
-/// word means several devices that are not those of one person.
+/// Returns the present devices of one roster that a word means, or the removed ones if `is_removed`. Fails if
+/// the word means several devices that are not those of one person.
 pub(super) fn in_one(roster: &Roster, word: &Nick, is_removed: bool) -> Result<Vec<PeerId>, PeerNameError> {
     let Matches { named, claimants, is_person } = Matches::new(roster, word, is_removed);
     let is_one_person = is_person && claimants.is_empty();
@@ -109,8 +110,8 @@ struct Matches {
     named: Vec<PeerId>,
     /// The devices that match by the end of their peer ID, or by their nickname if they have no roster name.
     claimants: Vec<PeerId>,
-    /// Whether the word is a person, with or without a device. That outranks what members choose themselves: their
-    /// nicknames, and the device names that were derived from nicknames.
+    /// Whether the word is a person, with or without a device. That outranks what members choose themselves:
+    /// their nicknames, and the device names that were derived from nicknames.
     is_person: bool,
 }
 
@@ -118,7 +119,8 @@ impl Matches {
     fn new(roster: &Roster, word: &Nick, is_removed: bool) -> Self {
         let text = word.as_str();
         let devices = || roster.devices.iter().filter(|one| one.is_removed == is_removed);
-        // Split first: the comparison of look-alikes ignores the slash, but `ada/m` is not a device of `adam`.
+        // Split first: the comparison of look-alikes ignores the slash, but `ada/m` is not a device of
+        // `adam`.
         let (person, part) = text.split_once('/').map_or((text, None), |(person, part)| (person, Some(part)));
         let is_called = |device: &Device, part: &str| {
             device.name.as_ref().and_then(|name| name.device()).is_some_and(|own| are_alike(own, part))

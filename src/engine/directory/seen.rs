@@ -1,7 +1,8 @@
 //! Remembers the nicknames and mailboxes of peers that this node has seen.
 //!
-//! A room forgets a member that leaves, which is just when a direct message or a file needs the member's name. This
-//! module does no I/O: the journal of direct messages stores the list across restarts, in a build that has it.
+//! A room forgets a member that leaves, which is just when a direct message or a file needs the member's
+//! name. This module does no I/O: the journal of direct messages stores the list across restarts, in a build
+//! that has it.
 
 use libp2p::PeerId;
 
@@ -12,8 +13,8 @@ pub(crate) struct SeenPeer {
     pub(crate) nick: Option<Nick>,
     /// The encoded announcement of the peer's mailbox, or empty if it has none.
     pub(crate) card: Vec<u8>,
-    /// Whether this node has written to the peer, or reached it by its nickname. Such a peer may answer without a
-    /// common room, and a flood of fake members does not evict it.
+    /// Whether this node has written to the peer, or reached it by its nickname. Such a peer may answer
+    /// without a common room, and a flood of fake members does not evict it.
     pub(crate) is_addressed: bool,
     /// Whether the entry has changed since it was written to the journal.
     pub(crate) is_changed: bool,
@@ -53,8 +54,8 @@ impl Seen {
         entry.is_changed
     }
 
-    /// Clears the mark of an addressed peer. It may no longer write without a common room, and its nickname loses
-    /// its precedence.
+    /// Clears the mark of an addressed peer. It may no longer write without a common room, and its nickname
+    /// loses its precedence.
     pub(crate) fn unaddress(&mut self, peer: &PeerId) {
         if let Some(entry) = self.all.iter_mut().find(|entry| entry.peer == *peer && entry.is_addressed) {
             entry.is_addressed = false;
@@ -63,8 +64,8 @@ impl Seen {
         }
     }
 
-    /// Finds or adds a peer, makes it the most recently seen, and updates its nickname if `nick` is known. A full
-    /// list evicts the oldest of its least important entries.
+    /// Finds or adds a peer, makes it the most recently seen, and updates its nickname if `nick` is known. A
+    /// full list evicts the oldest of its least important entries.
     pub(crate) fn see(&mut self, peer: PeerId, nick: Option<Nick>) -> &mut SeenPeer {
         let mut entry = match self.all.iter().position(|entry| entry.peer == peer) {
             Some(at) => self.all.remove(at),
