@@ -1,8 +1,9 @@
 //! Pairing: two nodes that have the same short code become contacts.
 //!
-//! The *host* creates the code and waits. The *guest* is given the code, and asks every peer that may be the host:
-//! those that are connected, those on the local network, and those that Kademlia lists under a key derived from the
-//! code. This module finds the other end and runs the exchange of [`wire`]; `node/pairing.rs` stores the contact.
+//! The *host* creates the code and waits. The *guest* is given the code, and asks every peer that may be the
+//! host: those that are connected, those on the local network, and those that Kademlia lists under a key
+//! derived from the code. This module finds the other end and runs the exchange of [`wire`];
+//! `node/pairing.rs` stores the contact.
 
 mod at_servers;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -51,8 +52,8 @@ const PAIRING_EXCHANGE: Duration = Duration::from_secs(10);
 /// Pause before a peer whose exchange broke off is asked again.
 const PAIRING_RETRY: Duration = Duration::from_secs(2);
 
-/// How long a host that has stored the contact waits for its guest's receipt. A guest whose exchange has timed out can
-/// make another one in that time.
+/// How long a host that has stored the contact waits for its guest's receipt. A guest whose exchange has
+/// timed out can make another one in that time.
 const PAIRING_RECEIPT: Duration = Duration::from_secs(30);
 
 const _: () = assert!(2 * PAIRING_EXCHANGE.as_secs() + PAIRING_RETRY.as_secs() < PAIRING_RECEIPT.as_secs());
@@ -60,8 +61,8 @@ const _: () = assert!(2 * PAIRING_EXCHANGE.as_secs() + PAIRING_RETRY.as_secs() <
 /// Maximum number of exchanges that a node starts at once, and of those that it serves.
 const PAIRING_EXCHANGES: usize = 16;
 
-/// Maximum number of peers that a guest asks without any sign that they have the code. That is more than a node is
-/// connected to and knows on its local network, unless it is a large relay.
+/// Maximum number of peers that a guest asks without any sign that they have the code. That is more than a
+/// node is connected to and knows on its local network, unless it is a large relay.
 const PAIRING_PEERS: usize = 1024;
 
 /// The open pairings of a node.
@@ -82,7 +83,7 @@ pub(crate) struct Open {
     pub(crate) number: u32,
     /// The client that has opened the pairing. The pairing is closed when this client disconnects.
     pub(crate) client: u32,
-    /// What the user has asked for.
+    /// The user's request, with the code, the name and the permissions.
     pub(crate) wish: PairWish,
     /// The invitation to the room of `wish`, until the other end has received it and is going to use it.
     pub(crate) unused: Option<InvitationId>,
@@ -93,10 +94,11 @@ pub(crate) struct Open {
     end: Arc<LocalEnd>,
     /// The deadline by both clocks, since the monotonic clock stands still while the machine sleeps.
     until: (Instant, SystemTime),
-    /// Peers that may be the host, and when to ask each. `None`: the peer is being asked, or has no such code.
+    /// Peers that may be the host, and when to ask each. `None`: the peer is being asked, or has no such
+    /// code.
     peers: FlatMap<PeerId, Option<Instant>>,
-    /// The other end's greeting in the first exchange. It is kept so that a guest that repeats the exchange cannot
-    /// name another room.
+    /// The other end's greeting in the first exchange. It is kept so that a guest that repeats the exchange
+    /// cannot name another room.
     greeting: Option<String>,
     /// Cancels the task that confirms the latest exchange.
     confirming: Option<Sender<()>>,
@@ -113,10 +115,10 @@ pub(crate) struct Partner {
     stream: Stream,
 }
 
-/// What the node has to do next for a pairing.
+/// An event that [`Pairing::next`] returns, with the work that the node has to do for it.
 pub(crate) enum Event {
-    /// Store the contact of the pairing with this number, and call [`Pairing::confirm`]. This can happen again if
-    /// the guest repeats the exchange.
+    /// Store the contact of the pairing with this number, and call [`Pairing::confirm`]. This can happen
+    /// again if the guest repeats the exchange.
     Met(u32, Box<PairWish>, Box<Partner>),
     /// Close the pairing, and notify the frontends.
     Ended(PairOutcome),
@@ -171,7 +173,8 @@ impl Pairing {
         (others >= limits::PAIRINGS).then_some("too many pairings are open; end one first")
     }
 
-    /// Opens a pairing. `greeting` has the three lines that the other end receives once it has proved the code.
+    /// Opens a pairing. `greeting` has the three lines that the other end receives once it has proved the
+    /// code.
     pub(crate) fn open(&mut self, code: &Code, wish: PairWish, greeting: String, client: u32) -> &mut Open {
         let end = LocalEnd::new(code, greeting + "\n" + wire::RECEIPT);
         let with = if wish.code.is_some() { With::Host } else { With::Guests };
@@ -194,14 +197,16 @@ impl Pairing {
         &mut self.open[last]
     }
 
-    /// Closes the first pairing for which `is_meant` holds. Its code becomes invalid when the result is dropped.
+    /// Closes the first pairing for which `is_meant` holds. Its code becomes invalid when the result is
+    /// dropped.
     pub(crate) fn close(&mut self, is_meant: &dyn Fn(&Open) -> bool) -> Option<Open> {
         let open = self.open.remove(self.open.iter().position(is_meant)?);
         self.offer();
         Some(open)
     }
 
-    /// Notes that the other end of a pairing is going to use its invitation, and returns that invitation's ID.
+    /// Notes that the other end of a pairing is going to use its invitation, and returns that invitation's
+    /// ID.
     pub(crate) fn on_invited(&mut self, number: u32) -> Option<InvitationId> {
         self.open.iter_mut().find(|open| open.number == number)?.unused.take()
     }
@@ -215,7 +220,8 @@ impl Pairing {
         !self.open.iter().all(Open::is_host)
     }
 
-    /// Adds a peer to those that may be the host: of the pairing with the meeting point `point`, or else of any.
+    /// Adds a peer to those that may be the host: of the pairing with the meeting point `point`, or else of
+    /// any.
     pub(crate) fn suspect(&mut self, peer: PeerId, point: Option<&Room>, now: Instant) {
         for open in self.open.iter_mut().filter(|open| !open.is_host() && peer != self.local) {
             let most = PAIRING_PEERS + point.map_or(0, |_| CANDIDATES);
@@ -292,8 +298,8 @@ impl Pairing {
         }
     }
 
-    /// Waits until the contact is `stored` and, at a host, until the guest has acknowledged that. Only then is the
-    /// outcome returned as [`Event::Ended`], since a node may exit when its pairing ends.
+    /// Waits until the contact is `stored` and, at a host, until the guest has acknowledged that. Only then
+    /// is the outcome returned as [`Event::Ended`], since a node may exit when its pairing ends.
     pub(crate) fn confirm(
         &mut self,
         mut partner: Box<Partner>,
@@ -345,7 +351,8 @@ impl Open {
         self.wish.code.is_none()
     }
 
-    /// Whether the other end has proved that it knows the code. The outcome then comes from [`Pairing::confirm`].
+    /// Whether the other end has proved that it knows the code. The outcome then comes from
+    /// [`Pairing::confirm`].
     pub(crate) fn has_met(&self) -> bool {
         self.greeting.is_some()
     }
@@ -374,7 +381,8 @@ fn meeting_secret(end: &LocalEnd) -> [u8; 32] {
     end.derive("meeting", &[])
 }
 
-/// Runs the exchange with one peer. `peers` are this node and that peer. A guest also waits for the host's verdict.
+/// Runs the exchange with one peer. `peers` are this node and that peer. A guest also waits for the host's
+/// verdict.
 async fn meet(
     mut stream: Stream,
     is_host: bool,

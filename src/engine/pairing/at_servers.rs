@@ -1,7 +1,7 @@
 //! Finds the other end of a pairing in a build without Kademlia.
 //!
-//! The host announces itself at its *servers*, which are its relays and bootstrap peers, and the guest asks there.
-//! Both use Kademlia's key and messages, so the other end may have any build.
+//! The host announces itself at its *servers*, which are its relays and bootstrap peers, and the guest asks
+//! there. Both use Kademlia's key and messages, so the other end may have any build.
 
 use std::time::{Duration, Instant};
 
@@ -19,8 +19,8 @@ use crate::{
     },
 };
 
-/// Interval at which a build without Kademlia announces or looks up a pairing at its relays, and the timeout for each
-/// request. A user is waiting, and a request costs less than 1 kB.
+/// Interval at which a build without Kademlia announces or looks up a pairing at its relays, and the timeout
+/// for each request. A user is waiting, and a request costs less than 1 kB.
 const PAIRING_SERVERS_PACE: Duration = Duration::from_secs(5);
 
 impl Pairing {

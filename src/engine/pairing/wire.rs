@@ -9,15 +9,16 @@
 //!                                     ◀──      one byte: 1 if it has stored the contact
 //!     receipt: one byte               ──▶
 //! ```
-//! Nonces and proofs have 32 bytes. A proof is an HMAC-SHA-256, keyed with the code, of the sender's role, both peer
-//! IDs and both nonces. So it is useless in another exchange, or between other peers. The contacts' permanent secret
-//! is derived in the same way, and only the two ends have seen the nonces. A stranger that poses as the guest gets a
-//! nonce. One that poses as the host gets a proof, against which it would have to try 2⁷⁵ codes in ten minutes.
+//! Nonces and proofs have 32 bytes. A proof is an HMAC-SHA-256, keyed with the code, of the sender's role,
+//! both peer IDs and both nonces. So it is useless in another exchange, or between other peers. The contacts'
+//! permanent secret is derived in the same way, and only the two ends have seen the nonces. A stranger that
+//! poses as the guest gets a nonce. One that poses as the host gets a proof, against which it would have to
+//! try 2⁷⁵ codes in ten minutes.
 //!
-//! A greeting is a length-prefixed protobuf string, with a line each for the sender's name, the permissions that it
-//! grants, an invitation, and the word `receipt`. Further lines are ignored. A guest of version 0.3 sends neither that
-//! word nor the receipt. Until the host has the receipt, the same guest may repeat the exchange, and both ends keep
-//! the secret of the last exchange.
+//! A greeting is a length-prefixed protobuf string, with a line each for the sender's name, the permissions
+//! that it grants, an invitation, and the word `receipt`. Further lines are ignored. A guest of version 0.3
+//! sends neither that word nor the receipt. Until the host has the receipt, the same guest may repeat the
+//! exchange, and both ends keep the secret of the last exchange.
 
 use std::{
     io,
@@ -47,13 +48,14 @@ pub(super) const RECEIPT: &str = "receipt";
 /// A nonce, a proof or a secret.
 type Bytes = [u8; 32];
 
-/// This node's end of a pairing. Exchanges hold a weak reference, so that a code becomes invalid as soon as its
-/// pairing is closed.
+/// This node's end of a pairing. Exchanges hold a weak reference, so that a code becomes invalid as soon as
+/// its pairing is closed.
 pub(super) struct LocalEnd {
     /// The code, as a key.
     key: hmac::Key,
     greeting: String,
-    /// The first peer that proved the code. Only this peer may try again, for example if its connection breaks.
+    /// The first peer that proved the code. Only this peer may try again, for example if its connection
+    /// breaks.
     partner: OnceLock<PeerId>,
 }
 
@@ -78,7 +80,8 @@ impl LocalEnd {
         bytes
     }
 
-    /// Verifies a peer's proof. The first peer with a valid proof becomes the partner, and all others are rejected.
+    /// Verifies a peer's proof. The first peer with a valid proof becomes the partner, and all others are
+    /// rejected.
     fn admits(&self, peer: PeerId, role: &str, transcript: &[u8], proof: &Bytes) -> bool {
         hmac::verify(&self.key, &message(role, transcript), proof).is_ok()
             && *self.partner.get_or_init(|| peer) == peer
@@ -89,12 +92,12 @@ fn message(purpose: &str, transcript: &[u8]) -> Vec<u8> {
     [b"warren-pair ", purpose.as_bytes(), b":", transcript].concat()
 }
 
-/// Runs the exchange with `peer` in either role, up to and including the greetings. `ends` has one element at a
-/// guest, and one for each open code at a host.
+/// Runs the exchange with `peer` in either role, up to and including the greetings. `ends` has one element at
+/// a guest, and one for each open code at a host.
 ///
 /// # Errors
-/// [`io::ErrorKind::PermissionDenied`] if the peer has none of these codes, or another peer has used the code.
-/// Otherwise, the errors of the stream.
+/// [`io::ErrorKind::PermissionDenied`] if the peer has none of these codes, or another peer has used the
+/// code. Otherwise, the errors of the stream.
 pub(super) async fn exchange(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     is_host: bool,
@@ -135,8 +138,9 @@ pub(super) async fn exchange(
     Ok(Met { end: weak_end, secret, greeting: frame::read(stream, PAIRING_GREETING_BYTES).await? })
 }
 
-/// Runs the last step of the exchange. The host sends its `verdict`, which is whether it has stored the contact, and
-/// waits for the guest's receipt. The guest passes `None`, and gets the host's verdict as the result.
+/// Runs the last step of the exchange. The host sends its `verdict`, which is whether it has stored the
+/// contact, and waits for the guest's receipt. The guest passes `None`, and gets the host's verdict as the
+/// result.
 ///
 /// # Errors
 /// The errors of the stream.
