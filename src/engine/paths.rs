@@ -7,8 +7,8 @@
 //! | A host is lost | *Knock* by TCP until it answers again | [`outages`] |
 //! | A contact is only relayed | Dial its private addresses | [`Paths::on_introduced`] |
 //!
-//! A *host* is a bootstrap peer or a relay. The regular dials and their back-offs belong to `peering` and to the relay
-//! client. The dials here are additional, and their failures do not increase any back-off.
+//! A *host* is a bootstrap peer or a relay. The regular dials and their back-offs belong to `peering` and to
+//! the relay client. The dials here are additional, and their failures do not increase any back-off.
 
 mod detours;
 mod limits;
@@ -60,10 +60,12 @@ use crate::{
     },
 };
 
-/// Maximum number of private addresses at which a relayed contact is dialled: both transports, wired and wireless.
+/// Maximum number of private addresses at which a relayed contact is dialled: both transports, wired and
+/// wireless.
 const NEARBY_ADDRESSES: usize = 4;
 
-/// Whether the build has this subsystem. A build with one transport has few paths to choose from, and has to stay small.
+/// Whether the build has this subsystem. A build with one transport has few paths to choose from, and has to
+/// stay small.
 pub(crate) const IS_BUILT: bool = features::QUIC.is_built;
 
 pub(crate) struct Paths {
@@ -72,7 +74,8 @@ pub(crate) struct Paths {
     replacing: Replacing,
     /// Relayed peers, and their private addresses that were not dialled yet.
     nearby: Vec<(PeerId, Vec<Multiaddr>)>,
-    /// The dials under way, whose number the swarm limits. A dial through the proxy has the host's own address.
+    /// The dials under way, whose number the swarm limits. A dial through the proxy has the host's own
+    /// address.
     dials: Vec<(ConnectionId, Option<Multiaddr>)>,
     /// The host and the error of the latest dial through the proxy, if that has failed.
     proxy_failure: Option<(Multiaddr, String)>,
@@ -82,7 +85,8 @@ pub(crate) struct Paths {
     strains: Strains,
     resolved: ResolvedNames,
     streams: Streams,
-    /// The running tasks: one trial, a knock for each lost host, and [nudges](Self::nudge) while there is room.
+    /// The running tasks: one trial, a knock for each lost host, and [nudges](Self::nudge) while there is
+    /// room.
     tasks: Protocol<Option<Event>>,
     outbound: Outbound,
 }
@@ -249,8 +253,9 @@ impl Paths {
 
     /// Handles the addresses that a peer has announced.
     ///
-    /// A private address outside this machine's networks may be behind the next router. It is dialled once, if the peer
-    /// is relayed and is or becomes a contact. A stranger must not be able to direct this node's dials there.
+    /// A private address outside this machine's networks may be behind the next router. It is dialled once,
+    /// if the peer is relayed and is or becomes a contact. A stranger must not be able to direct this node's
+    /// dials there.
     pub(crate) fn on_introduced(&mut self, peer: PeerId, addrs: &[Multiaddr], connections: &Connections) {
         if !connections.table.is_relayed(&peer) || self.nearby.iter().any(|(other, _)| *other == peer) {
             return;
@@ -273,7 +278,8 @@ impl Paths {
         self.nearby.push((peer, nearby));
     }
 
-    /// Handles the loss of the last connection to a peer, before the peer is removed from the connection table.
+    /// Handles the loss of the last connection to a peer, before the peer is removed from the connection
+    /// table.
     pub(crate) fn on_lost(
         &mut self,
         peer: PeerId,
@@ -296,8 +302,8 @@ impl Paths {
         Some((socket, connections.table.dialled(&peer)?.clone()))
     }
 
-    /// Returns the address at which this node has directly dialled a connected peer on another machine. A host name is
-    /// replaced by its IP address.
+    /// Returns the address at which this node has directly dialled a connected peer on another machine. A
+    /// host name is replaced by its IP address.
     fn dialled(&self, peer: PeerId, connections: &Connections) -> Option<(IpAddr, Multiaddr)> {
         let addr = connections.table.dialled(&peer)?.clone().with_p2p(peer).ok()?;
         let addr = self.resolved.get(&addr, peer).unwrap_or(addr);
@@ -318,7 +324,8 @@ impl Paths {
         }
     }
 
-    /// Removes a dial from `dials`. Returns `None` if it was not started here, and otherwise its `proxied` address.
+    /// Removes a dial from `dials`. Returns `None` if it was not started here, and otherwise its `proxied`
+    /// address.
     fn take_dial(&mut self, id: ConnectionId) -> Option<Option<Multiaddr>> {
         let at = self.dials.iter().position(|(dial, _)| *dial == id)?;
         Some(self.dials.swap_remove(at).1)

@@ -1,7 +1,7 @@
 //! Schedules other ways to reach a *host* (a bootstrap peer or a relay) whose regular dial has not connected.
 //!
-//! Each regular dial starts a *round* of two steps: first the other transport at the same port, then the HTTP proxy.
-//! This module does no I/O and takes the time as an argument.
+//! Each regular dial starts a *round* of two steps: first the other transport at the same port, then the HTTP
+//! proxy. This module does no I/O and takes the time as an argument.
 
 use std::time::{Duration, Instant};
 
@@ -10,12 +10,12 @@ use libp2p::{Multiaddr, PeerId, multiaddr::Protocol, swarm::ConnectionId};
 use super::{limits, outages::Outages};
 use crate::net::scope;
 
-/// Minimum pause between the last step of a round and the next round. The first dials of the round have timed out by
-/// then.
+/// Minimum pause between the last step of a round and the next round. The first dials of the round have timed
+/// out by then.
 const DETOUR_PAUSE: Duration = Duration::from_secs(8);
 
-/// After this many rounds, only one round in this many tries QUIC, which costs 6 kB where nothing answers. The same
-/// holds for TCP while knocks show that it gets no answer.
+/// After this many rounds, only one round in this many tries QUIC, which costs 6 kB where nothing answers.
+/// The same holds for TCP while knocks show that it gets no answer.
 const QUIC_GUESS_ROUNDS: u32 = 8;
 
 #[derive(Default)]
@@ -43,7 +43,8 @@ pub(super) enum Step {
 }
 
 impl Detours {
-    /// Starts a round for a regular dial of one host at `addrs`. The same dial may be reported any number of times.
+    /// Starts a round for a regular dial of one host at `addrs`. The same dial may be reported any number of
+    /// times.
     pub(super) fn on_dial(
         &mut self,
         dial: ConnectionId,
@@ -115,8 +116,8 @@ impl Detours {
     }
 }
 
-/// Returns the address of the other transport (TCP or QUIC) at the same host and port, which is where a relay listens.
-/// Returns `None` for loopback, where nothing blocks a transport.
+/// Returns the address of the other transport (TCP or QUIC) at the same host and port, which is where a relay
+/// listens. Returns `None` for loopback, where nothing blocks a transport.
 pub(super) fn twin(addr: &Multiaddr) -> Option<Multiaddr> {
     let mut parts = addr.iter();
     let host = Multiaddr::empty().with(parts.next().filter(|host| match host {

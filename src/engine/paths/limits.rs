@@ -2,19 +2,21 @@
 
 use std::time::Duration;
 
-/// How long one way to a host is tried before the next one is tried, too. It allows for one lost packet on a slow link.
+/// How long one way to a host is tried before the next one is tried, too. It allows for one lost packet on a
+/// slow link.
 pub(super) const DETOUR_STEP: Duration = Duration::from_secs(3);
 
-/// Maximum number of entries in each table: hosts with detours, lost hosts and neighbours, relayed peers, and shunned
-/// addresses. Two detours for each host take half of the dials that the swarm allows.
+/// Maximum number of entries in each table: hosts with detours, lost hosts and neighbours, relayed peers, and
+/// shunned addresses. Two detours for each host take half of the dials that the swarm allows.
 pub(super) const ENTRIES: usize = 8;
 
-/// First pause between two knocks at a lost host, and the timeout for each knock. A knock is a packet of 60 bytes.
+/// First pause between two knocks at a lost host, and the timeout for each knock. A knock is a packet of 60
+/// bytes.
 pub(super) const KNOCK_PAUSE: Duration = Duration::from_secs(1);
 
 /// Maximum duration of a probe.
 pub(super) const PROBE_DURATION: Duration = Duration::from_secs(2);
 
-/// Duration of the last probe of a connection that has returned nothing. Together with the earlier steps, that is the
-/// idle timeout of QUIC.
+/// Duration of the last probe of a connection that has returned nothing. Together with the earlier steps,
+/// that is the idle timeout of QUIC.
 pub(super) const LAST_PROBE_DURATION: Duration = Duration::from_secs(11);

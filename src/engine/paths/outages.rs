@@ -1,8 +1,8 @@
 //! Detects the end of an outage within a second, however long the pauses between regular dials have grown.
 //!
-//! A lost *host* (a bootstrap peer or a relay) gets *knocks*: TCP connection attempts, for which a refusal counts as an
-//! answer, too. When the host is back, the neighbours that were lost with it are dialled. This module only schedules
-//! that work; it does no I/O and takes the time as an argument.
+//! A lost *host* (a bootstrap peer or a relay) gets *knocks*: TCP connection attempts, for which a refusal
+//! counts as an answer, too. When the host is back, the neighbours that were lost with it are dialled. This
+//! module only schedules that work; it does no I/O and takes the time as an argument.
 
 use std::{
     net::SocketAddr,
@@ -20,11 +20,12 @@ const KNOCK_DIVISOR: u32 = 200;
 /// Replaces [`KNOCK_DIVISOR`] on a metered uplink, which results in about 140 knocks.
 const KNOCK_DIVISOR_METERED: u32 = 20;
 
-/// How long a lost host gets knocks, about 900 in all. The pauses are then as long as those of the regular dials.
+/// How long a lost host gets knocks, about 900 in all. The pauses are then as long as those of the regular
+/// dials.
 const KNOCK_DURATION: Duration = Duration::from_secs(2 * 3600);
 
-/// Number of dials of a neighbour that was lost together with a host that is back. The neighbour may need a moment
-/// longer to return.
+/// Number of dials of a neighbour that was lost together with a host that is back. The neighbour may need a
+/// moment longer to return.
 const REUNION_DIALS: u8 = 3;
 
 /// The lost hosts and neighbours, the oldest first.
@@ -64,8 +65,8 @@ impl Outages {
         self.0.push(Lost { peer, since: now, host_addrs, due, tries: 0 });
     }
 
-    /// Stops the knocks at a host that has answered, and returns the address to dial. A host that answers the first
-    /// knock is left to the regular dials.
+    /// Stops the knocks at a host that has answered, and returns the address to dial. A host that answers the
+    /// first knock is left to the regular dials.
     pub(super) fn on_answer(&mut self, peer: PeerId) -> Option<Multiaddr> {
         let lost = self.0.iter_mut().find(|lost| lost.peer == peer)?;
         lost.due.take()?;
@@ -75,7 +76,8 @@ impl Outages {
         Some(lost.host_addrs.as_ref()?.1.clone())
     }
 
-    /// Forgets a peer that is back. If it is a host, schedules dials of the neighbours that were lost with it.
+    /// Forgets a peer that is back. If it is a host, schedules dials of the neighbours that were lost with
+    /// it.
     pub(super) fn on_connected(&mut self, peer: PeerId, now: Instant) {
         let Some(at) = self.0.iter().position(|lost| lost.peer == peer) else { return };
         let back = self.0.remove(at);

@@ -35,17 +35,18 @@ use crate::{
     },
 };
 
-/// Number of bytes that a probe sends and gets back. That is more than the burst of a throttle, and takes four round
-/// trips on a new connection.
+/// Number of bytes that a probe sends and gets back. That is more than the burst of a throttle, and takes
+/// four round trips on a new connection.
 const PROBE_BYTES: usize = 48 * 1024;
 
-/// Number of bytes that a probe sends at first. That doubles with each round trip, so a slow link is not filled for
-/// long.
+/// Number of bytes that a probe sends at first. That doubles with each round trip, so a slow link is not
+/// filled for long.
 const PROBE_FIRST_BYTES: usize = PROBE_BYTES / 7;
 
 const _: () = assert!(PROBE_BYTES as u64 / limits::PROBE_DURATION.as_secs() < SLOW_RATE as u64);
 
-/// A measurement is discarded if this node is stalled for this long, since that could make a good path seem slow.
+/// A measurement is discarded if this node is stalled for this long, since that could make a good path seem
+/// slow.
 const STALL: Duration = Duration::from_secs(1);
 
 /// Timeout for the handshake of a probe. Both transports send their first packet three times within this.
@@ -98,8 +99,8 @@ impl Measure for Probes {
     }
 }
 
-/// Runs a measurement, but returns `None` if this node was stalled meanwhile. A stall would count against whichever
-/// transport had not finished.
+/// Runs a measurement, but returns `None` if this node was stalled meanwhile. A stall would count against
+/// whichever transport had not finished.
 async fn unless_stalled<T>(measuring: impl Future<Output = T>) -> Option<T> {
     let mut measuring = pin!(measuring);
     loop {
@@ -126,8 +127,8 @@ fn measure_new_connection(transport: &mut Authenticated, addr: Multiaddr) -> Box
     })
 }
 
-/// Returns the bytes per second that are echoed within `time`. A peer that does not support pings gets `u32::MAX`, so
-/// that it never counts as slow.
+/// Returns the bytes per second that are echoed within `time`. A peer that does not support pings gets
+/// `u32::MAX`, so that it never counts as slow.
 async fn rate(stream: BoxFuture<'static, io::Result<Unsecured>>, time: Duration) -> u32 {
     let began = Instant::now();
     let mut sent = 0;

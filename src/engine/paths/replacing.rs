@@ -1,7 +1,8 @@
 //! Starts a *trial* (see `trial.rs`) when a QUIC connection carries too little, and carries out its verdict.
 //!
-//! If TCP is better, the peer's address is *shunned*: the transport refuses QUIC to it and from it. Dials, relays and
-//! hole punches then fall back to TCP as they do where UDP is blocked, even with a peer of an earlier release.
+//! If TCP is better, the peer's address is *shunned*: the transport refuses QUIC to it and from it. Dials,
+//! relays and hole punches then fall back to TCP as they do where UDP is blocked, even with a peer of an
+//! earlier release.
 
 use std::{
     net::IpAddr,
@@ -35,8 +36,8 @@ use crate::{
 /// How long QUIC is refused for a shunned address. That outlasts the hole punches of the new connection.
 const SHUN_DURATION: Duration = Duration::from_secs(30 * 60);
 
-/// Interval at which a shunned peer is checked for a connection. Without one, the shun is lifted, since a bad path is
-/// better than none.
+/// Interval at which a shunned peer is checked for a connection. Without one, the shun is lifted, since a bad
+/// path is better than none.
 const SHUN_CHECK: Duration = Duration::from_secs(20);
 
 pub(super) struct Replacing {
@@ -69,8 +70,8 @@ struct Shun {
 }
 
 impl Paths {
-    /// Starts a trial for a connection with a symptom, unless a trial is running, the peer is on a local network, or
-    /// the symptom is being ignored.
+    /// Starts a trial for a connection with a symptom, unless a trial is running, the peer is on a local
+    /// network, or the symptom is being ignored.
     pub(super) fn on_strain(
         &mut self,
         strain: Strain,
@@ -87,8 +88,8 @@ impl Paths {
             return;
         }
         let connection = quic_connections(table, peer).max();
-        // Prefer a bootstrap peer or relay as the witness. Any other peer may be behind a NAT that admits no new
-        // connection.
+        // Prefer a bootstrap peer or relay as the witness. Any other peer may be behind a NAT that admits no
+        // new connection.
         let is_host = |peer: &PeerId| connections.bootstraps.has(peer) || network.is_relay_in_use(peer);
         let hosts = std::iter::once(&peer).chain(table.peers.keys()).filter(|peer| is_host(peer));
         let (host, witness) = hosts.chain([&peer]).find_map(|host| self.witness(*host, connections)).unzip();
@@ -107,8 +108,8 @@ impl Paths {
 
     /// Sends a packet on the direct QUIC connection to a peer that has just connected through a relay.
     ///
-    /// That peer may have given up the direct connection. Any packet then provokes a reset, whereas the next keep-alive
-    /// is many seconds away.
+    /// That peer may have given up the direct connection. Any packet then provokes a reset, whereas the next
+    /// keep-alive is many seconds away.
     pub(super) fn nudge(&mut self, peer: PeerId, table: &ConnectionTable) {
         if let Some(connection) = quic_connections(table, peer).max()
             && self.tasks.has_room()
@@ -137,8 +138,8 @@ impl Replacing {
         Replacing { trial: None, pauses: SymptomPauses::new(now), shuns: Vec::new(), handshakes }
     }
 
-    /// Carries out the verdict of the running trial. Returns the TCP address to dial if the witness loses its QUIC
-    /// connection.
+    /// Carries out the verdict of the running trial. Returns the TCP address to dial if the witness loses its
+    /// QUIC connection.
     pub(super) fn on_verdict(
         &mut self,
         verdict: Verdict,

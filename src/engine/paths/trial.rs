@@ -1,8 +1,9 @@
-//! The *trial* of a QUIC connection that carries too little: decides whether to replace or close the connection. The
-//! caller does the I/O, through [`Measure`].
+//! The *trial* of a QUIC connection that carries too little: decides whether to replace or close the
+//! connection. The caller does the I/O, through [`Measure`].
 //!
-//! A slow connection alone proves nothing, since its peer may be busy or its link slow. So two new connections to one
-//! host, the *witness*, are measured at the same time. They differ only in their transport.
+//! A slow connection alone proves nothing, since its peer may be busy or its link slow. So two new
+//! connections to one host, the *witness*, are measured at the same time. They differ only in their
+//! transport.
 
 use std::time::{Duration, Instant};
 
@@ -18,8 +19,8 @@ const TCP_ADVANTAGE: u32 = 4;
 /// How long a symptom is ignored after trials that found nothing. A trial costs up to 400 kB.
 const TRIAL_PAUSE: Backoff = Backoff::with_doublings(Duration::from_secs(15), 7);
 
-/// Minimum time for which symptoms are ignored if the link or the peer is slow by itself. A trial occupies such a link
-/// for some seconds.
+/// Minimum time for which symptoms are ignored if the link or the peer is slow by itself. A trial occupies
+/// such a link for some seconds.
 const SLOW_PAUSE: Duration = Duration::from_secs(120);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,8 +65,8 @@ pub(super) async fn judge(mut measure: impl Measure) -> Verdict {
     }
 }
 
-/// For each symptom: when a trial last found no remedy, and for how long the symptom is ignored from then on. They are
-/// separate, so that a mild and permanent symptom does not hide a severe one.
+/// For each symptom: when a trial last found no remedy, and for how long the symptom is ignored from then on.
+/// They are separate, so that a mild and permanent symptom does not hide a severe one.
 pub(super) struct SymptomPauses([(Instant, Duration); 3]);
 
 impl SymptomPauses {
