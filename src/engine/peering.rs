@@ -1,8 +1,10 @@
-//! The connection manager: decides which peers a node connects to for its rooms, and which connections it closes.
+//! The connection manager: decides which peers a node connects to for its rooms, and which connections it
+//! closes.
 //!
-//! [`Connections`] owns the connection table and the address book from `net/connections`, and acts on the swarm
-//! through [`Network`]. This file handles the events of connections. The submodules add its methods for dialling
-//! ([`dialer`], [`leases`]), for checking that connections are alive ([`liveness`]), and for closing them ([`pruner`]).
+//! [`Connections`] owns the connection table and the address book from `net/connections`, and acts on the
+//! swarm through [`Network`]. This file handles the events of connections. The submodules add its methods for
+//! dialling ([`dialer`], [`leases`]), for checking that connections are alive ([`liveness`]), and for closing
+//! them ([`pruner`]).
 
 pub(crate) mod candidates;
 mod comebacks;
@@ -72,8 +74,8 @@ pub trait Network {
     fn is_heard(&self, _: &PeerId) -> bool {
         false
     }
-    /// Asks a peer for a sign of life on its gossip stream, which costs less than a check. Returns whether that is
-    /// possible.
+    /// Asks a peer for a sign of life on its gossip stream, which costs less than a check. Returns whether
+    /// that is possible.
     #[doc(hidden)]
     fn ask(&mut self, _: PeerId) -> bool {
         false
@@ -109,8 +111,8 @@ pub struct Connections {
     lan: Vec<Prefix>,
     /// Whether only the peers that the user has named are dialled.
     pub(crate) is_static: bool,
-    /// Whether this node or its neighbours are short of CPU. A late ping then closes no connection, since a new one
-    /// would cost even more.
+    /// Whether this node or its neighbours are short of CPU. A late ping then closes no connection, since a
+    /// new one would cost even more.
     pub(crate) is_strained: bool,
     /// The token bucket for [`limits::STRAINED_DIALS`].
     strained_dials: Option<Bucket>,
@@ -191,7 +193,7 @@ pub struct Established {
     pub is_inbound: bool,
 }
 
-/// What a new connection changes.
+/// The effect of a new connection on a peer's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change {
     /// The peer is connected, and was not before.
@@ -248,8 +250,8 @@ impl ConnectionView for View<'_> {
 }
 
 impl Connections {
-    /// Creates the manager, and loads the saved address book. `bootstrap` are the configured bootstrap peers, without
-    /// this node.
+    /// Creates the manager, and loads the saved address book. `bootstrap` are the configured bootstrap peers,
+    /// without this node.
     pub(crate) fn from_settings(
         settings: Settings<'_>,
         local: PeerId,
@@ -294,8 +296,8 @@ impl Connections {
         }
     }
 
-    /// Updates the networks of this machine. `local_networks` are the addresses at which this node listens, with the
-    /// lengths of their prefixes. `listeners` are the same addresses with their ports.
+    /// Updates the networks of this machine. `local_networks` are the addresses at which this node listens,
+    /// with the lengths of their prefixes. `listeners` are the same addresses with their ports.
     pub fn set_networks<'a>(
         &mut self,
         local_networks: impl IntoIterator<Item = (std::net::IpAddr, u8)>,
@@ -337,8 +339,8 @@ impl Connections {
         always.into_iter().chain(others).flatten().chain(dials).min()
     }
 
-    /// Dials, checks and closes connections as far as that is due. `messages` are the numbers of messages that this
-    /// node has sent and shown.
+    /// Dials, checks and closes connections as far as that is due. `messages` are the numbers of messages
+    /// that this node has sent and shown.
     pub fn poll(&mut self, rooms: &Rooms, messages: (u32, u32), network: &mut dyn Network, now: Instant) {
         if features::PRIVATE.is_built {
             self.hurry_key_holders(rooms, now);
@@ -452,8 +454,8 @@ impl Connections {
         if !is_inbound && !entry.dialled.as_ref().is_some_and(is_direct_name) {
             entry.dialled = Some(addr.clone());
         }
-        // Only the end with the greater peer ID closes surplus connections, or each might close the one that the other
-        // keeps.
+        // Only the end with the greater peer ID closes surplus connections, or each might close the one that
+        // the other keeps.
         if entry.connections.len() > 1 && self.local > peer {
             let due = now + limits::SURPLUS_GRACE;
             let surplus = self.table.surplus.get_or_insert(Surplus { due, messages: None });
@@ -474,8 +476,8 @@ impl Connections {
         }
     }
 
-    /// Notes that the connection just passed to [`Self::on_established`] was dialled by host name, and stores that name
-    /// in the address book.
+    /// Notes that the connection just passed to [`Self::on_established`] was dialled by host name, and stores
+    /// that name in the address book.
     pub(crate) fn on_resolved(
         &mut self,
         peer: PeerId,
@@ -493,8 +495,8 @@ impl Connections {
         }
     }
 
-    /// Handles the close of one of several connections to a peer. Returns a relayed address if the peer has just lost
-    /// its last direct connection.
+    /// Handles the close of one of several connections to a peer. Returns a relayed address if the peer has
+    /// just lost its last direct connection.
     pub fn on_closed(&mut self, peer: PeerId, id: ConnectionId) -> Option<Multiaddr> {
         let was_relayed = self.table.is_relayed(&peer);
         let entry = self.table.peers.get_mut(&peer)?;

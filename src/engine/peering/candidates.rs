@@ -1,7 +1,7 @@
 //! Chooses the next peer to dial among the *candidates*: the peers to which a connection is useful.
 //!
-//! The address book knows whether and where they can be dialled. This module does no I/O and takes the time as an
-//! argument. The candidates are, in order of priority:
+//! The address book knows whether and where they can be dialled. This module does no I/O and takes the time
+//! as an argument. The candidates are, in order of priority:
 //! 1. members of rooms that have fewer than [`limits::ROOM_NEIGHBOURS`] neighbours, chosen at random, so that the
 //!    connections of a room form a random graph, which stays connected;
 //! 2. peers that were reported as members of a room for [`limits::SILENT_CANDIDATE`] without any message from them in
@@ -32,8 +32,8 @@ pub trait ConnectionView {
     fn due(&self, peer: &PeerId) -> Option<Instant>;
     /// The number of neighbours in a room of this node.
     fn neighbours(&self, room: &Room) -> usize;
-    /// Whether a peer may soon be a neighbour in a room of this node: it is being dialled, or was connected less than
-    /// [`limits::PENDING_NEIGHBOUR`] ago, and has not sent its subscriptions yet.
+    /// Whether a peer may soon be a neighbour in a room of this node: it is being dialled, or was connected
+    /// less than [`limits::PENDING_NEIGHBOUR`] ago, and has not sent its subscriptions yet.
     fn is_pending_neighbour(&self, room: &Room, peer: &PeerId) -> bool;
     /// Whether a peer has sent a message in a room of this node, or may have.
     fn is_member(&self, room: &Room, peer: &PeerId) -> bool;
@@ -42,7 +42,8 @@ pub trait ConnectionView {
 /// Peers to which a connection may be useful.
 #[derive(Default)]
 pub struct Candidates {
-    /// The reported members of this node's rooms, and when each was first reported. Boxed, since a full table has 2.5 kB.
+    /// The reported members of this node's rooms, and when each was first reported. Boxed, since a full table
+    /// has 2.5 kB.
     rooms: Box<LinearMap<Room, FlatMap<PeerId, Instant>, { ROOMS }>>,
     /// Peers of the local network, and until when their rooms need not be checked again.
     pub(super) lan: FlatMap<PeerId, Instant>,
@@ -56,7 +57,8 @@ impl Candidates {
         Candidates { saved, ..Candidates::default() }
     }
 
-    /// Adds a room that this node has joined. All peers of the local network are checked again, since they may be members.
+    /// Adds a room that this node has joined. All peers of the local network are checked again, since they
+    /// may be members.
     pub fn joined(&mut self, room: &Room, now: Instant) {
         // The table has room for all rooms of a node, which joins each one once.
         let _ = self.rooms.insert(room.clone(), FlatMap::default());
@@ -69,8 +71,8 @@ impl Candidates {
         self.rooms.remove(room);
     }
 
-    /// Adds a peer that is reported to be in a room. In a full table, it can only replace a peer that is not connected
-    /// and cannot be dialled now.
+    /// Adds a peer that is reported to be in a room. In a full table, it can only replace a peer that is not
+    /// connected and cannot be dialled now.
     pub fn candidate(&mut self, room: &Room, peer: PeerId, view: &impl ConnectionView, now: Instant) {
         let Some(candidates) = self.rooms.get_mut(room) else { return };
         if candidates.contains_key(&peer) {
@@ -91,8 +93,8 @@ impl Candidates {
         }
     }
 
-    /// Handles a failed dial. A room with enough neighbours forgets the peer. If the peer is there after all, the next
-    /// lookup or its own announcement reports it again.
+    /// Handles a failed dial. A room with enough neighbours forgets the peer. If the peer is there after all,
+    /// the next lookup or its own announcement reports it again.
     pub fn missed(&mut self, peer: &PeerId, view: &impl ConnectionView) {
         for (room, candidates) in self.rooms.iter_mut() {
             if view.neighbours(room) >= limits::ROOM_NEIGHBOURS {
@@ -145,13 +147,13 @@ impl Candidates {
             self.saved.iter().filter(|peer| self.is_under_connected(view) && !view.is_connected(peer));
         let saved = saved.filter_map(|peer| view.due(peer));
         let candidates = self.rooms.keys().flat_map(|room| self.candidates_due(room, view, now));
-        // A candidate that is already due was held back because too many dials are under way, and waits for another
-        // event.
+        // A candidate that is already due was held back because too many dials are under way, and waits for
+        // another event.
         candidates.chain(saved).chain(self.lan.iter().filter_map(due_at)).filter(|due| *due > now).min()
     }
 
-    /// Whether this node looks for more peers: one of its rooms has no neighbour, or it is in no room and only serves
-    /// other peers.
+    /// Whether this node looks for more peers: one of its rooms has no neighbour, or it is in no room and
+    /// only serves other peers.
     pub fn is_seeking(&self, view: &impl ConnectionView) -> bool {
         self.rooms.is_empty() || self.rooms.keys().any(|room| view.neighbours(room) == 0)
     }
@@ -199,7 +201,8 @@ impl Candidates {
                 })
             })
             .collect();
-        // A pending dial may fail, or its peer may not become a neighbour: evaluate again after PENDING_NEIGHBOUR.
+        // A pending dial may fail, or its peer may not become a neighbour: evaluate again after
+        // PENDING_NEIGHBOUR.
         if certain < limits::ROOM_NEIGHBOURS && expected > certain {
             due.push(now + limits::PENDING_NEIGHBOUR);
         }

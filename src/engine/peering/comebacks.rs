@@ -1,8 +1,9 @@
-//! Extra dials of peers that were lost a moment ago, and may be back at their relays while a regular dial still hangs.
+//! Extra dials of peers that were lost a moment ago, and may be back at their relays while a regular dial
+//! still hangs.
 //!
-//! A dial fails only when all of its addresses have failed. A circuit is refused at once while the peer has no
-//! reservation, but a silent address takes ten seconds, and the next dial waits for that. So the circuits are tried
-//! again meanwhile.
+//! A dial fails only when all of its addresses have failed. A circuit is refused at once while the peer has
+//! no reservation, but a silent address takes ten seconds, and the next dial waits for that. So the circuits
+//! are tried again meanwhile.
 
 use std::time::{Duration, Instant};
 
@@ -59,7 +60,8 @@ impl Comebacks {
         self.0.iter().map(|comeback| comeback.due).min()
     }
 
-    /// Whether this is one of the extra dials, whose failure is no reason to wait longer for the next regular one.
+    /// Whether this is one of the extra dials, whose failure is no reason to wait longer for the next regular
+    /// one.
     pub(super) fn has_dial(&self, id: ConnectionId) -> bool {
         self.0.iter().any(|comeback| comeback.dials.contains(&id))
     }

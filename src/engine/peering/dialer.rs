@@ -1,5 +1,6 @@
-//! The dials of the connection manager: of bootstrap peers, of addresses that a frontend names, and of candidates at
-//! the addresses in the address book. This module also records failed dials, which determine the back-offs.
+//! The dials of the connection manager: of bootstrap peers, of addresses that a frontend names, and of
+//! candidates at the addresses in the address book. This module also records failed dials, which determine
+//! the back-offs.
 
 use std::time::Instant;
 
@@ -52,7 +53,8 @@ impl Connections {
         }
     }
 
-    /// Returns the peers that are being dialled, have just answered a dial, or have yet to identify themselves.
+    /// Returns the peers that are being dialled, have just answered a dial, or have yet to identify
+    /// themselves.
     pub(crate) fn pending_peers(&self, now: Instant) -> Vec<PendingPeer> {
         let mut pending = Vec::new();
         let named = self.bootstraps.dials().filter_map(|(_, addrs)| target(addrs));
@@ -75,8 +77,9 @@ impl Connections {
         pending
     }
 
-    /// Cancels the back-off of the peers that are likely to know of a private room's new key, while this node waits to
-    /// confirm its own key. These are the room's owners, and the members whose connections have just closed.
+    /// Cancels the back-off of the peers that are likely to know of a private room's new key, while this node
+    /// waits to confirm its own key. These are the room's owners, and the members whose connections have just
+    /// closed.
     pub(super) fn hurry_key_holders(&mut self, rooms: &Rooms, now: Instant) {
         let private = rooms.membership().private();
         if !private.is_settling() {
@@ -170,7 +173,8 @@ impl Connections {
                 continue;
             }
             let mut opts = DialOpts::peer_id(peer).addresses(addrs.clone());
-            // The dials of a hole punch outlive the relayed connection, and a new circuit must not wait for them.
+            // The dials of a hole punch outlive the relayed connection, and a new circuit must not wait for
+            // them.
             if features::STUN.is_built && addrs.iter().any(scope::is_circuit) {
                 opts = opts.condition(PeerCondition::Disconnected);
             }
@@ -194,8 +198,8 @@ impl Connections {
         self.due = self.candidates.next_due(&self.view(rooms, now), now);
     }
 
-    /// Dials the addresses of a peer that were learnt while it is being dialled at others. The earlier addresses may
-    /// take long to fail, and in the meantime the peer may have found a relay.
+    /// Dials the addresses of a peer that were learnt while it is being dialled at others. The earlier
+    /// addresses may take long to fail, and in the meantime the peer may have found a relay.
     pub(super) fn dial_new_addresses(&mut self, peer: PeerId, network: &mut dyn Network, now: Instant) {
         let under_way: Vec<&Dial> = self.dialing.values().filter(|dial| dial.peer == peer).collect();
         if under_way.is_empty() || self.table.has(&peer) || self.dialing.is_full() {
@@ -304,10 +308,11 @@ pub(super) fn one_circuit_each(addrs: &mut Vec<Multiaddr>, table: &ConnectionTab
     });
 }
 
-/// Returns the options to dial a peer at `addrs` unless it is connected. An unknown peer must have exactly one address.
+/// Returns the options to dial a peer at `addrs` unless it is connected. An unknown peer must have exactly
+/// one address.
 ///
-/// The dial starts even if the peer is being dialled at addresses from the address book. Those may take long to fail,
-/// and an address that the user has named should not wait for them.
+/// The dial starts even if the peer is being dialled at addresses from the address book. Those may take long
+/// to fail, and an address that the user has named should not wait for them.
 pub(super) fn dial_opts(addrs: &[Multiaddr]) -> DialOpts {
     match (target(addrs), addrs) {
         (None, [addr]) => DialOpts::unknown_peer_id().address(addr.clone()).build(),

@@ -1,7 +1,7 @@
 //! Tracks the peers that are not connected, but probably will be soon.
 //!
-//! A node that confirms the key of a private room waits for the answers of these peers, since the first peer that
-//! answers may have been removed from the room.
+//! A node that confirms the key of a private room waits for the answers of these peers, since the first peer
+//! that answers may have been removed from the room.
 
 use std::time::{Duration, Instant};
 
@@ -12,7 +12,8 @@ use crate::base::flat::FlatMap;
 /// How long a peer is expected after a sign of it. The next dial of either end comes within a few seconds.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// Maximum number of remembered peers. A node has fewer neighbours than that in a room. The oldest entry is evicted.
+/// Maximum number of remembered peers. A node has fewer neighbours than that in a room. The oldest entry is
+/// evicted.
 const PEERS: usize = 16;
 
 /// The reason why a peer is expected.
@@ -48,8 +49,8 @@ impl ExpectedPeers {
         recent.map(|(peer, ..)| *peer)
     }
 
-    /// Returns whether a peer may be dialled without waiting for its back-off. That is allowed only once during each
-    /// wait for a key.
+    /// Returns whether a peer may be dialled without waiting for its back-off. That is allowed only once
+    /// during each wait for a key.
     pub(super) fn may_hurry(&mut self, peer: PeerId, now: Instant) -> bool {
         let is_first = !self.hurried.contains_key(&peer);
         if is_first {

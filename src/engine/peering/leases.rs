@@ -1,7 +1,8 @@
 //! Connects to the peers that subsystems have leased.
 //!
-//! A *lease* is a subsystem's request for a connection to one peer, which need not be a neighbour in any room. The
-//! connection manager dials leased peers and does not prune them. `net/protocols/lease.rs` has the table of leases.
+//! A *lease* is a subsystem's request for a connection to one peer, which need not be a neighbour in any
+//! room. The connection manager dials leased peers and does not prune them. `net/protocols/lease.rs` has the
+//! table of leases.
 
 use std::time::Instant;
 
@@ -36,8 +37,8 @@ impl Connections {
             }
             if leased.due().is_some_and(|due| due <= now) {
                 let mut addrs = self.addresses_of(leased.peer, now);
-                // The first circuit that succeeds would win, so try only the relays with ample limits first. If this
-                // dial fails, the next one uses all relays.
+                // The first circuit that succeeds would win, so try only the relays with ample limits first.
+                // If this dial fails, the next one uses all relays.
                 let is_ample = |addr: &Multiaddr| self.circuit_limit(addr) == Some(CircuitLimit::Ample);
                 if leased.is_first_dial() && addrs.iter().any(is_ample) {
                     addrs.retain(|addr| self.circuit_limit(addr).unwrap_or_default() == CircuitLimit::Ample);
@@ -67,8 +68,8 @@ impl Connections {
         }
     }
 
-    /// Returns the circuit limit of the relay in an address, if it is known. A relay that runs warren has an ample
-    /// limit unless it has announced another one.
+    /// Returns the circuit limit of the relay in an address, if it is known. A relay that runs warren has an
+    /// ample limit unless it has announced another one.
     fn circuit_limit(&self, addr: &Multiaddr) -> Option<CircuitLimit> {
         let relay = self.table.peers.get(&scope::relay_of(addr)?)?;
         let is_warren = relay.agent.as_ref().is_some_and(|agent| agent.starts_with(AGENT));
@@ -88,8 +89,8 @@ impl Connections {
         features::HAS_LEASES && self.streams.leases.lock().get(peer).is_some()
     }
 
-    /// Returns the addresses at which to dial a peer: those in the address book, and circuits through connected relays.
-    /// So two peers with the same relay find each other without a common room.
+    /// Returns the addresses at which to dial a peer: those in the address book, and circuits through
+    /// connected relays. So two peers with the same relay find each other without a common room.
     pub(crate) fn addresses_of(&self, peer: PeerId, now: Instant) -> Vec<Multiaddr> {
         let mut addrs = self.book.dialable(peer);
         self.hearsay.limit(&mut addrs, |addr| self.book.is_confirmed(peer, addr), now);

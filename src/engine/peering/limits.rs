@@ -15,33 +15,37 @@ use crate::{
 
 const _: () = assert!(DHT_PROVIDERS_PER_KEY > 4 * ROOM_NEIGHBOURS);
 
-/// Maximum number of connected relays through which a leased peer is dialled in case it has a reservation there.
+/// Maximum number of connected relays through which a leased peer is dialled in case it has a reservation
+/// there.
 pub const LEASE_RELAYS: usize = 3;
 
 const _: () = assert!(MESH[1] < MESH[0] && MESH[0] <= ROOM_NEIGHBOURS && MESH[2] <= ROOM_LINKS);
 
 // ---- connections --------------------------------------------------------------------------------
 
-/// How long two connections to one peer are both kept. Identify and the exchange of subscriptions are done by then.
+/// How long two connections to one peer are both kept. Identify and the exchange of subscriptions are done by
+/// then.
 pub const SURPLUS_GRACE: Duration = Duration::from_secs(5);
 
-/// How long no message must have been sent or received before the worse of two connections is closed, if the peer
-/// cannot be asked for lost messages. This is longer than any message is in flight.
+/// How long no message must have been sent or received before the worse of two connections is closed, if the
+/// peer cannot be asked for lost messages. This is longer than any message is in flight.
 pub const SURPLUS_QUIET: Duration = Duration::from_secs(2);
 
-/// Interval at which a second connection that is kept for its circuits is checked for whether they have closed.
+/// Interval at which a second connection that is kept for its circuits is checked for whether they have
+/// closed.
 pub const SURPLUS_CIRCUIT: Duration = Duration::from_secs(30);
 
-/// Minimum interval between two checks of all connections, each a ping of about 200 bytes. Container hosts add and
-/// remove interfaces all the time.
+/// Minimum interval between two checks of all connections, each a ping of about 200 bytes. Container hosts
+/// add and remove interfaces all the time.
 pub const CHECK_PAUSE: Duration = Duration::from_secs(1);
 
-/// Delay of the check of all connections after a change of the network, since addresses and routes change one after
-/// the other.
+/// Delay of the check of all connections after a change of the network, since addresses and routes change one
+/// after the other.
 pub const CHECK_SETTLE: Duration = Duration::from_millis(250);
 
-/// Minimum interval between two checks of the connections that carry this node's messages, while it sends some. The
-/// transports may take `DEAD_LINK` to notice that nothing arrives any more. These checks halve that time.
+/// Minimum interval between two checks of the connections that carry this node's messages, while it sends
+/// some. The transports may take `DEAD_LINK` to notice that nothing arrives any more. These checks halve that
+/// time.
 pub const TALK_CHECK: Duration = Duration::from_secs(12);
 
 /// Minimum interval between two checks of bootstrap peers and relays while a user asks for their state.
@@ -51,7 +55,8 @@ const _: () = assert!(2 * CHECK_TIMEOUT.as_millis() < SURPLUS_GRACE.as_millis())
 
 // ---- dial candidates ----------------------------------------------------------------------------
 
-/// Number of members of a room that a node wants as neighbours. That is one more than its mesh has ([`MESH`]).
+/// Number of members of a room that a node wants as neighbours. That is one more than its mesh has
+/// ([`MESH`]).
 pub const ROOM_NEIGHBOURS: usize = 6;
 
 /// Maximum number of dial candidates that are remembered for each room, at about 60 bytes each.
@@ -66,33 +71,35 @@ pub const LAN_KNOWN: usize = 256;
 /// How long a peer of the local network that shares no room with this node is not dialled again.
 pub const UNUSED_BACKOFF: Duration = Duration::from_secs(15 * 60);
 
-/// How long a peer that is being dialled or is newly connected counts as a neighbour in a room, although it has not
-/// subscribed yet. After that, another peer is dialled instead.
+/// How long a peer that is being dialled or is newly connected counts as a neighbour in a room, although it
+/// has not subscribed yet. After that, another peer is dialled instead.
 ///
 /// A handshake and a subscription take three round trips.
 pub const PENDING_NEIGHBOUR: Duration = Duration::from_secs(2);
 
-/// How long a peer may be reported as a member of a room without sending a message there, before it is dialled although
-/// there are enough neighbours. Its silence may mean that the room is split in two.
+/// How long a peer may be reported as a member of a room without sending a message there, before it is
+/// dialled although there are enough neighbours. Its silence may mean that the room is split in two.
 ///
-/// Without this delay, 30 nodes that started together each dialled their whole room, since none had received a message
-/// from the others yet. Members announce themselves at most every [`PRESENCE_INTERVAL`] while others join.
+/// Without this delay, 30 nodes that started together each dialled their whole room, since none had received
+/// a message from the others yet. Members announce themselves at most every [`PRESENCE_INTERVAL`] while
+/// others join.
 pub const SILENT_CANDIDATE: Duration = Duration::from_secs(30);
 
 /// Maximum number of concurrent dials of candidates.
 pub const CANDIDATE_DIALS: usize = 8;
 
-/// Rate limit for dials of candidates while nodes are short of CPU, unless a room is empty. Handshakes and members are
-/// late then, and each delay would look like a reason for one more dial.
+/// Rate limit for dials of candidates while nodes are short of CPU, unless a room is empty. Handshakes and
+/// members are late then, and each delay would look like a reason for one more dial.
 pub(crate) const STRAINED_DIALS: Rate = Rate { burst: 2, interval: SILENT_CANDIDATE };
 
-/// Number of connections that a node wants while a room has no known members, since any peer may lead to them.
+/// Number of connections that a node wants while a room has no known members, since any peer may lead to
+/// them.
 pub const UNDER_CONNECTED: usize = 8;
 
 /// How long this node keeps a connection that it has dialled to a peer without a common room.
 ///
-/// That is long enough for identify, subscriptions and a lookup that asks the peer again. Keeping a connection until the
-/// next lookup costs more than dialling again.
+/// That is long enough for identify, subscriptions and a lookup that asks the peer again. Keeping a
+/// connection until the next lookup costs more than dialling again.
 pub const UNUSED_PEER: Duration = Duration::from_secs(60);
 
 const _: () = assert!(SILENT_CANDIDATE.as_secs() > PRESENCE_INTERVAL.as_secs() + PRESENCE_DELAY.as_secs());

@@ -1,5 +1,5 @@
-//! Decides when the connection manager *checks* connections by pinging them: after sleep, after a change of the
-//! network, and while they carry this node's messages.
+//! Decides when the connection manager *checks* connections by pinging them: after sleep, after a change of
+//! the network, and while they carry this node's messages.
 //!
 //! It also replaces connections when this machine switches to another uplink.
 
@@ -19,17 +19,19 @@ use crate::{
     net::{connections::limits::DIAL_ADDRESSES, gossip::link, scope},
 };
 
-/// How long a check waits for a sign of life on the gossip stream before it sends a ping, which costs 650 bytes. This
-/// is longer than a round trip over a mobile network. The ping gets that much less time, so a dead link is noticed just
-/// as soon.
+/// How long a check waits for a sign of life on the gossip stream before it sends a ping, which costs 650
+/// bytes. This is longer than a round trip over a mobile network. The ping gets that much less time, so a
+/// dead link is noticed just as soon.
 const MESH_ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// A connection to a relay that has migrated to another uplink, and the new connection that replaces it. A relay
-/// attests only the address at which a connection began, since the handshake has validated that address.
+/// A connection to a relay that has migrated to another uplink, and the new connection that replaces it. A
+/// relay attests only the address at which a connection began, since the handshake has validated that
+/// address.
 pub(super) struct Replacement {
     relay: PeerId,
     old: ConnectionId,
-    /// The new connection while it is being dialled. `None` once it is established and the old one is closing.
+    /// The new connection while it is being dialled. `None` once it is established and the old one is
+    /// closing.
     new: Option<ConnectionId>,
 }
 
@@ -46,8 +48,8 @@ fn redial(peer: PeerId, addrs: Vec<Multiaddr>, network: &mut dyn Network) -> Opt
 }
 
 impl Connections {
-    /// Schedules a check of all connections, because this machine has slept or the program was stopped. Peers may have
-    /// dropped its connections, and its router the NAT mappings.
+    /// Schedules a check of all connections, because this machine has slept or the program was stopped. Peers
+    /// may have dropped its connections, and its router the NAT mappings.
     pub fn on_wake(&mut self, now: Instant) {
         self.has_slept = true;
         self.schedule_check(now);
@@ -55,14 +57,15 @@ impl Connections {
 
     /// Handles a switch to another uplink.
     ///
-    /// QUIC connections to relays and public peers migrate with the first ping. The NAT of any other peer does not admit
-    /// the new address, so neighbours are dialled again without waiting for the checks.
+    /// QUIC connections to relays and public peers migrate with the first ping. The NAT of any other peer
+    /// does not admit the new address, so neighbours are dialled again without waiting for the checks.
     pub fn on_other_uplink(&mut self, network: &mut dyn Network, now: Instant) {
         self.has_slept = true;
         self.check_due = Some(now);
         self.bootstraps.hurry(now);
         self.replacements.clear();
-        // Skip the relays that carry circuits, which survive the migration but would not survive a replacement.
+        // Skip the relays that carry circuits, which survive the migration but would not survive a
+        // replacement.
         let busy = self.table.relays_in_use();
         for (relay, entry) in &self.table.peers {
             if entry.is_relay
@@ -80,8 +83,8 @@ impl Connections {
         self.dial_neighbours(None, network, now);
     }
 
-    /// Closes a migrated connection as soon as its replacement is established. If the pruner closed it later, that would
-    /// also close the circuits that carry messages and hole punches by then.
+    /// Closes a migrated connection as soon as its replacement is established. If the pruner closed it later,
+    /// that would also close the circuits that carry messages and hole punches by then.
     pub(super) fn poll_replacements(&mut self, network: &mut dyn Network, now: Instant) {
         for mut one in std::mem::take(&mut self.replacements) {
             let Some(entry) = self.table.peers.get(&one.relay) else { continue };
@@ -104,7 +107,8 @@ impl Connections {
         }
     }
 
-    /// Redials the mesh neighbours that are affected by the change of uplink, only through `relay` if that is given.
+    /// Redials the mesh neighbours that are affected by the change of uplink, only through `relay` if that is
+    /// given.
     fn dial_neighbours(&mut self, relay: Option<PeerId>, network: &mut dyn Network, now: Instant) {
         let mesh = network.mesh();
         for (peer, entry) in &self.table.peers {
@@ -147,14 +151,16 @@ impl Connections {
         None
     }
 
-    /// Schedules a check of all connections after a short delay, since addresses and routes change one after the other.
+    /// Schedules a check of all connections after a short delay, since addresses and routes change one after
+    /// the other.
     pub(super) fn schedule_check(&mut self, now: Instant) {
         let earliest = self.checked.map_or(now, |checked| checked + limits::CHECK_PAUSE);
         self.check_due.get_or_insert(earliest.max(now + limits::CHECK_SETTLE));
     }
 
-    /// Checks all connections if that is due and this machine has slept, or has other addresses or gateways than before.
-    /// If the change does not affect other networks, only the peers on local networks are checked.
+    /// Checks all connections if that is due and this machine has slept, or has other addresses or gateways
+    /// than before. If the change does not affect other networks, only the peers on local networks are
+    /// checked.
     pub(super) fn check_all(&mut self, now: Instant) {
         if self.check_due.take_if(|due| *due <= now).is_none() {
             return;
@@ -179,8 +185,8 @@ impl Connections {
         }
     }
 
-    /// Periodically checks the connections that carry this node's messages, as long as it sends new ones. `sent` is the
-    /// number of messages so far.
+    /// Periodically checks the connections that carry this node's messages, as long as it sends new ones.
+    /// `sent` is the number of messages so far.
     pub(super) fn check_mesh(&mut self, sent: u32, network: &mut dyn Network, now: Instant) {
         if link::IS_BUILT && self.mesh_check.has_asked {
             if self.mesh_check.due.take_if(|due| *due <= now).is_none() {

@@ -1,7 +1,8 @@
-//! The methods of the connection manager for `engine/meeting`, which finds the address records of peers in the mainline
-//! DHT.
+//! The methods of the connection manager for `engine/meeting`, which finds the address records of peers in
+//! the mainline DHT.
 //!
-//! The addresses in a record are *hearsay*: they may be those of a third party, so packets to them are rate-limited.
+//! The addresses in a record are *hearsay*: they may be those of a third party, so packets to them are
+//! rate-limited.
 
 use std::time::Instant;
 
@@ -34,8 +35,8 @@ impl Connections {
         }
     }
 
-    /// Dials the addresses `addrs` from a peer's address record. `punched` are the targets of a hole punch; those that
-    /// must not get packets are set to `None`.
+    /// Dials the addresses `addrs` from a peer's address record. `punched` are the targets of a hole punch;
+    /// those that must not get packets are set to `None`.
     pub(crate) fn on_card(
         &mut self,
         peer: PeerId,
@@ -64,10 +65,11 @@ impl Connections {
     }
 }
 
-/// Returns the addresses from a record that may get packets now. They are hearsay, and together count as one dial.
+/// Returns the addresses from a record that may get packets now. They are hearsay, and together count as one
+/// dial.
 ///
-/// The hole punch of a member or a contact has a budget of its own. A home behind a NAT answers no dial, so dials use
-/// up the budget of its network within a minute, and only a punch can end that.
+/// The hole punch of a member or a contact has a budget of its own. A home behind a NAT answers no dial, so
+/// dials use up the budget of its network within a minute, and only a punch can end that.
 fn allowed(
     book: &Book,
     hearsay: &Hearsay,
@@ -81,7 +83,8 @@ fn allowed(
     let mut all: Vec<Multiaddr> = punched.iter().flatten().filter(is_public).cloned().collect();
     let mut trusted = all.clone();
     trusted.retain(|addr| is_trusted && scope::ip_of(addr).is_some_and(|ip| hearsay.take_punch(ip, now)));
-    // Put a TCP address first: only the first two addresses of a network are kept, and a router may forward only TCP.
+    // Put a TCP address first: only the first two addresses of a network are kept, and a router may forward
+    // only TCP.
     let at = dialled.iter().position(|addr| !scope::is_quic(addr));
     all.extend(at.into_iter().chain(0..dialled.len()).map(|at| dialled[at].clone()));
     all.retain(|addr| book.networks().may_dial_peer(addr));

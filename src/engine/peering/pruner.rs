@@ -1,7 +1,8 @@
-//! Closes the connections that a node does not need: unused ones, those beyond the needs of a room or beyond the limit,
-//! and second connections to the same peer.
+//! Closes the connections that a node does not need: unused ones, those beyond the needs of a room or beyond
+//! the limit, and second connections to the same peer.
 //!
-//! The rules that choose among peers are in `net/connections/pruning.rs`. This module rates each peer and applies them.
+//! The rules that choose among peers are in `net/connections/pruning.rs`. This module rates each peer and
+//! applies them.
 
 use std::time::{Duration, Instant};
 
@@ -18,14 +19,14 @@ use crate::{
     },
 };
 
-/// How long two connections to one peer are both kept while the worse one carries an exchange. A pairing or a direct
-/// message takes at most 10 s for each step. Longer exchanges, such as that of a history, continue over the better
-/// connection.
+/// How long two connections to one peer are both kept while the worse one carries an exchange. A pairing or a
+/// direct message takes at most 10 s for each step. Longer exchanges, such as that of a history, continue
+/// over the better connection.
 const SURPLUS_EXCHANGE: Duration = Duration::from_secs(30);
 
 impl Connections {
-    /// Closes connections that this node dialled and whose peers are in none of its rooms. Only the end that dialled
-    /// closes an unused connection: the other end may need it.
+    /// Closes connections that this node dialled and whose peers are in none of its rooms. Only the end that
+    /// dialled closes an unused connection: the other end may need it.
     pub(super) fn prune_unused(&mut self, rooms: &Rooms, network: &mut dyn Network, now: Instant) {
         // While a room is empty, any peer may lead to its members.
         let is_seeking = self.candidates.is_seeking(&self.view(rooms, now));
@@ -93,8 +94,8 @@ impl Connections {
             if is_newcomer {
                 newcomer = Some(link.clone());
             }
-            // Do not count the new connection, nor one connection of a peer that this relay serves, for which the relay
-            // has its own limits.
+            // Do not count the new connection, nor one connection of a peer that this relay serves, for which
+            // the relay has its own limits.
             let others = usize::from(is_newcomer) + usize::from(network.is_served(&link.peer));
             link.count = link.count.saturating_sub(others);
         }
@@ -105,7 +106,8 @@ impl Connections {
         }
         let victim = displaced.unwrap_or(peer);
         let Some(entry) = self.table.peers.get_mut(&victim) else { return };
-        // Of the newcomer's own connections, close the new one if nothing is displaced, and otherwise an older one.
+        // Of the newcomer's own connections, close the new one if nothing is displaced, and otherwise an
+        // older one.
         let open = entry.connections.iter_mut().filter(|(other, connection)| {
             !connection.is_closing && (victim != peer || displaced.is_none() == (**other == id))
         });
@@ -123,12 +125,13 @@ impl Connections {
 
     /// Closes the connections to each peer that has a better one.
     ///
-    /// Messages in transit on a closed connection are lost, and gossip does not always repeat them. Peers recover them by
-    /// comparing their histories ([`crate::engine::rooms::history`]). For a peer without that protocol, which is another
-    /// program or version 0.1, both connections are kept until no message was sent or received for a while.
+    /// Messages in transit on a closed connection are lost, and gossip does not always repeat them. Peers
+    /// recover them by comparing their histories ([`crate::engine::rooms::history`]). For a peer without that
+    /// protocol, which is another program or version 0.1, both connections are kept until no message was sent
+    /// or received for a while.
     ///
-    /// A connection that may carry a circuit is kept, since the relayed connection would close with it. One that carries
-    /// an exchange is kept until that has finished, for at most [`SURPLUS_EXCHANGE`].
+    /// A connection that may carry a circuit is kept, since the relayed connection would close with it. One
+    /// that carries an exchange is kept until that has finished, for at most [`SURPLUS_EXCHANGE`].
     pub(super) fn close_surplus(&mut self, messages: (u32, u32), network: &mut dyn Network, now: Instant) {
         let Some(surplus) = self.table.surplus.as_mut().filter(|surplus| surplus.due <= now) else { return };
         let messages = Some(messages);
