@@ -1,8 +1,8 @@
 //! The listening end of a forwarded TCP or UDP port.
 //!
-//! A [`Listener`] accepts local clients, and asks the node to open a *channel* (a stream within a tunnel to the
-//! peer) for each: one for each TCP connection, and one for each sender of datagrams. Every channel needs file
-//! descriptors, so this module also manages the process's limit of open files.
+//! A [`Listener`] accepts local clients, and asks the node to open a *channel* (a stream within a tunnel to
+//! the peer) for each: one for each TCP connection, and one for each sender of datagrams. Every channel needs
+//! file descriptors, so this module also manages the process's limit of open files.
 
 mod udp;
 
@@ -37,15 +37,15 @@ use crate::{
     },
 };
 
-/// The limit of open files to which a node raises its own. It allows a few full tunnels, and two descriptors for each
-/// sender of datagrams.
+/// The limit of open files to which a node raises its own. It allows a few full tunnels, and two descriptors
+/// for each sender of datagrams.
 const FILES_WANTED: u64 = 8192;
 
 /// Number of file descriptors that the extra channels of tunnels leave to the rest of the node.
 const FILES_RESERVED: u64 = 160;
 
-/// Maximum number of clients that wait at a forwarded TCP port, also while its node restarts. The kernel caps this at
-/// `net.core.somaxconn`.
+/// Maximum number of clients that wait at a forwarded TCP port, also while its node restarts. The kernel caps
+/// this at `net.core.somaxconn`.
 const PORT_BACKLOG: i32 = 4096;
 
 /// Size of the receive buffer requested for a forwarded UDP port. It holds a burst of a thousand queries.
@@ -81,8 +81,8 @@ struct Flow {
     socket: PolledSocket,
 }
 
-/// Binds a port. If its number is 0, `port` is updated with the number that the system chose. With `is_localhost`,
-/// a port at 127.0.0.1 is also bound at ::1 if possible.
+/// Binds a port. If its number is 0, `port` is updated with the number that the system chose. With
+/// `is_localhost`, a port at 127.0.0.1 is also bound at ::1 if possible.
 pub(crate) fn bind(port: &mut Port, is_localhost: bool) -> Result<Vec<Socket>, Refusal> {
     let bind = |addr: SocketAddr| -> io::Result<Socket> {
         let kind = if port.is_udp { Type::DGRAM } else { Type::STREAM };
@@ -108,15 +108,16 @@ pub(crate) fn bind(port: &mut Port, is_localhost: bool) -> Result<Vec<Socket>, R
     Ok(sockets)
 }
 
-/// Raises this process's limit of open files to what its channels and peers need, as far as the hard limit allows.
+/// Raises this process's limit of open files to what its channels and peers need, as far as the hard limit
+/// allows.
 pub(crate) fn raise_file_limit() {
     let limit = getrlimit(Resource::Nofile);
     // If this fails, clients only have to wait sooner.
     let _ = setrlimit(Resource::Nofile, Rlimit { current: Some(raised(limit)), ..limit });
 }
 
-/// Returns how many peers a relay or a hub can serve besides the connections that any node has. Each peer needs a
-/// descriptor if it uses TCP.
+/// Returns how many peers a relay or a hub can serve besides the connections that any node has. Each peer
+/// needs a descriptor if it uses TCP.
 pub(crate) fn most_served_peers() -> usize {
     served_peers_within(raised(getrlimit(Resource::Nofile)))
 }
@@ -132,8 +133,8 @@ fn raised(Rlimit { current, maximum }: Rlimit) -> u64 {
     maximum.unwrap_or(u64::MAX).min(FILES_WANTED).max(current.unwrap_or(u64::MAX))
 }
 
-/// Estimates how many more files channels may open. A new file gets the lowest free descriptor, so a result of 0 is
-/// exact.
+/// Estimates how many more files channels may open. A new file gets the lowest free descriptor, so a result
+/// of 0 is exact.
 pub(crate) fn spare_files() -> usize {
     let Ok(probe) = Socket::new(Domain::UNIX, Type::DGRAM, None) else { return 0 };
     let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX).min(u32::MAX.into());
@@ -163,8 +164,8 @@ impl Listener {
         Ok(all)
     }
 
-    /// Polls all listeners, and forwards their datagrams. Returns the request for a new client's channel, or the
-    /// reason why a client was not served.
+    /// Polls all listeners, and forwards their datagrams. Returns the request for a new client's channel, or
+    /// the reason why a client was not served.
     pub(crate) fn poll_all(all: &mut [Self], cx: &mut Context<'_>) -> Poll<Result<OpenChannel, Refusal>> {
         for at in 0..all.len() {
             if let ready @ Poll::Ready(_) = all[at].poll(cx) {
@@ -227,8 +228,8 @@ impl Listener {
         Poll::Pending
     }
 
-    /// Accepts a connection or a datagram, and returns the socket for a new channel. Returns `None` if the sender
-    /// already has a channel, or if no more TCP clients fit.
+    /// Accepts a connection or a datagram, and returns the socket for a new channel. Returns `None` if the
+    /// sender already has a channel, or if no more TCP clients fit.
     fn poll_accept(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Option<Socket>>> {
         if let Some(pause) = &mut self.pause {
             ready!(Pin::new(pause).poll(cx));

@@ -1,7 +1,7 @@
 //! Receives and answers the datagrams of a forwarded UDP port.
 //!
-//! A client drops an answer unless it comes from the address to which the client has sent. So a socket that is bound
-//! to a wildcard address has to note the destination of each datagram, and answer from there.
+//! A client drops an answer unless it comes from the address to which the client has sent. So a socket that
+//! is bound to a wildcard address has to note the destination of each datagram, and answer from there.
 
 #[cfg_attr(not(feature = "quic"), path = "udp/inert.rs")]
 mod wildcard;
@@ -74,8 +74,8 @@ impl UdpPort {
 }
 
 impl Origin {
-    /// Sends a datagram back to the sender, from the address that it has used. An error loses the datagram, as UDP
-    /// allows.
+    /// Sends a datagram back to the sender, from the address that it has used. An error loses the datagram,
+    /// as UDP allows.
     pub(super) fn answer(&self, socket: &Socket, bytes: &[u8]) {
         let mut control = Vec::new();
         match self.asked {

@@ -1,5 +1,5 @@
-//! Replaces `wildcard.rs` in a build without QUIC. The kernel then chooses the source address of an answer by its
-//! route.
+//! Replaces `wildcard.rs` in a build without QUIC. The kernel then chooses the source address of an answer by
+//! its route.
 
 use std::{
     io,

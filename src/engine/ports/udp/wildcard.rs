@@ -1,5 +1,5 @@
-//! Receives datagrams on a socket that is bound to a wildcard address, together with the local address to which
-//! each was sent. It uses `quinn_udp`, so only builds with QUIC have it.
+//! Receives datagrams on a socket that is bound to a wildcard address, together with the local address to
+//! which each was sent. It uses `quinn_udp`, so only builds with QUIC have it.
 
 use std::{
     io,
@@ -15,7 +15,8 @@ impl Wildcard {
     /// Returns `None` unless the socket is bound to a wildcard address.
     pub(super) fn new(socket: &Socket) -> Option<Self> {
         socket.local_addr().ok()?.as_socket().filter(|addr| addr.ip().is_unspecified())?;
-        // `quinn_udp` turns fragmentation off, as QUIC needs. It is turned on again below for large datagrams.
+        // `quinn_udp` turns fragmentation off, as QUIC needs. It is turned on again below for large
+        // datagrams.
         let state = quinn_udp::UdpSocketState::new(socket.into()).ok();
         // An IPv4 socket rejects the second option.
         let _ = sockopt::set_ip_mtu_discover(socket, Ipv4PathMtuDiscovery::WANT);
@@ -23,7 +24,8 @@ impl Wildcard {
         state.map(Wildcard)
     }
 
-    /// Returns the number of bytes, the size of each datagram among them, the sender, and the destination address.
+    /// Returns the number of bytes, the size of each datagram among them, the sender, and the destination
+    /// address.
     pub(super) fn receive(
         &self,
         socket: &Socket,
