@@ -1,15 +1,16 @@
-//! `/warren/pulse/1.0.0`: heartbeats, by which nodes with `--offline-after` detect a silent member within seconds.
+//! `/warren/pulse/1.0.0`: heartbeats, by which nodes with `--offline-after` detect a silent member within
+//! seconds.
 //!
-//! Each node sends *beats* to a few neighbours, its *watchers*, so the cost does not grow with the room. A beat is one
-//! byte: the sender's timeout, or [patience], in seconds. A watcher that misses a beat notifies the rooms, which ask
-//! for the member by gossip and give it time to answer. A member may have failed together with its watchers, so a
-//! watcher that misses a beat also pings its other neighbours. If all nodes did that, the pings of a large room would
-//! delay its beats.
+//! Each node sends *beats* to a few neighbours, its *watchers*, so the cost does not grow with the room. A
+//! beat is one byte: the sender's timeout, or [patience], in seconds. A watcher that misses a beat notifies
+//! the rooms, which ask for the member by gossip and give it time to answer. A member may have failed
+//! together with its watchers, so a watcher that misses a beat also pings its other neighbours. If all nodes
+//! did that, the pings of a large room would delay its beats.
 //!
-//! A node that can send but not receive keeps sending beats, so its watchers notice nothing. But it misses beats
-//! itself, and asks the room for their senders, which then ping it. So every node has to receive beats: one that no
-//! neighbour has chosen as a watcher requests them from one of its own watchers. A watcher also pings a neighbour that
-//! stops its beats, since a node does that when it considers all others offline.
+//! A node that can send but not receive keeps sending beats, so its watchers notice nothing. But it misses
+//! beats itself, and asks the room for their senders, which then ping it. So every node has to receive beats:
+//! one that no neighbour has chosen as a watcher requests them from one of its own watchers. A watcher also
+//! pings a neighbour that stops its beats, since a node does that when it considers all others offline.
 //!
 //! This module closes no connection, so a node that was only slow comes back without a handshake.
 
@@ -33,17 +34,18 @@ use crate::{
     },
 };
 
-/// Number of neighbours in each room that get this node's beats. The second one covers the seconds in which the first
-/// is replaced.
+/// Number of neighbours in each room that get this node's beats. The second one covers the seconds in which
+/// the first is replaced.
 const WATCHERS: usize = 2;
 
-/// Maximum number of peers whose beats a node watches. The centre of a star gets beats on all its connections.
+/// Maximum number of peers whose beats a node watches. The centre of a star gets beats on all its
+/// connections.
 const WATCHED: usize = 128;
 
 const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/pulse/1.0.0");
 
-/// The byte before a beat with which its sender requests beats in return. It is not a valid patience, so version 0.5
-/// treats it as a plain beat.
+/// The byte before a beat with which its sender requests beats in return. It is not a valid patience, so
+/// version 0.5 treats it as a plain beat.
 const BEAT_REQUEST: u8 = 0;
 
 pub(crate) struct Pulse {
@@ -59,7 +61,8 @@ pub(crate) struct Pulse {
     last_watching: Instant,
     /// The neighbours that took part in this protocol at the latest review.
     known: FlatSet<PeerId>,
-    /// The peers for which a ping is under way. A second one would displace the stream of their regular pings.
+    /// The peers for which a ping is under way. A second one would displace the stream of their regular
+    /// pings.
     pinged: FlatSet<PeerId>,
     /// When to review the neighbours, and look for further watchers.
     due: Instant,
@@ -175,7 +178,8 @@ impl Pulse {
         }
         match event {
             StreamEvent::Inbound(caller, stream) => self.watch(caller, stream, own, false),
-            // The patience has grown since these waits began, so wait again. Asking the room would add to the load.
+            // The patience has grown since these waits began, so wait again. Asking the room would add to the
+            // load.
             StreamEvent::Done(PulseResult::Missed(caller, stream, time)) if has_grown && time < own => {
                 self.watch(caller, stream, own, true)
             }
@@ -269,7 +273,8 @@ impl Pulse {
         self.spawn(Box::pin(async move {
             Delay::new(delay).await;
             let began = Instant::now();
-            // The timeout is random, so that one neighbour times out first and asks the room on behalf of all.
+            // The timeout is random, so that one neighbour times out first and asks the room on behalf of
+            // all.
             match timeout_awake(own.ping() / 100 * fastrand::u32(150..250), own, exchange).await {
                 Some(Ok(_)) => PulseResult::Pinged(peer, began.elapsed()),
                 Some(Err(_)) => PulseResult::NotPinged(peer),
@@ -282,7 +287,8 @@ impl Pulse {
         self.protocol.spawn(task);
     }
 
-    /// Starts a task that reads a peer's beats until one is missed, or until the next one arrives if `has_missed`.
+    /// Starts a task that reads a peer's beats until one is missed, or until the next one arrives if
+    /// `has_missed`.
     fn watch(&mut self, caller: Caller, mut stream: Box<Stream>, mut time: OfflineAfter, has_missed: bool) {
         let watch = async move {
             let mut byte = [0];
@@ -315,8 +321,8 @@ impl Pulse {
     }
 }
 
-/// Like `timeout`, but starts once more if this node was stalled when the time ran out. Its peers may share the busy
-/// processor.
+/// Like `timeout`, but starts once more if this node was stalled when the time ran out. Its peers may share
+/// the busy processor.
 async fn timeout_awake<T>(limit: Duration, own: OfflineAfter, work: impl Future<Output = T>) -> Option<T> {
     let mut work = pin!(work);
     for _ in 0..2 {
@@ -347,8 +353,8 @@ async fn beat(
     PulseResult::BeatDue(peer, stream)
 }
 
-/// Returns up to `count` neighbours with this protocol from each room: those whose IDs follow this node's ID, wrapping
-/// around. That spreads the work evenly.
+/// Returns up to `count` neighbours with this protocol from each room: those whose IDs follow this node's ID,
+/// wrapping around. That spreads the work evenly.
 fn successors(rooms: &Rooms, count: usize) -> FlatSet<PeerId> {
     let local = rooms.membership().local();
     let mut all = FlatSet::default();

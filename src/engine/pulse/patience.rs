@@ -1,8 +1,9 @@
 //! The adaptive timeout after which a silent member counts as offline.
 //!
-//! It starts at `--offline-after`, doubles while this node or its neighbours are late, and halves after a calm
-//! period. Asking the room for a member is work for every node, so with a fixed timeout, nodes that are short of CPU
-//! would delay each other more and more. This module does no I/O and takes the time as an argument.
+//! It starts at `--offline-after`, doubles while this node or its neighbours are late, and halves after a
+//! calm period. Asking the room for a member is work for every node, so with a fixed timeout, nodes that are
+//! short of CPU would delay each other more and more. This module does no I/O and takes the time as an
+//! argument.
 
 use std::time::{Duration, Instant};
 
@@ -11,12 +12,12 @@ use crate::base::{
     rate_limit::{Bucket, Rate},
 };
 
-/// Maximum number of times that `--offline-after` doubles while nodes are late. A setting of 5 s is then about as slow
-/// as the default.
+/// Maximum number of times that `--offline-after` doubles while nodes are late. A setting of 5 s is then
+/// about as slow as the default.
 const PATIENCE_DOUBLINGS: u32 = 3;
 
-/// The rate of questions for living members that is normal in a calm room. A newcomer causes a few when it closes
-/// surplus connections.
+/// The rate of questions for living members that is normal in a calm room. A newcomer causes a few when it
+/// closes surplus connections.
 const NEEDLESS_DOUBTS: Rate = Rate { burst: 3, interval: Duration::from_secs(5) };
 
 pub(super) struct Patience {
@@ -44,14 +45,15 @@ impl Patience {
         self.least
     }
 
-    /// Returns by how much this node's own timer may be late. This does not grow with the patience, since the stalls
-    /// of all nodes that relay a question add up. After a first sign of strain, shorter stalls count, too.
+    /// Returns by how much this node's own timer may be late. This does not grow with the patience, since the
+    /// stalls of all nodes that relay a question add up. After a first sign of strain, shorter stalls count,
+    /// too.
     pub(super) fn tolerance(&self) -> Duration {
         if self.has_grown() { self.least.slack() } else { self.least.ping() }
     }
 
-    /// Doubles the patience because this node or a live neighbour was late. One stall causes many such calls, which
-    /// count once.
+    /// Doubles the patience because this node or a live neighbour was late. One stall causes many such calls,
+    /// which count once.
     pub(super) fn on_late(&mut self, now: Instant) {
         if self.doublings == 0 || now >= self.changed + self.least.beat() {
             self.doublings = (self.doublings + 1).min(PATIENCE_DOUBLINGS);
@@ -63,8 +65,8 @@ impl Patience {
         self.doublings > 0
     }
 
-    /// Notes that the room was asked for a member that is alive. Many such questions show that gossip lags, even if
-    /// this node does not.
+    /// Notes that the room was asked for a member that is alive. Many such questions show that gossip lags,
+    /// even if this node does not.
     pub(super) fn on_needless_doubt(&mut self, now: Instant) {
         if !NEEDLESS_DOUBTS.admit(&mut self.needless, now) {
             self.on_late(now);
