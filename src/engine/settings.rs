@@ -1,4 +1,5 @@
-//! The settings of a node. A [`Config`] is valid by construction: each submodule parses and checks one kind of value.
+//! The settings of a node. A [`Config`] is valid by construction: each submodule parses and checks one kind
+//! of value.
 //!
 //! The program builds a `Config` from its options in `app/config.rs`, and the library in `embed/builder.rs`.
 //! `node/settings.rs` gives each subsystem its part.
@@ -103,7 +104,8 @@ pub(crate) fn at_most(option: &'static str, count: usize, most: usize) -> Result
 pub(crate) struct Config {
     /// Addresses to listen on.
     pub(crate) listen: Vec<Multiaddr>,
-    /// Whether the user has named `listen`. Otherwise it covers all interfaces, and a lack of IPv6 is no error.
+    /// Whether the user has named `listen`. Otherwise it covers all interfaces, and a lack of IPv6 is no
+    /// error.
     pub(crate) is_listen_named: bool,
     /// The transports to use.
     pub(crate) transports: TransportSet,
@@ -157,7 +159,7 @@ pub(crate) struct Config {
     pub(crate) mail: MailConfig,
     /// The peers that may send files.
     pub(crate) file_rules: Vec<FileRule>,
-    /// What peers may use through tunnels, and the nodes that this one controls.
+    /// The services that peers may use through tunnels, and the nodes that this one controls.
     pub(crate) tunnels: TunnelConfig,
     /// Local ports that lead to peers.
     pub(crate) forwards: Vec<ForwardRule>,
@@ -175,8 +177,8 @@ pub(crate) struct Config {
     pub(crate) name_notes: name_notes::NameNotes,
     /// Where the key comes from.
     pub(crate) identity: IdentitySource,
-    /// Whether the node refuses to start without a key file, because others have its address or its directory was
-    /// named.
+    /// Whether the node refuses to start without a key file, because others have its address or its directory
+    /// was named.
     pub(crate) needs_key_file: bool,
     /// Where to write a copy of the key.
     pub(crate) identity_out: Option<PathBuf>,
@@ -228,7 +230,8 @@ pub(crate) struct Config {
     pub(crate) mqtt_site: bool,
     /// The proxy for outgoing connections. Only the program sets one, from its environment.
     pub(crate) proxy: Proxy,
-    /// The node's faults, which can be reported before the node exists. Clones of the configuration share the list.
+    /// The node's faults, which can be reported before the node exists. Clones of the configuration share the
+    /// list.
     pub(crate) faults: FaultList,
 }
 
@@ -238,8 +241,8 @@ impl Config {
         self.source.names_rooms && self.rooms.iter().any(is_lobby)
     }
 
-    /// Decides what the node remembers across restarts, once its files are known. At a terminal, it remembers by
-    /// default, unless the options show that it runs for a single task.
+    /// Decides what the node remembers across restarts, once its files are known. At a terminal, it remembers
+    /// by default, unless the options show that it runs for a single task.
     pub(crate) fn settle_memory(&mut self) {
         let is_for_chat = self.is_interactive && !self.is_relay && !self.plain && self.publish.is_empty();
         self.remembers |= is_for_chat && !self.source.forbids_memory;

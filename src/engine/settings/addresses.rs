@@ -1,6 +1,7 @@
 //! Parses the options whose values are addresses, and checks that each address suits its option.
 //!
-//! Each check returns the reason for a rejection as a phrase, which becomes part of [`ConfigError::Unusable`].
+//! Each check returns the reason for a rejection as a phrase, which becomes part of
+//! [`ConfigError::Unusable`].
 
 use std::net::IpAddr;
 
@@ -36,7 +37,8 @@ pub(crate) fn addresses(
     values.iter().map(parse).collect()
 }
 
-/// Strips the peer ID from a direct address. Users copy addresses from a node's output, where they end with that ID.
+/// Strips the peer ID from a direct address. Users copy addresses from a node's output, where they end with
+/// that ID.
 pub(super) fn without_peer(addr: &Multiaddr) -> Multiaddr {
     let is_before = |part: &Protocol<'_>| !matches!(part, Protocol::P2p(_) | Protocol::P2pCircuit);
     if scope::is_circuit(addr) { addr.clone() } else { addr.iter().take_while(is_before).collect() }
@@ -75,8 +77,8 @@ pub(super) fn is_loopback(addr: &Multiaddr) -> bool {
     scope::ip_of(addr).is_some_and(|ip| ip.is_loopback())
 }
 
-/// Checks that an address can be dialled at all, directly or through a relay. Both `--bootstrap` and `connect` use
-/// this check.
+/// Checks that an address can be dialled at all, directly or through a relay. Both `--bootstrap` and
+/// `connect` use this check.
 pub fn dialable(addr: &Multiaddr) -> Result<(), &'static str> {
     let is_before = |part: &Protocol<'_>| *part != Protocol::P2pCircuit;
     let first: Multiaddr = addr.iter().take_while(is_before).collect();

@@ -56,8 +56,8 @@ impl CommonSettings {
 
     /// Checks the settings, and returns the configuration of a node without files, rooms and frontends.
     ///
-    /// The node listens at the addresses `everywhere` unless `listen` is set. `invited` are the addresses from its
-    /// invitations, which are added to the bootstrap peers.
+    /// The node listens at the addresses `everywhere` unless `listen` is set. `invited` are the addresses
+    /// from its invitations, which are added to the bootstrap peers.
     pub(crate) fn check(
         &self,
         transports: TransportSet,

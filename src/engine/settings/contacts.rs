@@ -1,6 +1,7 @@
 //! The contacts and permissions ([`Right`]s) that a node stores, and the format of their file.
 //!
-//! This module only converts between the list and its text. `directory/paired.rs` changes the list and writes it.
+//! This module only converts between the list and its text. `directory/paired.rs` changes the list and writes
+//! it.
 //!
 //! ```text
 //! warren contacts 1
@@ -35,8 +36,8 @@ const HEADER: &str = "warren contacts 1\n";
 pub(crate) struct ContactList {
     /// At most [`limits::CONTACTS`] contacts, whose names do not look alike.
     pub(crate) contacts: Vec<Contact>,
-    /// The names of contacts that were renamed or removed, the oldest first. A configuration may still use such a
-    /// name, and that must not keep the node from starting.
+    /// The names of contacts that were renamed or removed, the oldest first. A configuration may still use
+    /// such a name, and that must not keep the node from starting.
     pub(crate) former: Vec<(Nick, PeerId)>,
     /// The permissions, which take at most [`limits::GRANTS`] lines of the file.
     pub(crate) rights: Vec<Grant>,
@@ -47,8 +48,9 @@ pub(crate) struct ContactList {
 pub(crate) struct Grant {
     pub(crate) to: Grantee,
     pub(crate) right: Right,
-    /// If the permission was given to a name in a roster: that name in each room that had it. The permission needs
-    /// all of these names, since an operator that one room has removed could otherwise keep reading that room.
+    /// If the permission was given to a name in a roster: that name in each room that had it. The permission
+    /// needs all of these names, since an operator that one room has removed could otherwise keep reading
+    /// that room.
     pub(crate) namings: Vec<Naming>,
     /// Whether the permission is suspended because a room has not confirmed its name. This is not stored.
     pub(crate) is_paused: bool,
@@ -82,7 +84,8 @@ pub(crate) enum Right {
 }
 
 impl ContactList {
-    /// Parses the file. Also returns whether it is damaged: a line was skipped, or the last line is incomplete.
+    /// Parses the file. Also returns whether it is damaged: a line was skipped, or the last line is
+    /// incomplete.
     pub(crate) fn parse(bytes: &[u8]) -> (Self, bool) {
         let mut list = ContactList::default();
         let mut is_damaged = false;
@@ -193,8 +196,8 @@ impl ContactList {
     }
 }
 
-/// Parses the name of a contact. It has to be a single word in `me@NAME`, `NAME:22` and a rule, and must not look like
-/// an option of a command.
+/// Parses the name of a contact. It has to be a single word in `me@NAME`, `NAME:22` and a rule, and must not
+/// look like an option of a command.
 ///
 /// # Errors
 /// A sentence that quotes the word and says what a name consists of.
@@ -246,8 +249,8 @@ impl fmt::Display for Right {
     }
 }
 
-/// Whether an address can be written as one word of a line. An empty text is a valid address, and a host name may
-/// contain any character.
+/// Whether an address can be written as one word of a line. An empty text is a valid address, and a host name
+/// may contain any character.
 fn is_word(addr: &Multiaddr) -> bool {
     !addr.is_empty() && !addr.to_string().contains(|c: char| c.is_whitespace() || c.is_control())
 }

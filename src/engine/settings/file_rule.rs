@@ -1,4 +1,5 @@
-//! Parses the rules that say which peers may send files to this node, up to what size, and into which directory.
+//! Parses the rules that say which peers may send files to this node, up to what size, and into which
+//! directory.
 
 use super::{ConfigError, Grantee, at_most, grantee::rule_parts, limits};
 use crate::{

@@ -6,8 +6,8 @@ use libp2p::PeerId;
 
 use crate::base::model::{PeerName, Room, limits, spelling};
 
-/// The peers that get a permission. Written as a peer ID, or as `room NAME`. A nickname proves nothing, so it cannot
-/// have a permission.
+/// The peers that get a permission. Written as a peer ID, or as `room NAME`. A nickname proves nothing, so it
+/// cannot have a permission.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Grantee {
     Peer(PeerId),
@@ -22,8 +22,8 @@ pub enum Grantee {
 )]
 pub struct GranteeError(String);
 
-/// Splits a rule `[WHAT from] GRANTEE [to DIR]` into its three parts. The word `to` counts only if the directory after
-/// it begins with `/`, `~` or `$`.
+/// Splits a rule `[WHAT from] GRANTEE [to DIR]` into its three parts. The word `to` counts only if the
+/// directory after it begins with `/`, `~` or `$`.
 pub(crate) fn rule_parts(rule: &str) -> (&str, &str, Option<&str>) {
     let mut what = "";
     let mut from = 0;

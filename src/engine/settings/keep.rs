@@ -1,4 +1,5 @@
-//! Parses `--keep`, `--keep-bytes` and `--keep-disk`, which limit a node's history, and chooses their defaults.
+//! Parses `--keep`, `--keep-bytes` and `--keep-disk`, which limit a node's history, and chooses their
+//! defaults.
 
 use std::time::Duration;
 
@@ -13,7 +14,8 @@ use crate::{
     engine::limits::HISTORY_BYTES_MOST,
 };
 
-/// The default of `--keep-bytes` is the machine's memory divided by this. A router with 128 MB gets the minimum, 4 MB.
+/// The default of `--keep-bytes` is the machine's memory divided by this. A router with 128 MB gets the
+/// minimum, 4 MB.
 const HISTORY_MEMORY_SHARE: u64 = 32;
 
 /// Parses `--keep` and `--keep-bytes`.
@@ -42,8 +44,8 @@ pub(crate) fn disk_bytes(value: &str) -> Result<u64, ConfigError> {
     })
 }
 
-/// Returns the default of `--keep-bytes`, in whole MiB: a share of the machine's memory, or of the lowest limit of this
-/// process or its control groups. `read` returns the text of a system file, or an empty string.
+/// Returns the default of `--keep-bytes`, in whole MiB: a share of the machine's memory, or of the lowest
+/// limit of this process or its control groups. `read` returns the text of a system file, or an empty string.
 fn default_bytes(read: &dyn Fn(&str) -> String) -> usize {
     let Machine { total, limit } = Machine::read(read);
     let share = (total.min(limit) / HISTORY_MEMORY_SHARE) >> 20 << 20;

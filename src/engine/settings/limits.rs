@@ -10,19 +10,21 @@ pub const LISTED_PEERS: usize = 1024;
 /// The default of `--keep-bytes` on a small machine: about 11,000 messages in all rooms together.
 pub const HISTORY_BYTES: usize = 4 * 1024 * 1024;
 
-/// How long messages are kept with `--keep off`, so that those lost with a dead connection can still be recovered.
+/// How long messages are kept with `--keep off`, so that those lost with a dead connection can still be
+/// recovered.
 pub const HISTORY_AGE_LEAST: Duration = HISTORY_YOUNG;
 
 /// Minimum value of `--keep-disk`. Less would not hold a database with its journal.
 pub(crate) const KEEP_DISK_LEAST: u64 = 1024 * 1024;
 
-/// Maximum size of the MQTT server's password file, and of its other files. That allows 20,000 users with the long
-/// salts of mosquitto 2.1.
+/// Maximum size of the MQTT server's password file, and of its other files. That allows 20,000 users with the
+/// long salts of mosquitto 2.1.
 pub const MQTT_USERS_BYTES: u64 = 4 * 1024 * 1024;
 
 /// Maximum number of PBKDF2 iterations for a password, since the node does nothing else meanwhile.
 /// `mosquitto_passwd` 2.0 uses 101.
 pub const MQTT_ITERATIONS: u32 = 20_000;
 
-/// Maximum number of rules in each of `--accept-files` and `--allow-files`. Each offer is compared with all of them.
+/// Maximum number of rules in each of `--accept-files` and `--allow-files`. Each offer is compared with all
+/// of them.
 pub const FILE_RULES: usize = 256;

@@ -11,7 +11,8 @@ const BUILT_IN: [(&str, u16); 3] =
 pub(crate) struct MainlineConfig {
     /// Whether an option turns the DHT on. Otherwise the user may do that later.
     pub(crate) is_on: bool,
-    /// The bootstrap hosts for whenever the DHT is on: those that the user has named, or else the built-in ones.
+    /// The bootstrap hosts for whenever the DHT is on: those that the user has named, or else the built-in
+    /// ones.
     pub(crate) hosts: Vec<ServerName>,
 }
 

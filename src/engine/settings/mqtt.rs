@@ -28,8 +28,8 @@ pub(crate) struct MqttPaths<'a> {
     pub(crate) key: Option<&'a str>,
 }
 
-/// A line of the password file, as `mosquitto_passwd` writes it: `name:$7$iterations$salt$hash`, the last two in base64,
-/// or the older `name:$6$salt$hash`.
+/// A line of the password file, as `mosquitto_passwd` writes it: `name:$7$iterations$salt$hash`, the last two
+/// in base64, or the older `name:$6$salt$hash`.
 #[derive(Clone)]
 pub struct MqttUser {
     pub name: String,

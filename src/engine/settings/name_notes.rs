@@ -1,7 +1,7 @@
 //! The paths of the *notes*: files outside a node's state directory that list the names of its private rooms.
 //!
-//! `pub` and `sub` read the notes to learn whether a room is private when they cannot ask the node. The node reads its
-//! own notes when its state is lost.
+//! `pub` and `sub` read the notes to learn whether a room is private when they cannot ask the node. The node
+//! reads its own notes when its state is lost.
 
 use std::{
     env, fs,
@@ -15,7 +15,8 @@ use super::{
 };
 use crate::base::{base64, features, hash::sha256, store};
 
-/// The state directories of the system services on Debian and OpenWrt. Commands look there even without a note.
+/// The state directories of the system services on Debian and OpenWrt. Commands look there even without a
+/// note.
 pub(crate) const SERVICE_STATE_DIRS: [&str; 2] = ["/var/lib/warren", "/etc/warren"];
 
 /// The control sockets of those system services.
@@ -26,8 +27,8 @@ pub(crate) const SERVICE_SOCKETS: [&str; 2] = ["/run/warren/control", "/var/run/
 pub(crate) struct NameNotes {
     /// The note in the user's home directory.
     pub(crate) in_home: Option<PathBuf>,
-    /// The target of `in_home` if the state is in the temporary directory. The note is then a symbolic link to this
-    /// file of names, so that it expires with the state.
+    /// The target of `in_home` if the state is in the temporary directory. The note is then a symbolic link
+    /// to this file of names, so that it expires with the state.
     pub(crate) link_target: Option<PathBuf>,
     /// The note beside the control socket, for users who may not open that socket.
     pub(crate) beside_socket: Option<PathBuf>,
@@ -79,8 +80,8 @@ impl NameNotes {
     }
 }
 
-/// Whether the home directory belongs to the effective user. Under sudo, `HOME` may be that of another user, who could
-/// not use a directory that root creates there.
+/// Whether the home directory belongs to the effective user. Under sudo, `HOME` may be that of another user,
+/// who could not use a directory that root creates there.
 fn has_own_home() -> bool {
     let home = env::home_dir().and_then(|home| fs::metadata(home).ok());
     home.is_some_and(|home| home.uid() == rustix::process::geteuid().as_raw())

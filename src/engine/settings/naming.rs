@@ -1,7 +1,8 @@
 //! The roster name on which a permission depends.
 //!
-//! A permission that the user gives to a name in the roster (member list) of a private room is revoked when that
-//! device is renamed or removed. The file of contacts stores a [`Naming`] with the permission for that purpose.
+//! A permission that the user gives to a name in the roster (member list) of a private room is revoked when
+//! that device is renamed or removed. The file of contacts stores a [`Naming`] with the permission for that
+//! purpose.
 
 use std::fmt;
 
@@ -12,7 +13,8 @@ use crate::base::{
     model::{invitation::secret::RoomId, roster_name::RosterName},
 };
 
-/// The fact that a private room gives a device a name. Written as `PEER ROOM NAME`, with the room's ID in base64url.
+/// The fact that a private room gives a device a name. Written as `PEER ROOM NAME`, with the room's ID in
+/// base64url.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Naming {
     /// The device. Another device that gets the name later inherits no permission.
@@ -27,8 +29,8 @@ pub(crate) struct Naming {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Validity {
     Holds,
-    /// This node is not in the room or cannot read it, the owners are in dispute, or no owner has listed the device
-    /// yet.
+    /// This node is not in the room or cannot read it, the owners are in dispute, or no owner has listed the
+    /// device yet.
     Unknown,
     /// The device was removed or renamed.
     Ended,

@@ -16,8 +16,8 @@ pub enum ControlSocket {
     Off,
 }
 
-/// Parses `--control`. The default is a socket in the runtime directory. Without such a directory, the node that uses
-/// the user's default key has its socket beside that key.
+/// Parses `--control`. The default is a socket in the runtime directory. Without such a directory, the node
+/// that uses the user's default key has its socket beside that key.
 pub(crate) fn control(
     value: Option<String>,
     identity: &IdentitySource,
@@ -49,8 +49,8 @@ pub fn control_dirs() -> impl Iterator<Item = PathBuf> {
         .flatten()
 }
 
-/// Returns the runtime directory that systemd has created for this service (the first if there are several), or else
-/// `warren` in the user's runtime directory.
+/// Returns the runtime directory that systemd has created for this service (the first if there are several),
+/// or else `warren` in the user's runtime directory.
 fn runtime_dir() -> Option<PathBuf> {
     let absolute = |dir: &PathBuf| dir.is_absolute();
     let of_service = std::env::var_os("RUNTIME_DIRECTORY")
@@ -70,7 +70,8 @@ pub(crate) fn address(
         .transpose()
 }
 
-/// Checks that the web page and the metrics have different addresses, since they are meant for different readers.
+/// Checks that the web page and the metrics have different addresses, since they are meant for different
+/// readers.
 pub(crate) fn are_apart(metrics: Option<SocketAddr>, web: Option<SocketAddr>) -> Result<(), ConfigError> {
     match web.filter(|web| metrics == Some(*web) && web.port() > 0) {
         Some(addr) => Err(ConfigError::OneAddress(addr)),

@@ -1,6 +1,7 @@
 //! Where a [`Config`] came from, and how a running node reloads it.
 //!
-//! The engine cannot depend on the program's option parser, so it reaches the options through the trait [`Options`].
+//! The engine cannot depend on the program's option parser, so it reaches the options through the trait
+//! [`Options`].
 
 use std::{any::Any, fmt, panic::RefUnwindSafe, sync::Arc};
 
@@ -9,7 +10,7 @@ use super::{Config, ConfigError, Grantee, Service, contacts::ContactList};
 /// The subject of the fault of a node whose program was replaced or deleted since its start.
 pub(crate) const REPLACED_PROGRAM: &str = "program";
 
-/// What a node needs to know about the options behind its `Config`. The default is for a node that is embedded in
+/// Information about the options behind a node's `Config`. The default is for a node that is embedded in
 /// another program.
 #[derive(Clone, Debug, Default)]
 pub struct ConfigSource {
@@ -24,7 +25,8 @@ pub struct ConfigSource {
     pub(crate) forbids_public_rooms: bool,
     /// The file that should name the node's rooms, if it is empty and no option names a room.
     pub(crate) empty_file: Option<String>,
-    /// A sentence about each setting that the script of a system service has left out of the configuration file.
+    /// A sentence about each setting that the script of a system service has left out of the configuration
+    /// file.
     pub(crate) skipped: Vec<String>,
     /// Whether the web page may pair and grant permissions from any address.
     pub(crate) has_web_grants: bool,
@@ -34,7 +36,8 @@ pub struct ConfigSource {
     pub(crate) forbids_memory: bool,
     /// Whether the node runs until a signal stops it, and rejoins the rooms that it has joined by pairing.
     pub(crate) is_service: bool,
-    /// Whether the user's default configuration file decides where the state is, since the command line does not.
+    /// Whether the user's default configuration file decides where the state is, since the command line does
+    /// not.
     pub(crate) leaves_state_to_user: bool,
 }
 
@@ -43,17 +46,18 @@ pub(crate) trait Options: Any + Send + Sync + RefUnwindSafe {
     /// Reads the files from the disk again. The command line still takes precedence.
     fn read_again(&self) -> Result<Config, ConfigError>;
 
-    /// Returns the options that differ from those `before` the reload. Options that need a restart are compared with
-    /// those of the `start` instead, so that they are reported until they have their original values again.
+    /// Returns the options that differ from those `before` the reload. Options that need a restart are
+    /// compared with those of the `start` instead, so that they are reported until they have their original
+    /// values again.
     fn changes(&self, before: &ConfigSource, start: &ConfigSource) -> OptionChanges;
 
-    /// Resolves the names of contacts in the options with `list`, and updates `config`. Returns whether the options
-    /// have any such names.
+    /// Resolves the names of contacts in the options with `list`, and updates `config`. Returns whether the
+    /// options have any such names.
     fn set_contacts(&self, list: &ContactList, config: &mut Config) -> bool;
 }
 
-/// Prints no content, since the `Config` shows what the options mean. As a supertrait, `Debug` would be linked into
-/// every program, although none calls it.
+/// Prints no content, since the `Config` shows what the options mean. As a supertrait, `Debug` would be
+/// linked into every program, although none calls it.
 impl fmt::Debug for dyn Options {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Options").finish_non_exhaustive()
@@ -64,7 +68,8 @@ impl ConfigSource {
     /// Reads the files from the disk again.
     ///
     /// # Errors
-    /// Fails as a start would. Also fails if there is no file, or if it is not a regular file, which might never end.
+    /// Fails as a start would. Also fails if there is no file, or if it is not a regular file, which might
+    /// never end.
     pub(crate) fn read_again(&self) -> Result<Config, ConfigError> {
         match &self.options {
             Some(options) if self.is_reloadable => options.read_again(),

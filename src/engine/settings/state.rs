@@ -32,8 +32,8 @@ pub struct Kept {
 }
 
 impl Kept {
-    /// Returns the paths for an identity. The files are in `state_dir` if the user has named one, and otherwise beside
-    /// the key. Without either, there are no files.
+    /// Returns the paths for an identity. The files are in `state_dir` if the user has named one, and
+    /// otherwise beside the key. Without either, there are no files.
     pub(crate) fn new(identity: &IdentitySource, state_dir: Option<PathBuf>) -> Option<Self> {
         if let Some(dir) = state_dir {
             return Some(Kept::in_dir(&dir));
@@ -116,11 +116,12 @@ pub(crate) fn home_state_dir() -> Option<PathBuf> {
     env::home_dir().filter(|home| home.is_absolute()).map(|home| home.join(".local/state/warren"))
 }
 
-/// Returns this user's configuration file, if it exists. Files in `/etc/warren` are only for the system services that
-/// name them.
+/// Returns this user's configuration file, if it exists. Files in `/etc/warren` are only for the system
+/// services that name them.
 pub(crate) fn user_file() -> Option<String> {
     let path = user_file_path()?;
-    // A broken link counts as an unreadable file and not as a missing one, since it may have named a private room.
+    // A broken link counts as an unreadable file and not as a missing one, since it may have named a private
+    // room.
     let is_there =
         !path.starts_with("/etc/warren") && (store::exists(&path) || store::has_broken_link(&path));
     is_there.then(|| crate::base::files::os_text::encode(path))
@@ -134,7 +135,8 @@ pub(crate) fn user_file_path() -> Option<PathBuf> {
     Some(usual_dir("XDG_CONFIG_HOME", ".config")?.join("warren.conf"))
 }
 
-/// Returns `warren` in the directory that an XDG variable names, or else in `in_home` below the home directory.
+/// Returns `warren` in the directory that an XDG variable names, or else in `in_home` below the home
+/// directory.
 fn usual_dir(variable: &str, in_home: &str) -> Option<PathBuf> {
     let absolute = |name: &str| env::var_os(name).map(PathBuf::from).filter(|p| p.is_absolute());
     Some(absolute(variable).or_else(|| absolute("HOME").map(|home| home.join(in_home)))?.join("warren"))

@@ -1,5 +1,5 @@
-//! Chooses the transports and the default addresses to listen on, and parses the sites from which browsers may
-//! connect.
+//! Chooses the transports and the default addresses to listen on, and parses the sites from which browsers
+//! may connect.
 
 use libp2p::{Multiaddr, multiaddr::Protocol};
 
@@ -24,8 +24,8 @@ pub(crate) fn transports(
     }
 }
 
-/// Returns the addresses to listen on all interfaces. With port 0, the system assigns a free port for each IP family
-/// and transport.
+/// Returns the addresses to listen on all interfaces. With port 0, the system assigns a free port for each IP
+/// family and transport.
 pub(crate) fn everywhere(
     port: u16,
     udp_port: Option<u16>,

@@ -1,5 +1,5 @@
-//! Parses the options for tunnels: the ports that this node forwards to peers, the services that peers may use here,
-//! and the *fleet* of nodes that this node controls.
+//! Parses the options for tunnels: the ports that this node forwards to peers, the services that peers may
+//! use here, and the *fleet* of nodes that this node controls.
 
 use std::{fmt, net::SocketAddr, str::FromStr};
 
@@ -20,7 +20,8 @@ pub struct TunnelConfig {
     pub fleet: Vec<Grantee>,
 }
 
-/// A TCP or UDP port, written `[HOST:]PORT[/udp]`. The host is an IP address, and 127.0.0.1 if it is left out.
+/// A TCP or UDP port, written `[HOST:]PORT[/udp]`. The host is an IP address, and 127.0.0.1 if it is left
+/// out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Port {
     pub addr: SocketAddr,
@@ -37,7 +38,7 @@ pub(crate) struct ForwardRule {
     pub(crate) port: Port,
 }
 
-/// What a channel of a tunnel leads to at the other peer.
+/// The destination of a tunnel's channel at the other peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Service {
     Port(Port),
@@ -113,8 +114,8 @@ impl ForwardRule {
 }
 
 impl Port {
-    /// Parses the two ends of a forward, which are both UDP if either is. Also returns whether the local end was
-    /// written without an IP address.
+    /// Parses the two ends of a forward, which are both UDP if either is. Also returns whether the local end
+    /// was written without an IP address.
     pub(crate) fn ends(local: &str, remote: &str) -> Result<([Port; 2], bool), String> {
         let ends: [Port; 2] = [local.parse()?, remote.parse()?];
         let is_udp = ends[0].is_udp || ends[1].is_udp;

@@ -1,5 +1,5 @@
-//! Reads the files that control access to the MQTT server: passwords and ACL in mosquitto's formats, and the TLS
-//! certificate.
+//! Reads the files that control access to the MQTT server: passwords and ACL in mosquitto's formats, and the
+//! TLS certificate.
 //!
 //! [`MqttFiles`] passes their content to the running server, at the start and after each reload.
 
@@ -47,8 +47,8 @@ type Hashes = Vec<(&'static str, [u8; 32])>;
 /// A line `topic` or `pattern` of the ACL file.
 #[derive(Clone)]
 pub(crate) struct AclLine {
-    /// The user to whom a `topic` line applies, which is empty for clients without a user name. `None` for a `pattern`
-    /// line, which applies to all clients.
+    /// The user to whom a `topic` line applies, which is empty for clients without a user name. `None` for a
+    /// `pattern` line, which applies to all clients.
     pub(crate) user: Option<String>,
     /// A combination of [`Self::READ`] and [`Self::WRITE`]. A `deny` line has neither.
     pub(crate) rights: u8,
@@ -60,8 +60,8 @@ impl AclLine {
     pub(crate) const WRITE: u8 = 2;
 }
 
-/// A handle to the files as they were last read. The server has a clone, through which it gets their content at the
-/// start and after each reload.
+/// A handle to the files as they were last read. The server has a clone, through which it gets their content
+/// at the start and after each reload.
 #[derive(Clone, Default)]
 pub(crate) struct MqttFiles {
     hashes: Hashes,
@@ -86,8 +86,8 @@ impl std::fmt::Debug for MqttFiles {
 impl MqttFiles {
     /// Reads the files, and also returns the users.
     ///
-    /// An unusable certificate is not an error, only an [obstacle](Self::obstacle). Other programs replace the
-    /// certificate, and the node may be the only way into its machine.
+    /// An unusable certificate is not an error, only an [obstacle](Self::obstacle). Other programs replace
+    /// the certificate, and the node may be the only way into its machine.
     pub(crate) fn read(paths: &MqttPaths<'_>) -> Result<(Self, Vec<MqttUser>), String> {
         let mut all = MqttFiles::default();
         let mut access = MqttAccess::default();
@@ -131,8 +131,8 @@ impl MqttFiles {
         self.unread.server.wake();
     }
 
-    /// Returns the content of the files, once after each time that they were read. The task of `cx` is woken at the
-    /// next reload.
+    /// Returns the content of the files, once after each time that they were read. The task of `cx` is woken
+    /// at the next reload.
     pub(crate) fn take(&self, cx: &Context<'_>) -> Option<MqttAccess> {
         self.unread.server.register(cx.waker());
         self.replace(None)
@@ -234,7 +234,8 @@ fn parse_acl_line(word: &str, rest: &str, user: &str) -> Option<AclLine> {
         "read" => (AclLine::READ, filter),
         "write" => (AclLine::WRITE, filter),
         "deny" => (0, filter),
-        // A topic followed by a comment. The slash distinguishes it from a mistyped permission before the filter `#`.
+        // A topic followed by a comment. The slash distinguishes it from a mistyped permission before the
+        // filter `#`.
         _ if first.contains('/') && filter.starts_with('#') => (AclLine::READ | AclLine::WRITE, first),
         _ => return None,
     };

@@ -1,4 +1,5 @@
-//! Replaces `access.rs` in a build without the MQTT server. Such a build rejects the options for the server's files.
+//! Replaces `access.rs` in a build without the MQTT server. Such a build rejects the options for the server's
+//! files.
 
 use super::{MqttPaths, MqttUser};
 
