@@ -1,8 +1,8 @@
 //! Opens the state directory when a node starts: loads or creates the node's key, locks it, and removes the
 //! leftovers of interrupted writes.
 //!
-//! The directory belongs to the node that holds the lock of the key. If the default key cannot be used, the node
-//! may fall back to a temporary identity without any files.
+//! The directory belongs to the node that holds the lock of the key. If the default key cannot be used, the
+//! node may fall back to a temporary identity without any files.
 
 pub(crate) mod token_rights;
 
@@ -30,11 +30,12 @@ pub(crate) enum NoKey {
     InUse(String),
 }
 
-/// Returns the node's key and its lock. The lock keeps a second node from using the same identity and files, in which
-/// case each node would lose half of its peers to the other. `patience` is how long to wait for another node to
-/// release the lock.
+/// Returns the node's key and its lock. The lock keeps a second node from using the same identity and files,
+/// in which case each node would lose half of its peers to the other. `patience` is how long to wait for
+/// another node to release the lock.
 ///
-/// If the node falls back to a temporary identity, this clears `config.kept`, since the files belong to another one.
+/// If the node falls back to a temporary identity, this clears `config.kept`, since the files belong to
+/// another one.
 pub(crate) fn open_directory(
     config: &mut Config,
     patience: Duration,
@@ -114,8 +115,9 @@ pub(crate) fn check_disk(key: &Path, config: &Config) -> Result<(), IdentityErro
     }
 }
 
-/// Whether a key is missing because its disk is not mounted. That is assumed if a symbolic link to the key is broken,
-/// or if a file elsewhere shows that the node has run before and the key's directory looks like an empty mount point.
+/// Whether a key is missing because its disk is not mounted. That is assumed if a symbolic link to the key is
+/// broken, or if a file elsewhere shows that the node has run before and the key's directory looks like an
+/// empty mount point.
 fn is_on_absent_disk(key: &Path, config: &Config) -> bool {
     if !matches!(key.try_exists(), Ok(false)) {
         return false;

@@ -1,8 +1,8 @@
 //! Decides which permissions the access token of the node's web page has.
 //!
-//! A token issued by version 0.2 could neither grant permissions nor read files, and one of 0.3 could not change
-//! messages. An upgrade must not widen that. A token does not show its age, so the first start after the upgrade
-//! decides, and stores the result in a file beside the token:
+//! A token issued by version 0.2 could neither grant permissions nor read files, and one of 0.3 could not
+//! change messages. An upgrade must not widen that. A token does not show its age, so the first start after
+//! the upgrade decides, and stores the result in a file beside the token:
 //!
 //! ```text
 //! warren token rights 1
@@ -44,8 +44,9 @@ impl TokenRights {
 const LATER_FILES: [&str; 5] =
     ["contacts", "remembered", "private-rooms.names", "history.typed", "mqtt-sessions"];
 
-/// Stores the token's permissions unless they are stored already, and reports a damaged file. This must run before
-/// the node writes any other file. `has_page` is whether the node serves the page, and so will create a missing token.
+/// Stores the token's permissions unless they are stored already, and reports a damaged file. This must run
+/// before the node writes any other file. `has_page` is whether the node serves the page, and so will create
+/// a missing token.
 pub(super) fn settle(kept: &Kept, has_page: bool, faults: &FaultList) {
     let needs_write = if store::exists(&kept.web_token) { !store::exists(&path(kept)) } else { has_page };
     if needs_write && let Err(e) = files::write_atomically(&path(kept), of(kept).text()) {
