@@ -1,8 +1,8 @@
-//! The features that a node offers to its users (rooms, blobs, direct messages, transfers, tunnels and pairing), and
-//! the event loop in [`node`] that owns their state.
+//! The features that a node offers to its users (rooms, blobs, direct messages, transfers, tunnels and
+//! pairing), and the event loop in [`node`] that owns their state.
 //!
-//! This layer may use `base` and `net`. It gets typed [`settings`], never command-line options, and clients reach a
-//! running node through [`api`].
+//! This layer may use `base` and `net`. It gets typed [`settings`], never command-line options, and clients
+//! reach a running node through [`api`].
 
 pub(crate) mod api;
 pub(crate) mod backup;

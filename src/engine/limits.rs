@@ -7,27 +7,27 @@ use crate::net::{
     discovery::kademlia::limits::DHT_RECORD_TTL,
 };
 
-/// First pause before retrying something that the configuration names but that does not work yet, such as an address
-/// that DHCP assigns later. The pause doubles up to [`NAMED_RETRY_MOST`].
+/// First pause before retrying something that the configuration names but that does not work yet, such as an
+/// address that DHCP assigns later. The pause doubles up to [`NAMED_RETRY_MOST`].
 pub const NAMED_RETRY_FIRST: Duration = Duration::from_secs(1);
 
-/// Maximum pause between those retries. An attempt costs a few system calls, and a user waits no longer than this
-/// after the address has appeared.
+/// Maximum pause between those retries. An attempt costs a few system calls, and a user waits no longer than
+/// this after the address has appeared.
 pub const NAMED_RETRY_MOST: Duration = Duration::from_secs(5);
 
-/// Maximum size of the events queued for one client of the control socket, counted by their texts: about 3,000 chat
-/// lines. All clients together may hold 8 MB.
+/// Maximum size of the events queued for one client of the control socket, counted by their texts: about
+/// 3,000 chat lines. All clients together may hold 8 MB.
 pub const CONTROL_EVENT_BYTES: usize = 1024 * 1024;
 
 /// How long an embedded node waits for the lock of its key. The holder may be shutting down.
 pub const KEY_LOCK: Duration = GOODBYE.saturating_mul(2);
 
-/// How long the program waits for the lock of its key. The node of `warren ssh` holds the key for a little more than a
-/// second after ssh has exited.
+/// How long the program waits for the lock of its key. The node of `warren ssh` holds the key for a little
+/// more than a second after ssh has exited.
 pub const KEY_LOCK_OF_CLIENT: Duration = GOODBYE.saturating_mul(4);
 
-/// How long a node that stops after sending messages waits until peers have received them. That is enough for a full
-/// queue at 1 Mbit/s, and `CONTROL_TIMEOUT` is longer.
+/// How long a node that stops after sending messages waits until peers have received them. That is enough for
+/// a full queue at 1 Mbit/s, and `CONTROL_TIMEOUT` is longer.
 pub const DELIVERY: Duration = Duration::from_secs(20);
 
 /// Interval at which a node checks whether its streams have accepted those messages.
@@ -38,12 +38,12 @@ const _: () = assert!(DELIVERY_PING.as_secs() < DELIVERY.as_secs());
 /// How long a node may take to say goodbye to its rooms when it shuts down.
 pub const GOODBYE: Duration = Duration::from_millis(500);
 
-/// Maximum size of a large payload, such as a photograph or the description of a house's devices. A node's budget may
-/// allow less.
+/// Maximum size of a large payload, such as a photograph or the description of a house's devices. A node's
+/// budget may allow less.
 pub(crate) const LARGE_BYTES: usize = 16 * 1024 * 1024;
 
-/// Size of the pieces in which a large payload is sent and verified. A piece delays chat by 13 ms at 10 Mbit/s. Peers
-/// depend on this number.
+/// Size of the pieces in which a large payload is sent and verified. A piece delays chat by 13 ms at
+/// 10 Mbit/s. Peers depend on this number.
 pub(crate) const BODY_PIECE_BYTES: usize = 16 * 1024;
 
 // The hashes of all pieces must fit into one message.
@@ -52,11 +52,12 @@ const _: () = assert!(LARGE_BYTES / BODY_PIECE_BYTES * 32 < u16::MAX as usize);
 /// Maximum number of contacts of a node, and of former names of contacts.
 pub(crate) const CONTACTS: usize = 64;
 
-/// Maximum number of stored addresses of one contact. The address book must have room for new ones besides these.
+/// Maximum number of stored addresses of one contact. The address book must have room for new ones besides
+/// these.
 pub(crate) const CONTACT_ADDRESSES: usize = SAVED_ADDRESSES;
 
-/// Size in bytes up to which a reader's queue is filled with events from the history. Refilling starts when half of
-/// them are read.
+/// Size in bytes up to which a reader's queue is filled with events from the history. Refilling starts when
+/// half of them are read.
 pub(crate) const FEED_BYTES: usize = 128 * 1024;
 
 /// Maximum number of addresses in a member's presence announcement.
@@ -65,22 +66,24 @@ pub const PRESENCE_ADDRESSES: usize = 8;
 /// Maximum value of `--keep-bytes`, which is the size of the remembered messages of all rooms.
 pub const HISTORY_BYTES_MOST: u64 = 256 * 1024 * 1024;
 
-/// A recovered message that is younger than this counts as merely late, and is shown like any other. This covers the
-/// time until a dead connection is noticed (`DEAD_LINK`), and the time to find another path.
+/// A recovered message that is younger than this counts as merely late, and is shown like any other. This
+/// covers the time until a dead connection is noticed (`DEAD_LINK`), and the time to find another path.
 pub const HISTORY_YOUNG: Duration = Duration::from_secs(120);
 
-/// Maximum number of peers whose nickname and mailbox are remembered for when they are away, at up to 700 bytes each.
+/// Maximum number of peers whose nickname and mailbox are remembered for when they are away, at up to 700
+/// bytes each.
 pub const MAIL_CONTACTS: usize = 256;
 
 /// Maximum number of peers given with `--mailbox-for`, enough for a household. Their messages may take 2 MiB.
 pub const MAILBOX_OWNERS: usize = 8;
 
-/// Maximum number of members and invitations of one room for which a node publishes address records in the mainline
-/// DHT, and of peers that it looks up there by their IDs. A record costs a put an hour, so 0.6 MB a day.
+/// Maximum number of members and invitations of one room for which a node publishes address records in the
+/// mainline DHT, and of peers that it looks up there by their IDs. A record costs a put an hour, so 0.6 MB a
+/// day.
 pub(crate) const RELATIONS: usize = 12;
 
-/// Minimum number of other members from which a private room has a shared slot in the mainline DHT. The address
-/// records of fewer members are read just as quickly.
+/// Minimum number of other members from which a private room has a shared slot in the mainline DHT. The
+/// address records of fewer members are read just as quickly.
 pub(crate) const BOARD_MEMBERS: usize = 2;
 
 /// Maximum number of open invitations and keepers of a private room.
@@ -101,8 +104,8 @@ pub const TUNNEL_CALLS: usize = 16;
 /// Maximum length of the name of a service. An IPv6 address with port and protocol has 51 bytes.
 pub const SERVICE_NAME_BYTES: usize = 64;
 
-/// Maximum number of values of each option that grants a permission, and of grantees of a service. A grant takes about
-/// 150 bytes.
+/// Maximum number of values of each option that grants a permission, and of grantees of a service. A grant
+/// takes about 150 bytes.
 pub const GRANTS: usize = 256;
 
 /// Maximum size of the file with the web page's token, to which an editor may have added a comment.
@@ -112,8 +115,9 @@ pub(crate) const WEB_TOKEN_FILE_BYTES: u64 = 1024;
 
 /// Delay between the first two announcements of a room. It doubles each time, up to [`DHT_PROVIDE_MOST`].
 ///
-/// An announcement dials those of the `DHT_REPLICATION` nodes that are not neighbours, which costs 60 kB. While the
-/// node still discovers the DHT, it announces again anyway whenever the number of known nodes has doubled.
+/// An announcement dials those of the `DHT_REPLICATION` nodes that are not neighbours, which costs 60 kB.
+/// While the node still discovers the DHT, it announces again anyway whenever the number of known nodes has
+/// doubled.
 pub const DHT_PROVIDE_FIRST: Duration = Duration::from_secs(5 * 60);
 
 /// Maximum delay between two announcements of a room. Two renewals may be lost before the record expires.
@@ -123,15 +127,16 @@ pub const DHT_PROVIDE_MOST: Duration = Duration::from_secs(20 * 60);
 /// [`DHT_LOOKUP_MOST`].
 pub const DHT_LOOKUP_FIRST: Duration = Duration::from_secs(2);
 
-/// Maximum delay between two lookups of a room that has too few neighbours. A lookup asks about ten nodes, most of
-/// which have to be dialled for it, and costs 60 kB.
+/// Maximum delay between two lookups of a room that has too few neighbours. A lookup asks about ten nodes,
+/// most of which have to be dialled for it, and costs 60 kB.
 pub const DHT_LOOKUP_MOST: Duration = Duration::from_secs(10 * 60);
 
-/// Minimum interval between the queries of a room that has enough neighbours, even if the number of known nodes has
-/// doubled or this node has new addresses. A random part of up to a half is added or subtracted.
+/// Minimum interval between the queries of a room that has enough neighbours, even if the number of known
+/// nodes has doubled or this node has new addresses. A random part of up to a half is added or subtracted.
 ///
-/// Each repetition dials up to 24 nodes. When 67 nodes start together, the DHT that each knows doubles six times in
-/// half a minute, and the addresses of each change twice. The room's members learn new addresses by gossip.
+/// Each repetition dials up to 24 nodes. When 67 nodes start together, the DHT that each knows doubles six
+/// times in half a minute, and the addresses of each change twice. The room's members learn new addresses by
+/// gossip.
 pub const DHT_STEADY: Duration = Duration::from_secs(120);
 
 /// Delay between two lookups of a room that has enough neighbours.
@@ -139,8 +144,9 @@ pub const DHT_STEADY: Duration = Duration::from_secs(120);
 /// This is how long a room may stay split in two parts that do not know of each other.
 pub const DHT_LOOKUP_SATISFIED: Duration = Duration::from_secs(20 * 60);
 
-/// Maximum number of queries for rooms that start in a burst. Each opens up to two streams to a peer. In a small DHT
-/// they all go to one peer and finish at once, and that peer closes the connection beyond `STREAM_BURST` streams.
+/// Maximum number of queries for rooms that start in a burst. Each opens up to two streams to a peer. In a
+/// small DHT they all go to one peer and finish at once, and that peer closes the connection beyond
+/// `STREAM_BURST` streams.
 pub(crate) const DHT_QUERY_BURST: u32 = 12;
 
 /// Minimum interval between the announcements of a node whose addresses have changed.
@@ -156,12 +162,12 @@ const _: () = assert!(3 * DHT_STEADY.as_secs() / 2 < DHT_PROVIDE_FIRST.as_secs()
 
 // ---- ports --------------------------------------------------------------------------------------
 
-/// Maximum number of channels in a tunnel between two nodes that announce their capacity. Each channel needs a file
-/// descriptor. One service gets up to 1,205 of them.
+/// Maximum number of channels in a tunnel between two nodes that announce their capacity. Each channel needs
+/// a file descriptor. One service gets up to 1,205 of them.
 pub(crate) const TUNNEL_PLACES: usize = 1280;
 
-/// Number of channels of a service that get the full initial window, and are served even while file descriptors are
-/// scarce. Further channels are called *extra*.
+/// Number of channels of a service that get the full initial window, and are served even while file
+/// descriptors are scarce. Further channels are called *extra*.
 pub(crate) const SERVICE_CHANNELS: usize = 32;
 
 /// Maximum number of senders to one forwarded UDP port. The sender that was silent longest is evicted.
@@ -169,6 +175,6 @@ pub(crate) const PORT_SENDERS: usize = 1024;
 
 // ---- monitoring ---------------------------------------------------------------------------------
 
-/// How long a node that meets nobody looks for members before it reports that it is ready. A cluster's DNS caches a
-/// missing name for 5 s.
+/// How long a node that meets nobody looks for members before it reports that it is ready. A cluster's DNS
+/// caches a missing name for 5 s.
 pub(crate) const READY_ALONE: Duration = Duration::from_secs(10);

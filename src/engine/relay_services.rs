@@ -1,5 +1,5 @@
-//! The services that a relay offers to other libp2p programs besides circuits: a rendezvous point, and dial-backs for
-//! AutoNAT v1.
+//! The services that a relay offers to other libp2p programs besides circuits: a rendezvous point, and
+//! dial-backs for AutoNAT v1.
 //!
 //! This module also counts the requests that the relay refuses, for the metrics and for a fault.
 
@@ -45,7 +45,8 @@ pub(crate) struct RelayServices {
     reviewed: Refusals,
 }
 
-/// A request that the node has to pass to [`RelayServices::on_rendezvous`] or [`RelayServices::on_dial_back`].
+/// A request that the node has to pass to [`RelayServices::on_rendezvous`] or
+/// [`RelayServices::on_dial_back`].
 pub(crate) enum ServiceRequest {
     Rendezvous(Request),
     DialBack(Request),
@@ -76,7 +77,8 @@ impl RelayServices {
         self.rendezvous.respond(request, future::ready(response).boxed());
     }
 
-    /// Answers an AutoNAT v1 request by dialling the client's addresses, if the policy and the rate limit allow.
+    /// Answers an AutoNAT v1 request by dialling the client's addresses, if the policy and the rate limit
+    /// allow.
     pub(crate) fn on_dial_back(
         &mut self,
         request: Request,

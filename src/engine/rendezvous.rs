@@ -1,8 +1,9 @@
 //! Schedules the Kademlia queries by which the members of a room find each other: lookups of the members, and
 //! announcements of this node as a provider of the room's key.
 //!
-//! A room is *satisfied* while enough of its members are neighbours, and is then queried less often. This module does
-//! no I/O and takes the time as an argument. The node runs the queries that [`Rendezvous::next`] returns.
+//! A room is *satisfied* while enough of its members are neighbours, and is then queried less often. This
+//! module does no I/O and takes the time as an argument. The node runs the queries that [`Rendezvous::next`]
+//! returns.
 
 use std::time::{Duration, Instant};
 
@@ -25,13 +26,14 @@ use crate::{
     },
 };
 
-/// Replaces [`limits::DHT_LOOKUP_MOST`] on a metered uplink, or if the DHT is a single relay at which this node can be
-/// reached.
+/// Replaces [`limits::DHT_LOOKUP_MOST`] on a metered uplink, or if the DHT is a single relay at which this
+/// node can be reached.
 ///
 /// A member that comes later finds this node by its own lookup.
 const DHT_LOOKUP_RARE: Duration = Duration::from_secs(60 * 60);
 
-/// Interval between queries once [`limits::DHT_QUERY_BURST`] is spent. That uses a fifth of the streams that a peer accepts.
+/// Interval between queries once [`limits::DHT_QUERY_BURST`] is spent. That uses a fifth of the streams that
+/// a peer accepts.
 const DHT_QUERY_PACE: Duration = STREAM_INTERVAL.saturating_mul(10);
 
 /// Rate limit for the queries of all rooms together.
@@ -45,7 +47,8 @@ pub struct Rendezvous {
     routes: usize,
     /// Announcements wait until this time, because an address at a relay is expected.
     held_until: Option<Instant>,
-    /// [`limits::DHT_STEADY`] with a random part, so that nodes that started together do not stay synchronised.
+    /// [`limits::DHT_STEADY`] with a random part, so that nodes that started together do not stay
+    /// synchronised.
     steady_interval: Duration,
     /// The token bucket for [`PACE`].
     pace: Option<Bucket>,
@@ -83,8 +86,8 @@ impl Task {
         Task { due: now, delay, busy: false, routes: 0, started: None, is_outdated: false }
     }
 
-    /// Schedules the next query after the current delay, shortened by up to a fifth, and doubles the delay up to
-    /// `most`. `min_interval` is for [`Self::repeat`].
+    /// Schedules the next query after the current delay, shortened by up to a fifth, and doubles the delay up
+    /// to `most`. `min_interval` is for [`Self::repeat`].
     fn wait(&mut self, most: Duration, min_interval: Duration, now: Instant, jitter: f64) {
         self.busy = false;
         let delay = Backoff { first: self.delay, most }.advance(&mut self.delay);
@@ -94,8 +97,8 @@ impl Task {
         }
     }
 
-    /// Repeats the query because its content has changed: at once, but no sooner than `min_interval` after its latest
-    /// start.
+    /// Repeats the query because its content has changed: at once, but no sooner than `min_interval` after
+    /// its latest start.
     fn repeat(&mut self, min_interval: Duration, now: Instant) {
         self.is_outdated = self.busy;
         let earliest = self.started.map_or(now, |started| now.max(started + min_interval));
@@ -168,8 +171,8 @@ impl Rendezvous {
         self.rooms.iter().filter(move |(_, state)| is_wanted(state)).map(|(room, _)| room)
     }
 
-    /// Sets whether enough members of a room are neighbours. When they become too few, the room is looked up again
-    /// soon.
+    /// Sets whether enough members of a room are neighbours. When they become too few, the room is looked up
+    /// again soon.
     pub fn satisfied(&mut self, room: &Room, satisfied: bool, now: Instant) {
         if let Some(state) = self.rooms.get_mut(room) {
             if state.satisfied && !satisfied {
@@ -180,8 +183,8 @@ impl Rendezvous {
         }
     }
 
-    /// Sets the number of known DHT nodes. Queries from a time with half as many nodes are repeated, since other nodes
-    /// are responsible for the keys now, and the first ones may have been malicious.
+    /// Sets the number of known DHT nodes. Queries from a time with half as many nodes are repeated, since
+    /// other nodes are responsible for the keys now, and the first ones may have been malicious.
     pub fn routes(&mut self, routes: usize, now: Instant) {
         if std::mem::replace(&mut self.routes, routes) >= routes {
             return;
@@ -204,8 +207,8 @@ impl Rendezvous {
         }
     }
 
-    /// Sets whether this node has a reservation at a relay. A change resets the longest interval of lookups, since
-    /// members may have missed this node.
+    /// Sets whether this node has a reservation at a relay. A change resets the longest interval of lookups,
+    /// since members may have missed this node.
     pub(crate) fn set_findable(&mut self, is_findable: bool, now: Instant) {
         if std::mem::replace(&mut self.is_findable, is_findable) != is_findable {
             for state in self.rooms.values_mut().filter(|state| !state.satisfied) {
@@ -215,8 +218,8 @@ impl Rendezvous {
         }
     }
 
-    /// Postpones the due queries of rooms with enough neighbours, because nodes are short of CPU and a query dials a
-    /// dozen of them. No query is postponed beyond its longest regular interval.
+    /// Postpones the due queries of rooms with enough neighbours, because nodes are short of CPU and a query
+    /// dials a dozen of them. No query is postponed beyond its longest regular interval.
     pub(crate) fn on_strain(&mut self, now: Instant) {
         for state in self.rooms.values_mut().filter(|state| state.satisfied) {
             for (task, most) in [
@@ -265,8 +268,8 @@ impl Rendezvous {
         Some(query)
     }
 
-    /// Handles the end of a query, and schedules the next one. A failed query is repeated within seconds. `jitter` is
-    /// a random number in 0..1.
+    /// Handles the end of a query, and schedules the next one. A failed query is repeated within seconds.
+    /// `jitter` is a random number in 0..1.
     pub fn done(&mut self, query: DhtQuery, succeeded: bool, now: Instant, jitter: f64) {
         let (DhtQuery::Provide(key) | DhtQuery::Lookup(key)) = query;
         let Some(state) = self.rooms.values_mut().find(|state| state.key == key) else { return };
@@ -274,7 +277,8 @@ impl Rendezvous {
         let min_interval = state.min_interval(self.steady_interval);
         let (task, most) = match query {
             DhtQuery::Provide(_) => (&mut state.provide, limits::DHT_PROVIDE_MOST),
-            // A room with enough neighbours is still looked up from time to time, since it may be split in two.
+            // A room with enough neighbours is still looked up from time to time, since it may be split in
+            // two.
             DhtQuery::Lookup(_) if state.satisfied => {
                 state.lookup.delay = limits::DHT_LOOKUP_SATISFIED;
                 (&mut state.lookup, limits::DHT_LOOKUP_SATISFIED)
@@ -294,8 +298,8 @@ impl Rendezvous {
         if is_outgrown {
             task.run_soon(now, pause);
         }
-        // Two members that look up the room before either is announced would both have to wait. So look again after
-        // the first announcement: the member that announces later then finds the other one.
+        // Two members that look up the room before either is announced would both have to wait. So look again
+        // after the first announcement: the member that announces later then finds the other one.
         if let DhtQuery::Provide(_) = query
             && is_first
             && !state.satisfied
