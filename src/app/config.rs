@@ -1,5 +1,8 @@
-//! Turns options into settings: the command line and the configuration file go in, and a [`Config`] or one clear error
-//! comes out.
+//! Turns options into settings: the command line and the configuration file go in, and a validated [`Config`]
+//! or one clear error comes out.
+//!
+//! `cli` parses the options into strings, and `engine::settings` defines the validated types. This module
+//! runs at the start, and again for each reload.
 
 pub(super) mod file;
 pub(crate) mod mainline;
@@ -59,12 +62,13 @@ use crate::{
 const PUBLIC_STUN: [(&str, u16); 2] = [("stun.l.google.com", 19302), ("global.stun.twilio.com", 3478)];
 
 impl Config {
-    /// Checks the options of a command line, and those of the configuration file that it names.
+    /// Validates the options of a command line, together with those of the configuration file that it names.
     pub(crate) fn new(given: NodeOptions) -> Result<Self, ConfigError> {
         Self::read(given, false)
     }
 
-    /// The same. `is_users_file`: the command line did not name the file, so its own rooms come first.
+    /// Like [`Self::new`]. `is_users_file` is true if the file is the user's default one, which the command
+    /// line did not name. The rooms of the command line then come before those of the file.
     pub(crate) fn read(given: NodeOptions, is_users_file: bool) -> Result<Self, ConfigError> {
         let (file, mut all) = file::ConfigFile::read(&given)?;
         let rooms_of_file = all.room.len();
@@ -79,12 +83,13 @@ impl Config {
                 0 => options.room.clear(),
                 _ => options.room[..rooms_of_file + given_rooms].rotate_left(rooms_of_file),
             }
-            // The file's texts are meant for the file's first room.
+            // The file's `publish` texts are meant for the file's first room, which is no longer the first.
             if options.room.len() > given_rooms {
                 options.publish.clone_from(&given.publish);
             }
         }
-        // Releases print this form for a node without an address, so it cannot be refused.
+        // Released versions print such an invitation for a node without an address, so it only gets a
+        // warning.
         for room in
             options.room.iter().filter(|room| Invitation::begins(room) && !room.contains(['?', '#', '%']))
         {
@@ -94,33 +99,42 @@ impl Config {
         }
         warn_of_thousands(&all);
         let has_no_room = all.room_file.is_some() && options.room.is_empty();
-        let options = match features::PAIRING.is_built {
-            true => names::with_stored(options).map_err(|e| file.blame(e, &given))?,
-            false => options,
+        let options = if features::PAIRING.is_built {
+            names::resolve_with_stored_contacts(options).map_err(|e| file.locate_error(e, &given))?
+        } else {
+            options
         };
-        let mut config = check(options).map_err(|e| file.blame(e, &given))?;
-        if let Some(why) = config.mqtt_files.obstacle().filter(|_| given.check) {
-            return Err(file.blame(ConfigError::Mqtt(why), &given));
+        let mut config = check(options).map_err(|e| file.locate_error(e, &given))?;
+        if let Some(why) = config.mqtt_files.obstacle()
+            && given.check
+        {
+            return Err(file.locate_error(ConfigError::Mqtt(why), &given));
         }
-        let is_in_default =
+        let is_in_default_room =
             !config.rooms.is_empty() && (has_no_room || all.room.is_empty() && all.room_file.is_none());
-        let empty_file = all.room_file.clone().or(given.config.clone().filter(|_| file.is_blank()));
+        let blank_config = match &given.config {
+            Some(path) if file.is_blank() => Some(path.clone()),
+            _ => None,
+        };
+        let empty_file = if is_in_default_room { all.room_file.clone().or(blank_config) } else { None };
         if has_no_room {
             config.rooms.clear();
         }
-        config.source =
-            ReadOptions { given, all, is_users_file }.into_source(empty_file.filter(|_| is_in_default));
+        config.source = ReadOptions { given, all, is_users_file }.into_source(empty_file);
         Ok(config)
     }
 
-    /// For the node of a command, which leaves these ports to `warren run`.
+    /// Removes the forwarded ports. A node that a command starts for itself leaves these ports to `warren
+    /// run`.
     pub(crate) fn drop_forwards(&mut self) {
         let mut options = ReadOptions::of(&self.source).into_owned();
-        (self.forwards, options.all.forward) = Default::default();
+        self.forwards = Default::default();
+        options.all.forward = Vec::new();
         self.source = options.into_source(self.source.empty_file.take());
     }
 }
 
+/// Warns of amounts such as `1.000`, whose dot may be meant as a thousands separator.
 fn warn_of_thousands(options: &NodeOptions) {
     let NodeOptions { keep, keep_bytes, keep_disk, circuit_mib, circuit_minutes, network_mib, .. } = options;
     let amounts =
@@ -134,6 +148,7 @@ fn warn_of_thousands(options: &NodeOptions) {
     }
 }
 
+/// Validates the merged options for `warren run` or `warren relay`.
 fn check(options: NodeOptions) -> Result<Config, ConfigError> {
     options.check_built()?;
     if options.no_public_rooms && (options.plain || options.mqtt_public) {
@@ -148,8 +163,9 @@ fn check(options: NodeOptions) -> Result<Config, ConfigError> {
     }
 }
 
-/// `relay_port`: the node is a relay, at this port.
-// Values are taken, not moved out: each `?` would have to drop the rest of the options one by one.
+/// Validates the options that all nodes have. `relay_port` is set if the node is a relay, and is its port.
+// Values are taken with `take`, not moved out: otherwise each `?` would have to drop the remaining options
+// one by one.
 fn check_node(
     mut options: NodeOptions,
     default_rooms: &[&str],
@@ -184,7 +200,7 @@ fn check_node(
         web_hosts: web_hosts(&options.web_host, web.is_some())?,
         lan: lan(&options.lan)?,
         mdns_interfaces: mdns_interfaces(&options.mdns_interface)?,
-        dht: dht(options.dht.take())?.filter(|_| !options.no_discovery),
+        dht: dht(options.dht.take(), options.no_discovery)?,
         mainline,
         allow,
         deny,
@@ -225,6 +241,7 @@ fn check_node(
     })
 }
 
+/// Returns the settings for the history on disk.
 fn disk(options: &NodeOptions, keep: Keep) -> Result<DiskKeep, ConfigError> {
     if !features::HISTORY.is_built {
         return Ok(DiskKeep::default());
@@ -237,6 +254,7 @@ fn disk(options: &NodeOptions, keep: Keep) -> Result<DiskKeep, ConfigError> {
     })
 }
 
+/// Copies the options that [`CommonSettings`] validates.
 fn common(options: &NodeOptions) -> CommonSettings {
     CommonSettings {
         nick: options.nick.clone(),
@@ -256,6 +274,8 @@ fn common(options: &NodeOptions) -> CommonSettings {
     }
 }
 
+/// Decides where the node's key comes from: a seed, a named file, the state directory, or else a temporary
+/// key.
 fn identity_source(
     file: Option<String>,
     seed: Option<String>,
@@ -277,8 +297,9 @@ fn identity_source(
 }
 
 fn stun_servers(values: &[String]) -> Result<Vec<ServerName>, ConfigError> {
+    let values = if features::STUN.is_built { values } else { &[] };
     let mut servers = Vec::new();
-    for value in if features::STUN.is_built { values } else { &[] } {
+    for value in values {
         if spelling::keyword(value) == "public" {
             servers.extend(PUBLIC_STUN.map(|(host, port)| ServerName { host: host.into(), port }));
         } else {
@@ -289,15 +310,17 @@ fn stun_servers(values: &[String]) -> Result<Vec<ServerName>, ConfigError> {
     Ok(servers)
 }
 
-/// The UDP port to listen at, if it is chosen.
+/// Returns the port of `--udp-port`, if that option is given.
 fn udp_port(options: &NodeOptions, transports: TransportSet) -> Result<Option<u16>, ConfigError> {
     let Some(value) = &options.udp_port else { return Ok(None) };
-    let without = if options.tcp_only { "tcp-only" } else { "disable-udp" };
-    match (transports.has_quic(), options.listen.is_empty()) {
-        (false, _) => Err(ConfigError::Conflict("udp-port", without)),
-        (true, false) => Err(ConfigError::Conflict("udp-port", "listen")),
-        (true, true) => Ok(Some(number("udp-port", value, 1, u16::MAX.into())? as u16)),
+    if !transports.has_quic() {
+        let other = if options.tcp_only { "tcp-only" } else { "disable-udp" };
+        return Err(ConfigError::Conflict("udp-port", other));
     }
+    if !options.listen.is_empty() {
+        return Err(ConfigError::Conflict("udp-port", "listen"));
+    }
+    Ok(Some(number("udp-port", value, 1, u16::MAX.into())? as u16))
 }
 
 fn check_publish(texts: &[String]) -> Result<(), ConfigError> {
@@ -313,8 +336,10 @@ fn check_publish(texts: &[String]) -> Result<(), ConfigError> {
     Ok(())
 }
 
+/// Returns the sizes of the gossip mesh for `--mesh-degree`.
 fn mesh_sizes(degree: Option<&str>) -> Result<[usize; 3], ConfigError> {
-    let ([least, most], Some(degree)) = (MESH_DEGREES, degree) else { return Ok(MESH) };
+    let Some(degree) = degree else { return Ok(MESH) };
+    let [least, most] = MESH_DEGREES;
     Ok(gossip::limits::mesh_sizes(number("mesh-degree", degree, least as u64, most as u64)? as usize))
 }
 
@@ -336,10 +361,11 @@ fn lan(values: &[String]) -> Result<Vec<Prefix>, ConfigError> {
     values.iter().map(|value| Ok(spelling::bare(value).parse()?)).collect()
 }
 
-/// They need not exist yet.
+/// Validates the names of `--mdns-interface`. The interfaces need not exist yet.
 fn mdns_interfaces(values: &[String]) -> Result<Vec<String>, ConfigError> {
+    let values = if features::MDNS.is_built { values } else { &[] };
     let mut names = Vec::new();
-    for value in if features::MDNS.is_built { values } else { &[] } {
+    for value in values {
         let name = spelling::bare(value);
         if !(1..libc::IFNAMSIZ).contains(&name.len()) || name.contains(['/', ':', ',', ' ']) {
             let why = format!("'{value}' is not the name of an interface; 'ip link' lists them");
@@ -350,15 +376,18 @@ fn mdns_interfaces(values: &[String]) -> Result<Vec<String>, ConfigError> {
     Ok(names)
 }
 
-fn dht(value: Option<String>) -> Result<Option<DhtNetwork>, ConfigError> {
-    match value.as_deref() {
-        None | Some("private") => Ok(Some(DhtNetwork::Private)),
-        Some("public") => Ok(Some(DhtNetwork::Public)),
-        Some("off") => Ok(None),
-        Some(value) => Err(ConfigError::Dht { value: value.into(), known: "private, public or off" }),
-    }
+/// Returns the DHT to join, if any. The value of `--dht` is validated even with `--no-discovery`.
+fn dht(value: Option<String>, no_discovery: bool) -> Result<Option<DhtNetwork>, ConfigError> {
+    let network = match value.as_deref() {
+        None | Some("private") => Some(DhtNetwork::Private),
+        Some("public") => Some(DhtNetwork::Public),
+        Some("off") => None,
+        Some(value) => return Err(ConfigError::Dht { value: value.into(), known: "private, public or off" }),
+    };
+    Ok(if no_discovery { None } else { network })
 }
 
+/// Parses an option's value as a whole number within an inclusive range.
 fn number(option: &'static str, value: &str, least: u64, most: u64) -> Result<u64, ConfigError> {
     let number = spelling::bare(value).parse().ok().filter(|n| (least..=most).contains(n));
     number.ok_or_else(|| ConfigError::Number { option, value: value.into(), least, most })

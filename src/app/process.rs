@@ -1,4 +1,5 @@
-//! What belongs to the process and needs calls to libc. The library forbids `unsafe`, so `main.rs` declares this module.
+//! Process-wide setup, and the operations that only the binary may perform: calls to libc, and starting other
+//! programs. The library forbids `unsafe`, so `main.rs` declares this module.
 
 pub(crate) mod children;
 pub(crate) mod crash;

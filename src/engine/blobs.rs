@@ -1,7 +1,12 @@
-//! Blobs, which are the bodies of large values: what this node holds of them, and how they travel.
+//! Stores the bodies of large values (blobs), and transfers them between peers.
 //!
-//! An envelope has only a [reference](crate::base::model::large). Each member and keeper pulls the body from one peer at a time, within
-//! its budget ([`cache`]), so a body enters each node once and outlasts its author.
+//! The message of a large value carries only a [reference](crate::base::model::large) to its body. Each
+//! member pulls the body from one peer at a time, within its budget ([`cache`]), and so does each keeper: a
+//! node that stores a private room's history but cannot read it. So a body enters each node once, and stays
+//! available when its author has left.
+//!
+//! `node/bodies.rs` drives [`Blobs`], whose methods are spread over the submodules. In those methods, `at` is
+//! an index into the entries of the cache.
 
 mod budget;
 mod cache;
@@ -28,13 +33,13 @@ use smol::future;
 
 pub(crate) use self::disk::is_sound;
 use self::{
-    cache::{Cache, Draft, Life, Rank, Search},
+    cache::{Cache, Draft, Expiry, Rank, Search},
     disk::{Folder, Survey},
     fetching::Call,
     losses::Losses,
-    offering::{Confirmation, Told},
+    offering::{Confirmation, KeeperOffers},
     receipts::Receipt,
-    storing::Held,
+    storing::PendingBody,
     surveys::Surveys,
 };
 use crate::{
@@ -55,76 +60,95 @@ use crate::{
     },
 };
 
+/// Maximum number of retained values with the same body that are tracked to keep it from being evicted.
+const BODY_CLAIMS: usize = 16;
+
+/// Maximum number of streams that are served at once. Each needs memory for two pieces.
+const BODY_STREAMS: usize = 16;
+
+/// The channel on which a client receives the answer to its command.
 type Reply = Sender<Result<Answer, Refusal>>;
 
+/// The bodies that a node stores, and their transfers.
 pub(crate) struct Blobs {
     cache: Cache,
-    /// Bytes of the bodies in memory, also of those that only clients still have.
+    /// Maximum total size of the bodies in memory, including those that only clients still hold.
     memory_budget: usize,
-    /// How many of them the memory of the process has room for now.
+    /// The part of `memory_budget` that the process can currently afford.
     memory_allowed: usize,
+    /// Tracks how much of the process's memory the bodies may use.
     share: Share,
-    /// `None`: bodies are in memory only.
+    /// The folder on disk, or `None` if bodies are kept in memory only.
     folder: Option<Folder>,
-    /// No write has failed, or it is time to try again.
+    /// Whether there is a folder, and either no write has failed or it is time to retry.
     may_write: bool,
-    /// A write has failed, and not all bodies have been written since.
+    /// Set from a failed write until all bodies have been written.
     retry: Option<Retry>,
-    /// Why the latest write has failed.
+    /// The error message of the latest failed write.
     failure: String,
-    /// Bodies are acknowledged before they are written.
+    /// Whether bodies are acknowledged to clients before they are written to disk.
     is_lazy: bool,
     surveys: Surveys,
-    /// When the bodies of earlier starts were found.
+    /// The time from which the age of bodies from earlier starts is counted.
     opened: Option<Steady>,
+    /// Answers to publishing clients that have not been passed on yet.
     receipts: Vec<Receipt>,
+    /// Whether a task is writing a body from memory to disk. Only one does so at a time.
     is_writing: bool,
     protocol: Protocol<Outcome>,
     streams: Streams,
     /// The peer of each stream that this node has opened.
     called: Vec<PeerId>,
-    /// Peers that are not asked until a time.
+    /// Peers that have failed to answer properly, each with the time until which it is not asked again.
     shunned: Vec<(PeerId, Instant)>,
-    /// Bodies of clients that wait for room.
-    held: Vec<Held>,
+    /// Bodies that clients want to publish, and that wait for space in the budget.
+    pending: Vec<PendingBody>,
     confirmations: Vec<Confirmation>,
-    told: Vec<Told>,
-    /// Counts the changes that keepers hear of.
+    /// The state of the offers to each keeper in each room.
+    keepers: Vec<KeeperOffers>,
+    /// Counts the changes of entries, so that keepers are offered only what is new to them.
     serial: u32,
     losses: Losses,
+    /// When [`Self::poll`] next has work to do.
     due: Option<Instant>,
     faults: FaultList,
 }
 
-/// What bodies see of the rest of the node.
+/// The parts of the node that [`Blobs`] reads, and the current time.
 pub(crate) struct View<'a> {
     pub(crate) rooms: &'a Rooms,
     pub(crate) mesh: &'a Router,
     pub(crate) now: Instant,
 }
 
+/// An event from [`Blobs::next`], to be passed to [`Blobs::on_event`].
 pub(crate) struct Event(Box<StreamEvent<Outcome>>);
 
-/// The result of a task.
+/// The result of a background task.
 enum Outcome {
-    /// A peer has sent its first message, or, once its room is known, its question.
-    Heard(Caller, Stream, Option<Room>, Vec<u8>),
-    /// Whether the peer has all of a body.
+    /// A peer has sent its hello (the room is `None`), or its question about the room that its hello named.
+    Received(Caller, Stream, Option<Room>, Vec<u8>),
+    /// This node has served a body. The result is whether the peer has all of it.
     Served(Room, BodyId, io::Result<bool>),
     /// A peer has answered a question of this node.
     Answered(Call, io::Result<(Stream, Vec<u8>)>),
+    /// This node has stopped pulling pieces from a peer. The draft may still be incomplete.
     Pulled(Call, Box<Draft>, io::Result<()>),
-    /// The file of a body was opened for a client. With `true`, peers may be asked instead.
+    /// The file of a body was opened for a client. The flag is whether the body may be fetched from peers if
+    /// the file is unreadable.
     Opened(Room, BodyId, bool, Reply, io::Result<Body>),
+    /// A scan of the folder has finished.
     Surveyed(io::Result<Survey>),
+    /// A body was written from memory to disk.
     Written(Room, BodyId, io::Result<()>),
-    /// The rooms have answered for a [`Receipt`].
+    /// The result of sending has arrived for a [`Receipt`].
     Sent,
     Nothing,
 }
 
 impl Blobs {
-    /// `budget`: bytes of memory. `history`: the directory of the history, if that is on disk.
+    /// Creates an empty store. `budget` is the memory budget in bytes, and `history` is the directory of the
+    /// history, if that is on disk.
     pub(crate) fn new(
         budget: usize,
         history: Option<&Path>,
@@ -133,7 +157,10 @@ impl Blobs {
         now: Instant,
         faults: &FaultList,
     ) -> Self {
-        let folder = history.filter(|_| budget > 0).map(|history| Folder::new(history, faults));
+        let folder = match history {
+            Some(history) if budget > 0 => Some(Folder::new(history, faults)),
+            _ => None,
+        };
         let all = if folder.is_some() { limits::BODY_DISK_BYTES } else { budget };
         Blobs {
             failure: String::new(),
@@ -149,13 +176,13 @@ impl Blobs {
             may_write: folder.is_some(),
             folder,
             is_writing: false,
-            protocol: Protocol::new(streams, wire::PROTOCOL, limits::BODY_STREAMS, budget > 0),
+            protocol: Protocol::new(streams, wire::PROTOCOL, BODY_STREAMS, budget > 0),
             streams: streams.clone(),
             called: Vec::new(),
             shunned: Vec::new(),
-            held: Vec::new(),
+            pending: Vec::new(),
             confirmations: Vec::new(),
-            told: Vec::new(),
+            keepers: Vec::new(),
             serial: 1,
             losses: Losses::default(),
             faults: faults.clone(),
@@ -163,7 +190,7 @@ impl Blobs {
         }
     }
 
-    /// Finds the bodies of earlier starts, and blocks until that has ended or the disk counts as silent.
+    /// Finds the bodies of earlier starts. Blocks until the scan has finished or the disk has timed out.
     pub(crate) fn survey_at_start(&mut self, now: Instant) {
         if let Some(folder) = &self.folder {
             let survey = smol::block_on(folder.survey(true));
@@ -171,11 +198,12 @@ impl Blobs {
         }
     }
 
-    /// Bytes of the largest body that a client may publish. It is in memory then.
+    /// Returns the size of the largest body that a client may publish. Such a body has to fit in memory.
     pub(crate) fn largest(&self) -> usize {
         (self.memory_budget / limits::BODY_SHARE).min(LARGE_BYTES)
     }
 
+    /// Whether this node has the complete body.
     pub(crate) fn has(&self, room: &Room, id: BodyId) -> bool {
         self.cache.find(room, id).is_some_and(|at| self.cache.entries[at].is_whole())
     }
@@ -184,6 +212,7 @@ impl Blobs {
         self.folder.is_some()
     }
 
+    /// Returns how durably a body is stored when it is acknowledged.
     pub(crate) fn storage(&self) -> Storage {
         match self.folder {
             None => Storage::Memory,
@@ -196,7 +225,7 @@ impl Blobs {
         self.due
     }
 
-    /// Waits for the next event, which is for [`Self::on_event`].
+    /// Waits for the next event, which must be passed to [`Self::on_event`].
     pub(crate) async fn next(&mut self) -> Event {
         let sent = future::poll_fn(|cx| {
             receipts::poll_sent(&mut self.receipts, cx).map(|()| StreamEvent::Done(Outcome::Sent))
@@ -207,10 +236,10 @@ impl Blobs {
     pub(crate) fn on_event(&mut self, Event(event): Event, view: &View<'_>) {
         match *event {
             StreamEvent::Inbound(caller, stream) => return self.listen(caller, *stream, None),
-            StreamEvent::Done(Outcome::Heard(caller, stream, None, hello)) => {
+            StreamEvent::Done(Outcome::Received(caller, stream, None, hello)) => {
                 return self.on_hello(caller, stream, &hello, view);
             }
-            StreamEvent::Done(Outcome::Heard(caller, stream, Some(room), question)) => {
+            StreamEvent::Done(Outcome::Received(caller, stream, Some(room), question)) => {
                 self.on_question(caller, stream, room, &question, view);
             }
             StreamEvent::Done(Outcome::Served(room, id, result)) => {
@@ -237,13 +266,14 @@ impl Blobs {
         self.due = Some(view.now);
     }
 
-    /// A large value was said in a room.
+    /// Handles a message in a room that refers to a body.
     pub(crate) fn on_reference(&mut self, reference: Reference, view: &View<'_>) {
         let Reference { room, body, author, claim, own, is_young } = reference;
-        let at = self.cache.enter(&room, body, author_of(&author), view.now);
+        let at = self.cache.find_or_insert(&room, body, author_of(&author), view.now);
         let entry = &mut self.cache.entries[at];
         if entry.source.is_none() {
-            // Attachments are a share of their own, so that their author's camera does not push them out.
+            // An author's attachments count as a separate share, so that a stream of other values from that
+            // author, such as a camera's snapshots, does not evict them.
             entry.author = author_of(&author) | u64::from(claim.is_attachment);
         }
         entry.source = Some(author);
@@ -251,36 +281,38 @@ impl Blobs {
         entry.add_referrer((author_of(&author), claim.time));
         let outlasts =
             |other: Claim| (other.is_attachment, other.arrived) > (claim.is_attachment, claim.arrived);
-        if !matches!(entry.life, Life::Claimed(other) if outlasts(other)) {
-            entry.life = Life::Claimed(claim);
+        if !matches!(entry.expiry, Expiry::Claimed(other) if outlasts(other)) {
+            entry.expiry = Expiry::Claimed(claim);
         }
-        entry.said = is_young.then_some(view.now).or(entry.said);
+        if is_young {
+            entry.published_at = Some(view.now);
+        }
         if claim.subject == 0 {
-            entry.floor = entry.floor.max(Rank::Passing);
+            entry.base_rank = entry.base_rank.max(Rank::Transient);
         } else if view.rooms.is_current(&room, &claim) {
             entry.claims.retain(|other| other.subject != claim.subject);
-            entry.claims.truncate(limits::BODY_CLAIMS - 1);
+            entry.claims.truncate(BODY_CLAIMS - 1);
             entry.claims.push(claim);
         }
         if own.is_some() {
-            // A value that only clients of this node read needs no neighbour.
-            entry.unshared = own.filter(|_| !view.neighbours(&room).is_empty());
+            // Without neighbours, only this node's clients read the value, so there is no fetch to wait for.
+            entry.unshared = if view.neighbours(&room).is_empty() { None } else { own };
             entry.since = view.now;
         }
         self.serial += 1;
         entry.serial = self.serial;
         if view.rooms.membership().keeps_bodies(&room) {
-            entry.look_for(view.now);
+            entry.start_search(view.now);
         }
         self.due = Some(view.now);
     }
 
-    /// A line was replaced. Its body goes, unless another line has the same one.
+    /// Handles a message that was edited or deleted. Its body expires unless another message refers to it.
     pub(crate) fn on_replaced(&mut self, room: &Room, line: Referrer, now: Instant) {
         for entry in self.cache.entries.iter_mut().filter(|entry| entry.room == *room) {
             if entry.remove_referrer(line) {
-                entry.life = Life::Over;
-                entry.floor = Rank::Spare;
+                entry.expiry = Expiry::Immediate;
+                entry.base_rank = Rank::Spare;
                 entry.search.due = None;
                 entry.answer(&Err(Refusal::NoBody(entry.id.size)));
                 self.due = Some(now);
@@ -288,50 +320,51 @@ impl Blobs {
         }
     }
 
-    /// A peer is a new neighbour in a room: it may have what was not found, or be a keeper that has started again.
+    /// Handles a new neighbour in a room. The peer may have a body that was not found so far, or be a keeper
+    /// that has restarted and needs its offers again.
     pub(crate) fn on_subscribed(&mut self, peer: &PeerId, topic: TopicId, view: &View<'_>) {
-        self.told.retain(|told| told.keeper != *peer);
+        self.keepers.retain(|offers| offers.keeper != *peer);
         self.shunned.retain(|(other, _)| other != peer);
         for entry in &mut self.cache.entries {
             if view.rooms.membership().subscription(&entry.room) == Some(topic) {
                 self.due = Some(view.now);
-                let is_missed = entry.search.round > 0 && (entry.is_precious() || entry.is_young(view));
+                let is_missed = entry.search.round > 0 && (entry.is_important() || entry.is_young(view));
                 if is_missed && view.rooms.membership().keeps_bodies(&entry.room) {
-                    entry.look_for(view.now);
+                    entry.start_search(view.now);
                 }
             }
         }
     }
 
-    /// The bodies of a room go with its history.
+    /// Expires the bodies of a room that the node has left.
     pub(crate) fn on_left(&mut self, room: &Room, now: Instant) {
         for entry in self.cache.entries.iter_mut().filter(|entry| entry.room == *room) {
-            entry.life = Life::Over;
-            entry.floor = Rank::Spare;
+            entry.expiry = Expiry::Immediate;
+            entry.base_rank = Rank::Spare;
             entry.search.due = None;
             entry.answer(&Err(Refusal::NotInRoom(room.clone())));
             self.due = Some(now);
         }
     }
 
-    /// A client has a value that is larger than [`Self::largest`].
+    /// Counts a client's value that was refused for being larger than [`Self::largest`].
     pub(crate) fn on_refused(&mut self, now: Instant) {
         self.losses.add(crate::base::metrics::BodyLoss::Refused);
         self.due = Some(now);
     }
 
-    /// Does what is due.
+    /// Runs the searches, offers, writes and clean-up that are due.
     pub(crate) fn poll(&mut self, view: &View<'_>) {
         let now = view.now;
-        let is_back = self.surveys.follow_history(view.rooms.log().has_failed(), now);
-        if !is_back && self.due.is_none_or(|due| now < due) {
+        let has_recovered = self.surveys.follow_history(view.rooms.log().has_failed(), now);
+        if !has_recovered && self.due.is_none_or(|due| now < due) {
             return;
         }
         self.due = None;
         self.shunned.retain(|(_, until)| now < *until);
         self.poll_budget(view);
         self.tidy(view);
-        self.poll_held(view);
+        self.poll_pending(view);
         self.poll_searches(view);
         self.poll_offers(view);
         self.poll_retry(now);
@@ -349,8 +382,8 @@ impl Blobs {
 }
 
 impl cache::Entry {
-    /// Begins the search for a holder, unless it has no use.
-    fn look_for(&mut self, now: Instant) {
+    /// Starts searching for a peer that has the body, unless the body is complete or a peer is being asked.
+    fn start_search(&mut self, now: Instant) {
         if !self.is_whole() && !self.search.is_asking {
             self.search =
                 Search { due: Some(now), is_reported: self.search.is_reported, ..Search::default() };
@@ -358,14 +391,17 @@ impl cache::Entry {
         }
     }
 
-    /// Answers all clients that wait for it.
+    /// Answers all clients that wait for the body.
     fn answer(&mut self, result: &Result<Body, Refusal>) {
-        self.waiters.drain(..).for_each(|(answer, _)| reply(&answer, result.clone().map(Answer::Body)));
+        for (answer, _) in self.waiters.drain(..) {
+            reply(&answer, result.clone().map(Answer::Body));
+        }
     }
 }
 
 impl View<'_> {
-    /// The connected peers that have subscribed to a room: members, keepers, and strangers who fail at the proof.
+    /// Returns the connected peers that have subscribed to a room: members, keepers, and strangers whose
+    /// proof of access will fail.
     fn neighbours(&self, room: &Room) -> Vec<PeerId> {
         let topic = self.rooms.membership().subscription(room);
         topic.into_iter().flat_map(|topic| self.mesh.subscribers(topic).copied()).collect()

@@ -1,10 +1,13 @@
-//! The directory of peers: which peer a user means by a name.
+//! Resolves the names that a user types to peer IDs, and chooses the name to show for a peer.
 //!
-//! The name of a contact ([`Paired`]) means that contact in every command. Next come the names in the rosters of private
-//! rooms, and those of this hub's leaves. A leaf chooses its own name, so it never takes a name from another peer: the name
-//! is refused instead. Otherwise, rooms know their members, and [`Seen`] the peers that are away.
-//! A command looks for a name in one list of sets after the other, until a list has it. A name that several
-//! peers of that list have is refused.
+//! The name of a contact ([`Paired`]) means that contact in every command. Next come the names in the
+//! *rosters* (member lists) of private rooms, and the names of this hub's leaves. A leaf chooses its own
+//! name, so it never wins a name against another peer: the name is refused as ambiguous instead.
+//!
+//! Last come nicknames. The rooms know those of their members, and [`Seen`] those of peers that are away. A
+//! peer is *addressed* once the user has written to it or reached it by its nickname. Each command searches
+//! the groups in the following table in turn, until one has the name. A name that several peers of that group
+//! have is refused.
 //!
 //! | Command | Looks among | Then among |
 //! |---|---|---|
@@ -41,25 +44,25 @@ use crate::{
     },
 };
 
-/// All that a node knows of the names of peers.
+/// A temporary view of everything that a node knows about the names of peers.
 pub(crate) struct Directory<'a> {
     pub(crate) rooms: &'a Rooms,
     leaves: &'a dyn LeafList,
     pub(crate) seen: &'a mut Seen,
 }
 
-/// Peers with their nicknames.
+/// A group of peers whose nicknames can be searched.
 #[derive(Clone, Copy)]
-enum Set<'a> {
-    /// Of one room, or of all.
+enum PeerSet<'a> {
+    /// The members of one room, or of all rooms.
     Members(Option<&'a Room>),
-    /// Those that this node has addressed, or all.
+    /// All seen peers if `is_any`, and otherwise only the addressed ones.
     Seen {
         is_any: bool,
     },
-    /// Of the latest messages. They may have left.
+    /// The authors of the latest messages. They may have left.
     Authors,
-    /// In the rosters, with their last nicknames.
+    /// The devices in the rosters, with their last nicknames.
     Listed,
     Muted,
 }
@@ -69,7 +72,8 @@ impl<'a> Directory<'a> {
         Directory { rooms, leaves, seen }
     }
 
-    /// The peer to write to. Addressed peers rank with members, so that a member cannot take the name of one that is away.
+    /// Resolves the name of a single recipient. Addressed peers rank equally with members, so that a member
+    /// cannot take over the name of an addressed peer that is away.
     pub(crate) fn recipient(&self, name: &PeerName) -> Result<PeerId, Refusal> {
         match self.leaf_to_reach(name)? {
             Some(leaf) => Ok(leaf),
@@ -83,11 +87,11 @@ impl<'a> Directory<'a> {
         {
             return Ok(peer);
         }
-        let among = |is_any| [Set::Members(None), Set::Seen { is_any }];
-        self.find(name, &[&among(false), &among(true), &[Set::Listed]]).map_err(Refusal::PeerName)
+        let among = |is_any| [PeerSet::Members(None), PeerSet::Seen { is_any }];
+        self.find(name, &[&among(false), &among(true), &[PeerSet::Listed]]).map_err(Refusal::PeerName)
     }
 
-    /// The same, or all devices of a person.
+    /// Like [`Self::recipient`], but the name of a person resolves to all of that person's devices.
     pub(crate) fn recipients(&self, name: &PeerName) -> Result<Vec<PeerId>, Refusal> {
         if let Some(leaf) = self.leaf_to_reach(name)? {
             return Ok(vec![leaf]);
@@ -96,8 +100,8 @@ impl<'a> Directory<'a> {
         if devices.is_empty() { Ok(vec![self.member_or_contact(name)?]) } else { Ok(devices) }
     }
 
-    /// Finds the leaf in one of some `states` that a name means, in one room or in any. A name that also means a member there
-    /// is refused. A removed leaf gives way to any member.
+    /// Resolves a name among the leaves that are in one of `states`, in one room or in any. A name that also
+    /// means a member there is refused, except that a member takes precedence over a removed leaf.
     pub(crate) fn leaf(
         &self,
         name: &PeerName,
@@ -131,13 +135,13 @@ impl<'a> Directory<'a> {
         let mut peers = Vec::new();
         for roster in self.rooms.rosters().iter().filter(|one| room.is_none_or(|room| *room == one.room)) {
             peers.append(&mut people::candidates(roster, word));
-            peers.append(&mut self.called(word, Set::Members(Some(&roster.room))));
+            peers.append(&mut self.called(word, PeerSet::Members(Some(&roster.room))));
         }
         peers
     }
 
     /// Returns the peers of a set that have a word as their nickname, or as the end of their ID.
-    fn called(&self, word: &Nick, set: Set<'_>) -> Vec<PeerId> {
+    fn called(&self, word: &Nick, set: PeerSet<'_>) -> Vec<PeerId> {
         let mut peers = Vec::new();
         self.visit(set, &mut |peer, nick| {
             if people::answers_to(word, peer, nick) {
@@ -147,13 +151,13 @@ impl<'a> Directory<'a> {
         peers
     }
 
-    /// Finds the leaf for a direct message, a file, a port or a service. These commands also take the nicknames of peers
-    /// outside the rosters, so those make a name ambiguous, too.
+    /// Resolves a name to a leaf for a direct message, a file, a port or a service. These commands also
+    /// accept the nicknames of peers outside the rosters, so those nicknames make a name ambiguous, too.
     fn leaf_to_reach(&self, name: &PeerName) -> Result<Option<PeerId>, Refusal> {
         let PeerName::Word(word) = name else { return Ok(None) };
         let Some(leaf) = self.leaf(name, None, &[LeafState::Enrolled])? else { return Ok(None) };
         let rosters = self.rooms.rosters();
-        refuse_namesakes(word, &leaf, &self.called(word, Set::Members(None)))?;
+        refuse_namesakes(word, &leaf, &self.called(word, PeerSet::Members(None)))?;
         refuse_namesakes(word, &leaf, &people::addressed(&rosters, self.seen, word))?;
         if rosters.iter().any(|roster| people::was_person(roster, word)) {
             return Err(reserved(word, &leaf));
@@ -161,10 +165,12 @@ impl<'a> Directory<'a> {
         Ok(Some(leaf.peer))
     }
 
-    /// Finds the device that gets a permission, with the names in rosters on which that permission depends.
+    /// Resolves the device that gets a permission, and returns it with the roster names on which that
+    /// permission depends.
     ///
-    /// A script may give a permission to a name long after that name's device has gone. So a leaf is refused under a name that
-    /// the user has given to anybody else, also in the past. `contacts` has the former names of contacts.
+    /// A script may give a permission to a name long after that name's device has gone. So a leaf is refused
+    /// under a name that the user has given to anybody else, also in the past. `contacts` has the former
+    /// names of contacts.
     pub(crate) fn grantee(
         &self,
         name: &PeerName,
@@ -192,7 +198,8 @@ impl<'a> Directory<'a> {
         self.leaves.names_of(peer).map(|(_, name)| name.clone())
     }
 
-    /// Returns the name to show for a peer: that of a contact, in a roster or of a leaf, or else its nickname.
+    /// Returns the name to show for a peer: its name as a contact, in a roster or as a leaf, or else its
+    /// nickname.
     pub(crate) fn name_of(&self, peer: &PeerId) -> Option<Nick> {
         let membership = self.rooms.membership();
         match self.leaf_name(peer) {
@@ -205,12 +212,13 @@ impl<'a> Directory<'a> {
         }
     }
 
-    /// The one device that has this name in the rosters, unless a contact has it.
+    /// Returns the single device that has this name in the rosters, unless a contact has the name.
     fn device(&self, name: &PeerName) -> Result<Option<PeerId>, Refusal> {
         only(name, &self.devices(name)?)
     }
 
-    /// The names of that device in all rooms where the word means it. Empty: the word means no device.
+    /// Returns the roster names of the device that `name` means, one for each room in which it means that
+    /// device. The result is empty if the name means no device.
     fn namings(&self, name: &PeerName) -> Result<Vec<Naming>, Refusal> {
         let (Some(peer), PeerName::Word(word)) = (self.device(name)?, name) else { return Ok(Vec::new()) };
         let mut rosters = self.rooms.rosters();
@@ -218,11 +226,12 @@ impl<'a> Directory<'a> {
         Ok(rosters.iter().filter_map(|roster| self.rooms.membership().naming(&roster.room, peer)).collect())
     }
 
+    /// Returns all devices that have this name in the rosters, unless a contact has the name.
     fn devices(&self, name: &PeerName) -> Result<Vec<PeerId>, Refusal> {
         match name {
             PeerName::Word(word) if self.rooms.membership().contact_called(word).is_none() => {
                 let found = people::in_all(&self.rooms.rosters(), self.seen, word);
-                Ok(self.others(found.map_err(Refusal::PeerName)?))
+                Ok(self.without_local(found.map_err(Refusal::PeerName)?))
             }
             PeerName::Word(word) if self.is_lost_contact(word) => Err(Refusal::Contact(format!(
                 "the contact '{word}' is a device of {word} that was removed from a room, and may be lost; remove or rename \
@@ -232,7 +241,8 @@ impl<'a> Directory<'a> {
         }
     }
 
-    /// Whether a contact is called as its person, who is in a room that has removed this device.
+    /// Whether the contact `word` is a device that a room has removed, while the person of that name still
+    /// has another device in the room.
     fn is_lost_contact(&self, word: &Nick) -> bool {
         let is_of_person =
             |device: &&Device| device.name.as_ref().is_some_and(|name| name.is_of(word.as_str()));
@@ -244,7 +254,7 @@ impl<'a> Directory<'a> {
         })
     }
 
-    /// The one removed device that a word means, unless a leaf has that name now.
+    /// Returns the single removed device that a word means, unless a leaf has that name now.
     pub(crate) fn removed(&self, word: &Nick) -> Option<PeerId> {
         if !matches!(self.leaf(&PeerName::Word(word.clone()), None, &[LeafState::Enrolled]), Ok(None)) {
             return None;
@@ -254,15 +264,16 @@ impl<'a> Directory<'a> {
         self.rooms.rosters().iter().find_map(one)
     }
 
-    /// Users who name themselves mean their other devices.
-    fn others(&self, mut devices: Vec<PeerId>) -> Vec<PeerId> {
+    /// Drops this node from a list of several devices: users who name themselves mean their other devices.
+    fn without_local(&self, mut devices: Vec<PeerId>) -> Vec<PeerId> {
         if devices.len() > 1 {
             devices.retain(|peer| *peer != self.rooms.membership().local());
         }
         devices
     }
 
-    /// The other peer for a file, a port or a service. One that is named by a word keeps that name from now on.
+    /// Resolves the remote peer for a file, a port or a service. A peer that is found by its nickname becomes
+    /// addressed, so that it keeps that name from now on.
     pub(crate) fn address(&mut self, name: &PeerName) -> Result<PeerId, Refusal> {
         let peer = self.recipient(name)?;
         if peer == self.rooms.membership().local() {
@@ -277,6 +288,7 @@ impl<'a> Directory<'a> {
         Ok(peer)
     }
 
+    /// Resolves the peer for the command `mute`.
     pub(crate) fn to_mute(&self, name: &PeerName) -> Result<PeerId, Refusal> {
         if let Some(leaf) = self.leaf_to_reach(name)? {
             return Ok(leaf);
@@ -284,21 +296,23 @@ impl<'a> Directory<'a> {
         let found = match self.device(name) {
             Ok(Some(peer)) => Ok(peer),
             Err(several @ Refusal::PeerName(PeerNameError::Several(..))) => return Err(several),
-            _ => self.find(name, &[&[Set::Members(None)], &[Set::Authors]]).map_err(MuteError::Name),
+            _ => self.find(name, &[&[PeerSet::Members(None)], &[PeerSet::Authors]]).map_err(MuteError::Name),
         };
         let local = self.rooms.membership().local();
         let other =
             found.and_then(|peer| if peer == local { Err(MuteError::Itself(peer)) } else { Ok(peer) });
-        // It may be known only from a direct message.
+        // The peer may be known only from a direct message.
         other.or_else(|error| self.recipient(name).ok().filter(|peer| *peer != local).ok_or(error.into()))
     }
 
+    /// Resolves the peer for the command `unmute`.
     pub(crate) fn to_unmute(&self, name: &PeerName) -> Result<PeerId, Refusal> {
         if let Some(leaf) = self.muted_leaf(name)? {
             return Ok(leaf);
         }
-        let found =
-            self.find(name, &[&[Set::Muted]]).or_else(|error| self.device(name).ok().flatten().ok_or(error));
+        let found = self
+            .find(name, &[&[PeerSet::Muted]])
+            .or_else(|error| self.device(name).ok().flatten().ok_or(error));
         found.map_err(|error| match error {
             PeerNameError::Unknown(word) => MuteError::NotMuted(word.to_string()).into(),
             error => MuteError::Name(error).into(),
@@ -331,51 +345,56 @@ impl<'a> Directory<'a> {
         entries.retain(|entry| is_muted(entry.peer));
         let states = [LeafState::Enrolled, LeafState::Removed];
         let Some(leaf) = leaves::find(entries, name, None, &states)? else { return Ok(None) };
-        let mut others = [self.members_called(word, None), self.called(word, Set::Muted)].concat();
+        let mut others = [self.members_called(word, None), self.called(word, PeerSet::Muted)].concat();
         others.retain(is_muted);
         refuse_namesakes(word, &leaf, &others)?;
         Ok(Some(leaf.peer))
     }
 
-    /// The devices to remove from a private room.
+    /// Resolves the devices to remove from a private room.
     pub(crate) fn to_remove(&self, room: &Room, name: &PeerName) -> Result<Vec<PeerId>, Refusal> {
         self.in_roster(&self.rooms.roster(room)?, name, &[false])
     }
 
-    /// A device of one room, or those of a person there: at least one. `sides`: whether to look among the removed ones, in
-    /// the order of the attempts.
+    /// Resolves a name to one device of a roster, or to the devices of one person there. The result is never
+    /// empty.
+    ///
+    /// `search_order` gives the order of the search: `false` stands for the present devices, and `true` for
+    /// the removed ones.
     pub(crate) fn in_roster(
         &self,
         roster: &Roster,
         name: &PeerName,
-        sides: &[bool],
+        search_order: &[bool],
     ) -> Result<Vec<PeerId>, Refusal> {
         if let PeerName::Word(word) = name {
-            for is_removed in sides {
+            for is_removed in search_order {
                 match (
                     people::in_one(roster, word, *is_removed),
                     self.rooms.membership().contact_called(word),
                 ) {
-                    // A contact that is called as its person must not leave that person's other devices in the room.
+                    // If a contact has its person's name, the name must mean all of that person's devices, so
+                    // that a removal leaves none in the room.
                     (Ok(found), contact)
                         if contact.map_or(!found.is_empty(), |peer| found.contains(&peer)) =>
                     {
-                        return Ok(self.others(found));
+                        return Ok(self.without_local(found));
                     }
                     (Err(error), None) => return Err(MuteError::Name(error).into()),
                     _ => {}
                 }
             }
         }
-        Ok(vec![self.find(name, &[&[Set::Members(Some(&roster.room))]]).map_err(MuteError::Name)?])
+        Ok(vec![self.find(name, &[&[PeerSet::Members(Some(&roster.room))]]).map_err(MuteError::Name)?])
     }
 
-    /// Notes a member with its nickname, for when it is away.
+    /// Remembers a member and its nickname for when the member is away.
     pub(crate) fn see(&mut self, peer: PeerId) -> &mut SeenPeer {
         self.seen.see(peer, self.rooms.membership().nick_of(&peer))
     }
 
-    /// The name of a contact, a person or a leaf, or the nickname of a seen peer, marked if another member used it first.
+    /// Returns a peer's name as a contact, a person or a leaf, or else its remembered nickname, which is
+    /// marked if another member used it first.
     pub(crate) fn nick_of(&self, peer: &PeerId) -> Option<Nick> {
         let seen = || Some(self.rooms.membership().marked(peer, self.seen.get(peer)?.nick.clone()?));
         self.rooms
@@ -386,12 +405,13 @@ impl<'a> Directory<'a> {
             .or_else(seen)
     }
 
-    /// Whether the user has chosen to deal with a peer, which may therefore write without a common room.
+    /// Whether a peer is addressed or a contact. Such a peer may write to this node without a common room.
     pub(crate) fn is_addressed(&self, peer: &PeerId) -> bool {
         self.seen.is_addressed(peer) || self.rooms.membership().contact_name(peer).is_some()
     }
 
-    fn find(&self, name: &PeerName, lists: &[&[Set<'_>]]) -> Result<PeerId, PeerNameError> {
+    /// Resolves a name as a peer ID, as a contact, or in the first of `lists` that has it.
+    fn find(&self, name: &PeerName, lists: &[&[PeerSet<'_>]]) -> Result<PeerId, PeerNameError> {
         let word = match name {
             PeerName::Id(peer) => return Ok(*peer),
             PeerName::Word(word) => word,
@@ -401,8 +421,9 @@ impl<'a> Directory<'a> {
         }
         for sets in lists {
             let mut known = Vec::new();
-            sets.iter()
-                .for_each(|set| self.visit(*set, &mut |peer, nick| known.push((*peer, nick.cloned()))));
+            for set in *sets {
+                self.visit(*set, &mut |peer, nick| known.push((*peer, nick.cloned())));
+            }
             match name.resolve(&mut known.iter().map(|(peer, nick)| (peer, nick.as_ref()))) {
                 Err(PeerNameError::Unknown(_)) => {}
                 found => return found,
@@ -411,22 +432,25 @@ impl<'a> Directory<'a> {
         Err(PeerNameError::Unknown(word.clone()))
     }
 
-    fn visit(&self, set: Set<'_>, visit: &mut dyn FnMut(&PeerId, Option<&Nick>)) {
+    /// Calls `visit` for each peer of a set, with its nickname.
+    fn visit(&self, set: PeerSet<'_>, visit: &mut dyn FnMut(&PeerId, Option<&Nick>)) {
         match set {
-            Set::Members(wanted) => {
+            PeerSet::Members(wanted) => {
                 for (_, members) in
                     self.rooms.membership().iter().filter(|(room, _)| wanted.is_none_or(|one| one == *room))
                 {
-                    members.iter().for_each(|(peer, member)| visit(peer, member.nick.as_ref()));
+                    for (peer, member) in members.iter() {
+                        visit(peer, member.nick.as_ref());
+                    }
                 }
             }
-            Set::Seen { is_any } => {
+            PeerSet::Seen { is_any } => {
                 for known in self.seen.all.iter().filter(|known| is_any || known.is_addressed) {
                     visit(&known.peer, known.nick.as_ref());
                 }
             }
-            Set::Listed if !features::PRIVATE.is_built => {}
-            Set::Listed => {
+            PeerSet::Listed if !features::PRIVATE.is_built => {}
+            PeerSet::Listed => {
                 for roster in self.rooms.rosters() {
                     for device in
                         roster.devices.iter().filter(|device| !device.is_removed && !device.is_local)
@@ -435,14 +459,13 @@ impl<'a> Directory<'a> {
                     }
                 }
             }
-            Set::Authors | Set::Muted if !features::MODERATION.is_built => {}
-            Set::Authors => self.rooms.visit_authors(visit),
-            Set::Muted => self
-                .rooms
-                .membership()
-                .muted_peers()
-                .iter()
-                .for_each(|(peer, nick)| visit(peer, nick.as_ref())),
+            PeerSet::Authors | PeerSet::Muted if !features::MODERATION.is_built => {}
+            PeerSet::Authors => self.rooms.visit_authors(visit),
+            PeerSet::Muted => {
+                for (peer, nick) in &self.rooms.membership().muted_peers() {
+                    visit(peer, nick.as_ref());
+                }
+            }
         }
     }
 }
@@ -454,7 +477,7 @@ fn refuse_namesakes(word: &Nick, leaf: &FoundLeaf, others: &[PeerId]) -> Result<
     Err(Refusal::PeerName(PeerNameError::Several(word.clone(), list)))
 }
 
-/// The refusal of a name that a leaf has chosen, and that the user has given to another device.
+/// Returns the refusal for a name that a leaf has chosen, and that the user has given to another device.
 fn reserved(word: &Nick, leaf: &FoundLeaf) -> Refusal {
     Refusal::Contact(format!(
         "a leaf calls itself '{}', but '{word}' is also the name of a former contact, a removed member or an invited guest; \
@@ -463,7 +486,7 @@ fn reserved(word: &Nick, leaf: &FoundLeaf) -> Refusal {
     ))
 }
 
-/// Refuses a name that means several devices, for a command that takes one.
+/// Returns the single device, for a command that accepts only one. Refuses a name that means several.
 pub(crate) fn only(name: &PeerName, devices: &[PeerId]) -> Result<Option<PeerId>, Refusal> {
     match (name, devices) {
         (PeerName::Word(word), [_, _, ..]) => Err(Refusal::PeerName(match people::several(word, devices) {

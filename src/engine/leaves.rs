@@ -1,7 +1,12 @@
-//! Hubs and their leaves. A leaf is no member of its hub's room. It has a private room of its own under the same name, and one
-//! *link* to the hub carries lines between the two rooms. docs/use/leaves.md has the promises.
+//! Hubs and their leaves.
 //!
-//! [`Hub`], [`Leaf`] and [`Links`] do no networking and take the time as an argument. This file runs their streams.
+//! A *leaf* is a device that exchanges messages with a single member of a room, its *hub*. The leaf is not a
+//! member itself. It has a private room of its own under the same name, and one stream to the hub, the
+//! *link*, carries messages between the two rooms. The leaf *calls* the hub by opening that stream and
+//! sending a greeting. `docs/use/leaves.md` describes the guarantees.
+//!
+//! [`Hub`], [`Leaf`] and [`Links`] do no networking and take the time as an argument. This file runs their
+//! streams, and is polled by the node's loop.
 
 mod fault_kinds;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -51,34 +56,49 @@ use crate::{
     net::protocols::{Caller, Protocol, StreamEvent, Streams, frame},
 };
 
+/// Maximum number of greetings that a hub reads at once. Each takes one round trip.
+const CONCURRENT_GREETINGS: usize = 64;
+
+/// Maximum size of a greeting, whose longest part is the reason for a refusal.
+const GREETING_BYTES: usize = 1024;
+
+/// Maximum number of received frames, of all streams together, that wait for the node's loop.
+const QUEUED_INPUTS: usize = 64;
+
+/// The subsystem for both roles, hub and leaf.
 pub(crate) struct Leaves {
     pub(crate) hub: Hub,
     pub(crate) leaf: Leaf,
     pub(crate) links: Links,
-    protocol: Protocol<Greeted>,
+    protocol: Protocol<GreetingResult>,
     streams: Streams,
     pumps: Arc<Pumps>,
     inputs: Receiver<Box<Input>>,
-    /// The hub is connected, and has no link.
-    may_call: bool,
+    /// Whether this node is a leaf that is connected to its hub but has no link yet.
+    needs_link: bool,
+    /// Calls of new leaves that wait until their enrolments are on disk.
     held: HeldCalls,
-    /// When to write the changes for which nobody waits, such as a leaf's new version.
+    /// When to save changes that nobody waits for, such as a leaf's new version.
     save_due: Option<Instant>,
 }
 
-/// For [`Leaves::on_event`].
+/// An event that [`Leaves::next`] returns and [`Leaves::on_event`] handles.
 pub(crate) enum Event {
-    Stream(Box<StreamEvent<Greeted>>),
+    Stream(Box<StreamEvent<GreetingResult>>),
+    /// A link's task has received a frame, or its stream has closed.
     Input(Box<Input>),
-    /// A write for the held calls has ended. It has stored the enrolments up to this number.
+    /// The write for the held calls has finished. On success, the enrolments up to this number are on disk.
     Written(io::Result<u64>),
 }
 
 /// The result of a task that waits for a greeting.
-pub(crate) enum Greeted {
+pub(crate) enum GreetingResult {
+    /// A device has called this node.
     ByLeaf(Caller, Stream, Greeting),
+    /// The hub has answered this node's call, or the call has failed.
     ByHub(PeerId, io::Result<(Stream, Greeting)>),
-    Not,
+    /// No valid greeting has arrived, or the task has only sent a refusal.
+    Nothing,
 }
 
 impl Leaves {
@@ -89,19 +109,19 @@ impl Leaves {
         streams: &Streams,
         now: Instant,
     ) -> Self {
-        let ((sender, inputs), faults): (_, &FaultList) =
-            (async_channel::bounded(limits::INPUTS), &node.faults);
+        let (sender, inputs) = async_channel::bounded(QUEUED_INPUTS);
+        let faults: &FaultList = &node.faults;
         let [leaves, hub] = ["leaves", "hub"]
             .map(|name| kept.map(|kept| kept.named(name)).inspect(|path| files::remove_leftovers(path)));
         Leaves {
             hub: Hub::new(Registry::open(leaves.as_deref(), faults), key, faults),
             leaf: Leaf::new(Uplink::open(hub.as_deref(), faults), faults, now),
             links: Links::new(faults, now),
-            protocol: Protocol::new(streams, wire::PROTOCOL, limits::GREETINGS, false),
+            protocol: Protocol::new(streams, wire::PROTOCOL, CONCURRENT_GREETINGS, false),
             streams: streams.clone(),
             pumps: Pumps::new(node.internal(), sender),
             inputs,
-            may_call: false,
+            needs_link: false,
             held: HeldCalls::default(),
             save_due: None,
         }
@@ -119,7 +139,7 @@ impl Leaves {
         future::or(written, future::or(stream, input)).await
     }
 
-    /// Returns the leaves that have just got their links.
+    /// Handles an event, and returns the leaves whose links it has opened.
     pub(crate) fn on_event(&mut self, event: Event, rooms: &mut Rooms, now: Instant) -> Vec<PeerId> {
         match event {
             Event::Stream(event) => return Vec::from_iter(self.on_stream(*event, rooms, now)),
@@ -142,35 +162,44 @@ impl Leaves {
         Vec::new()
     }
 
-    fn on_stream(&mut self, event: StreamEvent<Greeted>, rooms: &mut Rooms, now: Instant) -> Option<PeerId> {
+    /// Handles an inbound stream or a received greeting. Returns the leaf whose link this has opened, if any.
+    fn on_stream(
+        &mut self,
+        event: StreamEvent<GreetingResult>,
+        rooms: &mut Rooms,
+        now: Instant,
+    ) -> Option<PeerId> {
         match event {
             StreamEvent::Inbound(caller, mut stream) => {
                 let greeted = async move {
                     let greeting =
-                        io_timeout(limits::PATIENCE, frame::read(&mut *stream, limits::GREETING_BYTES)).await;
-                    greeting.map_or(Greeted::Not, |greeting| Greeted::ByLeaf(caller, *stream, greeting))
+                        io_timeout(limits::IO_TIMEOUT, frame::read(&mut *stream, GREETING_BYTES)).await;
+                    greeting.map_or(GreetingResult::Nothing, |greeting| {
+                        GreetingResult::ByLeaf(caller, *stream, greeting)
+                    })
                 };
-                self.protocol.serve(caller, greeted, Greeted::Not);
+                self.protocol.serve(caller, greeted, GreetingResult::Nothing);
             }
-            StreamEvent::Done(Greeted::ByLeaf(caller, stream, greeting)) => {
+            StreamEvent::Done(GreetingResult::ByLeaf(caller, stream, greeting)) => {
                 return self.on_call(Call { caller, stream, greeting }, rooms);
             }
-            StreamEvent::Done(Greeted::ByHub(hub, result)) => {
+            StreamEvent::Done(GreetingResult::ByHub(hub, result)) => {
                 let (stream, answer) =
                     result.inspect_err(|e| logs::info!("the hub {hub} does not answer: {e}")).ok().unzip();
                 let output = self.leaf.on_answer(hub, answer.as_ref(), rooms, &mut self.links, now)?;
                 self.spawn(hub, stream?, output, None);
             }
-            StreamEvent::Done(Greeted::Not) => {}
+            StreamEvent::Done(GreetingResult::Nothing) => {}
         }
         None
     }
 
+    /// Accepts, holds or refuses a device's call. Returns the caller if its link is open.
     fn on_call(&mut self, call: Call, rooms: &mut Rooms) -> Option<PeerId> {
         let peer = call.caller.peer;
         let answer = match self.leaf.hub() {
             Some((hub, _)) if *hub == peer => Err("two nodes cannot be each other's leaves".into()),
-            _ => self.hub.on_call(peer, &call.greeting, rooms, &mut self.links),
+            _ => self.hub.on_call(peer, &call.greeting, rooms, &mut self.links).map_err(|e| e.to_string()),
         };
         match answer {
             Ok(Some((own, output))) => {
@@ -178,28 +207,30 @@ impl Leaves {
                 return Some(peer);
             }
             Ok(None) if self.hub.registry.is_unstored(&peer) => self.held.hold(call),
-            // The stream ends, and the leaf calls again.
+            // Dropping the call closes the stream, and the leaf calls again.
             Ok(None) => {}
             Err(refusal) => self.refuse(call, refusal),
         }
         None
     }
 
+    /// Answers a call with the reason for its refusal.
     fn refuse(&mut self, Call { caller, mut stream, .. }: Call, refusal: String) {
-        logs::info!("the board {} is refused: {refusal}", caller.peer);
+        logs::info!("the device {} is refused: {refusal}", caller.peer);
         let refuse = async move {
             frame::write(&mut stream, &Greeting { refusal, ..Greeting::default() }).await?;
-            // A reset could overtake the refusal, so this waits for the leaf's end.
-            stream.read(&mut [0]).await.map(|_| Greeted::Not)
+            // A reset could overtake the refusal, so wait until the leaf closes the stream.
+            stream.read(&mut [0]).await.map(|_| GreetingResult::Nothing)
         };
         self.protocol.serve(
             caller,
-            async { io_timeout(limits::PATIENCE, refuse).await.unwrap_or(Greeted::Not) },
-            Greeted::Not,
+            async { io_timeout(limits::IO_TIMEOUT, refuse).await.unwrap_or(GreetingResult::Nothing) },
+            GreetingResult::Nothing,
         );
     }
 
-    /// Passes the result of a command on to its client when some writes have ended. A failed write turns success into failure.
+    /// Forwards the result of a command to its client once all `writes` have finished. A failed write turns
+    /// success into failure.
     pub(crate) fn reply_when_written(
         &self,
         result: Receiver<Result<Answer, Refusal>>,
@@ -219,57 +250,62 @@ impl Leaves {
         });
     }
 
+    /// Starts the task of a link. See [`Pumps::run`] for `greetings`.
     fn spawn(&self, peer: PeerId, stream: Stream, output: LinkOutput, greetings: Option<[Box<Greeting>; 2]>) {
         self.streams.spawn(self.pumps.clone().run(peer, stream, output, greetings));
     }
 
     pub(crate) fn next_timeout(&self) -> Option<Instant> {
-        [self.links.next_timeout(), self.leaf.next_timeout(self.may_call), self.save_due]
+        [self.links.next_timeout(), self.leaf.next_timeout(self.needs_link), self.save_due]
             .into_iter()
             .flatten()
             .min()
     }
 
-    /// Does what is due. `is_connected`: whether this node has a connection with a peer.
+    /// Saves pending changes, drives the links, and calls the hub if that is due. Returns `Some` if a call
+    /// has started.
     pub(crate) fn poll(
         &mut self,
         rooms: &mut Rooms,
         is_connected: &dyn Fn(&PeerId) -> bool,
         now: Instant,
     ) -> Option<()> {
-        // A restored node may not know that it has leaves.
+        // Any node with a history on disk accepts calls, since a restored hub may not know that it has
+        // leaves.
         self.protocol.offer(self.hub.is_used() || rooms.log().has_disk());
         self.held.poll(&mut self.hub.registry);
         if self.save_due.take_if(|due| *due <= now).is_some() {
             self.hub.save();
         } else if self.hub.registry.is_unsaved() {
-            self.save_due.get_or_insert(now + limits::ROUND);
+            self.save_due.get_or_insert(now + limits::ROUND_INTERVAL);
         }
         self.hub.prepare_ledgers(rooms);
         self.links.poll(&mut rooms.bridge()?, now);
         self.leaf.poll(rooms, &self.links, now);
         let hub =
             self.leaf.hub().map(|(hub, _)| *hub).filter(|hub| !self.links.has(hub) && is_connected(hub));
-        self.may_call = hub.is_some();
+        self.needs_link = hub.is_some();
         let hub = hub?;
-        let greeting = self.pumps.complete(self.leaf.call(rooms, &mut self.links, now)?);
+        let greeting = self.pumps.add_payload_state(self.leaf.call(rooms, &mut self.links, now)?);
         let stream = self.protocol.open(hub);
         let call = async move {
             let mut stream = stream.await?;
             frame::write(&mut stream, &greeting).await?;
-            let answer = frame::read(&mut stream, limits::GREETING_BYTES).await?;
+            let answer = frame::read(&mut stream, GREETING_BYTES).await?;
             Ok((stream, answer))
         };
-        self.protocol.spawn(async move { Greeted::ByHub(hub, io_timeout(limits::PATIENCE, call).await) });
+        self.protocol
+            .spawn(async move { GreetingResult::ByHub(hub, io_timeout(limits::IO_TIMEOUT, call).await) });
         Some(())
     }
 
-    /// Brings the faults of a leaf up to date, and has its hub notified of them.
+    /// If this node is a leaf, updates its faults and schedules a report of them to the hub.
     pub(crate) fn review(&mut self, rooms: &Rooms, now: Instant) {
         self.leaf.review(rooms, &mut self.links, now);
     }
 
-    /// What to do if a history shows that this node was a hub or a leaf, and the file of that role is gone.
+    /// Returns advice for the user if a room's history shows that this node was a hub or a leaf, but the
+    /// state file of that role is gone.
     pub(crate) fn lost_file(&self, rooms: &Rooms) -> Option<&'static str> {
         const LOST_LEAVES: &str = "this hub has lost its file 'leaves', and refuses its leaves; restore a backup, or \
                                    'warren approve' those that you trust";
@@ -286,7 +322,7 @@ impl Leaves {
         })
     }
 
-    /// Waits until both files are written.
+    /// Waits until the files `leaves` and `hub` are written.
     pub(crate) async fn flush(&mut self) {
         self.hub.save().flush().await;
         self.leaf.file().flush().await;

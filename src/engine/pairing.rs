@@ -1,7 +1,9 @@
 //! Pairing: two nodes that have the same short code become contacts.
 //!
-//! The *host* makes the code and waits. The *guest* is given it, and asks every peer that may be the host: those that are
-//! connected, those of the local network, and those that Kademlia has under a key that follows from the code.
+//! The *host* creates the code and waits. The *guest* is given the code, and asks every peer that may be the
+//! host: those that are connected, those on the local network, and those that Kademlia lists under a key
+//! derived from the code. This module finds the other end and runs the exchange of [`wire`];
+//! `node/pairing.rs` stores the contact.
 
 mod at_servers;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -19,7 +21,7 @@ use async_channel::Sender;
 use libp2p::{PeerId, Stream};
 use smol::future;
 
-use self::wire::{End, Met, PROTOCOL};
+use self::wire::{LocalEnd, Met, PROTOCOL};
 use crate::{
     base::{
         delay::Delay,
@@ -44,81 +46,106 @@ use crate::{
     },
 };
 
+/// Timeout for an exchange with one peer, including the dial. The exchange takes four round trips.
+const PAIRING_EXCHANGE: Duration = Duration::from_secs(10);
+
+/// Pause before a peer whose exchange broke off is asked again.
+const PAIRING_RETRY: Duration = Duration::from_secs(2);
+
+/// How long a host that has stored the contact waits for its guest's receipt. A guest whose exchange has
+/// timed out can make another one in that time.
+const PAIRING_RECEIPT: Duration = Duration::from_secs(30);
+
+const _: () = assert!(2 * PAIRING_EXCHANGE.as_secs() + PAIRING_RETRY.as_secs() < PAIRING_RECEIPT.as_secs());
+
+/// Maximum number of exchanges that a node starts at once, and of those that it serves.
+const PAIRING_EXCHANGES: usize = 16;
+
+/// Maximum number of peers that a guest asks without any sign that they have the code. That is more than a
+/// node is connected to and knows on its local network, unless it is a large relay.
+const PAIRING_PEERS: usize = 1024;
+
 /// The open pairings of a node.
 pub(crate) struct Pairing {
     local: PeerId,
     streams: Streams,
-    /// Offered only while a code of this node is open.
-    protocol: Protocol<Step>,
+    /// The protocol, which is offered only while this node hosts a pairing.
+    protocol: Protocol<TaskResult>,
     open: Vec<Open>,
-    /// How many were opened.
+    /// The number of pairings opened so far, from which each gets its number.
     count: u32,
+    /// When a build without Kademlia next asks its relays and bootstrap peers.
     servers_due: Instant,
 }
 
 /// A pairing that waits for its other end.
 pub(crate) struct Open {
     pub(crate) number: u32,
-    /// It ends when this client disconnects.
+    /// The client that has opened the pairing. The pairing is closed when this client disconnects.
     pub(crate) client: u32,
+    /// The user's request, with the code, the name and the permissions.
     pub(crate) wish: PairWish,
-    /// The invitation to the room of the wish, until the other end has got it and needs it.
+    /// The invitation to the room of `wish`, until the other end has received it and is going to use it.
     pub(crate) unused: Option<InvitationId>,
     /// The name under which the ends find each other in Kademlia, as the members of a room do.
     pub(crate) meeting_point: Room,
+    /// The secret by which the ends find each other in the mainline DHT.
     relation: Relation,
-    end: Arc<End>,
-    /// By both clocks, since the monotonic one stands still while the machine sleeps.
+    end: Arc<LocalEnd>,
+    /// The deadline by both clocks, since the monotonic clock stands still while the machine sleeps.
     until: (Instant, SystemTime),
-    /// Peers that may be the host, and when to ask each. `None`: it is being asked, or has no such code.
+    /// Peers that may be the host, and when to ask each. `None`: the peer is being asked, or has no such
+    /// code.
     peers: FlatMap<PeerId, Option<Instant>>,
-    /// The greeting of the first exchange. A guest that repeats the exchange cannot name another room.
+    /// The other end's greeting in the first exchange. It is kept so that a guest that repeats the exchange
+    /// cannot name another room.
     greeting: Option<String>,
-    /// A message cancels the task that confirms the latest exchange.
+    /// Cancels the task that confirms the latest exchange.
     confirming: Option<Sender<()>>,
 }
 
-/// The other end has proved the code.
+/// The other end of a pairing, after it has proved that it knows the code.
 pub(crate) struct Partner {
     pub(crate) peer: PeerId,
-    /// With which the two meet from now on.
+    /// The secret by which the two contacts meet from now on.
     pub(crate) secret: [u8; 32],
     pub(crate) greeting: String,
-    /// It is a host that could not take this node as a contact.
+    /// Whether the partner is a host that could not store this node as a contact.
     pub(crate) has_refused: bool,
     stream: Stream,
 }
 
-/// What the node has to do.
+/// An event that [`Pairing::next`] returns, with the work that the node has to do for it.
 pub(crate) enum Event {
-    /// Store the contact of the pairing with this number, and call [`Pairing::confirm`]. A host may meet its guest again.
+    /// Store the contact of the pairing with this number, and call [`Pairing::confirm`]. This can happen
+    /// again if the guest repeats the exchange.
     Met(u32, Box<PairWish>, Box<Partner>),
-    /// Close the pairing, and tell the frontends.
+    /// Close the pairing, and notify the frontends.
     Ended(PairOutcome),
-    /// A server has these peers under the meeting point of a pairing.
+    /// A relay or bootstrap peer lists these peers under the meeting point of a pairing.
     Found(Room, Vec<Contact>),
     /// [`Pairing::poll`] may have something to do.
     Changed,
 }
 
 /// The result of a task.
-enum Step {
-    Met(Weak<End>, Box<Partner>),
-    /// An exchange of this guest's broke off, so the peer may still be the host.
-    Missed(Weak<End>, PeerId),
+enum TaskResult {
+    Met(Weak<LocalEnd>, Box<Partner>),
+    /// An exchange that this node began as a guest has broken off, so the peer may still be the host.
+    Missed(Weak<LocalEnd>, PeerId),
     Confirmed(PairOutcome),
     Found(Room, Vec<Contact>),
     Nothing,
 }
 
-/// `None`: the system has no random numbers.
+/// Returns a random code, or `None` if the system has no random numbers.
 pub(crate) fn new_code() -> Option<Code> {
     random::bytes().ok().map(Code::new)
 }
 
 impl Pairing {
     pub(crate) fn new(local: PeerId, streams: &Streams) -> Self {
-        let protocol = Protocol::new(streams, PROTOCOL, limits::PAIRING_EXCHANGES, false);
+        let protocol = Protocol::new(streams, PROTOCOL, PAIRING_EXCHANGES, false);
         Pairing {
             local,
             streams: streams.clone(),
@@ -129,14 +156,16 @@ impl Pairing {
         }
     }
 
-    /// The secrets under which the two ends of each open pairing meet.
+    /// Returns the secret of each open pairing, by which its two ends meet in the mainline DHT.
     pub(crate) fn relations(&self) -> impl Iterator<Item = Relation> {
         self.open.iter().map(|open| open.relation)
     }
 
-    /// Why a client cannot open a pairing with this code, in place of the one that it has.
+    /// Returns why a client cannot open a pairing with this code. The client's present pairing does not count
+    /// towards the limit, since the new one replaces it.
     pub(crate) fn obstacle(&self, code: &Code, client: u32) -> Option<&'static str> {
-        let own = Relation { secret: meeting_secret(&End::new(code, String::new())), with: With::Guests };
+        let own =
+            Relation { secret: meeting_secret(&LocalEnd::new(code, String::new())), with: With::Guests };
         if self.relations().any(|relation| relation == own) {
             return Some("this node has made that code; give it to the other machine");
         }
@@ -144,9 +173,10 @@ impl Pairing {
         (others >= limits::PAIRINGS).then_some("too many pairings are open; end one first")
     }
 
-    /// `greeting`: the three lines that the other end is told when it has proved the code.
+    /// Opens a pairing. `greeting` has the three lines that the other end receives once it has proved the
+    /// code.
     pub(crate) fn open(&mut self, code: &Code, wish: PairWish, greeting: String, client: u32) -> &mut Open {
-        let end = End::new(code, greeting + "\n" + wire::RECEIPT);
+        let end = LocalEnd::new(code, greeting + "\n" + wire::RECEIPT);
         let with = if wish.code.is_some() { With::Host } else { With::Guests };
         self.count = self.count.wrapping_add(1);
         self.open.push(Open {
@@ -154,7 +184,7 @@ impl Pairing {
             client,
             meeting_point: Room::of_key(&end.derive("kademlia", &[])),
             relation: Relation { secret: meeting_secret(&end), with },
-            until: after(wish.wait),
+            until: deadline_after(wish.wait),
             peers: FlatMap::default(),
             greeting: None,
             confirming: None,
@@ -167,14 +197,16 @@ impl Pairing {
         &mut self.open[last]
     }
 
-    /// Ends the first pairing that is meant. Its code is worth nothing once the result is dropped.
+    /// Closes the first pairing for which `is_meant` holds. Its code becomes invalid when the result is
+    /// dropped.
     pub(crate) fn close(&mut self, is_meant: &dyn Fn(&Open) -> bool) -> Option<Open> {
         let open = self.open.remove(self.open.iter().position(is_meant)?);
         self.offer();
         Some(open)
     }
 
-    /// The other end of a pairing is going to use its invitation. Returns the ID of that invitation.
+    /// Notes that the other end of a pairing is going to use its invitation, and returns that invitation's
+    /// ID.
     pub(crate) fn on_invited(&mut self, number: u32) -> Option<InvitationId> {
         self.open.iter_mut().find(|open| open.number == number)?.unused.take()
     }
@@ -183,15 +215,16 @@ impl Pairing {
         self.protocol.offer(self.open.iter().any(Open::is_host));
     }
 
-    /// Whether [`Self::suspect`] has any effect.
+    /// Whether this node is the guest of some pairing, so that [`Self::suspect`] has an effect.
     pub(crate) fn is_seeking(&self) -> bool {
         !self.open.iter().all(Open::is_host)
     }
 
-    /// A peer may be the host of any code, or of the one with this meeting point.
+    /// Adds a peer to those that may be the host: of the pairing with the meeting point `point`, or else of
+    /// any.
     pub(crate) fn suspect(&mut self, peer: PeerId, point: Option<&Room>, now: Instant) {
         for open in self.open.iter_mut().filter(|open| !open.is_host() && peer != self.local) {
-            let most = limits::PAIRING_PEERS + point.map_or(0, |_| CANDIDATES);
+            let most = PAIRING_PEERS + point.map_or(0, |_| CANDIDATES);
             if open.peers.len() < most && point.is_none_or(|point| *point == open.meeting_point) {
                 open.peers.get_or_insert(peer, Some(now));
             }
@@ -199,16 +232,16 @@ impl Pairing {
     }
 
     pub(crate) fn next_timeout(&self) -> Option<Instant> {
-        let asks = self.open.iter().filter(|_| self.protocol.has_room()).filter_map(Open::next_ask);
-        self.open
-            .iter()
-            .map(|open| open.until.0)
-            .chain(asks.map(|(due, _)| due))
-            .chain(self.servers_due())
-            .min()
+        let has_room = self.protocol.has_room();
+        let ask = if has_room {
+            self.open.iter().filter_map(Open::next_ask).map(|(due, _)| due).min()
+        } else {
+            None
+        };
+        self.open.iter().map(|open| open.until.0).chain(ask).chain(self.servers_due()).min()
     }
 
-    /// Asks the peers that are due.
+    /// Starts an exchange with each possible host that is due.
     pub(crate) fn poll(&mut self, now: Instant) {
         for open in &mut self.open {
             while let Some((_, peer)) = open.next_ask().filter(|(due, _)| *due <= now)
@@ -221,9 +254,9 @@ impl Pairing {
                 let peers = [self.local, peer];
                 self.protocol.spawn(async move {
                     let ask = async { meet(lease.open(PROTOCOL).await?, false, peers, ends).await };
-                    io_timeout(limits::PAIRING_EXCHANGE, ask).await.unwrap_or_else(|e| match e.kind() {
-                        io::ErrorKind::Unsupported | io::ErrorKind::PermissionDenied => Step::Nothing,
-                        _ => Step::Missed(end, peer),
+                    io_timeout(PAIRING_EXCHANGE, ask).await.unwrap_or_else(|e| match e.kind() {
+                        io::ErrorKind::Unsupported | io::ErrorKind::PermissionDenied => TaskResult::Nothing,
+                        _ => TaskResult::Missed(end, peer),
                     })
                 });
             }
@@ -239,34 +272,34 @@ impl Pairing {
                 let ends = hosts.map(|open| Arc::downgrade(&open.end)).collect();
                 let answer = meet(*stream, true, [self.local, caller.peer], ends);
                 let answer =
-                    async { io_timeout(limits::PAIRING_EXCHANGE, answer).await.unwrap_or(Step::Nothing) };
-                self.protocol.serve(caller, answer, Step::Nothing);
-                Step::Nothing
+                    async { io_timeout(PAIRING_EXCHANGE, answer).await.unwrap_or(TaskResult::Nothing) };
+                self.protocol.serve(caller, answer, TaskResult::Nothing);
+                TaskResult::Nothing
             }
         };
         match step {
-            Step::Met(end, mut partner) => {
+            TaskResult::Met(end, mut partner) => {
                 let Some(open) = self.find(&end) else { return Event::Changed };
                 if !open.has_met() {
-                    open.until = after(limits::PAIRING_RECEIPT);
+                    open.until = deadline_after(PAIRING_RECEIPT);
                 }
                 partner.greeting = open.greeting.get_or_insert(partner.greeting).clone();
                 Event::Met(open.number, Box::new(open.wish.clone()), partner)
             }
-            Step::Missed(end, peer) => {
+            TaskResult::Missed(end, peer) => {
                 if let Some(open) = self.find(&end) {
-                    open.peers.insert(peer, Some(Instant::now() + limits::PAIRING_RETRY));
+                    open.peers.insert(peer, Some(Instant::now() + PAIRING_RETRY));
                 }
                 Event::Changed
             }
-            Step::Confirmed(outcome) => Event::Ended(outcome),
-            Step::Found(point, peers) => Event::Found(point, peers),
-            Step::Nothing => Event::Changed,
+            TaskResult::Confirmed(outcome) => Event::Ended(outcome),
+            TaskResult::Found(point, peers) => Event::Found(point, peers),
+            TaskResult::Nothing => Event::Changed,
         }
     }
 
-    /// Waits until the contact is `stored`, and a host until its guest knows that. Only then does the outcome come back
-    /// as an event, since a node may end with its pairing.
+    /// Waits until the contact is `stored` and, at a host, until the guest has acknowledged that. Only then
+    /// is the outcome returned as [`Event::Ended`], since a node may exit when its pairing ends.
     pub(crate) fn confirm(
         &mut self,
         mut partner: Box<Partner>,
@@ -274,17 +307,19 @@ impl Pairing {
         mut outcome: PairOutcome,
     ) {
         let Some(open) = self.open.iter_mut().find(|open| open.number == outcome.number) else { return };
-        let (is_host, until, (cancel, cancelled)) = (open.is_host(), open.until.0, async_channel::bounded(1));
+        let is_host = open.is_host();
+        let until = open.until.0;
+        let (cancel, cancelled) = async_channel::bounded(1);
         if let Some(earlier) = open.confirming.replace(cancel) {
-            // That task may have ended.
+            // The earlier task may already have finished.
             let _ = earlier.try_send(());
         }
         let cancelled = async move {
-            // A pairing that is closed meanwhile still has its outcome.
+            // Closing the pairing drops the sender, which must not cancel the outcome.
             if cancelled.recv().await.is_err() {
                 future::pending::<()>().await;
             }
-            Step::Nothing
+            TaskResult::Nothing
         };
         self.protocol.spawn(future::or(cancelled, async move {
             for file in stored {
@@ -294,19 +329,19 @@ impl Pairing {
                 }
             }
             if is_host {
-                let told = wire::confirm(&mut partner.stream, Some(outcome.contact.is_some()));
+                let confirmation = wire::confirm(&mut partner.stream, Some(outcome.contact.is_some()));
                 let has_receipts = partner.greeting.split('\n').nth(3) == Some(wire::RECEIPT);
-                if io_timeout(limits::PAIRING_EXCHANGE, told).await.is_err() && has_receipts {
+                if io_timeout(PAIRING_EXCHANGE, confirmation).await.is_err() && has_receipts {
                     Delay::new(until.saturating_duration_since(Instant::now())).await;
                     outcome.message +=
                         "\nthe other end has not confirmed this; if it reports a failure, pair again";
                 }
             }
-            Step::Confirmed(outcome)
+            TaskResult::Confirmed(outcome)
         }));
     }
 
-    fn find(&mut self, end: &Weak<End>) -> Option<&mut Open> {
+    fn find(&mut self, end: &Weak<LocalEnd>) -> Option<&mut Open> {
         self.open.iter_mut().find(|open| Arc::as_ptr(&open.end) == end.as_ptr())
     }
 }
@@ -316,7 +351,8 @@ impl Open {
         self.wish.code.is_none()
     }
 
-    /// Whether the other end has proved the code. The outcome then comes from [`Pairing::confirm`].
+    /// Whether the other end has proved that it knows the code. The outcome then comes from
+    /// [`Pairing::confirm`].
     pub(crate) fn has_met(&self) -> bool {
         self.greeting.is_some()
     }
@@ -325,33 +361,35 @@ impl Open {
         now >= self.until.0 || SystemTime::now() >= self.until.1
     }
 
-    /// Whether a pairing that has expired did so by the system clock alone.
+    /// Whether an expired pairing has expired only by the system clock, as after the machine has slept.
     pub(crate) fn is_cut_short(&self, now: Instant) -> bool {
         self.until.0.saturating_duration_since(now).as_secs() > 0
     }
 
-    /// The peer that has waited longest to be asked.
+    /// Returns the peer that is due to be asked first, with its time.
     fn next_ask(&self) -> Option<(Instant, PeerId)> {
         self.peers.iter().filter_map(|(peer, due)| Some(((*due)?, *peer))).min_by_key(|(due, _)| *due)
     }
 }
 
-fn after(wait: Duration) -> (Instant, SystemTime) {
+/// Returns the time after `wait` by the monotonic clock and by the system clock.
+fn deadline_after(wait: Duration) -> (Instant, SystemTime) {
     (Instant::now() + wait, SystemTime::now() + wait)
 }
 
-fn meeting_secret(end: &End) -> [u8; 32] {
+fn meeting_secret(end: &LocalEnd) -> [u8; 32] {
     end.derive("meeting", &[])
 }
 
-/// A guest has met the host only when that has confirmed it.
+/// Runs the exchange with one peer. `peers` are this node and that peer. A guest also waits for the host's
+/// verdict.
 async fn meet(
     mut stream: Stream,
     is_host: bool,
     peers: [PeerId; 2],
-    ends: Vec<Weak<End>>,
-) -> io::Result<Step> {
+    ends: Vec<Weak<LocalEnd>>,
+) -> io::Result<TaskResult> {
     let Met { end, secret, greeting } = wire::exchange(&mut stream, is_host, peers, &ends).await?;
     let has_refused = !is_host && !wire::confirm(&mut stream, None).await?;
-    Ok(Step::Met(end, Box::new(Partner { peer: peers[1], secret, greeting, has_refused, stream })))
+    Ok(TaskResult::Met(end, Box::new(Partner { peer: peers[1], secret, greeting, has_refused, stream })))
 }

@@ -1,4 +1,5 @@
-//! The examination behind `warren nat`: STUN requests from a socket of its own, and one port mapping as a test.
+//! Runs the tests of `warren nat`: sends STUN requests from a socket of its own, and tries one port mapping
+//! at the router.
 
 use std::{
     future::poll_fn,
@@ -39,10 +40,12 @@ use crate::{
 /// The verdict on the NAT of each IP family.
 type Verdicts = LinearMap<Family, Verdict, { FAMILIES }>;
 
-/// Examines the network for at most [`limits::NAT_REPORT`], after the search for a NAT64 on a machine without IPv4.
+/// Examines the network for at most [`limits::NAT_REPORT`], after the search for a NAT64 on a machine without
+/// IPv4.
 ///
 /// # Errors
-/// There is no socket, or the system has no random numbers. The error is a message for humans.
+/// Fails if no socket can be opened, or the system provides no random numbers. The error is a message for
+/// humans.
 pub fn run(config: &NatConfig) -> Result<NatReport, String> {
     let executor = Executor::new();
     smol::future::block_on(executor.run(examine(config, &executor)))
@@ -80,11 +83,11 @@ async fn examine(config: &NatConfig, executor: &Executor<'static>) -> Result<Nat
         timeout(limits::NAT_REPORT, collect_verdicts(&stun.events, &mut verdicts)).await;
     }
     let port = quic.datagrams(DatagramKind::Punch).local_addrs().first().map(SocketAddr::port);
-    let routers = match port.filter(|_| config.portmap) {
-        Some(port) => {
+    let routers = match port {
+        Some(port) if config.portmap => {
             portmap::probe(port, executor, limits::NAT_REPORT.saturating_sub(begun.elapsed())).await
         }
-        None => Vec::new(),
+        _ => Vec::new(),
     };
     logs::debug!("the examination took {:.1} s", begun.elapsed().as_secs_f64());
     let hosts = stun.named.report(Instant::now());
@@ -99,7 +102,7 @@ async fn examine(config: &NatConfig, executor: &Executor<'static>) -> Result<Nat
         nats: Family::ALL.iter().filter_map(|family| verdicts.get(family)).map(NatSummary::of).collect(),
         has_no_servers,
         routers,
-        advice: hosts.first().filter(|_| has_no_servers).map(remedy),
+        advice: if has_no_servers { hosts.first().map(remedy) } else { None },
     })
 }
 

@@ -1,11 +1,12 @@
-//! The bytes of a backup. Neither side seeks, so both work on a pipe.
+//! The format of a backup, with its [`Writer`] and [`Reader`]. Neither seeks, so both work on a pipe.
 //!
 //! ```text
 //! backup = "warren backup 1\n", time, entry*, end, the SHA-256 of all before it
 //! time   = milliseconds since 1970, in 8 bytes, big-endian
 //! ```
-//! An entry is a file or a folder as in an [archive](crate::base::files::archive), and the end is one with an empty path. Paths
-//! begin with `state/` or `history/`. Only a write-ahead log may occur twice, and then the later one counts.
+//! An entry is a file or a folder, encoded as in an [archive](crate::base::files::archive). `end` is an entry
+//! with an empty path. Paths begin with `state/` or `history/`. Only SQLite's write-ahead log may occur
+//! twice, and then the later copy replaces the earlier one.
 
 use std::{
     fs::File,
@@ -15,7 +16,7 @@ use std::{
 
 use sha2::{Digest, Sha256};
 
-use super::{Contents, Result, limits, names};
+use super::{Contents, Result, names};
 use crate::base::{
     files::{
         archive::{Entry, Head},
@@ -25,6 +26,9 @@ use crate::base::{
     limits::{FILE_PATH_BYTES, FOLDER_DEPTH},
 };
 
+/// Number of bytes that are copied at a time. It is the capacity of a pipe.
+const PIECE_BYTES: usize = 64 * 1024;
+
 const FIRST_LINE: &[u8; 16] = b"warren backup 1\n";
 
 /// Whether these are the first bytes of a backup of any version.
@@ -32,45 +36,48 @@ fn is_backup(start: &[u8]) -> bool {
     start.starts_with(b"warren backup ")
 }
 
-/// The same for an open file. A script may begin with the same words, but has no version behind them.
+/// Whether an open file is a backup of any version. The version number is checked too, because a script may
+/// begin with the words "warren backup".
 pub(crate) fn is_backup_file(file: &File) -> bool {
     let mut line = [0; FIRST_LINE.len()];
     file.read_exact_at(&mut line, 0).is_ok() && is_backup(&line) && matches!(line, [.., b'1'..=b'9', b'\n'])
 }
 
+/// Writes a backup, and builds its summary on the way.
 pub(super) struct Writer<'a> {
     output: &'a mut dyn Write,
-    sum: Sum,
+    summary: RunningSummary,
 }
 
+/// Reads and verifies a backup, and builds its summary on the way.
 pub(super) struct Reader<'a> {
     input: &'a mut dyn BufRead,
-    sum: Sum,
+    summary: RunningSummary,
 }
 
-/// An entry with a valid path.
+/// The header of an entry whose path has been validated.
 pub(super) struct Item {
     pub(super) traits: Traits,
     head: Head,
 }
 
-/// What is known of the bytes so far.
+/// The hash and the summary of the bytes that have been read or written so far.
 #[derive(Default)]
-struct Sum {
+struct RunningSummary {
     hash: Sha256,
     contents: Contents,
 }
 
 impl<'a> Writer<'a> {
     pub(super) fn new(output: &'a mut dyn Write, time_ms: u64) -> Result<Self> {
-        let mut writer = Writer { output, sum: Sum::default() };
-        writer.sum.contents.time_ms = time_ms;
+        let mut writer = Writer { output, summary: RunningSummary::default() };
+        writer.summary.contents.time_ms = time_ms;
         writer.write(FIRST_LINE)?;
         writer.write(&time_ms.to_be_bytes())?;
         Ok(writer)
     }
 
-    /// Adds an entry with `size` bytes of `source`.
+    /// Adds an entry whose contents are the next `size` bytes of `source`.
     pub(super) fn add(
         &mut self,
         path: &[u8],
@@ -92,55 +99,57 @@ impl<'a> Writer<'a> {
                 }
                 _ => format!("cannot read '{}': {e}", printable(path)),
             })?;
-            self.sum.contents.on_piece(piece);
+            self.summary.contents.on_piece(piece);
             self.write(piece)
         })?;
-        self.sum.contents.on_file(path);
+        self.summary.contents.on_file(path);
         Ok(())
     }
 
     pub(super) fn contents(&mut self) -> &mut Contents {
-        &mut self.sum.contents
+        &mut self.summary.contents
     }
 
+    /// Writes the end marker and the hash, and returns the summary.
     pub(super) fn finish(mut self) -> Result<Contents> {
         self.write(&Head { entry: Entry::Present(Traits::default()), size: 0, path: Vec::new() }.encode())?;
-        self.write(&self.sum.hash.clone().finalize())?;
-        Ok(self.sum.contents)
+        self.write(&self.summary.hash.clone().finalize())?;
+        Ok(self.summary.contents)
     }
 
     fn write(&mut self, bytes: &[u8]) -> Result<()> {
-        self.sum.add(bytes);
+        self.summary.add(bytes);
         self.output.write_all(bytes).map_err(|e| format!("cannot write the backup: {e}"))
     }
 }
 
 impl<'a> Reader<'a> {
     pub(super) fn new(input: &'a mut dyn BufRead) -> Result<Self> {
-        let mut reader = Reader { input, sum: Sum::default() };
+        let mut reader = Reader { input, summary: RunningSummary::default() };
         let mut line = [0; FIRST_LINE.len()];
         let mut time = [0; 8];
         reader.read(&mut line)?;
         if line != *FIRST_LINE {
-            return Err(match is_backup(&line) {
-                true => "the backup is of a later warren; upgrade this one".into(),
-                false => format!(
-                    "this is no backup of warren, for it begins with '{}'; if it is encrypted or compressed, undo that first",
-                    printable(&line)
-                ),
-            });
+            if is_backup(&line) {
+                return Err("the backup is of a later warren; upgrade this one".into());
+            }
+            return Err(format!(
+                "this is no backup of warren, for it begins with '{}'; if it is encrypted or compressed, undo that first",
+                printable(&line)
+            ));
         }
         reader.read(&mut time)?;
-        reader.sum.contents.time_ms = u64::from_be_bytes(time);
+        reader.summary.contents.time_ms = u64::from_be_bytes(time);
         Ok(reader)
     }
 
-    /// Returns `None` at the end. [`Self::copy`] has to follow each item.
+    /// Reads the header of the next entry, or returns `None` at the end. [`Self::copy`] must be called for
+    /// each item.
     pub(super) fn next_item(&mut self) -> Result<Option<Item>> {
         let head = Head::read(self.input)
             .and_then(|head| head.ok_or(io::ErrorKind::UnexpectedEof.into()))
             .map_err(unreadable)?;
-        self.sum.add(&head.encode());
+        self.summary.add(&head.encode());
         match head.entry {
             _ if head.path.is_empty() => Ok(None),
             Entry::Present(traits)
@@ -153,80 +162,84 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Passes on the bytes of the latest item.
+    /// Reads the contents of the latest item, and passes them to `take` piece by piece.
     pub(super) fn copy(&mut self, item: &Item, take: &mut dyn FnMut(&[u8]) -> Result<()>) -> Result<()> {
         in_pieces(item.head.size, &mut |piece| {
             self.read(piece)?;
-            self.sum.contents.on_piece(piece);
+            self.summary.contents.on_piece(piece);
             take(piece)
         })?;
-        self.sum.contents.on_file(&item.head.path);
+        self.summary.contents.on_file(&item.head.path);
         Ok(())
     }
 
-    /// Nothing that was read can be trusted until this has succeeded.
+    /// Verifies the hash, and returns the summary. Nothing that was read can be trusted until this has
+    /// succeeded.
     pub(super) fn finish(mut self) -> Result<Contents> {
-        let (expected, mut hash): ([u8; 32], _) = (self.sum.hash.clone().finalize().into(), [0; 32]);
+        let expected: [u8; 32] = self.summary.hash.clone().finalize().into();
+        let mut hash = [0; 32];
         self.read(&mut hash)?;
         let has_ended = self.input.fill_buf().map_err(unreadable)?.is_empty();
-        match hash == expected && has_ended && self.sum.contents.peer.is_some() {
-            true => Ok(self.sum.contents),
-            false => Err(unreadable(io::ErrorKind::InvalidData.into())),
+        if hash != expected || !has_ended || self.summary.contents.peer.is_none() {
+            return Err(unreadable(io::ErrorKind::InvalidData.into()));
         }
+        Ok(self.summary.contents)
     }
 
     fn read(&mut self, bytes: &mut [u8]) -> Result<()> {
         self.input.read_exact(bytes).map_err(unreadable)?;
-        self.sum.add(bytes);
+        self.summary.add(bytes);
         Ok(())
     }
 }
 
 impl Item {
-    /// Whether it belongs to a history that was outside the state directory.
+    /// Whether the entry belongs to a history that was outside the state directory.
     pub(super) fn is_outside(&self) -> bool {
         self.head.path.starts_with(names::HISTORY.as_bytes())
     }
 
-    /// Its path within its directory.
+    /// Returns the entry's path without the leading `state/` or `history/`.
     pub(super) fn path(&self) -> &[u8] {
         self.head.path.splitn(2, |byte| *byte == b'/').last().unwrap_or_default()
     }
 }
 
-impl Sum {
+impl RunningSummary {
     fn add(&mut self, bytes: &[u8]) {
         self.hash.update(bytes);
         self.contents.bytes += bytes.len() as u64;
     }
 }
 
+/// Whether a backup may contain an entry with this path.
 fn is_valid(path: &[u8]) -> bool {
     let text = String::from_utf8_lossy(path);
     let mut parts = text.split('/');
     let is_known = match (parts.next(), parts.next()) {
         (Some(names::STATE), Some(name)) => !names::is_foreign(name) && !names::is_transient(name),
-        (Some(names::HISTORY), Some(name)) => names::is_of_history(name),
+        (Some(names::HISTORY), Some(name)) => names::belongs_to_history(name),
         _ => false,
     };
-    // The deepest folder that a node receives has a name of its own, too.
+    // One more level is allowed for the name of a received folder, whose contents may have the full depth.
     is_known
         && parts.count() <= FOLDER_DEPTH + 1
         && path.len() <= FILE_PATH_BYTES
         && names::is_contained(path)
 }
 
-/// Calls `step` with buffers of `size` bytes in all.
+/// Calls `step` repeatedly with a buffer, such that the lengths of the buffers add up to `size`.
 fn in_pieces(mut size: u64, step: &mut dyn FnMut(&mut [u8]) -> Result<()>) -> Result<()> {
     let mut piece = Vec::new();
     while size > 0 {
-        piece.resize(size.min(limits::PIECE_BYTES as u64) as usize, 0);
+        piece.resize(size.min(PIECE_BYTES as u64) as usize, 0);
         step(&mut piece)?;
         size -= piece.len() as u64;
     }
     Ok(())
 }
 
+/// Formats the message for a failure to read a backup.
 fn unreadable(error: io::Error) -> String {
     match error.kind() {
         io::ErrorKind::UnexpectedEof => "the backup is empty or cut short; use another copy".into(),

@@ -1,7 +1,8 @@
-//! Reads the files of a node that may be writing them.
+//! Makes a backup from the files of a node, which may be running and writing them.
 //!
-//! What refers to something is taken before it: MQTT's sessions, the messages, their large values, and last the state files with
-//! the keys. A state file is only ever replaced or appended to, so an open one with its length is a snapshot.
+//! Data is copied before the data that it refers to: first the MQTT sessions, then the messages, then their
+//! large values, and last the state files with the keys. A state file is only ever replaced or appended to,
+//! so an open descriptor together with the file's length is a snapshot.
 
 use std::{
     fs::{self, File, Metadata},
@@ -12,7 +13,7 @@ use std::{
     },
     path::{Path, PathBuf},
     thread,
-    time::SystemTime,
+    time::{Duration, SystemTime},
 };
 
 use libp2p::identity::Keypair;
@@ -21,8 +22,8 @@ use rustix::fs::FlockOperation;
 use super::{
     Contents, Result, cannot,
     format::{Writer, is_backup_file},
-    limits, names,
-    places::{self, Places},
+    names,
+    places::{self, ExternalPaths},
     shown,
 };
 use crate::{
@@ -40,26 +41,49 @@ use crate::{
     },
 };
 
-/// Bytes of the header of SQLite's write-ahead log. It changes before the log is overwritten from its start.
+/// Maximum number of bytes of a state file that are checked for damage. It exceeds the size of the largest
+/// state file, the MQTT journal.
+const CHECKED_BYTES: u64 = 256 << 20;
+
+/// Maximum number of entries in a state directory. A node creates about twenty. A backup keeps them all open
+/// at once, and a process can usually open 1,024 files.
+const STATE_ENTRIES: usize = 512;
+
+/// Maximum number of attempts to open the state files while the node replaces none of them. An attempt takes
+/// a millisecond.
+const SNAPSHOT_ATTEMPTS: usize = 100;
+
+/// Time after which a write is sure to give a file a different modification time: two ticks of the slowest
+/// kernel.
+const FINE_TICK: Duration = Duration::from_millis(20);
+
+/// Replaces [`FINE_TICK`] where modification times have no fractions of seconds. FAT has a resolution of 2 s.
+const COARSE_TICK: Duration = Duration::from_secs(2).saturating_add(FINE_TICK);
+
+/// Size of the header of SQLite's write-ahead log. The header changes before the log is overwritten from its
+/// start.
 const WAL_HEADER_BYTES: usize = 32;
 
-/// Whether a node with a key can read all of a file.
+/// Checks whether a node with the given key can read the whole contents of a state file.
 pub(crate) type IsWhole = fn(&Keypair, &[u8]) -> bool;
 
-/// Where a node's files are. What is `None` is where the node had it last.
+/// Where a node's files are, and which of them to back up. A path that is `None` defaults to the one that the
+/// node used last.
 pub(crate) struct Source {
+    /// The paths of the state files.
     pub(crate) kept: Kept,
     pub(crate) key: Option<PathBuf>,
     pub(crate) history: Option<PathBuf>,
     pub(crate) with_history: bool,
+    /// Whether to include the files that were received from peers.
     pub(crate) with_received: bool,
-    /// Checks for the state files whose formats other layers own, each with the file's name.
+    /// The name and the check for each state file whose format belongs to another layer.
     pub(crate) checks: &'static [(&'static str, IsWhole)],
 }
 
-/// Writes a backup. After a failure the output has no valid end.
+/// Writes a backup, and returns its summary. After a failure, the output lacks a valid end.
 pub(crate) fn take(source: &Source, output: &mut dyn Write) -> Result<Contents> {
-    let noted = Places::read(&source.kept);
+    let noted = ExternalPaths::read(&source.kept);
     let key = source.key.clone().or(noted.key).unwrap_or_else(|| source.kept.named(names::KEY));
     if matches!(key.try_exists(), Ok(false)) {
         let [debian, openwrt] = SERVICE_STATE_DIRS;
@@ -70,7 +94,7 @@ pub(crate) fn take(source: &Source, output: &mut dyn Write) -> Result<Contents> 
     }
     let identity = identity::load(&key).map_err(|e| e.to_string())?;
     let encoded = identity::encode(&identity).unwrap_or_default();
-    let mut taking = Taking {
+    let mut job = BackupJob {
         source,
         key,
         identity,
@@ -78,37 +102,40 @@ pub(crate) fn take(source: &Source, output: &mut dyn Write) -> Result<Contents> 
     };
     if let Some(dir) = source.history.clone().or(noted.history)
         && source.with_history
-        && !places::is_among(&source.kept, &dir)
+        && !places::is_among_state_files(&source.kept, &dir)
     {
         fs::read_dir(&dir)
             .map_err(|e| cannot("read the history", &dir, e) + "; give --history or --no-history")?;
-        taking.history(&dir, names::HISTORY.as_bytes())?;
+        job.add_history(&dir, names::HISTORY.as_bytes())?;
     }
-    taking.state()?;
+    job.add_state()?;
     let path = join(names::STATE.as_bytes(), names::KEY.as_bytes());
-    taking.writer.add(&path, Traits::default(), encoded.len() as u64, &mut &encoded[..])?;
-    taking.writer.finish()
+    job.writer.add(&path, Traits::default(), encoded.len() as u64, &mut &encoded[..])?;
+    job.writer.finish()
 }
 
-struct Taking<'a> {
+/// A backup in progress. In its methods, `to` is the path that an entry gets in the backup.
+struct BackupJob<'a> {
     source: &'a Source,
     key: PathBuf,
     identity: Keypair,
     writer: Writer<'a>,
 }
 
-/// A file or a folder at one moment. A folder is not open.
+/// A file or a folder as it was at one moment.
 struct Snapshot {
     path: PathBuf,
+    /// `None` for a folder.
     file: Option<File>,
-    about: Metadata,
+    metadata: Metadata,
 }
 
-impl Taking<'_> {
-    fn state(&mut self) -> Result<()> {
+impl BackupJob<'_> {
+    /// Adds the state directory, except for the key.
+    fn add_state(&mut self) -> Result<()> {
         let (dir, prefix) = places::directory(&self.source.kept);
         if prefix.is_empty() {
-            self.history(dir, names::STATE.as_bytes())?;
+            self.add_history(dir, names::STATE.as_bytes())?;
         }
         for is_folder in [true, false] {
             for (to, snapshot) in self.open_state(is_folder)? {
@@ -118,7 +145,8 @@ impl Taking<'_> {
         Ok(())
     }
 
-    /// Opens the folders or the files of the state directory as they all were at one moment.
+    /// Opens either the folders or the files of the state directory, as they all were at one moment. Returns
+    /// each with its path in the backup.
     fn open_state(&self, is_folder: bool) -> Result<Vec<(Vec<u8>, Snapshot)>> {
         let (dir, prefix) = places::directory(&self.source.kept);
         let list = |visit: &mut dyn FnMut(&Path, &[u8]) -> Result<()>| {
@@ -133,27 +161,28 @@ impl Taking<'_> {
                 _ => Ok(()),
             })
         };
-        for _ in 0..limits::LISTINGS {
+        for _ in 0..SNAPSHOT_ATTEMPTS {
             let mut all = Vec::new();
             let mut is_same = true;
             list(&mut |path, name| {
-                all.extend(
-                    Snapshot::of(path, true)?.map(|snapshot| (join(names::STATE.as_bytes(), name), snapshot)),
-                );
-                match all.len() > limits::STATE_ENTRIES {
-                    true => Err(format!(
+                if let Some(snapshot) = Snapshot::of(path, true)? {
+                    all.push((join(names::STATE.as_bytes(), name), snapshot));
+                }
+                if all.len() > STATE_ENTRIES {
+                    return Err(format!(
                         "'{}' has too many files for a state directory; move the others elsewhere",
                         shown(dir)
-                    )),
-                    false => Ok(()),
+                    ));
                 }
+                Ok(())
             })?;
+            // List the directory again. Each file must have been opened exactly once, and not replaced since.
             list(&mut |path, _| {
                 if let Ok(now) = path.symlink_metadata()
                     && now.is_file()
                 {
                     let mut taken = all.iter().filter(|(_, then)| then.path == path);
-                    is_same &= taken.next().is_some_and(|(_, then)| then.about.ino() == now.ino())
+                    is_same &= taken.next().is_some_and(|(_, then)| then.metadata.ino() == now.ino())
                         && taken.next().is_none();
                 }
                 Ok(())
@@ -165,18 +194,19 @@ impl Taking<'_> {
         Err(too_busy(dir))
     }
 
+    /// Whether the entry with this name is backed up as state. The key and the history are added separately.
     fn is_state(&self, name: &str) -> bool {
         match name {
             "" | names::KEY => false,
             names::RECEIVED => self.source.with_received,
-            _ => !names::is_foreign(name) && !names::is_transient(name) && !names::is_of_history(name),
+            _ => !names::is_foreign(name) && !names::is_transient(name) && !names::belongs_to_history(name),
         }
     }
 
-    /// Adds a file, or a folder with all that is in it. The writer bounds the depth.
-    fn add(&mut self, Snapshot { path, file, about }: &Snapshot, to: &[u8]) -> Result<()> {
+    /// Adds a file, or a folder with its contents. The writer limits the depth of the recursion.
+    fn add(&mut self, Snapshot { path, file, metadata }: &Snapshot, to: &[u8]) -> Result<()> {
         if let Some(mut file) = file.as_ref() {
-            // The file that is being written has its first line by now.
+            // This also skips the backup that is being written, which has its first line by now.
             if is_backup_file(file) {
                 if files::target_of(&shown(path)).is_none() {
                     logs::warn!("'{}' is a backup itself, and is left out", shown(path));
@@ -184,35 +214,35 @@ impl Taking<'_> {
                 return Ok(());
             }
             if !to.starts_with(b"state/files/")
-                && let Some(name) = self.damage(file, about, to)
+                && let Some(name) = self.find_damage(file, metadata, to)
             {
                 self.writer.contents().on_damage(name);
             }
-            return self.writer.add(to, Traits::of(about), about.len(), &mut file);
+            return self.writer.add(to, Traits::of(metadata), metadata.len(), &mut file);
         }
         let is_received = to.split(|byte| *byte == b'/').nth(1) == Some(names::RECEIVED.as_bytes());
         let is_history = !is_received && store::exists(&path.join(names::DATABASE));
         if is_history && !self.source.with_history {
             return Ok(());
         }
-        self.writer.add(to, Traits::of(about), 0, &mut io::empty())?;
+        self.writer.add(to, Traits::of(metadata), 0, &mut io::empty())?;
         if is_history {
-            self.history(path, to)?;
+            self.add_history(path, to)?;
         }
-        // Unfinished transfers have such names.
+        // The files of unfinished transfers begin with `.warren-`.
         self.add_entries(path, to, &|name| {
-            !(name.starts_with(".warren-") || is_history && names::is_of_history(name))
+            !(name.starts_with(".warren-") || is_history && names::belongs_to_history(name))
         })
     }
 
-    /// The name under which to report a file, if it is damaged.
-    fn damage(&self, file: &File, about: &Metadata, to: &[u8]) -> Option<&'static str> {
+    /// Checks a file, and returns the name under which to report it if it is damaged.
+    fn find_damage(&self, file: &File, metadata: &Metadata, to: &[u8]) -> Option<&'static str> {
         if features::HAS_LARGE && to.ends_with(b".body") {
             return (!blobs::is_sound(file)).then_some("bodies");
         }
         let own = to.rsplit(|byte| *byte == b'/').next()?;
         let (name, is_whole) = self.source.checks.iter().find(|(name, _)| name.as_bytes() == own)?;
-        let mut bytes = vec![0; about.len().min(limits::CHECKED_BYTES) as usize];
+        let mut bytes = vec![0; metadata.len().min(CHECKED_BYTES) as usize];
         file.read_exact_at(&mut bytes, 0).ok()?;
         (!store::is_later(&bytes) && !is_whole(&self.identity, &bytes)).then_some(name)
     }
@@ -228,87 +258,95 @@ impl Taking<'_> {
         })
     }
 
-    /// Adds those entries of a directory that belong to a history.
-    fn history(&mut self, dir: &Path, to: &[u8]) -> Result<()> {
+    /// Adds the entries of a directory that belong to a history.
+    fn add_history(&mut self, dir: &Path, to: &[u8]) -> Result<()> {
         if !self.source.with_history {
             return Ok(());
         }
         if let Some(journal) = Snapshot::of(&dir.join(names::MQTT_JOURNAL), true)? {
             self.add(&journal, &join(to, names::MQTT_JOURNAL.as_bytes()))?;
         }
-        self.database(&dir.join(names::DATABASE), to)?;
+        self.add_database(&dir.join(names::DATABASE), to)?;
         each_entry(dir, &mut |_, name| {
             let name = printable(name);
-            if name.split_once(".damaged").is_some_and(|(file, _)| names::is_of_history(file)) {
+            if name.split_once(".damaged").is_some_and(|(file, _)| names::belongs_to_history(file)) {
                 self.writer.contents().on_damage(&name);
             }
             Ok(())
         })?;
         let taken = [names::MQTT_JOURNAL, names::DATABASE, names::WAL];
-        self.add_entries(dir, to, &|name| names::is_of_history(name) && !taken.contains(&name))
+        self.add_entries(dir, to, &|name| names::belongs_to_history(name) && !taken.contains(&name))
     }
 
-    /// A node keeps other processes out of SQLite, so its two files are copied. While the log is locked, the node writes only to
-    /// the log, of which each beginning is a state of the database. It ignores the lock when the log gets too large.
-    fn database(&mut self, path: &Path, to: &[u8]) -> Result<()> {
-        // SQLite keeps the log beside the target of a link.
+    /// Adds the history's database and its write-ahead log.
+    ///
+    /// A node locks other processes out of SQLite, so the two files are copied directly. While the log is
+    /// locked, the node writes only to the log, and every prefix of the log is a valid state of the database.
+    /// The node ignores the lock when the log gets too large, and then the backup fails.
+    fn add_database(&mut self, path: &Path, to: &[u8]) -> Result<()> {
+        // If the database is a symbolic link, SQLite keeps the log beside the link's target.
         let wal_path = store::with_suffix(&path.canonicalize().unwrap_or_else(|_| path.into()), "-wal");
         let wal = Snapshot::of(&wal_path, false)?.and_then(|wal| wal.file);
-        wal.iter().for_each(|wal| store::wait_for_lock(wal, FlockOperation::LockShared));
+        if let Some(wal) = &wal {
+            store::wait_for_lock(wal, FlockOperation::LockShared);
+        }
         let Some(main) = Snapshot::of(path, true)? else { return Ok(()) };
-        thread::sleep(if main.about.mtime_nsec() == 0 { limits::COARSE_TICK } else { limits::FINE_TICK });
+        // Wait until any further write would change the modification time, which is compared below.
+        thread::sleep(if main.metadata.mtime_nsec() == 0 { COARSE_TICK } else { FINE_TICK });
         self.add(&main, &join(to, names::DATABASE.as_bytes()))?;
         let to = join(to, names::WAL.as_bytes());
-        // A log that is wholly in the main file begins anew with the next write. That happens at most once under the lock.
+        // Once the whole log is in the main file, the next write restarts the log. That happens at most once
+        // under the lock, so one retry is enough.
         let has_wal = match &wal {
-            Some(wal) => self.wal(wal, &wal_path, &to)? || self.wal(wal, &wal_path, &to)?,
+            Some(wal) => self.add_wal(wal, &wal_path, &to)? || self.add_wal(wal, &wal_path, &to)?,
             None => true,
         };
         let is_sound = || database::is_sound(path);
-        // A log that begins anew spoils one reading.
-        if main.about.len() == 0 || !(is_sound() || is_sound()) {
+        // A restart of the log can make one check fail, so the check is repeated.
+        if main.metadata.len() == 0 || !(is_sound() || is_sound()) {
             self.writer.contents().on_damage(names::DATABASE);
         }
-        let stamp = |about: &Metadata| (about.ino(), about.len(), Traits::of(about));
-        match has_wal && path.metadata().is_ok_and(|now| stamp(&now) == stamp(&main.about)) {
-            true => Ok(()),
-            false => Err(too_busy(path)),
-        }
+        let stamp = |metadata: &Metadata| (metadata.ino(), metadata.len(), Traits::of(metadata));
+        let is_unchanged = has_wal && path.metadata().is_ok_and(|now| stamp(&now) == stamp(&main.metadata));
+        if is_unchanged { Ok(()) } else { Err(too_busy(path)) }
     }
 
-    /// Returns `false` if the log has begun anew meanwhile.
-    fn wal(&mut self, mut wal: &File, path: &Path, to: &[u8]) -> Result<bool> {
+    /// Adds the write-ahead log. Returns `false` if the log was restarted during the copy.
+    fn add_wal(&mut self, mut wal: &File, path: &Path, to: &[u8]) -> Result<bool> {
         let header = |wal: &File| {
             let mut header = [0; WAL_HEADER_BYTES];
             wal.read_at(&mut header, 0).map(|_| header).map_err(|e| cannot("read", path, e))
         };
         let before = header(wal)?;
-        let about = wal.rewind().and_then(|()| wal.metadata()).map_err(|e| cannot("read", path, e))?;
-        // The node may cut off the log's unused end.
-        self.writer.add(to, Traits::of(&about), about.len(), &mut wal.chain(io::repeat(0)))?;
+        let metadata = wal.rewind().and_then(|()| wal.metadata()).map_err(|e| cannot("read", path, e))?;
+        // The node may truncate the log's unused end, so the copy is padded with zeros.
+        self.writer.add(to, Traits::of(&metadata), metadata.len(), &mut wal.chain(io::repeat(0)))?;
         Ok(header(wal)? == before)
     }
 }
 
 impl Snapshot {
-    /// `None`: it has vanished, or is neither a file nor a folder. `is_state`: the node may append to it, and it may be a link to
-    /// another disk. A link that a service has made does not lead root to the files of others.
+    /// Takes a snapshot of `path`. Returns `None` if it has vanished, or is neither a file nor a folder.
+    ///
+    /// If `is_state` is set, the node may be appending to the file, and the path may be a symbolic link to
+    /// another disk. A link is followed only if root or the target's owner owns it, so that a service cannot
+    /// lead root to the files of other users.
     fn of(path: &Path, is_state: bool) -> Result<Option<Self>> {
         let open = || {
-            let mut about = path.symlink_metadata()?;
-            if about.is_symlink() {
-                let is_trusted = |target: &Metadata| is_state && [0, target.uid()].contains(&about.uid());
+            let mut metadata = path.symlink_metadata()?;
+            if metadata.is_symlink() {
+                let is_trusted = |target: &Metadata| is_state && [0, target.uid()].contains(&metadata.uid());
                 match path.metadata().ok().filter(is_trusted) {
-                    Some(target) => about = target,
+                    Some(target) => metadata = target,
                     None => logs::warn!("the link '{}' is not in the backup", shown(path)),
                 }
             }
-            if !about.is_file() {
-                return Ok(about.is_dir().then(|| Snapshot { path: path.into(), file: None, about }));
+            if !metadata.is_file() {
+                return Ok(metadata.is_dir().then(|| Snapshot { path: path.into(), file: None, metadata }));
             }
             let file = files::open(path)?;
-            let about = if is_state { store::between_appends(&file) } else { file.metadata() }?;
-            io::Result::Ok(Some(Snapshot { path: path.into(), file: Some(file), about }))
+            let metadata = if is_state { store::between_appends(&file) } else { file.metadata() }?;
+            io::Result::Ok(Some(Snapshot { path: path.into(), file: Some(file), metadata }))
         };
         match open() {
             Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -317,7 +355,7 @@ impl Snapshot {
     }
 }
 
-/// Calls `visit` with the path and the name of each entry.
+/// Calls `visit` with the path and the name of each entry of a directory.
 pub(super) fn each_entry(dir: &Path, visit: &mut dyn FnMut(&Path, &[u8]) -> Result<()>) -> Result<()> {
     for entry in fs::read_dir(dir).map_err(|e| cannot("read", dir, e))? {
         let entry = entry.map_err(|e| cannot("read", dir, e))?;

@@ -1,13 +1,14 @@
-//! The budgets of bodies. That in memory follows the memory of the process.
+//! Adjusts the budgets for bodies to the memory and the disk space that are available.
 //!
-//! That of a node with a disk follows `--keep-disk` and the free space, and a disk that fills up or fails takes
-//! nothing away that is stored.
+//! The memory budget follows the memory usage of the process. The disk budget follows `--keep-disk` and the
+//! free space, which a periodic scan of the folder (a survey) measures. A disk that fills up or fails never
+//! causes stored bodies to be evicted.
 
 use std::{io, time::Instant};
 
 use super::{
     Blobs, Outcome, View,
-    cache::{Entry, Full, Need, Rank},
+    cache::{Entry, Need, NoSpace, Rank},
     disk::Survey,
     limits,
 };
@@ -16,7 +17,11 @@ use crate::base::{
     memory::{Usage, limits::LARGE_VALUES},
 };
 
+/// Upper bound on the disk budget that `--keep-disk` can set, so that no sum of sizes overflows.
+const BODY_DISK_BYTES_MOST: usize = usize::MAX / 4;
+
 impl Blobs {
+    /// Adjusts the memory budget to a new measurement of the process's memory usage.
     pub(crate) fn on_memory(&mut self, usage: &Usage, now: Instant) {
         let held = || if self.folder.is_some() { self.cache.memory() } else { self.cache.used() as usize };
         let Some(allowed) = self.share.follow(usage, LARGE_VALUES, &held) else { return };
@@ -34,6 +39,8 @@ impl Blobs {
         }
     }
 
+    /// Handles the result of a survey: adds the files found to the cache, and answers the clients that wait
+    /// for them.
     pub(super) fn on_surveyed(&mut self, survey: io::Result<Survey>, now: Instant) {
         let Some(folder) = &self.folder else { return };
         let dir = folder.path.display();
@@ -41,7 +48,10 @@ impl Blobs {
         faults!(self.faults, Kind::Unavailable)
             .set(&dir, silence.map(|e| format!("cannot read large values in '{dir}': {e}")));
         let Ok(Survey { space, files }) = survey else { return self.surveys.on_ended(None, false, now) };
-        let has_listed = files.map(|files| folder.enter(files, &mut self.cache, now)).is_some();
+        let has_listed = files.is_some();
+        if let Some(files) = files {
+            folder.add_to_cache(files, &mut self.cache, now);
+        }
         self.surveys.on_ended(Some((space, self.cache.stored())), has_listed, now);
         for at in 0..self.cache.entries.len() {
             if self.cache.entries[at].is_whole() {
@@ -52,50 +62,56 @@ impl Blobs {
         }
     }
 
+    /// Starts a survey if one is due, and recomputes the disk budget.
     pub(super) fn poll_budget(&mut self, view: &View<'_>) {
         let Some(folder) = &self.folder else { return };
-        // A survey that hangs would delay the end of the node. The history notices when its disk has come.
+        // A survey that hangs would delay the node's shutdown, so none starts while the disk is missing. The
+        // history notices when the disk appears.
         if view.rooms.log().missing_disk().is_none()
-            && let Some(survey) = self.surveys.begin(view.now).map(|lists| folder.survey(lists))
+            && let Some(should_list) = self.surveys.begin(view.now)
         {
+            let survey = folder.survey(should_list);
             self.protocol.spawn(async { Outcome::Surveyed(survey.await) });
         }
-        self.surveys.due().into_iter().for_each(|due| self.wake_at(due));
+        if let Some(due) = self.surveys.due() {
+            self.wake_at(due);
+        }
         let stored = self.cache.stored();
-        let room = match self.retry {
+        let space = match self.retry {
             Some(_) => stored + self.memory_allowed as u64,
-            None => self.surveys.room().max(stored),
+            None => self.surveys.usable_bytes().max(stored),
         };
-        // Without any space, the largest value still passes through memory.
+        // Even without disk space, the largest value must be able to pass through memory.
         let largest = self.largest() as u64;
-        let room = room.max(largest);
+        let space = space.max(largest);
         let wanted = view.rooms.log().disk_bytes().unwrap_or(limits::BODY_DISK_BYTES as u64);
-        let budget = room.max(limits::BODY_SHARE as u64 * largest).min(wanted);
-        self.cache.budget = budget.min(limits::BODY_DISK_BYTES_MOST as u64) as usize;
-        self.cache.withheld = (self.cache.budget as u64).saturating_sub(room) as usize;
+        let budget = space.max(limits::BODY_SHARE as u64 * largest).min(wanted);
+        self.cache.budget = budget.min(BODY_DISK_BYTES_MOST as u64) as usize;
+        self.cache.withheld = (self.cache.budget as u64).saturating_sub(space) as usize;
     }
 
-    /// While the disk fails, the budget does not bound the memory. Returns the places of the bodies that have to go for
-    /// the one at `new` then.
-    pub(super) fn victims_in_memory(&self, new: usize, need: Need) -> Result<Vec<usize>, Full> {
+    /// Returns the indices of the bodies to evict so that the one at `new` fits in memory. This is needed
+    /// only while the disk fails, because the disk budget then does not limit the memory.
+    pub(super) fn victims_in_memory(&self, new: usize, need: Need) -> Result<Vec<usize>, NoSpace> {
         if self.may_write || self.folder.is_none() {
             return Ok(Vec::new());
         }
         let entries = &self.cache.entries;
-        let is_retained = matches!(need, Need::Publishing(1..)) || entries[new].rank() == Rank::Current;
-        let may_go = |entry: &Entry| {
-            entry.takes_room()
+        let is_retained = matches!(need, Need::Publishing(1..)) || entries[new].rank() == Rank::Retained;
+        let is_evictable = |entry: &Entry| {
+            entry.uses_space()
                 && !entry.has_file
                 && !entry.is_pinned()
-                && (is_retained || entry.rank() < Rank::Current)
+                && (is_retained || entry.rank() < Rank::Retained)
         };
         let mut victims = Vec::new();
         let mut used = self.cache.memory();
         while used + entries[new].id.size > self.memory_allowed {
-            let loose = (0..entries.len()).filter(|at| may_go(&entries[*at]) && !victims.contains(at));
-            let first = loose.min_by_key(|at| (entries[*at].rank(), entries[*at].recency()));
-            let at =
-                first.ok_or(Full { most: self.memory_allowed.saturating_sub(used), will_pass: false })?;
+            let evictable =
+                (0..entries.len()).filter(|at| is_evictable(&entries[*at]) && !victims.contains(at));
+            let first = evictable.min_by_key(|at| (entries[*at].rank(), entries[*at].recency()));
+            let at = first
+                .ok_or(NoSpace { most: self.memory_allowed.saturating_sub(used), is_temporary: false })?;
             used -= entries[at].id.size;
             victims.push(at);
         }

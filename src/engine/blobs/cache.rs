@@ -1,9 +1,16 @@
-//! The bodies of which a node knows, and which of them make way when the budget is used up. Pure.
+//! The table of the bodies that a node knows of, and the policy for evicting them when the budget is used up.
+//! It does no I/O and takes the time as an argument.
 //!
-//! Those of replaced values go first, and those of current retained values last. Among equals the largest room gives way, in it
-//! the author with the most, and of that author's bodies the oldest.
+//! Bodies of replaced values are evicted first, and those of current retained values last. Among bodies of
+//! equal [`Rank`], the room that uses the most bytes loses one; within that room, the author who uses the
+//! most; and of that author's bodies, the oldest.
 
-use std::{io, path::PathBuf, sync::Arc, time::Instant};
+use std::{
+    io,
+    path::PathBuf,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use futures::future::BoxFuture;
 use libp2p::PeerId;
@@ -21,142 +28,165 @@ use crate::{
     },
 };
 
+/// Bytes of budget for each entry of the cache, within the bounds of [`limits::BODIES`]. An entry takes about
+/// 300 bytes, and at most half of the entries have their bodies stored.
+const BODY_ENTRY_BYTES: usize = 8 * 1024;
+
+/// Size from which a body is written soon and requested from each new neighbour, even if it is not retained.
+const BODY_PRECIOUS_BYTES: usize = 1024 * 1024;
+
+/// How long a file is not verified again as a whole, because clients ask for a body once for each of its
+/// parts.
+const BODY_VERIFIED: Duration = Duration::from_secs(10);
+
+/// Maximum number of messages with the same body that are tracked, at 16 bytes each. A body that was sent
+/// this often stays until it expires.
+const BODY_REFERRERS: usize = 8;
+
 pub(super) struct Cache {
     pub(super) entries: Vec<Entry>,
-    /// Bytes of all bodies, in memory or on disk.
+    /// Maximum total size of all bodies, in memory or on disk.
     pub(super) budget: usize,
-    /// Bytes of the budget for which the memory or the disk has no room.
+    /// The part of the budget that is unusable because memory or disk space is short.
     pub(super) withheld: usize,
 }
 
-/// What a body is worth.
+/// The priority of a body. Lower ranks are evicted first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Rank {
-    /// Its value was replaced, or is not published yet.
+    /// The value was replaced, or is not published yet.
     Spare,
-    /// Its value is not retained.
-    Passing,
-    /// Its value is the last one of its subject.
-    Current,
+    /// The value is not retained.
+    Transient,
+    /// The value is the current retained value of its subject.
+    Retained,
 }
 
-/// A body, whether the node holds it or not.
+/// A body that the node knows of, whether it has the bytes or not.
 pub(super) struct Entry {
     pub(super) room: Room,
     pub(super) id: BodyId,
-    /// In whose share it counts. The lowest bit is set for an attachment.
+    /// The author against whose share the body counts. The lowest bit is set for an attachment.
     pub(super) author: Author,
-    /// The peer that had it first.
+    /// The peer to ask first: the author of the latest reference, or the member that offered the body.
     pub(super) source: Option<PeerId>,
-    /// Of its latest reference.
+    /// The timestamp of the latest message that refers to the body.
     pub(super) time: Timestamp,
-    pub(super) life: Life,
-    /// When a reference to it came that was said a moment before.
-    pub(super) said: Option<Instant>,
-    /// An answer waits until it is on the disk.
-    pub(super) is_owed: bool,
-    /// This node has queued it, and no member has fetched that queue.
+    pub(super) expiry: Expiry,
+    /// When a freshly sent reference last arrived, as opposed to one from the history.
+    pub(super) published_at: Option<Instant>,
+    /// Whether the answer to a client waits until the body is on disk.
+    pub(super) is_write_awaited: bool,
+    /// Whether this node has queued the value for absent members, none of which has fetched that queue yet.
     pub(super) is_queued: bool,
-    /// The retained values that have it, while they are the last ones of their subjects.
+    /// The retained values that have this body, for as long as they are current.
     pub(super) claims: Vec<Claim>,
-    /// Its rank without those. At a keeper, what members say.
-    pub(super) floor: Rank,
-    /// The lines that refer to it. A full list may lack some, and so stays full.
+    /// The rank that applies while `claims` is empty. A keeper takes it from the members' offers.
+    pub(super) base_rank: Rank,
+    /// The messages that refer to the body. A full list may be incomplete, so nothing is ever removed from
+    /// it.
     referrers: Vec<Referrer>,
     pub(super) state: State,
-    /// All of it.
+    /// The complete body, if it is in memory.
     pub(super) memory: Option<Arc<Pieces>>,
-    /// All that the node has of it is in its file.
+    /// Whether everything that the node has of the body is in its file.
     pub(super) has_file: bool,
-    /// When it became whole, or last made progress, or was asked for.
+    /// When the body became complete, or its search last started or made progress.
     pub(super) since: Instant,
-    /// When a client last asked for it.
+    /// When a client last asked for the body.
     pub(super) read: Option<Instant>,
-    /// When all of its file was last known to be sound.
+    /// When the whole file was last known to be intact.
     pub(super) verified: Option<Instant>,
-    /// Each stream that serves it has a clone.
+    /// Counts the streams that serve the body: each holds a clone.
     pub(super) readers: Arc<()>,
-    /// The number of the line in which this node has published it, until a neighbour is known to have it.
+    /// The number of the message in which this node published the body, until a neighbour is known to have
+    /// the body.
     pub(super) unshared: Option<u32>,
-    /// Keepers have yet to hear of it if this is greater than what they were told.
+    /// The number of the entry's latest change. A keeper is offered the entries whose number is greater than
+    /// the last one offered to it.
     pub(super) serial: u32,
     pub(super) search: Search,
-    /// Clients that wait for it, each with the time at which it gives up.
+    /// Clients that wait for the body, each with its deadline.
     pub(super) waiters: Vec<(Reply, Instant)>,
 }
 
-/// What a body expires with, unless a retained value has it.
+/// Determines when a body expires, unless a current retained value has it.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Life {
-    /// Nothing: it was never published, or its room is left.
-    Over,
-    /// A client has published or read it then, and its reference may still wait for its turn.
+pub(super) enum Expiry {
+    /// The body can go at once: it was never published, its messages were replaced, or the node has left its
+    /// room.
+    Immediate,
+    /// A client published or read the body at this time, and the message that refers to it may still be on
+    /// its way.
     Awaited(Instant),
-    /// It is from an earlier start, and no reference is known. Its age counts from this start.
+    /// The body is from an earlier start, and no reference is known. Its age counts from this start.
     Stored,
-    /// Its latest reference.
+    /// The body expires with this message, its latest reference.
     Claimed(Claim),
 }
 
+/// How much of a body the node has.
 pub(super) enum State {
     Absent,
-    /// Between two holders.
+    /// Some pieces have arrived, and the node is looking for a peer that has the rest.
     Partial(Box<Draft>),
-    /// A task has the draft.
+    /// A task is pulling pieces, and owns the draft meanwhile.
     Pulled,
     Whole,
 }
 
-/// The first pieces of a body.
+/// A body that is being assembled from its pieces, in order.
 pub(super) struct Draft {
     pub(super) pieces: Pieces,
-    /// Where the file of the pieces is, if they have one.
+    /// The path of the body's file, or `None` if the pieces stay in memory.
     pub(super) path: Option<PathBuf>,
-    /// Creates that file for the first piece.
+    /// Creates that file when the first piece is added.
     pub(super) creation: Option<BoxFuture<'static, io::Result<DriveFile>>>,
+    /// The number of pieces so far.
     pub(super) count: usize,
-    /// The latest holder has added some.
+    /// Whether the latest peer has supplied any pieces.
     pub(super) has_grown: bool,
 }
 
-/// How far the search for a holder has come.
+/// The state of the search for a peer that has a body.
 #[derive(Default)]
 pub(super) struct Search {
-    /// `None`: the body is not looked for.
+    /// When to ask the next peer, or `None` if there is no search.
     pub(super) due: Option<Instant>,
-    /// A task asks a peer for it.
+    /// Whether a task is asking a peer for the body, or pulling it.
     pub(super) is_asking: bool,
     pub(super) round: u32,
-    /// Peers that were asked in this round.
+    /// The number of peers that have been tried in this round.
     pub(super) asked: usize,
-    /// One of them is fetching it.
-    pub(super) is_near: bool,
-    /// Its loss was counted.
+    /// Whether one of those peers is fetching the body itself.
+    pub(super) is_neighbour_fetching: bool,
+    /// Whether the failure to get the body has been counted as a loss.
     pub(super) is_reported: bool,
 }
 
-/// Why room is needed.
+/// Why a body needs space in the budget.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Need {
-    /// So that the body outlasts its author.
+    /// The node stores the body so that it stays available without its author.
     Keeping,
-    /// A client waits for it.
+    /// A client waits for the body.
     Reading,
-    /// A client publishes it. With the hash of its subject if it is retained, or else 0.
+    /// A client publishes the body. The number is the hash of the subject if the value is retained, or else
+    /// 0.
     Publishing(u64),
 }
 
-/// Why there is no room.
+/// The error for a body that does not fit in the budget.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Full {
-    /// Bytes that are free, or can be freed now.
+pub(super) struct NoSpace {
+    /// The number of bytes that are free, or can be freed now.
     pub(super) most: usize,
-    /// What is in the way is in use for the moment.
-    pub(super) will_pass: bool,
+    /// Whether the body will fit once some bodies that are in use can be evicted.
+    pub(super) is_temporary: bool,
 }
 
 impl Draft {
-    /// One in memory.
+    /// Creates a draft that stays in memory.
     pub(super) fn new(pieces: Pieces) -> Self {
         Draft { pieces, path: None, creation: None, count: 0, has_grown: false }
     }
@@ -164,21 +194,22 @@ impl Draft {
 
 impl Rank {
     pub(super) fn of(byte: u8) -> Option<Self> {
-        [Rank::Spare, Rank::Passing, Rank::Current].get(usize::from(byte)).copied()
+        [Rank::Spare, Rank::Transient, Rank::Retained].get(usize::from(byte)).copied()
     }
 }
 
 impl Entry {
     pub(super) fn rank(&self) -> Rank {
-        if self.claims.is_empty() { self.floor } else { Rank::Current }
+        if self.claims.is_empty() { self.base_rank } else { Rank::Retained }
     }
 
-    /// Sorts older bodies first. Authors' stamps only break ties.
+    /// Returns a key that sorts older bodies first. Arrival decides, and the authors' timestamps only break
+    /// ties.
     pub(super) fn recency(&self) -> (Steady, Timestamp) {
-        (if let Life::Claimed(claim) = self.life { claim.arrived } else { Steady::MIN }, self.time)
+        (if let Expiry::Claimed(claim) = self.expiry { claim.arrived } else { Steady::MIN }, self.time)
     }
 
-    /// Stands for a reference that this node cannot read, or no longer has at hand.
+    /// Returns a substitute for a reference that this node cannot read or no longer has.
     pub(super) fn assumed_claim(&self, arrived: Steady) -> Claim {
         Claim {
             subject: 0,
@@ -190,76 +221,81 @@ impl Entry {
     }
 
     pub(super) fn add_referrer(&mut self, line: Referrer) {
-        if self.referrers.len() < limits::BODY_REFERRERS && !self.referrers.contains(&line) {
+        if self.referrers.len() < BODY_REFERRERS && !self.referrers.contains(&line) {
             self.referrers.reserve_exact(1);
             self.referrers.push(line);
         }
     }
 
-    /// Returns whether that line was the last one to refer to the body.
+    /// Removes a referring message, and returns whether it was the last one.
     pub(super) fn remove_referrer(&mut self, line: Referrer) -> bool {
         let count = self.referrers.len();
-        self.referrers.retain(|other| *other != line || count == limits::BODY_REFERRERS);
+        self.referrers.retain(|other| *other != line || count == BODY_REFERRERS);
         count > 0 && self.referrers.is_empty()
     }
 
-    /// A client knows of a reference to it.
+    /// Keeps the body from expiring for a while, because a client knows of a reference to it.
     pub(super) fn await_reference(&mut self, now: Instant) {
-        if matches!(self.life, Life::Over | Life::Awaited(_)) {
-            self.life = Life::Awaited(now);
+        if matches!(self.expiry, Expiry::Immediate | Expiry::Awaited(_)) {
+            self.expiry = Expiry::Awaited(now);
         }
     }
 
     pub(super) fn is_worth_writing(&self) -> bool {
-        self.rank() > Rank::Spare || self.is_owed || matches!(self.life, Life::Awaited(_))
+        self.rank() > Rank::Spare || self.is_write_awaited || matches!(self.expiry, Expiry::Awaited(_))
     }
 
-    /// Whether it is worth more than a snapshot of a camera.
-    pub(super) fn is_precious(&self) -> bool {
-        self.rank() == Rank::Current || self.author & 1 == 1 || self.id.size >= limits::BODY_PRECIOUS_BYTES
+    /// Whether the body is retained, an attachment or large, and so matters more than, say, one of a camera's
+    /// snapshots.
+    pub(super) fn is_important(&self) -> bool {
+        self.rank() == Rank::Retained || self.author & 1 == 1 || self.id.size >= BODY_PRECIOUS_BYTES
     }
 
     pub(super) fn is_whole(&self) -> bool {
         matches!(self.state, State::Whole)
     }
 
+    /// Whether the file was verified recently enough to skip another check.
     pub(super) fn is_verified(&self, now: Instant) -> bool {
-        self.verified.is_some_and(|time| now < time + limits::BODY_VERIFIED)
+        self.verified.is_some_and(|time| now < time + BODY_VERIFIED)
     }
 
-    pub(super) fn takes_room(&self) -> bool {
+    /// Whether the node has any of the body, which then counts against the budget in full.
+    pub(super) fn uses_space(&self) -> bool {
         !matches!(self.state, State::Absent)
     }
 
-    /// A task or a client has it, or waits for it, so its entry and its memory stay.
+    /// Whether a task or a client holds the body or waits for it. The entry and its memory must then stay.
     pub(super) fn is_pinned(&self) -> bool {
         self.search.is_asking
             || !self.waiters.is_empty()
             || self.memory.as_ref().is_some_and(|pieces| Arc::strong_count(pieces) > 1)
     }
 
+    /// Whether a peer is pulling the body from this node.
     pub(super) fn is_served(&self) -> bool {
         Arc::strong_count(&self.readers) > 1
     }
 
-    /// `is_serving`: neighbours are fetching some body, and may come to this one next.
-    fn is_spared(&self, is_serving: bool, now: Instant) -> bool {
+    /// Whether the body must not be evicted at the moment. `is_serving` is whether neighbours are fetching
+    /// any body, and so may want this one next.
+    fn is_protected(&self, is_serving: bool, now: Instant) -> bool {
         let is_wanted = self.is_served() || is_serving && self.unshared.is_some();
         let time = if is_wanted { limits::BODY_SPARED } else { limits::BODY_FRESH };
         let since = self.read.map_or(self.since, |read| read.max(self.since));
-        self.is_pinned() || self.is_whole() && self.life != Life::Over && now < since + time
+        self.is_pinned() || self.is_whole() && self.expiry != Expiry::Immediate && now < since + time
     }
 }
 
 impl Cache {
-    /// Bytes of the largest body.
+    /// Returns the size of the largest body that the budget admits.
     pub(super) fn largest(&self) -> usize {
         (self.budget / limits::BODY_SHARE).min(LARGE_BYTES)
     }
 
-    /// Bytes of the bodies that are in memory.
+    /// Returns the total size of the bodies in memory.
     pub(super) fn memory(&self) -> usize {
-        let is_in_memory = |entry: &&Entry| entry.memory.is_some() || entry.takes_room() && !entry.has_file;
+        let is_in_memory = |entry: &&Entry| entry.memory.is_some() || entry.uses_space() && !entry.has_file;
         self.entries.iter().filter(is_in_memory).map(|entry| entry.id.size).sum()
     }
 
@@ -267,18 +303,25 @@ impl Cache {
         self.entries.iter().position(|entry| entry.id == id && entry.room == *room)
     }
 
-    /// The place of a body's entry, which is made if there is none. That may move the others.
-    pub(super) fn enter(&mut self, room: &Room, id: BodyId, author: Author, now: Instant) -> usize {
+    /// Returns the index of a body's entry, which is created if it is missing. That may change the indices of
+    /// other entries.
+    pub(super) fn find_or_insert(&mut self, room: &Room, id: BodyId, author: Author, now: Instant) -> usize {
         if let Some(at) = self.find(room, id) {
             return at;
         }
-        for rank in [Rank::Passing, Rank::Current] {
-            // A part at once, because that moves each entry.
-            let mut left = if self.entries.len() >= self.places() { self.places() / 4 } else { break };
+        for rank in [Rank::Transient, Rank::Retained] {
+            if self.entries.len() < self.max_entries() {
+                break;
+            }
+            // Entries without data are dropped in batches, because each removal moves the other entries.
+            let mut left = self.max_entries() / 4;
             self.entries.retain(|entry| {
-                let goes = left > 0 && entry.rank() <= rank && !entry.takes_room() && !entry.is_pinned();
-                left -= usize::from(goes);
-                !goes
+                let is_dropped =
+                    left > 0 && entry.rank() <= rank && !entry.uses_space() && !entry.is_pinned();
+                if is_dropped {
+                    left -= 1;
+                }
+                !is_dropped
             });
         }
         self.entries.push(Entry {
@@ -287,13 +330,13 @@ impl Cache {
             author,
             source: None,
             time: Timestamp::default(),
-            life: Life::Over,
-            said: None,
-            is_owed: false,
+            expiry: Expiry::Immediate,
+            published_at: None,
+            is_write_awaited: false,
             is_queued: false,
             claims: Vec::new(),
             referrers: Vec::new(),
-            floor: Rank::Spare,
+            base_rank: Rank::Spare,
             state: State::Absent,
             memory: None,
             has_file: false,
@@ -309,11 +352,11 @@ impl Cache {
         self.entries.len() - 1
     }
 
-    /// The places of the bodies that have to go so that the one at `new` fits.
-    pub(super) fn victims(&self, new: usize, need: Need, now: Instant) -> Result<Vec<usize>, Full> {
+    /// Returns the indices of the bodies to evict so that the one at `new` fits.
+    pub(super) fn victims(&self, new: usize, need: Need, now: Instant) -> Result<Vec<usize>, NoSpace> {
         let newcomer = &self.entries[new];
         if newcomer.id.size > self.largest() {
-            return Err(Full { most: self.largest(), will_pass: false });
+            return Err(NoSpace { most: self.largest(), is_temporary: false });
         }
         let is_serving = self.entries.iter().any(Entry::is_served);
         let mut shares = Shares::default();
@@ -321,109 +364,133 @@ impl Cache {
         let mut used = 0;
         let own = shares.add(newcomer, self.cost(newcomer));
         for (at, entry) in self.entries.iter().enumerate() {
-            if at != new && entry.takes_room() {
+            if at != new && entry.uses_space() {
                 let is_replaced = entry.room == newcomer.room
                     && entry.claims.iter().all(|claim| need == Need::Publishing(claim.subject));
-                let rank = if is_replaced { entry.floor } else { entry.rank() };
+                let rank = if is_replaced { entry.base_rank } else { entry.rank() };
                 let share = shares.add(entry, self.cost(entry));
-                others.push(Holder { at, entry, rank, share, is_spared: entry.is_spared(is_serving, now) });
+                others.push(Candidate {
+                    at,
+                    entry,
+                    rank,
+                    share,
+                    is_protected: entry.is_protected(is_serving, now),
+                });
                 used += self.cost(entry);
             }
         }
         let rank = match need {
             Need::Keeping => newcomer.rank(),
-            Need::Publishing(1..) => Rank::Current,
-            _ => newcomer.rank().max(Rank::Passing),
+            Need::Publishing(1..) => Rank::Retained,
+            _ => newcomer.rank().max(Rank::Transient),
         };
         let mut victims = Vec::new();
+        // Set to the bytes that can be freed at once, as soon as a victim turns out to be protected.
         let mut in_use = None;
-        while used + self.cost(newcomer) > self.room() {
-            let may_go = |other: &Holder<'_>| match other.rank.cmp(&rank) {
+        while used + self.cost(newcomer) > self.usable_bytes() {
+            let is_evictable = |other: &Candidate<'_>| match other.rank.cmp(&rank) {
                 std::cmp::Ordering::Less => true,
-                // Retained values of one room do not keep the clients of all others out.
+                // One room's retained values must not lock out the clients of all other rooms.
                 std::cmp::Ordering::Greater => {
                     let (room, _) = shares.of(other.share);
-                    need != Need::Keeping && other.share[0] != own[0] && room > self.room() / 2
+                    need != Need::Keeping && other.share[0] != own[0] && room > self.usable_bytes() / 2
                 }
                 _ if shares.of(other.share) > shares.of(own) || need == Need::Reading => true,
                 _ => {
-                    rank != Rank::Current
+                    rank != Rank::Retained
                         && (need != Need::Keeping || other.entry.recency() < newcomer.recency())
                 }
             };
-            let order = |(_, other): &(usize, &Holder<'_>)| {
+            let order = |(_, other): &(usize, &Candidate<'_>)| {
                 let share = std::cmp::Reverse(shares.of(other.share));
-                (other.rank == Rank::Current, other.is_spared, other.rank, share, other.entry.recency())
+                (other.rank == Rank::Retained, other.is_protected, other.rank, share, other.entry.recency())
             };
-            let most = in_use.unwrap_or(self.room().saturating_sub(used));
-            let first = others.iter().enumerate().filter(|(_, other)| may_go(other)).min_by_key(order);
-            let victim = others.swap_remove(first.ok_or(Full { most, will_pass: false })?.0);
-            in_use = in_use.or(victim.is_spared.then_some(most));
+            let most = in_use.unwrap_or(self.usable_bytes().saturating_sub(used));
+            let first = others.iter().enumerate().filter(|(_, other)| is_evictable(other)).min_by_key(order);
+            let victim = others.swap_remove(first.ok_or(NoSpace { most, is_temporary: false })?.0);
+            if victim.is_protected {
+                in_use = Some(most);
+            }
             let cost = self.cost(victim.entry);
-            victim.share.into_iter().for_each(|share| shares.0[share].2 -= cost);
+            for share in victim.share {
+                shares.0[share].bytes -= cost;
+            }
             used -= cost;
             victims.push(victim.at);
         }
-        in_use.map_or(Ok(victims), |most| Err(Full { most, will_pass: true }))
+        match in_use {
+            Some(most) => Err(NoSpace { most, is_temporary: true }),
+            None => Ok(victims),
+        }
     }
 
-    /// Whether the bodies take more than the budget, which was greater when they came.
+    /// Whether the bodies exceed the budget, which can happen when it shrinks.
     pub(super) fn is_overfull(&self) -> bool {
-        self.used() > self.room() as u64
+        self.used() > self.usable_bytes() as u64
     }
 
-    /// What all bodies take of the budget.
+    /// Returns how much of the budget all bodies use.
     pub(super) fn used(&self) -> u64 {
-        self.entries.iter().filter(|entry| entry.takes_room()).map(|entry| self.cost(entry) as u64).sum()
+        self.entries.iter().filter(|entry| entry.uses_space()).map(|entry| self.cost(entry) as u64).sum()
     }
 
-    fn room(&self) -> usize {
+    fn usable_bytes(&self) -> usize {
         self.budget - self.withheld
     }
 
-    /// What the bodies with a file take of the budget.
+    /// Returns how much of the budget the bodies on disk use.
     pub(super) fn stored(&self) -> u64 {
         self.entries.iter().filter(|entry| entry.has_file).map(|entry| self.cost(entry) as u64).sum()
     }
 
-    fn places(&self) -> usize {
-        (self.budget / limits::BODY_ENTRY_BYTES).clamp(limits::BODIES.0, limits::BODIES.1)
+    fn max_entries(&self) -> usize {
+        (self.budget / BODY_ENTRY_BYTES).clamp(limits::BODIES.0, limits::BODIES.1)
     }
 
-    /// So that the budget also shares the entries, a small body counts as a larger one.
+    /// Returns how much of the budget a body uses. Small bodies are rounded up, so that the budget also
+    /// shares out the limited number of entries.
     fn cost(&self, entry: &Entry) -> usize {
-        entry.id.size.max(2 * self.budget / self.places())
+        entry.id.size.max(2 * self.budget / self.max_entries())
     }
 }
 
-/// A body that takes room.
-struct Holder<'a> {
+/// A stored body that is considered for eviction.
+struct Candidate<'a> {
     at: usize,
     entry: &'a Entry,
     rank: Rank,
-    /// The places of its room and its author in [`Shares`].
+    /// The indices of the body's room and of its author in [`Shares`].
     share: [usize; 2],
-    is_spared: bool,
+    is_protected: bool,
 }
 
-/// Bytes of each room, and of each author in a room.
+/// The bytes that each room uses, and that each author uses in a room.
 #[derive(Default)]
-struct Shares<'a>(Vec<(&'a Room, Option<Author>, usize)>);
+struct Shares<'a>(Vec<Share<'a>>);
+
+struct Share<'a> {
+    room: &'a Room,
+    /// `None` for the room as a whole.
+    author: Option<Author>,
+    bytes: usize,
+}
 
 impl<'a> Shares<'a> {
+    /// Counts a body, and returns the indices of its room's share and its author's share.
     fn add(&mut self, entry: &'a Entry, bytes: usize) -> [usize; 2] {
         [None, Some(entry.author)].map(|author| {
-            let found = self.0.iter().position(|share| share.1 == author && *share.0 == entry.room);
+            let found = self.0.iter().position(|share| share.author == author && *share.room == entry.room);
             let at = found.unwrap_or_else(|| {
-                self.0.push((&entry.room, author, 0));
+                self.0.push(Share { room: &entry.room, author, bytes: 0 });
                 self.0.len() - 1
             });
-            self.0[at].2 += bytes;
+            self.0[at].bytes += bytes;
             at
         })
     }
 
+    /// Returns the bytes of the room's share and of the author's share.
     fn of(&self, [room, author]: [usize; 2]) -> (usize, usize) {
-        (self.0[room].2, self.0[author].2)
+        (self.0[room].bytes, self.0[author].bytes)
     }
 }

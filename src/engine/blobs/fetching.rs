@@ -1,15 +1,16 @@
-//! Fetching: which peer is asked for which body, and when.
+//! Fetches missing bodies: decides which peer is asked for which body, and when.
 //!
-//! A search goes in rounds. Each asks the author if that is a neighbour, and the other neighbours. From the second one on it also
-//! dials the author and one more member, since the neighbours may be too old or too small for the body.
+//! A search proceeds in rounds. Each round asks the author if it is a neighbour (a connected peer in the
+//! room), and then the other neighbours. From the second round on, it also dials the author and one more
+//! member, because the neighbours may run an old version or lack the space for the body.
 
-use std::{cmp::Reverse, io, sync::Arc};
+use std::{cmp::Reverse, io, sync::Arc, time::Duration};
 
 use libp2p::{PeerId, Stream};
 
 use super::{
     Blobs, Outcome, View,
-    cache::{Draft, Entry, Full, Need, Rank, State},
+    cache::{Draft, Entry, Need, NoSpace, Rank, State},
     limits,
     wire::{self, Question},
 };
@@ -28,18 +29,40 @@ use crate::{
     net::{limits::STREAMS_PER_PEER, protocols::Lease, unread::bulk::mark_bulk},
 };
 
-const RETRY: Backoff = Backoff::with_doublings(limits::BODY_RETRY, limits::BODY_ROUNDS);
+/// Maximum number of bodies that are fetched at once. The limit is doubled for bodies that clients wait for.
+const BODY_FETCHES: usize = 3;
 
-/// A question of this node.
+/// The pause after the first round of a search. It doubles [`BODY_ROUNDS`] times, which takes seven minutes
+/// in all. After that, only a new neighbour or a client makes the node ask again.
+const BODY_RETRY: Duration = Duration::from_millis(100);
+
+/// Number of rounds in which a node searches for a body on its own. They outlast the reboot of a router that
+/// has the body.
+const BODY_ROUNDS: u32 = 12;
+
+/// Number of rounds, ten minutes in all, for which a node waits for a neighbour that claims to be fetching
+/// the body. Other members are dialled after [`BODY_ROUNDS`] of them.
+const BODY_ROUNDS_NEAR: u32 = 300;
+
+/// How long a peer is not asked after it sent invalid data, lacked the protocol, or could not be reached. A
+/// neighbour that timed out is skipped only for [`limits::BODY_SILENCE`].
+const BODY_SHUNNED: Duration = Duration::from_secs(60);
+
+/// The pauses between the rounds of a search.
+const RETRY: Backoff = Backoff::with_doublings(BODY_RETRY, BODY_ROUNDS);
+
+/// A question that this node has sent to a peer.
 pub(super) struct Call {
     pub(super) peer: PeerId,
     pub(super) room: Room,
     pub(super) question: Question,
+    /// Has the peer dialled, and keeps its connection open.
     lease: Lease,
 }
 
 impl Blobs {
-    /// Asks for the bodies whose time has come: first those for which clients wait, then retained ones, and the latest first.
+    /// Continues the searches that are due: first those for which clients wait, then those for retained
+    /// values, and among equals the newest.
     pub(super) fn poll_searches(&mut self, view: &View<'_>) {
         let now = view.now;
         let mut due = Vec::new();
@@ -50,8 +73,11 @@ impl Blobs {
             if entry.waiters.first().is_some_and(|(_, give_up)| *give_up <= now) {
                 entry.answer(&Err(Refusal::NoBody(entry.id.size)));
             }
-            running += usize::from(entry.search.is_asking);
-            match entry.search.due.filter(|_| !entry.search.is_asking) {
+            if entry.search.is_asking {
+                running += 1;
+                continue;
+            }
+            match entry.search.due {
                 Some(_) if entry.need() == Need::Keeping && entry.rank() == Rank::Spare => {
                     entry.search.due = None
                 }
@@ -64,16 +90,20 @@ impl Blobs {
             let entry = &self.cache.entries[*at];
             (entry.waiters.first().map(|(_, give_up)| Reverse(*give_up)), entry.rank(), entry.recency())
         });
-        // The end of any task brings the node back here.
+        // Searches beyond the limit need no timer, because this runs again whenever a task finishes.
         for at in due.into_iter().rev() {
             let is_read = self.cache.entries[at].need() == Need::Reading;
-            if running < limits::BODY_FETCHES << usize::from(is_read) {
-                running += usize::from(self.search(at, view));
+            let limit = if is_read { 2 * BODY_FETCHES } else { BODY_FETCHES };
+            if running >= limit {
+                continue;
+            }
+            if self.search(at, view) {
+                running += 1;
             }
         }
     }
 
-    /// Returns whether a peer is asked.
+    /// Asks the next peer for a body, or finishes the round. Returns whether a peer is being asked.
     fn search(&mut self, at: usize, view: &View<'_>) -> bool {
         let entry = &self.cache.entries[at];
         let mut holders = (1..).zip(Self::holders(entry, view)).skip(entry.search.asked);
@@ -84,15 +114,15 @@ impl Blobs {
         if self.is_busy(&peer) {
             return false;
         }
-        // Nothing is evicted before a holder is found.
-        if !entry.takes_room()
+        // This only checks that the body would fit. Nothing is evicted until a peer is found that has it.
+        if !entry.uses_space()
             && let Err(full) = self.cache.victims(at, entry.need(), view.now)
         {
             self.on_full(at, full, view);
             return false;
         }
         let room = entry.room.clone();
-        let question = Question::Get { id: entry.id, has_hashes: entry.takes_room() };
+        let question = Question::Get { id: entry.id, has_hashes: entry.uses_space() };
         let search = &mut self.cache.entries[at].search;
         search.is_asking = true;
         search.asked = asked;
@@ -100,17 +130,17 @@ impl Blobs {
         true
     }
 
-    /// The peers of the present round.
+    /// Returns the peers to ask in the current round, in order.
     fn holders(entry: &Entry, view: &View<'_>) -> Vec<PeerId> {
         let mut peers = view.neighbours(&entry.room);
         let round = entry.search.round as usize;
         let mut far = Vec::new();
-        if round > 0 && (!entry.search.is_near || entry.search.round >= limits::BODY_ROUNDS) {
+        if round > 0 && (!entry.search.is_neighbour_fetching || entry.search.round >= BODY_ROUNDS) {
             let members =
                 view.rooms.membership().members(&entry.room).into_iter().flat_map(|members| members.iter());
             far.extend(members.map(|(peer, _)| *peer).filter(|peer| !peers.contains(peer)));
         }
-        // Each node begins elsewhere.
+        // Each node starts with a different peer.
         let start = author_of(&view.rooms.membership().local()) as usize >> 2;
         for (peers, most) in [(&mut peers, usize::MAX), (&mut far, 2)] {
             let turn = (start + round) % peers.len().max(1);
@@ -120,20 +150,22 @@ impl Blobs {
             }
             peers.truncate(most);
         }
-        in_turn(peers, &far, entry.is_young(view))
+        interleave_dials(peers, &far, entry.is_young(view))
     }
 
-    /// No peer of a round has sent the rest of a body.
+    /// Finishes a round in which no peer has sent the rest of a body, and schedules the next round or gives
+    /// up.
     fn end_round(&mut self, at: usize, view: &View<'_>) {
         let now = view.now;
         let entry = &mut self.cache.entries[at];
         let is_young = entry.is_young(view);
-        let is_current = entry.rank() == Rank::Current;
-        // An old body is where it is, but a young one may be on its way, and so may the neighbours.
-        let is_near =
-            std::mem::take(&mut entry.search.is_near) && entry.search.round < limits::BODY_ROUNDS_NEAR;
-        let may_come = is_young || is_near || view.neighbours(&entry.room).is_empty();
-        if is_near {
+        let is_current = entry.rank() == Rank::Retained;
+        // Waiting does not help with an old body. But a recent one may still be on its way to a neighbour,
+        // and the neighbours may not have connected yet.
+        let is_neighbour_fetching =
+            std::mem::take(&mut entry.search.is_neighbour_fetching) && entry.search.round < BODY_ROUNDS_NEAR;
+        let may_come = is_young || is_neighbour_fetching || view.neighbours(&entry.room).is_empty();
+        if is_neighbour_fetching {
             entry.since = now;
         }
         let is_missing = entry.search.round > 0 && (!may_come || now >= entry.since + limits::BODY_PATIENCE);
@@ -142,45 +174,53 @@ impl Blobs {
             entry.answer(&Err(Refusal::NoBody(entry.id.size)));
         }
         let search = &mut entry.search;
-        let most = if entry.waiters.is_empty() && !is_near { RETRY.most } else { limits::BODY_FRESH };
+        let most =
+            if entry.waiters.is_empty() && !is_neighbour_fetching { RETRY.most } else { limits::BODY_FRESH };
         let due = now + RETRY.nth(search.round).min(most);
-        let goes_on = !is_missing || (is_young || is_current) && search.round < limits::BODY_ROUNDS;
-        search.due = goes_on.then_some(due);
-        search.round = search.round + 1;
+        let continues = !is_missing || (is_young || is_current) && search.round < BODY_ROUNDS;
+        search.due = continues.then_some(due);
+        search.round += 1;
         search.asked = 0;
-        if is_loss && !std::mem::replace(&mut search.is_reported, true) {
+        if is_loss && !search.is_reported {
+            search.is_reported = true;
             self.losses.add(BodyLoss::Missing);
         }
-        // Holders evict the oldest first, so the thousands of a camera's earlier snapshots are gone, too.
-        let author = entry.author;
-        let time = entry.time;
-        for other in self.cache.entries.iter_mut().filter(|_| !goes_on && !is_loss) {
-            if other.author == author && other.time < time && other.waiters.is_empty() && !other.is_precious()
-            {
-                other.search.due = None;
+        if !continues && !is_loss {
+            // Peers evict the oldest bodies first, so this author's earlier bodies are gone too. There may be
+            // thousands, such as a camera's snapshots.
+            let author = entry.author;
+            let time = entry.time;
+            for other in &mut self.cache.entries {
+                let is_earlier = other.author == author && other.time < time;
+                if is_earlier && other.waiters.is_empty() && !other.is_important() {
+                    other.search.due = None;
+                }
             }
         }
         self.wake_at(due);
     }
 
-    fn on_full(&mut self, at: usize, Full { most, will_pass }: Full, view: &View<'_>) {
+    /// Handles a body that does not fit in the budget: retries if the obstacle is temporary, or else gives
+    /// up.
+    fn on_full(&mut self, at: usize, NoSpace { most, is_temporary }: NoSpace, view: &View<'_>) {
         let now = view.now;
         let entry = &mut self.cache.entries[at];
-        if will_pass && now < entry.since + limits::BODY_SPARED {
+        if is_temporary && now < entry.since + limits::BODY_SPARED {
             entry.search.due = Some(now + limits::BODY_LOOK);
             entry.search.asked = 0;
             return self.wake_at(now + limits::BODY_LOOK);
         }
-        // That older values do not fit is the meaning of a budget.
-        let is_loss = entry.is_young(view) || entry.rank() == Rank::Current || !entry.waiters.is_empty();
+        // It is normal that older values do not fit in a budget, so they do not count as losses.
+        let is_loss = entry.is_young(view) || entry.rank() == Rank::Retained || !entry.waiters.is_empty();
         entry.search.due = None;
         entry.answer(&Err(Refusal::TooLarge { size: entry.id.size, most }));
-        if is_loss && !std::mem::replace(&mut entry.search.is_reported, true) {
+        if is_loss && !entry.search.is_reported {
+            entry.search.is_reported = true;
             self.losses.add(BodyLoss::Skipped);
         }
     }
 
-    /// Asks a peer, which is dialled if need be. [`Self::on_answer`] follows.
+    /// Sends a question to a peer, which is dialled if necessary. The result goes to [`Self::on_answer`].
     pub(super) fn call(&mut self, peer: PeerId, room: Room, question: Question, view: &View<'_>) {
         let topic = view.rooms.membership().wire_name(&room);
         let pass = view.rooms.membership().pass(&room, &peer);
@@ -198,17 +238,21 @@ impl Blobs {
         });
     }
 
+    /// Handles a peer's answer, and starts pulling pieces if the peer has the requested body.
     pub(super) fn on_answer(&mut self, call: Call, answer: io::Result<(Stream, Vec<u8>)>, view: &View<'_>) {
         let Question::Get { id, .. } = call.question else {
             self.on_offer_answered(&call, answer.as_ref().ok().map(|(_, statuses)| &**statuses), view.now);
-            return self.hang_up(&call, answer.err(), view);
+            return self.finish_call(&call, answer.err(), view);
         };
-        // An entry stays while a peer is asked for it.
-        let Some(at) = self.cache.find(&call.room, id) else { return self.hang_up(&call, None, view) };
-        let draft = answer.and_then(|(stream, answer)| Ok(self.draft(at, &answer, view)?.zip(Some(stream))));
+        // An entry is not removed while a peer is being asked for it.
+        let Some(at) = self.cache.find(&call.room, id) else { return self.finish_call(&call, None, view) };
+        let draft = answer.and_then(|(stream, answer)| {
+            let draft = self.draft(at, &answer, view)?;
+            Ok(draft.map(|draft| (draft, stream)))
+        });
         let Ok(Some((mut draft, mut stream))) = draft else {
             self.cache.entries[at].search.is_asking = false;
-            return self.hang_up(&call, draft.err(), view);
+            return self.finish_call(&call, draft.err(), view);
         };
         self.cache.entries[at].state = State::Pulled;
         self.protocol.spawn(async move {
@@ -220,11 +264,12 @@ impl Blobs {
         });
     }
 
-    /// What to add the pieces to. `None`: the peer has none, or there is no room for them.
+    /// Returns the draft to which the peer's pieces are to be added, or `None` if the peer lacks the body or
+    /// there is no space for it.
     fn draft(&mut self, at: usize, answer: &[u8], view: &View<'_>) -> io::Result<Option<Box<Draft>>> {
         let entry = &mut self.cache.entries[at];
         let Some((&wire::HOLDS, hashes)) = answer.split_first() else {
-            entry.search.is_near |= answer == [wire::FETCHES];
+            entry.search.is_neighbour_fetching |= answer == [wire::FETCHES];
             return Ok(None);
         };
         if let State::Partial(draft) = std::mem::replace(&mut entry.state, State::Absent) {
@@ -232,13 +277,14 @@ impl Blobs {
         }
         let pieces = Pieces::new(entry.id, hashes.into()).ok_or(io::ErrorKind::InvalidData)?;
         let need = entry.need();
-        if let Err(full) = self.make_room(at, need, view.now) {
+        if let Err(full) = self.make_space(at, need, view.now) {
             self.on_full(at, full, view);
             return Ok(None);
         }
         Ok(self.begin_draft(at, pieces))
     }
 
+    /// Handles the end of a pull, which may have left the body incomplete.
     pub(super) fn on_pulled(
         &mut self,
         call: &Call,
@@ -264,21 +310,22 @@ impl Blobs {
                 entry.state = State::Partial(draft);
             }
         }
-        self.hang_up(call, result.err(), view);
+        self.finish_call(call, result.err(), view);
     }
 
-    fn hang_up(&mut self, call: &Call, error: Option<io::Error>, view: &View<'_>) {
+    /// Finishes a call. After some kinds of error, the peer is not asked again for a while.
+    fn finish_call(&mut self, call: &Call, error: Option<io::Error>, view: &View<'_>) {
         if let Some(at) = self.called.iter().position(|peer| *peer == call.peer) {
             self.called.swap_remove(at);
         }
         let Some(error) = error else { return };
         logs::debug!("{} has not answered about a body of '{}': {error}", call.peer, call.room);
         let time = match error.kind() {
-            io::ErrorKind::InvalidData | io::ErrorKind::Unsupported => limits::BODY_SHUNNED,
+            io::ErrorKind::InvalidData | io::ErrorKind::Unsupported => BODY_SHUNNED,
             io::ErrorKind::TimedOut if view.neighbours(&call.room).contains(&call.peer) => {
                 limits::BODY_SILENCE
             }
-            io::ErrorKind::TimedOut => limits::BODY_SHUNNED,
+            io::ErrorKind::TimedOut => BODY_SHUNNED,
             _ => return,
         };
         self.shunned.push((call.peer, view.now + time));
@@ -288,25 +335,31 @@ impl Blobs {
         self.shunned.iter().any(|(other, _)| other == peer)
     }
 
-    /// Whether a peer would end one of this node's streams for another one.
+    /// Whether this node has so many streams to a peer that the peer would close one of them to accept
+    /// another.
     pub(super) fn is_busy(&self, peer: &PeerId) -> bool {
         self.called.iter().filter(|other| *other == peer).count() >= STREAMS_PER_PEER
     }
 }
 
-/// A dial in vain takes [`limits::BODY_SILENCE`]. Meanwhile a young body may reach a neighbour, so they are asked again after each.
-pub(super) fn in_turn(mut neighbours: Vec<PeerId>, far: &[PeerId], is_young: bool) -> Vec<PeerId> {
+/// Returns the neighbours, followed by the `far` members, which have to be dialled.
+///
+/// A failed dial takes [`limits::BODY_SILENCE`]. A recent body may reach a neighbour in that time, so the
+/// neighbours are then asked again after each dial.
+pub(super) fn interleave_dials(mut neighbours: Vec<PeerId>, far: &[PeerId], is_young: bool) -> Vec<PeerId> {
     let again = if is_young { neighbours.len() } else { 0 };
     for peer in far {
         neighbours.push(*peer);
-        (0..again).for_each(|at| neighbours.push(neighbours[at]));
+        neighbours.extend_from_within(..again);
     }
     neighbours
 }
 
 impl Entry {
-    /// Whether a peer that asks for the body had better wait for this node than dial others. The first round counts, in which
-    /// the node asks the author. Later ones do not, or two nodes would wait for each other.
+    /// Whether a peer that asks for the body should wait for this node rather than dial others.
+    ///
+    /// That is so while this node pulls the body, and in the first round of its search, when it asks the
+    /// author. Later rounds do not count, or two nodes would wait for each other.
     pub(super) fn is_coming(&self) -> bool {
         matches!(self.state, State::Pulled) || self.search.is_asking && self.search.round == 0
     }
@@ -315,8 +368,8 @@ impl Entry {
         if self.waiters.is_empty() { Need::Keeping } else { Need::Reading }
     }
 
-    /// Whether it was said a moment ago.
+    /// Whether the value was published a moment ago.
     pub(super) fn is_young(&self, view: &View<'_>) -> bool {
-        self.said.is_some_and(|said| view.now < said + HISTORY_YOUNG)
+        self.published_at.is_some_and(|published_at| view.now < published_at + HISTORY_YOUNG)
     }
 }

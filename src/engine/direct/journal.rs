@@ -1,15 +1,17 @@
-//! The file of letters and seen peers. A change appends a record, which replaces earlier ones of the same letter or peer: so a
-//! letter costs flash its own size, and not that of all others. The file is written anew when enough of it may be obsolete.
+//! The state file that stores direct messages (letters) and the peers that the directory has seen.
 //!
-//! A *field* is its length in two bytes, big-endian, and its bytes. A record is a field, followed by the first four bytes of its
-//! SHA-256. It contains five fields:
+//! Each change appends a record, which supersedes earlier records of the same letter or peer. So a letter
+//! wears the flash only by its own size. The file is rewritten when enough of it may be obsolete.
+//!
+//! A *field* is its length in two bytes, big-endian, and its bytes. A record is a field, followed by the
+//! first four bytes of its SHA-256. It contains five fields:
 //!
 //! | | | | | |
 //! |---|---|---|---|---|
 //! | a [`MailState`] | sender | recipient | ID | envelope |
 //! | 0, for a seen peer | peer ID | nickname | 1 if it is addressed | card |
 //!
-//! A file without anything else has a record that names the node itself, so an empty file is a damaged one.
+//! A file that would be empty gets a record that names the node itself, so an empty file counts as damaged.
 
 use std::{io, path::Path};
 
@@ -29,20 +31,22 @@ use crate::{
     engine::{api::MailState, directory::Seen},
 };
 
+/// Length of the checksum after each record.
 const CHECK_BYTES: usize = 4;
 
 pub(super) struct Journal {
     pub(super) file: StateFile,
-    /// Bytes that may still be appended. 0 also if the file is missing or its end is in doubt.
+    /// The number of bytes that may still be appended before the file is rewritten. It is 0 if the file is
+    /// missing or its end is in doubt.
     slack: usize,
-    /// The write under way.
+    /// The write in progress.
     writing: Option<Written>,
-    /// The last write failed, or the file cannot be read.
+    /// Whether the last write failed, or the file cannot be read.
     has_failed: bool,
 }
 
 impl Journal {
-    /// Reads what earlier runs have left.
+    /// Opens the file, and loads its letters into `store` and its peers into `seen`.
     pub(super) fn open(path: Option<&Path>, store: &mut Store, seen: &mut Seen, faults: &FaultList) -> Self {
         let (file, bytes) = StateFile::open(path, limits::MAIL_JOURNAL_BYTES, faults);
         let mut slack = 0;
@@ -60,7 +64,8 @@ impl Journal {
         Journal { has_failed: file.obstacle().is_some(), file, slack, writing: None }
     }
 
-    /// Returns whether the file has just become readable. The next write then has all letters.
+    /// Loads the file if it was unreadable at the start and has just become readable, and returns whether it
+    /// has. The changes since the start are kept, and the next write includes all letters.
     pub(super) fn take_returned(&self, store: &mut Store, seen: &mut Seen) -> bool {
         let Some(bytes) = self.file.take_returned() else { return false };
         let recent = encode(store, seen, true);
@@ -80,48 +85,53 @@ impl Journal {
         self.has_failed
     }
 
-    /// Whether letters outlast this run.
-    pub(super) fn is_lasting(&self) -> bool {
+    /// Whether letters survive a restart.
+    pub(super) fn is_persistent(&self) -> bool {
         self.file.is_on_disk() && !self.has_failed
     }
 
-    /// Trims the store, and begins to write what has changed, or all after a failure. Not to be called during a write.
+    /// Trims the store, and starts writing the changes, or everything after a failure. Must not be called
+    /// during a write.
     pub(super) fn write(&mut self, store: &mut Store, seen: &mut Seen) {
         let bytes = encode(store, seen, false);
         store.trim();
         if !self.file.is_on_disk() || !self.has_failed && bytes.is_empty() {
             return;
         }
-        let left = self.slack.checked_sub(bytes.len()).filter(|_| !self.has_failed);
-        self.slack = left.unwrap_or(limits::MAIL_JOURNAL_SLACK_BYTES);
-        match left {
-            Some(_) => self.file.append(bytes),
-            None => self.file.write(encode(store, seen, true)),
+        if !self.has_failed && bytes.len() <= self.slack {
+            self.slack -= bytes.len();
+            self.file.append(bytes);
+        } else {
+            self.slack = limits::MAIL_JOURNAL_SLACK_BYTES;
+            self.file.write(encode(store, seen, true));
         }
         self.writing = Some(self.file.written());
     }
 
-    /// Waits for the end of a write.
+    /// Waits until the write in progress has finished. Never completes if there is none.
     pub(super) async fn written(&mut self) -> io::Result<()> {
         match &mut self.writing {
-            // Without a result the thread has panicked.
+            // The result is missing only if the writing thread has panicked.
             Some(writing) => writing.await.unwrap_or_else(|_| Err(io::ErrorKind::BrokenPipe.into())),
             None => std::future::pending().await,
         }
     }
 
-    /// Returns whether the disk has just begun to fail.
+    /// Records the result of a write. Returns whether it is the first failure after a success.
     pub(super) fn on_written(&mut self, is_written: bool) -> bool {
         self.writing = None;
-        !std::mem::replace(&mut self.has_failed, !is_written) && !is_written
+        let is_new_failure = !is_written && !self.has_failed;
+        self.has_failed = !is_written;
+        is_new_failure
     }
 }
 
-/// The records of all, or of what has changed. Afterwards nothing counts as changed.
-pub(super) fn encode(store: &mut Store, seen: &mut Seen, is_whole: bool) -> Vec<u8> {
+/// Encodes the changed peers and letters, or all of them if `includes_all` is set, and clears their
+/// `is_changed` flags.
+pub(super) fn encode(store: &mut Store, seen: &mut Seen, includes_all: bool) -> Vec<u8> {
     let mut bytes = Vec::new();
     for known in &mut seen.all {
-        if std::mem::take(&mut known.is_changed) || is_whole && known.is_lasting() {
+        if std::mem::take(&mut known.is_changed) || includes_all && known.is_lasting() {
             let nick = known.nick.as_ref().map_or("", Nick::as_str).as_bytes();
             put_record(
                 &mut bytes,
@@ -130,11 +140,11 @@ pub(super) fn encode(store: &mut Store, seen: &mut Seen, is_whole: bool) -> Vec<
         }
     }
     for Letter { id, from, to, state, data, is_changed, .. } in &mut store.letters {
-        if std::mem::take(is_changed) || is_whole {
+        if std::mem::take(is_changed) || includes_all {
             put_record(&mut bytes, &[&[*state as u8], &from.to_bytes(), &to.to_bytes(), id, data]);
         }
     }
-    if is_whole && bytes.is_empty() {
+    if includes_all && bytes.is_empty() {
         put_record(&mut bytes, &[&[0], &store.local.to_bytes(), &[], &[0], &[]]);
     }
     bytes
@@ -142,7 +152,9 @@ pub(super) fn encode(store: &mut Store, seen: &mut Seen, is_whole: bool) -> Vec<
 
 fn put_record(bytes: &mut Vec<u8>, fields: &[&[u8]; 5]) {
     let mut record = Vec::new();
-    fields.iter().for_each(|field| put_field(&mut record, field));
+    for field in fields {
+        put_field(&mut record, field);
+    }
     put_field(bytes, &record);
     bytes.extend_from_slice(&sha256(&record)[..CHECK_BYTES]);
 }
@@ -153,33 +165,37 @@ fn put_field(bytes: &mut Vec<u8>, field: &[u8]) {
     bytes.extend_from_slice(field);
 }
 
-/// Returns the number of damaged bytes. A damaged record is skipped by its length: a search for the next one would find records
-/// that a peer has forged inside a letter.
+/// Applies all records to `store` and `seen`, and returns the number of damaged bytes.
+///
+/// A damaged record is skipped by its length, because a search for the next record could find one that a peer
+/// has forged inside a letter.
 pub(super) fn decode(mut bytes: &[u8], store: &mut Store, seen: &mut Seen) -> usize {
     let mut damaged = 0;
     while !bytes.is_empty() {
-        bytes = take_record(bytes, store, seen).unwrap_or_else(|| {
-            let mut rest = bytes;
-            let rest = take_field(&mut rest).and_then(|_| rest.get(CHECK_BYTES..)).unwrap_or_default();
-            damaged += bytes.len() - rest.len();
-            rest
-        });
+        if let Some(rest) = take_record(bytes, store, seen) {
+            bytes = rest;
+            continue;
+        }
+        let mut rest = bytes;
+        let rest = take_field(&mut rest).and_then(|_| rest.get(CHECK_BYTES..)).unwrap_or_default();
+        damaged += bytes.len() - rest.len();
+        bytes = rest;
     }
     store.trim();
     damaged
 }
 
-/// Whether a node could not read all of a file.
+/// Whether a node would be unable to read part of this file.
 pub(crate) fn is_damaged(bytes: &[u8]) -> bool {
     !load(bytes, &mut Store { local: PeerId::random(), letters: Vec::new() }, &mut Seen::default())
 }
 
-/// Reads a file. Returns whether it is whole.
+/// Loads the contents of a file, and returns whether they are intact.
 fn load(bytes: &[u8], store: &mut Store, seen: &mut Seen) -> bool {
     decode(bytes, store, seen) == 0 && !bytes.is_empty()
 }
 
-/// Applies the first record, and returns what follows it.
+/// Applies the first record, and returns the bytes after it, or `None` if the record is damaged.
 fn take_record<'a>(mut bytes: &'a [u8], store: &mut Store, seen: &mut Seen) -> Option<&'a [u8]> {
     let mut record = take_field(&mut bytes)?;
     let rest = bytes.strip_prefix(&sha256(record)[..CHECK_BYTES])?;
@@ -191,7 +207,10 @@ fn take_record<'a>(mut bytes: &'a [u8], store: &mut Store, seen: &mut Seen) -> O
     }
     if kind == 0 {
         let known = seen.see(peer, str::from_utf8(field()?).ok()?.parse().ok());
-        (known.is_addressed, known.card) = (field()? == [1], field()?.to_vec());
+        let is_addressed = field()? == [1];
+        let card = field()?.to_vec();
+        known.is_addressed = is_addressed;
+        known.card = card;
         return Some(rest);
     }
     let state = *MailState::ALL.get(usize::from(kind) - 1)?;

@@ -1,13 +1,17 @@
-//! This node as a hub: which callers become its leaves, and the operator's commands about them.
+//! The hub's role: decides which calling devices become leaves, and carries out the user's commands to
+//! invite, approve, rename, remove and list them.
+//!
+//! The stored state is in the [`Registry`], which identifies a room by its *fleet*: the room's meeting point.
+//! How far messages have been exchanged with each leaf is recorded in a *crossing*, which is part of the
+//! room's *ledger* and is stored with the history.
 
 use std::time::Instant;
 
 use libp2p::{Multiaddr, PeerId, identity::Keypair};
 
 use super::{
-    limits,
     links::{LinkOutput, Links, fault_subject},
-    registry::{self, Enrolment, LeafInvitation, NameUse, Registry},
+    registry::{self, AdmissionError, Enrolment, LeafInvitation, NameUse, Registry},
     wire::Greeting,
 };
 use crate::{
@@ -38,11 +42,15 @@ use crate::{
     },
 };
 
+/// Number of random bytes in the seed of an invitation. They only distinguish a hub's invitations; the other
+/// 12 bytes prove who has created the invitation.
+const NONCE_BYTES: usize = 4;
+
 pub(crate) struct Hub {
     pub(super) registry: Registry,
-    /// The seeds of invitations are derived from it.
+    /// This node's key, from which the seeds of invitations are derived.
     key: Keypair,
-    /// The ledgers that have positions for all leaves of their rooms.
+    /// The IDs of the ledgers that already have a crossing for every leaf of their room.
     prepared: Vec<u64>,
     faults: FaultList,
 }
@@ -51,14 +59,14 @@ pub(crate) struct Hub {
 pub(crate) struct Approval {
     pub(crate) room: Room,
     pub(crate) peer: PeerId,
-    /// The leaves that were removed because they had the board's name.
+    /// The leaves that were removed because they had the approved device's name.
     pub(crate) replaced: Vec<PeerId>,
     pub(crate) dropped_commands: DroppedCommands,
 }
 
 /// The result of renaming a leaf.
 pub(crate) struct Renaming {
-    /// The leaf had another name or another group before.
+    /// Whether the leaf's name or group has changed.
     pub(crate) is_changed: bool,
     pub(crate) dropped_commands: DroppedCommands,
 }
@@ -73,15 +81,17 @@ impl Hub {
         !self.registry.invitations.is_empty() || !self.registry.leaves.is_empty()
     }
 
+    /// Whether a peer is an enrolled leaf.
     pub(crate) fn has(&self, peer: &PeerId) -> bool {
         self.registry.present(peer).is_some()
     }
 
-    /// Begins to write the changes so far, and returns their file.
+    /// Starts to write any unsaved changes, and returns the file.
     pub(crate) fn save(&mut self) -> &StateFile {
         self.registry.save()
     }
 
+    /// Loads the file of leaves if it has become readable since it was opened.
     pub(crate) fn take_returned(&mut self) {
         if let Some(bytes) = self.registry.file.take_returned() {
             self.registry.load(bytes);
@@ -89,8 +99,9 @@ impl Hub {
         }
     }
 
-    /// Makes each leaf owed its commands whenever a ledger was loaded. The file of leaves and the history are written
-    /// separately, so a crash can leave the history without a leaf that was just approved, or with its former name.
+    /// Opens a crossing for every leaf whenever a ledger has been loaded, so that commands are queued for the
+    /// leaf. The file of leaves and the history are written separately, so after a crash the history may lack
+    /// a leaf that was just approved, or have its former name.
     pub(super) fn prepare_ledgers(&mut self, rooms: &mut Rooms) {
         let ledgers = rooms.membership().order().iter().filter_map(|room| rooms.log().ledger_id(room));
         if !self.is_used() || !rooms.log().has_disk() || ledgers.clone().eq(self.prepared.iter().copied()) {
@@ -108,7 +119,7 @@ impl Hub {
         }
     }
 
-    /// Reports a fault if a peer that runs at two places is a leaf.
+    /// Reports a fault if `peer`, whose key is in use at two addresses, is a leaf.
     pub(crate) fn on_same_key(&self, peer: &PeerId, [first, second]: &[Multiaddr; 2]) {
         let Some(Enrolment { name, .. }) = self.registry.present(peer) else { return };
         let message = format!(
@@ -118,49 +129,51 @@ impl Hub {
         faults!(self.faults, Kind::Identity).occur(&fault_subject(name.as_str()), message);
     }
 
-    /// Fails while the file of leaves cannot be read. A change would not outlast its return.
+    /// Fails while the file of leaves cannot be read. A change would be lost when the file is readable again.
     pub(crate) fn check_file(&self) -> Result<(), Refusal> {
         self.registry.file.obstacle().map_or(Ok(()), |why| Err(Refusal::Private(why)))
     }
 
-    /// Answers a caller's greeting. `Ok(None)`: there is no answer yet, for example because the enrolment is not on disk.
+    /// Handles a caller's greeting, and returns this hub's greeting and the new link.
+    ///
+    /// Returns `Ok(None)` if there is no answer yet, for example because the enrolment is not on disk.
     pub(crate) fn on_call(
         &mut self,
         peer: PeerId,
         greeting: &Greeting,
         rooms: &mut Rooms,
         links: &mut Links,
-    ) -> Result<Option<(Greeting, LinkOutput)>, String> {
+    ) -> Result<Option<(Greeting, LinkOutput)>, AdmissionError> {
         if self.registry.invitation(greeting).is_none() && self.check_file().is_ok() {
             self.recall_invitation(&greeting.seed, rooms);
         }
-        let room =
-            room_of(self.registry.fleet_of(&peer, greeting)?, rooms).ok_or("the hub is not in the room")?;
+        let fleet = self.registry.fleet_of(&peer, greeting)?;
+        let room = room_of(fleet, rooms).ok_or(AdmissionError::NotInRoom)?;
         if !rooms.log().has_disk() {
-            return Err("the hub runs without its history on disk".into());
+            return Err(AdmissionError::NoHistory);
         }
         if let Some(why) = rooms.bridge().and_then(|mut bridge| bridge.obstacle(&room)) {
-            return Err(format!("at the hub, {why}"));
+            return Err(AdmissionError::RoomUnavailable(why));
         }
         if let Some(mut bridge) = rooms.bridge() {
             bridge.track_prefixes(&room);
         }
-        let time = seconds(rooms);
+        let time = unix_seconds(rooms);
         let use_of = &mut |name: &str| name_use(name, &room, rooms);
         let Some(name) = self.registry.admit(peer, greeting, time, use_of)? else {
-            logs::info!("the board {peer} waits until the history of '{room}' is searched for its name");
+            logs::info!("the device {peer} waits until the history of '{room}' is searched for its name");
             return Ok(None);
         };
         if self.registry.is_unstored(&peer) {
             return Ok(None);
         }
         let far = FarEnd::leaf(room, author_of(&peer), name.as_str());
-        Ok(rooms.bridge().and_then(|ref mut bridge| {
-            Some((links.greeting(&peer, &far, bridge)?, links.open(peer, far, greeting, bridge)?))
-        }))
+        let Some(mut bridge) = rooms.bridge() else { return Ok(None) };
+        let Some(answer) = links.greeting(&peer, &far, &mut bridge) else { return Ok(None) };
+        Ok(links.open(peer, far, greeting, &mut bridge).map(|output| (answer, output)))
     }
 
-    /// Makes an invitation to a private room that this node is in.
+    /// Creates an invitation for leaves to a private room that this node is in.
     pub(crate) fn invite(
         &mut self,
         room: &Room,
@@ -175,8 +188,8 @@ impl Hub {
         self.add_invitation(room, group, seed, Some(terms), rooms)
     }
 
-    /// The seed of an invitation is a random nonce, followed by bytes that only this hub can derive from that nonce.
-    fn seed(&self, room: &Room, nonce: &[u8; limits::NONCE_BYTES], rooms: &Rooms) -> Option<Seed> {
+    /// Returns the seed of an invitation: the nonce, followed by bytes that only this hub can derive from it.
+    fn seed(&self, room: &Room, nonce: &[u8; NONCE_BYTES], rooms: &Rooms) -> Option<Seed> {
         let fleet = rooms.membership().meeting_point(room);
         let derived = self
             .key
@@ -184,18 +197,18 @@ impl Hub {
         [&nonce[..], &derived].concat().first_chunk().copied()
     }
 
-    /// Lists an invitation again that this hub has made and forgotten, as after a restore. It counts as closed, since the hub
-    /// may have forgotten a theft, too.
-    fn recall_invitation(&mut self, told: &[u8], rooms: &Rooms) -> Option<Secret> {
-        let nonce = told.first_chunk()?;
-        let hash = registry::hash_of(told);
+    /// Registers an invitation again that this hub has created but forgotten, for example after a restore.
+    /// The invitation counts as closed, since the hub may also have forgotten that it was stolen.
+    fn recall_invitation(&mut self, presented_seed: &[u8], rooms: &Rooms) -> Option<Secret> {
+        let nonce = presented_seed.first_chunk()?;
+        let hash = registry::hash_of(presented_seed);
         let mut seeds =
             rooms.membership().order().iter().filter_map(|room| Some((room, self.seed(room, nonce, rooms)?)));
         let (room, seed) = seeds.find(|(_, seed)| registry::hash_of(seed) == hash)?;
         self.add_invitation(room, leaf::GROUP.parse().ok()?, seed, None, rooms).ok()
     }
 
-    /// Without `terms`, the invitation is closed.
+    /// Registers an invitation and returns its secret. Without `terms`, the invitation is closed.
     fn add_invitation(
         &mut self,
         room: &Room,
@@ -209,7 +222,7 @@ impl Hub {
         let local = rooms.membership().local();
         // A leaf has no use for the ID of the room.
         let mut secret =
-            Secret::new(Role::Member, seconds(rooms), Default::default(), seed, &local.to_bytes());
+            Secret::new(Role::Member, unix_seconds(rooms), Default::default(), seed, &local.to_bytes());
         secret.is_leaf = true;
         secret.lifetime = terms.lifetime;
         let new = LeafInvitation {
@@ -222,12 +235,12 @@ impl Hub {
             expires: secret.expires(),
         };
         self.registry
-            .add_invitation(new, seconds(rooms))
+            .add_invitation(new, unix_seconds(rooms))
             .ok_or_else(|| Refusal::Private("too many invitations of leaves are open; revoke some".into()))?;
         Ok(secret)
     }
 
-    /// Closes an invitation, and returns its room. `None`: no such invitation of leaves is open.
+    /// Closes an invitation and returns its room, or `None` if no open invitation for leaves has this ID.
     pub(crate) fn revoke(&mut self, id: InvitationId, rooms: &Rooms) -> Option<Room> {
         let room = room_of(&self.registry.invitations.iter().find(|one| one.id == id)?.fleet, rooms)?;
         self.registry.close_invitations(&|one| one.id == id).pop().map(|_| room)
@@ -239,8 +252,8 @@ impl Hub {
         !self.registry.close_invitations(&|one| one.fleet == fleet).is_empty()
     }
 
-    /// Refuses a name for a member if its person or its device looks like a leaf of the room. A name that the roster has
-    /// already makes no new twin.
+    /// Rejects a member's name if its person or device part looks like the name of a leaf of the room. A part
+    /// that is already in the roster is accepted, since it adds no new look-alike.
     pub(crate) fn check_member_name(
         &self,
         name: &RosterName,
@@ -267,7 +280,8 @@ impl Hub {
         Some(label::device(peer, twin.name.as_str(), ""))
     }
 
-    /// Removes a leaf. Returns its invitation if that was closed now.
+    /// Removes a leaf and, unless `keeps_invitation`, closes its invitation. Returns the invitation's ID if
+    /// this call has closed it.
     pub(crate) fn remove(
         &mut self,
         peer: PeerId,
@@ -277,14 +291,16 @@ impl Hub {
     ) -> Option<InvitationId> {
         let Enrolment { fleet, invitation, .. } = self.registry.remove(&peer)?.clone();
         links.forget(&peer);
-        room_of(&fleet, rooms)
-            .zip(rooms.bridge())
-            .into_iter()
-            .for_each(|(room, mut bridge)| bridge.close(&room, author_of(&peer)));
+        if let Some(room) = room_of(&fleet, rooms)
+            && let Some(mut bridge) = rooms.bridge()
+        {
+            bridge.close(&room, author_of(&peer));
+        }
         self.registry.close_invitations(&|one| one.id == invitation && !keeps_invitation).pop()
     }
 
-    /// Returns a leaf that has enrolled in another room of this hub, and drops the commands that wait for it in its former room.
+    /// Returns a leaf that has moved to another room of this hub, and drops the commands that are queued for
+    /// it in its former room.
     pub(crate) fn take_moved(&mut self, rooms: &mut Rooms) -> Option<PeerId> {
         let (peer, fleet) = self.registry.moved.pop()?;
         if let Some(room) = room_of(&fleet, rooms)
@@ -300,7 +316,7 @@ impl Hub {
         let crossing = rooms.log().crossings(room).and_then(|all| all.get(author_of(peer)));
         match crossing.filter(|crossing| crossing.due.is_some()).map(|crossing| crossing.commands) {
             None => DroppedCommands::None,
-            // Only retained messages wait, or commands from a run of version 0.5, which did not count them.
+            // Only retained messages are queued, or commands from version 0.5, which did not count them.
             Some(0) => DroppedCommands::Unknown,
             Some(count) => DroppedCommands::Counted(count),
         }
@@ -346,7 +362,8 @@ impl Hub {
         Ok(Renaming { is_changed, dropped_commands })
     }
 
-    /// Refuses a new name for a leaf if another device has it, or if the leaf could overwrite the subjects of members.
+    /// Rejects a leaf's new name if another device has it, or if the leaf could overwrite the subjects of
+    /// members.
     fn check_free(&self, name: &Nick, fleet: &Room, room: &Room, rooms: &mut Rooms) -> Result<(), Refusal> {
         let obstacle = match self.look_alike(name.as_str(), fleet) {
             Some(twin) => format!("looks like the leaf {twin}"),
@@ -367,7 +384,8 @@ impl Hub {
         Err(Refusal::Private(format!("'{name}' {obstacle}; choose another name")))
     }
 
-    /// Enrols a board that waits. It replaces a leaf that is online only if `is_forced`.
+    /// Enrols a device that waits for approval, and removes the leaf that has its name. If that leaf is
+    /// online, the approval fails unless `is_forced`.
     pub(crate) fn approve(
         &mut self,
         name: &PeerName,
@@ -380,36 +398,36 @@ impl Hub {
         let applicant = found.as_ref().and_then(|found| self.registry.applicant(&found.peer));
         let Some((FoundLeaf { peer, room, .. }, applicant)) = found.zip(applicant) else {
             return Err(Refusal::Private(format!(
-                "no board '{name}' waits; 'warren members' lists those that do"
+                "no device '{name}' waits; 'warren members' lists those that do"
             )));
         };
         let new = applicant.enrolment.clone();
         if rooms.roster(&room)?.has_name(new.name.as_str()) {
             return Err(Refusal::Private(format!(
-                "a member is called '{}' by now, or looks like it; give the board another --nick",
+                "a member is called '{}' by now, or looks like it; give the device another --nick",
                 new.name
             )));
         }
         let replaced = self.registry.predecessors(&new);
         if let [one, other, ..] = &replaced[..] {
             return Err(Refusal::Private(format!(
-                "several leaves look like '{}', such as {one} and {other}; remove them first, or give the board another --nick",
+                "several leaves look like '{}', such as {one} and {other}; remove them first, or give the device another --nick",
                 new.name
             )));
         }
         if let Some(old) = replaced.iter().find(|old| !is_forced && links.has(old)) {
             return Err(Refusal::Private(format!(
-                "the leaf {} is online, and the board would replace it for good; to keep both, rename that leaf or start the \
-                 board with another --nick; to replace it, give --force",
+                "the leaf {} is online, and the device would replace it for good; to keep both, rename that leaf or start the \
+                 device with another --nick; to replace it, give --force",
                 label::device(old, new.name.as_str(), "")
             )));
         }
         let far = FarEnd::leaf(room.clone(), author_of(&peer), new.name.as_str());
         let dropped_commands =
             replaced.first().map(|old| Self::waiting_commands(old, &room, rooms)).unwrap_or_default();
-        self.registry.enrol(peer, new).map_err(Refusal::Private)?;
-        // The approval counts as a contact. Otherwise the leaf would be overdue until its next call.
-        let now = seconds(rooms);
+        self.registry.enrol(peer, new).map_err(|e| Refusal::Private(e.to_string()))?;
+        // Count the approval as a contact. Otherwise the leaf would be overdue until its next call.
+        let now = unix_seconds(rooms);
         if let Some(mut bridge) = rooms.bridge()
             && let Some(crossing) = bridge.open_in_advance(&far)
         {
@@ -421,8 +439,8 @@ impl Hub {
         Ok(Approval { room, peer, replaced, dropped_commands })
     }
 
-    /// The leaves and their open invitations. With a `subject`, tells for the leaves that it is meant for whether they have
-    /// its retained value.
+    /// Lists a room's leaves and the open invitations for leaves. With a `subject`, the entry of each leaf
+    /// that receives the subject also says whether the leaf has its retained message.
     pub(crate) fn fleet(
         &self,
         room: &Room,
@@ -448,7 +466,7 @@ impl Hub {
                 state,
                 version: one.version.clone(),
                 is_online: links.has(peer),
-                last_seen: if links.has(peer) { seconds(rooms) } else { crossing.seen },
+                last_seen: if links.has(peer) { unix_seconds(rooms) } else { crossing.seen },
                 backlog: crossing.backlog,
                 awaits_commands: crossing.due.is_some(),
                 has_value: meant.map(|(_, end)| crossing.passed >= end && !crossing.missed.contains(&end)),
@@ -469,8 +487,11 @@ impl Hub {
             .map(|(peer, one, state)| device(peer, one, state))
             .collect();
         leaves.sort_unstable_by(|one, other| one.name.as_str().cmp(other.name.as_str()));
-        let open =
-            self.registry.invitations.iter().filter(|one| one.fleet == fleet && one.admits(seconds(rooms)));
+        let open = self
+            .registry
+            .invitations
+            .iter()
+            .filter(|one| one.fleet == fleet && one.admits(unix_seconds(rooms)));
         let invitation = |one: &LeafInvitation| OpenInvitation {
             id: one.id,
             is_once: one.is_once,
@@ -493,6 +514,7 @@ fn faults_of(peer: &PeerId, name: &Nick, own: &[StandingFault], links: &Links) -
     all.map(|(kind, text)| DeviceFault { kind: kind.word().into(), text: text.into() }).collect()
 }
 
+/// Looks up whether the members of a room use a name, either for themselves or as a subject prefix.
 fn name_use(name: &str, room: &Room, rooms: &mut Rooms) -> NameUse {
     if rooms.roster(room).is_ok_and(|roster| roster.has_name(name)) {
         return NameUse::Member;
@@ -504,6 +526,7 @@ fn name_use(name: &str, room: &Room, rooms: &mut Rooms) -> NameUse {
     }
 }
 
+/// Returns the joined private room whose meeting point is `fleet`.
 fn room_of(fleet: &Room, rooms: &Rooms) -> Option<Room> {
     let membership = rooms.membership();
     membership
@@ -513,6 +536,7 @@ fn room_of(fleet: &Room, rooms: &Rooms) -> Option<Room> {
         .cloned()
 }
 
-fn seconds(rooms: &Rooms) -> u32 {
+/// Returns the time in seconds since 1970.
+fn unix_seconds(rooms: &Rooms) -> u32 {
     (rooms.clocks().time().ms() / 1000) as u32
 }

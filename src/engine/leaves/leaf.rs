@@ -1,4 +1,8 @@
-//! This node as a leaf: when it calls its hub, and the clients that wait for the hub's acknowledgement.
+//! The leaf's role: decides when to call the hub, handles the hub's answer, and keeps the clients that wait
+//! for the hub to acknowledge their messages.
+//!
+//! A *call* is an attempt to open the link by exchanging greetings. The stored state is in [`Uplink`], and
+//! the open link is in [`Links`].
 
 use std::time::{Duration, Instant};
 
@@ -6,13 +10,13 @@ use async_channel::Sender;
 use libp2p::{Multiaddr, PeerId};
 
 use super::{
-    limits,
     links::{LinkOutput, Links},
     uplink::Uplink,
     wire::Greeting,
 };
 use crate::{
     base::{
+        backoff::Backoff,
         faults::{FaultList, Kind, faults},
         model::{
             Invitation, Nick, Room,
@@ -27,27 +31,34 @@ use crate::{
     },
 };
 
+/// Pauses between a leaf's calls to a hub that refuses it.
+const CALL_BACKOFF: Backoff = Backoff { first: Duration::from_millis(500), most: Duration::from_secs(30) };
+
 pub(crate) struct Leaf {
     uplink: Uplink,
-    /// The hub as the bridge knows it, while this node is in the room.
+    /// The hub as the rooms' bridge identifies it, while this node is in the room.
     far: Option<FarEnd>,
-    /// The earliest time for the next call, and the pause before it. No time: a call is under way.
-    call: (Option<Instant>, Duration),
+    /// The earliest time for the next call, or `None` while a call is under way.
+    next_call: Option<Instant>,
+    /// The pause before the next call, which grows with each failure.
+    call_pause: Duration,
     confirmations: Vec<Confirmation>,
-    /// Why a connection with the hub brings no link.
+    /// Why there is no link although the hub is connected.
     obstacle: Option<String>,
-    /// The name that the hub has just given to this leaf, and that its nickname has to follow.
+    /// The name that the hub has just given to this leaf, and that the node should adopt as its nickname.
     new_name: Option<Nick>,
     /// The enrolled name and the nickname, while a fault reports that they differ.
     mismatch: Option<[Nick; 2]>,
     faults: FaultList,
 }
 
-/// A client that waits until the hub has the lines before an offset.
+/// A client that waits until the hub has acknowledged the messages before the log offset `end`.
 struct Confirmation {
     end: u64,
-    /// How far the hub had acknowledged at the latest look, and when to give up if it stays there.
-    progress: (u64, Instant),
+    /// The offset up to which the hub had acknowledged at the latest poll.
+    acknowledged: u64,
+    /// When to give up, unless the hub acknowledges more.
+    deadline: Instant,
     answer: Sender<Result<Answer, Refusal>>,
 }
 
@@ -56,7 +67,8 @@ impl Leaf {
         Leaf {
             uplink,
             far: None,
-            call: (Some(now), Duration::ZERO),
+            next_call: Some(now),
+            call_pause: Duration::ZERO,
             confirmations: Vec::new(),
             obstacle: None,
             new_name: None,
@@ -65,11 +77,12 @@ impl Leaf {
         }
     }
 
-    /// The hub with its invitation, if this node is a leaf.
+    /// Returns the hub and its invitation, if this node is a leaf.
     pub(crate) fn hub(&self) -> Option<&(PeerId, Invitation)> {
         self.uplink.hub.as_ref()
     }
 
+    /// Whether this node is a leaf in `room`.
     pub(crate) fn is_in(&self, room: &Room) -> bool {
         self.hub().is_some_and(|(_, invitation)| invitation.room == *room)
     }
@@ -86,12 +99,12 @@ impl Leaf {
         }
     }
 
-    /// Returns the nickname that this node should take, once after its hub has renamed it.
+    /// Returns the nickname that this node should adopt, once after its hub has renamed it.
     pub(crate) fn take_new_name(&mut self) -> Option<Nick> {
         self.new_name.take()
     }
 
-    /// Refuses a nickname other than the name under which this node is enrolled.
+    /// Rejects a nickname other than the name under which this node is enrolled.
     pub(crate) fn check_nick(&self, nick: &Nick, rooms: &Rooms) -> Result<(), Refusal> {
         match self.enrolment(rooms) {
             Some((room, name)) if name != nick => Err(Refusal::Contact(format!(
@@ -102,7 +115,8 @@ impl Leaf {
         }
     }
 
-    /// Reports a fault while the nickname is not the name under which this node is enrolled, and tells the hub of all faults.
+    /// Reports a fault while the nickname differs from the enrolled name, and schedules a report of all
+    /// faults to the hub.
     pub(super) fn review(&mut self, rooms: &Rooms, links: &mut Links, now: Instant) {
         let Some(&(hub, _)) = self.hub() else { return };
         let nick = rooms.membership().nick();
@@ -118,7 +132,7 @@ impl Leaf {
     fn report_mismatch(&self, enrolment: Option<(&Room, &Nick)>, nick: &Nick) {
         let message = enrolment.map(|(room, name)| {
             format!(
-                "this node has the nickname '{nick}', but is enrolled as '{name}', and writes only below '{room}/{name}'; \
+                "this node has the nickname '{nick}', but is enrolled as '{name}', and writes only under '{room}/{name}'; \
                  start it with that nickname, or run at the hub: {}. If its state directory is a copy, empty that instead",
                 rename_command(name, nick)
             )
@@ -126,7 +140,8 @@ impl Leaf {
         faults!(self.faults, Kind::Configuration).set(&"leaf name", message);
     }
 
-    /// Returns the room and the name of this leaf, if its hub has accepted the name and the node is in the room.
+    /// Returns the room and the name of this leaf, if its hub has accepted the name and the node is in the
+    /// room.
     fn enrolment(&self, rooms: &Rooms) -> Option<(&Room, &Nick)> {
         let room = &self.hub()?.1.room;
         rooms.membership().order().contains(room).then_some((room, self.uplink.name.as_ref()?))
@@ -136,37 +151,49 @@ impl Leaf {
         &self.uplink.file
     }
 
+    /// Whether this leaf has replaced `invitation` by another one.
     pub(crate) fn has_moved_from(&self, invitation: &Invitation) -> bool {
         self.uplink.has_moved_from(invitation)
     }
 
+    /// Loads the file `hub` if it has become readable since it was opened.
     pub(crate) fn take_returned(&mut self, links: &mut Links) {
         if let Some(bytes) = self.uplink.file.take_returned() {
-            self.hub().into_iter().for_each(|(hub, _)| links.close(hub));
+            self.close_link(links);
             self.uplink.load(bytes);
             self.uplink.save();
         }
     }
 
-    /// Makes this node a leaf, or moves it. The node has founded the room.
+    /// Makes this node a leaf, or moves it to another hub or invitation. The node must have founded the room.
     pub(crate) fn set_hub(&mut self, hub: PeerId, invitation: Invitation, links: &mut Links, now: Instant) {
         if self.hub().is_none_or(|(_, known)| *known != invitation) {
-            self.hub().into_iter().for_each(|(hub, _)| links.close(hub));
+            self.close_link(links);
             self.uplink.set(hub, invitation);
         }
         // The user may have fixed the cause of a refusal, and waits for the result.
-        self.call = (self.call.0.and(Some(now)), Duration::ZERO);
-        self.report(None);
+        if self.next_call.is_some() {
+            self.next_call = Some(now);
+        }
+        self.call_pause = Duration::ZERO;
+        self.set_obstacle(None);
     }
 
-    /// The user has left the room, and its history with it.
+    fn close_link(&self, links: &mut Links) {
+        if let Some((hub, _)) = self.hub() {
+            links.close(hub);
+        }
+    }
+
+    /// Notes that the user has left the room, which also discards its history.
     pub(crate) fn on_left(&mut self) {
         self.uplink.has_history = false;
         self.uplink.save();
-        self.report(None);
+        self.set_obstacle(None);
     }
 
-    /// Tells the rooms what this node is, and answers the clients that wait.
+    /// Passes this leaf's room, name and link state to the rooms, and answers the clients whose messages are
+    /// acknowledged or overdue.
     pub(crate) fn poll(&mut self, rooms: &mut Rooms, links: &Links, now: Instant) -> Option<()> {
         let (hub, Invitation { room, .. }) = self.uplink.hub.as_ref()?;
         let name = self.uplink.name.as_ref().unwrap_or(rooms.membership().nick()).clone();
@@ -178,31 +205,35 @@ impl Leaf {
             is_linked: links.has(hub),
         }));
         let passed = rooms.bridge()?.open(far).map_or(0, |crossing| crossing.passed);
-        self.confirmations.retain_mut(|Confirmation { end, progress, answer }| {
-            if passed > progress.0 {
-                *progress = (passed, now + CONFIRM_PATIENCE);
+        self.confirmations.retain_mut(|Confirmation { end, acknowledged, deadline, answer }| {
+            if passed > *acknowledged {
+                *acknowledged = passed;
+                *deadline = now + CONFIRM_PATIENCE;
             }
-            let why = "the hub has not acknowledged all lines; they stay queued, so do not send them again";
-            match (passed >= *end, now >= progress.1) {
-                (true, _) => reply(answer, Ok(Answer::Done)),
-                (_, true) => reply(answer, Err(Refusal::Undelivered(why.into()))),
-                _ => return true,
+            if passed >= *end {
+                reply(answer, Ok(Answer::Done));
+            } else if now >= *deadline {
+                let why =
+                    "the hub has not acknowledged all lines; they stay queued, so do not send them again";
+                reply(answer, Err(Refusal::Undelivered(why.into())));
+            } else {
+                return true;
             }
             false
         });
         Some(())
     }
 
-    /// When to poll again. `may_call`: the hub is connected, and has no link.
-    pub(crate) fn next_timeout(&self, may_call: bool) -> Option<Instant> {
+    /// Returns when to poll again. `needs_link` is whether the hub is connected but has no link.
+    pub(crate) fn next_timeout(&self, needs_link: bool) -> Option<Instant> {
         self.confirmations
             .iter()
-            .map(|one| one.progress.1)
-            .chain(if may_call { self.call.0 } else { None })
+            .map(|confirmation| confirmation.deadline)
+            .chain(if needs_link { self.next_call } else { None })
             .min()
     }
 
-    /// Answers a client when the hub has all lines so far.
+    /// Registers a client that is answered once the hub has acknowledged all messages published so far.
     pub(crate) fn confirm(
         &mut self,
         answer: Sender<Result<Answer, Refusal>>,
@@ -213,13 +244,19 @@ impl Leaf {
         let (hub, invitation) = self.hub()?;
         let end = rooms.bridge()?.ledger(&invitation.room)?.counts.length;
         links.await_offset(*hub, end);
-        self.confirmations.push(Confirmation { end, progress: (0, now + CONFIRM_PATIENCE), answer });
+        self.confirmations.push(Confirmation {
+            end,
+            acknowledged: 0,
+            deadline: now + CONFIRM_PATIENCE,
+            answer,
+        });
         Some(())
     }
 
-    /// The greeting for a connected hub without a link, if a call is due. [`Self::on_answer`] has to follow.
+    /// Starts a call if one is due, and returns the greeting to send. The hub must be connected and have no
+    /// link. The result of the call must be passed to [`Self::on_answer`].
     pub(crate) fn call(&mut self, rooms: &mut Rooms, links: &mut Links, now: Instant) -> Option<Greeting> {
-        self.call.0.take_if(|due| *due <= now)?;
+        self.next_call.take_if(|due| *due <= now)?;
         let greeting = self.greeting(rooms, links);
         if greeting.is_none() {
             self.back_off(now);
@@ -228,17 +265,19 @@ impl Leaf {
     }
 
     fn greeting(&mut self, rooms: &mut Rooms, links: &mut Links) -> Option<Greeting> {
-        let ((hub, invitation), far, has_disk) =
-            (self.uplink.hub.as_ref()?, self.far.as_ref()?, rooms.log().has_disk());
+        let (hub, invitation) = self.uplink.hub.as_ref()?;
+        let far = self.far.as_ref()?;
+        let has_disk = rooms.log().has_disk();
         let bridge = &mut rooms.bridge()?;
         if bridge.obstacle(&far.room).is_some() {
             return None;
         }
         if self.uplink.has_history && !has_disk {
-            self.report(Some("this leaf runs without its history, and stays away from its hub; give --remember or --history again".into()));
+            self.set_obstacle(Some("this leaf runs without its history, and stays away from its hub; give --remember or --history again".into()));
             return None;
         }
-        if std::mem::replace(&mut self.uplink.has_history, has_disk) != has_disk {
+        if self.uplink.has_history != has_disk {
+            self.uplink.has_history = has_disk;
             self.uplink.save();
         }
         let seed = invitation.secret.as_ref()?.seed.into();
@@ -246,7 +285,8 @@ impl Leaf {
         Some(Greeting { seed, version, is_diskless: !has_disk, ..links.greeting(hub, far, bridge)? })
     }
 
-    /// A call has ended, with the greeting of the called peer or without.
+    /// Handles the result of a call: the greeting of the called peer, or `None` if the call has failed.
+    /// Returns the new link if the hub has accepted this leaf.
     pub(crate) fn on_answer(
         &mut self,
         peer: PeerId,
@@ -259,7 +299,7 @@ impl Leaf {
         let answer = answer?;
         let room = self.hub().filter(|(hub, _)| *hub == peer)?.1.room.clone();
         if !answer.refusal.is_empty() {
-            self.report(Some(format!(
+            self.set_obstacle(Some(format!(
                 "the hub of '{room}' refuses this leaf, so queued lines stay here: {}",
                 answer.refusal.replace(unprintable, " ")
             )));
@@ -274,29 +314,35 @@ impl Leaf {
             self.uplink.name = Some(name);
             self.uplink.save();
         }
-        self.report(None);
-        self.call = (Some(now + limits::RETRY.first), Duration::ZERO);
+        self.set_obstacle(None);
+        self.next_call = Some(now + CALL_BACKOFF.first);
+        self.call_pause = Duration::ZERO;
         let output = links.open(peer, far, answer, &mut rooms.bridge()?);
-        self.confirmations.last().into_iter().for_each(|last| links.await_offset(peer, last.end));
+        if let Some(last) = self.confirmations.last() {
+            links.await_offset(peer, last.end);
+        }
         output
     }
 
     fn back_off(&mut self, now: Instant) {
-        let pause = limits::RETRY.after(self.call.1);
-        self.call = (Some(now + pause), pause);
+        self.call_pause = CALL_BACKOFF.after(self.call_pause);
+        self.next_call = Some(now + self.call_pause);
     }
 
+    /// Returns why there is no link although the hub is connected.
     pub(crate) fn obstacle(&self) -> Option<String> {
         self.obstacle.clone()
     }
 
-    fn report(&mut self, why: Option<String>) {
+    /// Sets or clears the reason why there is no link, and the fault that reports it.
+    fn set_obstacle(&mut self, why: Option<String>) {
         self.obstacle.clone_from(&why);
         faults!(self.faults, Kind::Unavailable).set(&leaf::HUB, why);
     }
 }
 
-/// Returns the command with which a hub renames a leaf. Nicknames can have any characters, so odd ones are not spelled out.
+/// Returns the command with which a hub renames a leaf. A nickname can have any characters, so one that is
+/// hard to type is replaced by a placeholder.
 fn rename_command(from: &Nick, to: &Nick) -> String {
     let [from, to] = [(from, "NAME"), (to, "NEW-NAME")]
         .map(|(name, stand_in)| if leaf::is_easy_to_type(name.as_str()) { name.as_str() } else { stand_in });

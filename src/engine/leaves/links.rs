@@ -1,6 +1,14 @@
-//! All links of a node. Their received lines are stored in *rounds*, one commit for each, and they take turns at the disk.
+//! Schedules all links of a node: one for each leaf at a hub, or the one to the hub at a leaf.
+//!
+//! Received messages (*lines* in the code) are stored in *rounds*. A round is one commit to the history, with
+//! the messages of several links and their *marks*, the positions up to which each far end's log is stored.
+//! For sending, the links take turns at reading *pages* of the room's log from disk. All access to the rooms
+//! goes through a [`Bridge`].
 
-use std::{collections::VecDeque, time::Instant};
+use std::{
+    collections::VecDeque,
+    time::{Duration, Instant},
+};
 
 use async_channel::Receiver;
 use libp2p::PeerId;
@@ -20,7 +28,7 @@ use crate::{
             Room, Subject,
             cursor::{Mark, author_of},
         },
-        rate_limit::{self, Bucket},
+        rate_limit::{self, Bucket, Rate},
     },
     engine::{
         api::{Answer, Body, Refusal},
@@ -28,36 +36,68 @@ use crate::{
     },
 };
 
+/// Interval between two rounds while a sender waits for its acknowledgement. The node's own clients publish
+/// in between.
+const URGENT_ROUND_INTERVAL: Duration = Duration::from_millis(20);
+
+/// A round accepts no further sender once its messages cost this many bytes. That limits a round to about 200
+/// signatures.
+const ROUND_BYTES: usize = 64 * 1024;
+
+/// Interval at which all links are polled while messages wait for their acknowledgement, or for a disk.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Rate limit for the bytes that a hub accepts from one leaf: 4 KiB/s, with a burst that covers two weeks of
+/// one reading every 10 s. All leaves share the hub's part of each history.
+const LEAF_RATE: Rate = Rate { burst: 8 * 1024 * 1024, interval: Duration::from_micros(244) };
+
+/// Maximum total size of the retained messages of one leaf.
+const RETAINED_BYTES: usize = 64 * 1024;
+
+/// Minimum size that a retained message counts for, which is the smallest frame of a private room.
+const MIN_RETAINED_COST: usize = 512;
+
 pub(crate) struct Links {
     links: FlatMap<PeerId, Box<Link>>,
-    /// The number of the latest link. Wraps.
+    /// The number of the latest link. It wraps around.
     number: u32,
-    /// For each room that has had a link: whether this node is the leaf, and how far the log could be sent at the latest sweep.
-    ends: FlatMap<Room, (bool, u64)>,
+    /// The state of the log of each room that has had a link.
+    ends: FlatMap<Room, LogEnd>,
     /// The links that have something to do now.
     ready: FlatSet<PeerId>,
-    /// The links that wait for a page, and those whose lines wait for a round, in the order of their turns.
+    /// The links that wait for a page of the log, in the order of their turns.
     readers: VecDeque<PeerId>,
+    /// The links whose received messages wait for a round, in the order of their turns.
     senders: VecDeque<PeerId>,
-    /// The links whose lines wait for a commit that records the link, and the commit that is under way.
+    /// The links that may not send before a commit has recorded them.
     unrecorded: FlatSet<PeerId>,
+    /// The commit under way that records links.
     recording: Option<Recording>,
     /// The senders of the round that is under way.
     round: Vec<PeerId>,
     round_ended: Instant,
     round_due: Option<Instant>,
+    /// When to poll all links, because some owe an acknowledgement or have unsent messages.
     sweep_due: Option<Instant>,
-    /// When a hub looks for links that are owed its clock.
+    /// At a hub: when to look for links on which to send the clock.
     clock_due: Option<Instant>,
     /// When to poll again, unless the rooms wake the node.
     due: Option<Instant>,
-    /// For [`limits::RATE`]. A bucket outlasts its link.
+    /// The token buckets for [`LEAF_RATE`]. A bucket outlasts its link.
     rates: FlatMap<PeerId, Bucket>,
     faults: FaultList,
     /// At a leaf: its active faults.
     own_faults: FaultKinds,
     /// At a hub: the faults that each leaf had at its latest contact, if it had any.
     leaf_faults: FlatMap<PeerId, FaultKinds>,
+}
+
+/// How far a room's log could be sent at the latest poll.
+#[derive(Default)]
+struct LogEnd {
+    /// Whether this node is the leaf in the room, and not the hub.
+    is_leaf: bool,
+    offset: u64,
 }
 
 /// A commit that records some links, each given by its peer and its number.
@@ -67,11 +107,11 @@ struct Recording {
     began: Instant,
 }
 
-/// The stream's side of a link.
+/// The part of a link that the task of its stream needs.
 pub(crate) struct LinkOutput {
     pub(crate) number: u32,
     pub(crate) room: Room,
-    /// It is closed when the link ends.
+    /// The frames to send. The channel is closed when the link closes.
     pub(crate) frames: Receiver<Box<Frame>>,
 }
 
@@ -112,7 +152,7 @@ impl Links {
         self.leaf_faults.get(leaf).copied().unwrap_or_default()
     }
 
-    /// Has the hub of this leaf notified if the kinds of the active faults have changed.
+    /// Schedules a report to this leaf's hub if the kinds of the active faults have changed.
     pub(super) fn report_faults(&mut self, hub: PeerId, now: Instant) {
         let active = self.faults.kinds();
         let faults = FaultKinds::select(|kind| active.contains(&kind));
@@ -123,7 +163,8 @@ impl Links {
         }
     }
 
-    /// Ends a peer's link, and returns this node's greeting for the next. `None`: the mark is in doubt until a round has ended.
+    /// Closes a peer's link, and returns this node's greeting for the next link. Returns `None` while the
+    /// peer's messages are in a round, since the mark is uncertain until that round has finished.
     pub(super) fn greeting(
         &mut self,
         peer: &PeerId,
@@ -146,7 +187,7 @@ impl Links {
         (!self.round.contains(peer)).then_some(greeting)
     }
 
-    /// Begins a link with the far end's greeting.
+    /// Opens a link, and resumes sending at the position in the far end's greeting.
     pub(super) fn open(
         &mut self,
         peer: PeerId,
@@ -165,25 +206,26 @@ impl Links {
             crossing.set_received(Mark { log: greeting.log, offset: 0 });
         }
         if !far.is_hub() {
-            crossing.missed = greeting.missed.iter().take(limits::MISSED).copied().collect();
+            crossing.missed = greeting.missed.iter().take(limits::MISSED_PAYLOADS).copied().collect();
         }
         let missed = crossing.missed.clone();
         let values = bridge.missed_values(&far, &missed, greeting.largest);
         let gap = bridge.owed_gap(&far, greeting.stored());
         let begins_with_gap = bridge.crossing(&far)?.report_gap(gap, greeting.stored_gaps);
-        let ((output, frames), mut offset, room) =
-            (async_channel::unbounded(), bridge.resume(&far, greeting.stored())?, far.room.clone());
+        let (output, frames) = async_channel::unbounded();
+        let mut offset = bridge.resume(&far, greeting.stored())?;
+        let room = far.room.clone();
         bridge.pass(&far, offset);
-        // The leaf may have later retained values than the hub now, so it gets them all again.
+        // The leaf may have newer retained messages than the hub, so it gets all of the hub's again.
         if gap.is_some() && !far.is_hub() {
             offset = 0;
             bridge.pass(&far, offset);
         }
         self.number = self.number.wrapping_add(1);
-        self.ends.get_or_insert(room.clone(), (false, 0)).0 = far.is_hub();
+        self.ends.get_or_insert(room.clone(), LogEnd::default()).is_leaf = far.is_hub();
         let mut link = Box::new(Link::new(far, self.number, output, greeting.log, offset));
         link.set_clocks(bridge.steady(), greeting.clock_ms);
-        // A far end that has lines of this start has had a link that was recorded.
+        // If the far end has messages of this node's present start, an earlier link was already recorded.
         link.set_recorded(greeting.stored_log == log && greeting.stored_offset > 0);
         link.set_stored_gaps(stored_gaps);
         if begins_with_gap {
@@ -206,13 +248,13 @@ impl Links {
         self.links.remove(peer);
     }
 
-    /// Ends the link of a removed leaf, and forgets its faults.
+    /// Closes the link of a removed leaf, and forgets its faults.
     pub(super) fn forget(&mut self, leaf: &PeerId) {
         self.close(leaf);
         self.leaf_faults.remove(leaf);
     }
 
-    /// Takes a frame of a link's stream. Without one, the stream has ended.
+    /// Handles a frame from a link's stream, or the end of that stream if `frame` is `None`.
     pub(crate) fn on_frame(
         &mut self,
         peer: PeerId,
@@ -233,8 +275,9 @@ impl Links {
         }
         self.ready.insert(peer);
         if link.waiting_cost() > 0 {
-            let due = self.round_ended + if link.is_urgent() { limits::URGENT_ROUND } else { limits::ROUND };
-            self.round_due = self.round_due.into_iter().chain([due]).min();
+            let due = self.round_ended
+                + if link.is_urgent() { URGENT_ROUND_INTERVAL } else { limits::ROUND_INTERVAL };
+            self.round_due = Some(self.round_due.map_or(due, |earlier| earlier.min(due)));
             if !self.senders.contains(&peer) {
                 self.senders.push_back(peer);
             }
@@ -243,7 +286,9 @@ impl Links {
 
     /// See [`Link::await_offset`].
     pub(super) fn await_offset(&mut self, peer: PeerId, offset: u64) {
-        self.links.get_mut(&peer).into_iter().for_each(|link| link.await_offset(offset));
+        if let Some(link) = self.links.get_mut(&peer) {
+            link.await_offset(offset);
+        }
         self.ready.insert(peer);
     }
 
@@ -254,14 +299,24 @@ impl Links {
         }
     }
 
+    /// Finishes and starts commits, lets the links send, and closes the links of rooms that cannot be
+    /// written.
     pub(crate) fn poll(&mut self, bridge: &mut Bridge<'_>, now: Instant) {
         if let Some(outcome) = bridge.take_outcome() {
             self.end_round(outcome, now);
         }
         let mut has_grown = false;
-        self.ends.retain(|room, (is_leaf, end)| {
-            has_grown |= std::mem::replace(end, bridge.end(room, *is_leaf)) != *end;
-            bridge.obstacle(room).inspect(|_| self.links.retain(|_, link| link.far.room != *room)).is_none()
+        self.ends.retain(|room, end| {
+            let offset = bridge.end(room, end.is_leaf);
+            if offset != end.offset {
+                end.offset = offset;
+                has_grown = true;
+            }
+            let is_usable = bridge.obstacle(room).is_none();
+            if !is_usable {
+                self.links.retain(|_, link| link.far.room != *room);
+            }
+            is_usable
         });
         let is_clock_due = self.clock_due.take_if(|due| *due <= now).is_some();
         if self.sweep_due.take_if(|due| *due <= now).is_some() || has_grown || is_clock_due {
@@ -273,7 +328,7 @@ impl Links {
         if bridge.can_stage() && self.round_due.take_if(|due| *due <= now).is_some() {
             self.begin_round(bridge, now);
         }
-        // A round can end at once, if its lines cannot be sealed.
+        // A round can finish at once, if its messages cannot be sealed.
         let has_ended = !self.round.is_empty() && bridge.can_stage();
         let has_work =
             has_ended || !self.ready.is_empty() || !self.readers.is_empty() && !bridge.awaits_page();
@@ -282,7 +337,7 @@ impl Links {
             [has_work.then_some(now), round, self.sweep_due, self.clock_due].into_iter().flatten().min();
     }
 
-    /// Begins one commit for all links of a room that wait for one.
+    /// Starts one commit for all links of one room that wait to be recorded.
     fn begin_recording(&mut self, bridge: &mut Bridge<'_>, now: Instant) {
         if self.recording.is_some() {
             return;
@@ -300,8 +355,8 @@ impl Links {
         self.recording = room.map(|room| Recording { result: bridge.store(room), links, began: now });
     }
 
-    /// Lets the links of a commit send when it has ended. They also do after a failure, so that a leaf with a broken disk can
-    /// deliver the lines in its memory.
+    /// Allows the links of a commit to send once it has finished. They may also send if it has failed, so
+    /// that a leaf with a broken disk can deliver the messages in its memory.
     fn end_recording(&mut self) {
         let Some(recording) = self.recording.take_if(|recording| recording.has_ended()) else { return };
         for (peer, number) in recording.links {
@@ -313,7 +368,8 @@ impl Links {
         }
     }
 
-    /// All readers try the present page before the first of them asks for another.
+    /// Polls the links that are ready or wait for a page. All waiting links try the present page before the
+    /// first of them asks for another.
     fn poll_links(&mut self, bridge: &mut Bridge<'_>, now: Instant) {
         let readers = if bridge.awaits_page() { VecDeque::new() } else { std::mem::take(&mut self.readers) };
         for peer in readers.iter().chain(std::mem::take(&mut self.ready).iter()) {
@@ -334,7 +390,7 @@ impl Links {
                 self.unrecorded.insert(*peer);
             }
             if link.owes_acknowledgement() || link.offset() < bridge.end(&link.far.room, link.far.is_hub()) {
-                self.sweep_due.get_or_insert(now + limits::SWEEP);
+                self.sweep_due.get_or_insert(now + SWEEP_INTERVAL);
             }
         }
         if let Some(link) = self.readers.front().and_then(|peer| self.links.get(peer))
@@ -344,28 +400,28 @@ impl Links {
         }
     }
 
-    /// Stages the lines of the first senders of one room.
+    /// Starts a round with the messages of the first senders in the queue that are in the same room.
     fn begin_round(&mut self, bridge: &mut Bridge<'_>, now: Instant) {
         let mut room = None;
         let mut lines = Vec::new();
         let mut marks = Vec::new();
         let mut cost = 0;
-        let mut pause = limits::ROUND;
+        let mut pause = limits::ROUND_INTERVAL;
         for peer in std::mem::take(&mut self.senders) {
             let Some(link) = self.links.get_mut(&peer) else { continue };
             let counted = if link.far.is_hub() { 0 } else { link.waiting_cost() as u32 };
-            let Some(bucket) = limits::RATE.take_many(self.rates.get(&peer).copied(), counted, now) else {
+            let Some(bucket) = LEAF_RATE.take_many(self.rates.get(&peer).copied(), counted, now) else {
                 self.senders.push_back(peer);
                 continue;
             };
-            if cost >= limits::ROUND_BYTES || *room.get_or_insert(link.far.room.clone()) != link.far.room {
+            if cost >= ROUND_BYTES || *room.get_or_insert(link.far.room.clone()) != link.far.room {
                 self.senders.push_back(peer);
-                pause = limits::URGENT_ROUND;
+                pause = URGENT_ROUND_INTERVAL;
                 continue;
             }
             cost += link.waiting_cost();
             let Some((mut own, mark)) = link.take_lines(bridge.steady()) else { continue };
-            // All were stale. If a later link brings them again, they are dropped again.
+            // All messages were stale. If a later link delivers them again, they are dropped again.
             if own.is_empty() {
                 link.on_stored(now);
                 self.ready.insert(peer);
@@ -380,18 +436,20 @@ impl Links {
             self.round.push(peer);
         }
         self.round_due = (!self.senders.is_empty()).then_some(now + pause);
-        if let (Some(room), false) = (room, lines.is_empty()) {
+        if let Some(room) = room
+            && !lines.is_empty()
+        {
             bridge.stage(&room, &lines, marks);
         }
     }
 
     fn end_round(&mut self, outcome: Outcome, now: Instant) {
         self.round_ended = now;
-        self.round_due = self.round_due.map(|due| due.max(now + limits::URGENT_ROUND));
+        self.round_due = self.round_due.map(|due| due.max(now + URGENT_ROUND_INTERVAL));
         for peer in std::mem::take(&mut self.round) {
             match (outcome, self.links.get_mut(&peer)) {
                 (Outcome::Published, Some(link)) => link.on_stored(now),
-                // The next link begins at the stored mark.
+                // The next link resumes at the stored mark.
                 _ => self.close(&peer),
             }
             self.ready.insert(peer);
@@ -410,23 +468,24 @@ pub(super) fn fault_subject(name: &str) -> String {
     format!("leaf {name}")
 }
 
-/// Makes ordinary lines of the retained values that exceed a leaf's share.
+/// Clears the retain flag of the messages that would exceed a leaf's quota, and reports a fault for them.
 fn limit_retained(lines: &mut [Arrival], far: &FarEnd, bridge: &mut Bridge<'_>, faults: &FaultList) {
-    let ([most, least], mut values) = (limits::RETAINED_BYTES, None);
+    let mut values = None;
     for (line, _) in lines.iter_mut().filter(|(line, _)| line.is_retained) {
         let values = values.get_or_insert_with(|| bridge.retained_of(far));
         let subject = line.subject.parse().map_or(0, |subject: Subject| subject.hash());
         let size = if line.bytes.is_empty() { 0 } else { line.bytes.len() + line.properties.len() };
         let others = values.iter().filter(|(other, bytes)| *other != subject && *bytes > 0);
-        line.is_retained = line.bytes.is_empty()
-            || others.map(|(_, bytes)| least.max(*bytes)).sum::<usize>() + least.max(size) <= most;
+        let used: usize = others.map(|(_, bytes)| MIN_RETAINED_COST.max(*bytes)).sum();
+        // An empty payload deletes the retained message, which is always allowed.
+        line.is_retained = line.bytes.is_empty() || used + MIN_RETAINED_COST.max(size) <= RETAINED_BYTES;
         if line.is_retained {
             values.retain(|(other, _)| *other != subject);
             values.push((subject, size));
         } else {
             let why = format!(
-                "the leaf '{}' has {most} bytes of retained values, so further ones are not retained; delete some",
-                far.name
+                "the leaf '{}' has {} bytes of retained values, so further ones are not retained; delete some",
+                far.name, RETAINED_BYTES
             );
             faults!(faults, Kind::OverBudget).occur(&fault_subject(&far.name), why);
         }

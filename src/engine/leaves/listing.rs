@@ -1,4 +1,6 @@
-//! Lists a hub's leaves for the directory, which resolves their names, and the states of links for the MQTT server.
+//! Read-only views of the leaves for other subsystems.
+//!
+//! The directory gets a hub's leaves, to resolve their names. The MQTT server gets the states of the links.
 
 use libp2p::PeerId;
 
@@ -18,17 +20,22 @@ use crate::{
 };
 
 impl Leaves {
-    /// Returns the state of the link to the hub if this node is a leaf in a room, and otherwise that of each leaf there.
+    /// Returns the state of the link to the hub if this node is a leaf in `room`, and otherwise the state of
+    /// the link to each leaf of that room.
     pub(crate) fn link_states(&self, room: &Room, rooms: &Rooms) -> Vec<LinkState> {
         if self.leaf.is_in(room) {
             let is_up = self.leaf.hub().is_some_and(|(peer, _)| self.links.has(peer));
             return Vec::from_iter(leaf::HUB.parse().ok().map(|name| LinkState { name, is_up }));
         }
         let fleet = rooms.membership().meeting_point(room);
-        let enrolled =
-            self.hub.registry.leaves.iter().filter(|(_, one)| !one.is_removed && one.fleet == fleet);
+        let enrolled = self
+            .hub
+            .registry
+            .leaves
+            .iter()
+            .filter(|(_, enrolment)| !enrolment.is_removed && enrolment.fleet == fleet);
         enrolled
-            .map(|(peer, one)| LinkState { name: one.name.clone(), is_up: self.links.has(peer) })
+            .map(|(peer, enrolment)| LinkState { name: enrolment.name.clone(), is_up: self.links.has(peer) })
             .collect()
     }
 
@@ -39,11 +46,18 @@ impl Leaves {
 }
 
 impl Registry {
-    /// Lists the devices of one fleet, which is in `room`.
+    /// Lists the devices of `room`, whose meeting point is `fleet`.
     pub(super) fn entries<'a>(&'a self, fleet: &Room, room: &'a Room) -> Vec<LeafEntry<'a>> {
         let mut entries = Vec::new();
-        for (peer, one, state) in self.devices().filter(|(_, one, _)| one.fleet == *fleet) {
-            entries.push(LeafEntry { peer, room, group: &one.group, name: &one.name, key: one.key, state });
+        for (peer, enrolment, state) in self.devices().filter(|(_, enrolment, _)| enrolment.fleet == *fleet) {
+            entries.push(LeafEntry {
+                peer,
+                room,
+                group: &enrolment.group,
+                name: &enrolment.name,
+                key: enrolment.key,
+                state,
+            });
         }
         entries
     }
@@ -57,7 +71,7 @@ impl LeafList for Registry {
     }
 
     fn names_of(&self, peer: &PeerId) -> Option<(&Nick, &Nick)> {
-        self.present(peer).map(|one| (&one.group, &one.name))
+        self.present(peer).map(|enrolment| (&enrolment.group, &enrolment.name))
     }
 }
 

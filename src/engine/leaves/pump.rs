@@ -1,4 +1,7 @@
-//! The task of a link: moves frames between its stream and the node's loop, and large values from the hub's bodies to the leaf's.
+//! The task of a link, which moves frames between the link's stream and the node's loop.
+//!
+//! It also transfers large payloads, which only a hub sends. A frame has just a reference to such a payload,
+//! and the payload's *body* follows the frame in pieces.
 
 use std::{io, sync::Arc};
 
@@ -30,31 +33,44 @@ use crate::{
     net::protocols::frame,
 };
 
-/// What all these tasks share.
+/// Maximum number of large payloads that a hub sends at once. Each needs the buffers of a fast connection.
+const CONCURRENT_BODIES: usize = 8;
+
+/// State shared by the tasks of all links.
 pub(super) struct Pumps {
     node: Handle,
     inputs: Sender<Box<Input>>,
-    /// For [`limits::BODIES`].
+    /// Enforces [`CONCURRENT_BODIES`].
     bodies: Semaphore,
-    /// The hash of the large value that a leaf is receiving, and its bytes so far. They outlast a stream.
-    partial: Mutex<([u8; 32], Vec<u8>)>,
+    /// At a leaf: the large payload that is being received. It outlasts a stream, so that a download can
+    /// resume.
+    partial: Mutex<PartialBody>,
 }
 
-/// A frame with the bodies of its large values, or the end of a stream.
+/// The hash of a large payload, and the bytes received so far.
+#[derive(Default)]
+struct PartialBody {
+    hash: [u8; 32],
+    bytes: Vec<u8>,
+}
+
+/// A message from a link's task to the node's loop.
 pub(crate) struct Input {
     pub(super) peer: PeerId,
+    /// The number of the link.
     pub(super) number: u32,
+    /// A frame with the bodies of its large payloads, or `None` if the stream has closed.
     pub(super) frame: Option<(Frame, Vec<Body>)>,
 }
 
 impl Pumps {
     pub(super) fn new(node: Handle, inputs: Sender<Box<Input>>) -> Arc<Self> {
-        Arc::new(Pumps { node, inputs, bodies: Semaphore::new(limits::BODIES), partial: Mutex::default() })
+        Arc::new(Pumps { node, inputs, bodies: Semaphore::new(CONCURRENT_BODIES), partial: Mutex::default() })
     }
 
-    /// Adds to a leaf's greeting what the hub has to know about large values.
-    pub(super) fn complete(&self, greeting: Greeting) -> Greeting {
-        let (hash, bytes) = &*self.partial.lock();
+    /// Adds the size limit for large payloads and the state of an interrupted download to a leaf's greeting.
+    pub(super) fn add_payload_state(&self, greeting: Greeting) -> Greeting {
+        let PartialBody { hash, bytes } = &*self.partial.lock();
         Greeting {
             largest: self.node.largest_value() as u64,
             partial: hash.into(),
@@ -63,8 +79,11 @@ impl Pumps {
         }
     }
 
-    /// Runs until the stream or the link ends. A hub has the leaf's `greetings` and its own, which it has yet to send.
-    /// They are boxed, since the task would otherwise keep room for several copies as long as the link lasts.
+    /// Runs until the stream or the link closes.
+    ///
+    /// At a hub, `greetings` are the leaf's greeting and the hub's answer, which is yet to be sent. At a
+    /// leaf, it is `None`. The greetings are boxed, since the task would otherwise keep room for several
+    /// copies as long as the link lasts.
     pub(super) async fn run(
         self: Arc<Self>,
         peer: PeerId,
@@ -72,8 +91,9 @@ impl Pumps {
         output: LinkOutput,
         greetings: Option<[Box<Greeting>; 2]>,
     ) {
-        let ((mut reader, mut writer), number, is_leaf) =
-            (stream.split(), output.number, greetings.is_none());
+        let (mut reader, mut writer) = stream.split();
+        let number = output.number;
+        let is_leaf = greetings.is_none();
         let send = async {
             let [mut leaf, own] = greetings.unwrap_or_default();
             if !is_leaf {
@@ -82,9 +102,10 @@ impl Pumps {
             drop(own);
             while let Ok(frame) = output.frames.recv().await {
                 frame::write(&mut writer, &*frame).await?;
-                for large in
-                    frame.lines.iter().filter(|_| !is_leaf).filter_map(|line| Large::decode(&line.large))
-                {
+                if is_leaf {
+                    continue;
+                }
+                for large in frame.lines.iter().filter_map(|line| Large::decode(&line.large)) {
                     Box::pin(self.send_body(&mut writer, &output.room, large, &mut leaf)).await?;
                 }
             }
@@ -92,8 +113,8 @@ impl Pumps {
         };
         let receive = async {
             loop {
-                let (mut frame, mut bodies): (Frame, _) =
-                    (frame::read(&mut reader, limits::FRAME_BYTES).await?, Vec::new());
+                let mut frame: Frame = frame::read(&mut reader, limits::FRAME_BYTES).await?;
+                let mut bodies = Vec::new();
                 for line in frame.lines.iter_mut().filter(|line| is_leaf && !line.large.is_empty()) {
                     bodies.extend(Box::pin(self.receive_body(&mut reader, &output.room, line)).await?);
                 }
@@ -104,10 +125,11 @@ impl Pumps {
         if let Err(e) = future::or(send, receive).await {
             logs::debug!("the stream of the link with {peer} has ended: {e}");
         }
-        // The node may have ended.
+        // The node may have shut down.
         let _ = self.inputs.send(Box::new(Input { peer, number, frame: None })).await;
     }
 
+    /// Sends a large payload in pieces, or one empty piece if the payload is gone or too large for the leaf.
     async fn send_body(
         &self,
         writer: &mut WriteHalf<Stream>,
@@ -116,29 +138,30 @@ impl Pumps {
         leaf: &mut Greeting,
     ) -> io::Result<()> {
         let _turn = self.bodies.acquire().await;
-        let body = match large.size as u64 <= leaf.largest {
-            true => Some(self.node.body(room.clone(), &large).await),
-            false => None,
+        let body = if large.size as u64 <= leaf.largest {
+            Some(self.node.body(room.clone(), &large).await)
+        } else {
+            None
         };
         let body = match body {
             Some(Ok(body)) => body,
             None | Some(Err(Refusal::NoBody(_) | Refusal::TooLarge { .. })) => {
-                return io_timeout(limits::PATIENCE, frame::write(writer, &Piece::default())).await;
+                return io_timeout(limits::IO_TIMEOUT, frame::write(writer, &Piece::default())).await;
             }
             Some(Err(refusal)) => return Err(io::Error::other(refusal.to_string())),
         };
         let is_resumed =
             std::mem::take(&mut leaf.partial) == large.hash && leaf.partial_bytes < large.size as u64;
-        for offset in
-            (if is_resumed { leaf.partial_bytes as usize } else { 0 }..large.size).step_by(BODY_PIECE_BYTES)
-        {
+        let start = if is_resumed { leaf.partial_bytes as usize } else { 0 };
+        for offset in (start..large.size).step_by(BODY_PIECE_BYTES) {
             let piece = Piece { offset: offset as u64, bytes: body.read(offset, BODY_PIECE_BYTES).await? };
-            io_timeout(limits::PATIENCE, frame::write(writer, &piece)).await?;
+            io_timeout(limits::IO_TIMEOUT, frame::write(writer, &piece)).await?;
         }
         Ok(())
     }
 
-    /// Stores the value of a line, and gives the line this node's own reference. A value that cannot be had leaves a gap.
+    /// Receives and stores the large payload of a message, and points the message to the stored copy. If the
+    /// payload is unavailable or too large, the message becomes a gap.
     async fn receive_body(
         &self,
         reader: &mut ReadHalf<Stream>,
@@ -159,14 +182,15 @@ impl Pumps {
             }
             let mut partial = self.partial.lock();
             if offset == 0 {
-                *partial = (hash, Vec::with_capacity(size));
+                *partial = PartialBody { hash, bytes: Vec::with_capacity(size) };
             }
-            if partial.0 != hash || partial.1.len() as u64 != offset || partial.1.len() + bytes.len() > size {
+            let received = partial.bytes.len();
+            if partial.hash != hash || received as u64 != offset || received + bytes.len() > size {
                 return Err(frame::malformed());
             }
-            partial.1.extend_from_slice(&bytes);
-            if partial.1.len() == size {
-                break std::mem::take(&mut partial.1);
+            partial.bytes.extend_from_slice(&bytes);
+            if partial.bytes.len() == size {
+                break std::mem::take(&mut partial.bytes);
             }
         };
         let data = Data::new(line.subject.parse().map_err(|_| frame::malformed())?, bytes, line.is_retained);

@@ -1,5 +1,7 @@
-//! A hub's invitations and leaves, and their file. A fleet is named by its room's meeting point, so another room of the same
-//! name has other leaves.
+//! A hub's invitations and leaves, the rules for admitting a new leaf, and the state file `leaves`.
+//!
+//! A *fleet* is the set of leaves of one room. It is identified by the room's meeting point, so another room
+//! of the same name has other leaves. The file has this format:
 //!
 //! ```text
 //! warren leaves 1
@@ -29,18 +31,37 @@ use crate::{
     engine::ports,
 };
 
+/// Bytes of the memory budget that a leaf needs, most of them for its connection.
+const LEAF_BYTES: usize = 96 * 1024;
+
+/// Maximum number of enrolled and removed leaves together. A removal never expires, so a hub that reaches
+/// this number enrols no more leaves.
+const RECORDS: usize = 4 * limits::LEAVES;
+
+/// Maximum number of former names of renamed leaves that a hub withholds from new devices. Beyond one for
+/// each leaf, the oldest name becomes free.
+const FORMER_NAMES: usize = limits::LEAVES;
+
+/// Maximum size of the file `leaves`. No line has more than 256 bytes.
+const REGISTRY_BYTES: u64 = 256 * (RECORDS + FORMER_NAMES + limits::INVITATIONS + 1) as u64;
+
+/// Maximum number of devices that wait for approval. The one whose latest call is oldest is evicted, and
+/// returns with its next call.
+const MAX_APPLICANTS: usize = 64;
+
 const HEADER: &str = "warren leaves 1";
 
 #[derive(Default)]
 pub(crate) struct Registry {
     pub(super) file: StateFile,
-    /// The oldest first.
+    /// The invitations, the oldest first.
     pub(super) invitations: Vec<LeafInvitation>,
-    /// Also the removed ones.
+    /// The leaves, including removed ones.
     pub(super) leaves: FlatMap<PeerId, Box<Enrolment>>,
-    /// The enrolments of leaves before they were renamed or moved, the oldest first. Only the operator can reuse those names.
+    /// The enrolments that leaves had before they were renamed or moved, the oldest first. Only the hub's
+    /// user can give those names out again.
     former: VecDeque<(PeerId, Enrolment)>,
-    /// Boards that need the operator's approval. They are not stored, since they ask again.
+    /// Devices that wait for approval by the hub's user. They are not stored, since they call again.
     pub(super) waiting: VecDeque<Applicant>,
     /// Leaves that have just enrolled in another fleet, each with the fleet that it has left.
     pub(super) moved: Vec<(PeerId, Room)>,
@@ -53,11 +74,38 @@ pub(crate) struct Registry {
     unstored: FlatMap<PeerId, u64>,
 }
 
+/// Why a hub does not accept a device as a leaf. The text is sent to the device.
+#[derive(Debug, PartialEq, thiserror::Error)]
+pub(crate) enum AdmissionError {
+    #[error("the hub is not in the room")]
+    NotInRoom,
+    #[error("the hub runs without its history on disk")]
+    NoHistory,
+    #[error("at the hub, {0}")]
+    RoomUnavailable(&'static str),
+    #[error("this leaf was removed; to enrol again, it needs an empty state directory")]
+    Removed,
+    #[error("the hub does not know this invitation; join with a new one")]
+    UnknownInvitation,
+    #[error("there is no such invitation")]
+    NoInvitation,
+    #[error("that is no nickname")]
+    InvalidNickname,
+    #[error("{0}")]
+    InvalidName(String),
+    #[error("a member is called '{0}', or looks like it; give this node another --nick")]
+    NameOfMember(Nick),
+    #[error("{reason}; it waits for 'warren approve {target}' at the hub, and --nick sets its name")]
+    NeedsApproval { reason: String, target: String },
+    #[error("the hub is full with up to {0} leaves; remove some, or use another hub")]
+    Full(usize),
+}
+
 /// A device that waits for approval.
 pub(super) struct Applicant {
     pub(super) peer: PeerId,
     pub(super) enrolment: Enrolment,
-    /// Why the device waits, as the operator reads it at both ends.
+    /// Why the device needs approval. The text is shown both at the hub and at the device.
     pub(super) reason: String,
 }
 
@@ -73,38 +121,44 @@ pub(super) enum NameUse {
     Unknown,
 }
 
+/// An invitation with which devices enrol as leaves.
 pub(super) struct LeafInvitation {
     pub(super) fleet: Room,
     pub(super) id: InvitationId,
+    /// The group that the enrolled leaves get.
     pub(super) group: Nick,
     pub(super) is_open: bool,
+    /// Whether the invitation closes after one enrolment.
     pub(super) is_once: bool,
-    /// The hash of its secret.
+    /// The hash of the invitation's seed.
     pub(super) hash: String,
-    /// In seconds since 1970.
+    /// The time of expiry, in seconds since 1970.
     pub(super) expires: u32,
 }
 
+/// A hub's record of one device.
 #[derive(Clone)]
 pub(super) struct Enrolment {
     pub(super) fleet: Room,
     pub(super) invitation: InvitationId,
     pub(super) group: Nick,
     pub(super) name: Nick,
-    /// The [`leaf::name_key`] of `name`.
+    /// The [`leaf::name_key`] of `name`, which is equal for names that look alike.
     pub(super) key: u64,
+    /// The version of warren that the device has last reported.
     pub(super) version: String,
     pub(super) is_removed: bool,
 }
 
 impl Registry {
     pub(super) fn open(path: Option<&Path>, faults: &FaultList) -> Self {
-        let (file, bytes) = StateFile::open(path, limits::REGISTRY_BYTES, faults);
+        let (file, bytes) = StateFile::open(path, REGISTRY_BYTES, faults);
         let mut registry = Registry { file, ..Registry::default() };
         registry.load(bytes);
         registry
     }
 
+    /// Adds the content of the file. If the file is damaged, all invitations are closed.
     pub(super) fn load(&mut self, bytes: Option<Vec<u8>>) {
         self.revision += 1;
         if bytes.is_some_and(|bytes| !self.read(&bytes)) {
@@ -114,7 +168,7 @@ impl Registry {
         }
     }
 
-    /// Adds the lines of a file. Returns whether all of it was understood.
+    /// Parses a file and adds its entries. Returns whether every line was valid.
     pub(crate) fn read(&mut self, bytes: &[u8]) -> bool {
         text_input::read_lines(bytes, HEADER, &mut |line| self.read_line(line))
     }
@@ -161,6 +215,7 @@ impl Registry {
         Some(())
     }
 
+    /// Returns the content of the file.
     pub(super) fn text(&self) -> String {
         let mut text = format!("{HEADER}\n");
         // Writing to a string cannot fail.
@@ -187,7 +242,7 @@ impl Registry {
         self.is_unsaved
     }
 
-    /// Begins to write the file if it has changed, and returns it.
+    /// Starts to write the file if it has changed, and returns it.
     pub(super) fn save(&mut self) -> &StateFile {
         if std::mem::take(&mut self.is_unsaved) {
             self.revision += 1;
@@ -201,7 +256,8 @@ impl Registry {
         self.revision
     }
 
-    /// Begins to store all enrolments so far. Returns the number to give to [`Self::on_stored`] if the write succeeds.
+    /// Starts to store all enrolments so far. Returns the number to pass to [`Self::on_stored`] if the write
+    /// succeeds.
     pub(super) fn store_enrolments(&mut self) -> (u64, Written) {
         (self.enrolments, self.save().written())
     }
@@ -216,23 +272,24 @@ impl Registry {
         self.unstored.contains_key(peer)
     }
 
-    /// The enrolment of a leaf that is not removed.
+    /// Returns the enrolment of a leaf, unless the leaf was removed.
     pub(super) fn present(&self, peer: &PeerId) -> Option<&Enrolment> {
         self.leaves.get(peer).map(|one| &**one).filter(|one| !one.is_removed)
     }
 
-    /// `None`: too many invitations are open.
+    /// Adds an invitation. Returns `None` if too many invitations are open. `seconds` is the present time.
     pub(super) fn add_invitation(&mut self, new: LeafInvitation, seconds: u32) -> Option<()> {
         if self.invitations.len() >= limits::INVITATIONS {
             self.invitations.remove(self.invitations.iter().position(|old| !old.admits(seconds))?);
         }
-        // A recalled invitation is closed. It must not replace a lost file, whose absence protects the backup.
+        // An invitation that the hub recognises from its seed is closed. It must not cause a write that
+        // replaces a lost file, whose absence protects the backup.
         self.is_unsaved |= new.is_open;
         self.invitations.push(new);
         Some(())
     }
 
-    /// Returns the IDs of those that were open.
+    /// Closes the invitations for which `is_meant` holds, and returns the IDs of those that were open.
     pub(super) fn close_invitations(
         &mut self,
         is_meant: &dyn Fn(&LeafInvitation) -> bool,
@@ -246,41 +303,41 @@ impl Registry {
         closed
     }
 
-    /// The fleet into which a peer's greeting leads, or why it leads nowhere.
-    pub(super) fn fleet_of(&self, peer: &PeerId, greeting: &Greeting) -> Result<&Room, String> {
+    /// Returns the fleet that a calling peer belongs to or wants to join.
+    pub(super) fn fleet_of(&self, peer: &PeerId, greeting: &Greeting) -> Result<&Room, AdmissionError> {
         match (self.leaves.get(peer), self.invitation(greeting)) {
-            (Some(known), _) if known.is_removed => {
-                Err("this leaf was removed; to enrol again, it needs an empty state directory".into())
-            }
+            (Some(known), _) if known.is_removed => Err(AdmissionError::Removed),
             (_, Some(invitation)) => Ok(&invitation.fleet),
             (Some(known), None) => Ok(&known.fleet),
-            (None, None) => Err("the hub does not know this invitation; join with a new one".into()),
+            (None, None) => Err(AdmissionError::UnknownInvitation),
         }
     }
 
-    /// Returns the name of a leaf, and enrols it first if it is new. `Ok(None)`: it is not known yet whether the name is free.
+    /// Returns the name of a calling leaf, and enrols the leaf first if it is new. Returns `Ok(None)` if it
+    /// is not known yet whether the name is free.
     pub(super) fn admit(
         &mut self,
         peer: PeerId,
         greeting: &Greeting,
         seconds: u32,
         use_of: &mut dyn FnMut(&str) -> NameUse,
-    ) -> Result<Option<Nick>, String> {
+    ) -> Result<Option<Nick>, AdmissionError> {
         let fleet = self.fleet_of(&peer, greeting)?.clone();
         let version = version(&greeting.version);
         if let Some(known) = self.leaves.get_mut(&peer).filter(|known| known.fleet == fleet) {
-            self.is_unsaved |= std::mem::replace(&mut known.version, version) != known.version;
+            if known.version != version {
+                known.version = version;
+                self.is_unsaved = true;
+            }
             return Ok(Some(known.name.clone()));
         }
-        let name: Nick = greeting.name.parse().map_err(|_| "that is no nickname")?;
-        leaf::check_name(name.as_str())?;
+        let name: Nick = greeting.name.parse().map_err(|_| AdmissionError::InvalidNickname)?;
+        leaf::check_name(name.as_str()).map_err(|e| AdmissionError::InvalidName(e.to_string()))?;
         let name_use = use_of(name.as_str());
         if name_use == NameUse::Member {
-            return Err(format!(
-                "a member is called '{name}', or looks like it; give this node another --nick"
-            ));
+            return Err(AdmissionError::NameOfMember(name));
         }
-        let invitation = self.invitation(greeting).ok_or("there is no such invitation")?;
+        let invitation = self.invitation(greeting).ok_or(AdmissionError::NoInvitation)?;
         let new = Enrolment {
             fleet,
             invitation: invitation.id,
@@ -308,7 +365,7 @@ impl Registry {
         Ok(Some(name))
     }
 
-    /// The reasons why the name of a new leaf needs approval.
+    /// Returns the reasons why the name of a new leaf needs approval.
     fn objections(&self, peer: &PeerId, new: &Enrolment, name_use: NameUse) -> Vec<String> {
         let mut reasons = Vec::new();
         let others = || self.namesakes(new).filter(|(other, _)| *other != peer);
@@ -331,28 +388,25 @@ impl Registry {
     }
 
     /// Lists a device as waiting, and returns the refusal that it gets.
-    fn add_applicant(&mut self, applicant: Applicant) -> String {
+    fn add_applicant(&mut self, applicant: Applicant) -> AdmissionError {
         let name = applicant.enrolment.name.as_str();
         let target = if leaf::is_easy_to_type(name) { name.into() } else { label::short(&applicant.peer) };
-        let refusal = format!(
-            "{}; it waits for 'warren approve {target}' at the hub, and --nick sets its name",
-            applicant.reason
-        );
+        let refusal = AdmissionError::NeedsApproval { reason: applicant.reason.clone(), target };
         self.waiting.retain(|other| other.peer != applicant.peer);
-        self.waiting.truncate(limits::WAITING - 1);
+        self.waiting.truncate(MAX_APPLICANTS - 1);
         self.waiting.push_front(applicant);
         refusal
     }
 
-    /// The present and removed leaves whose names look like that of a new leaf, or did so before they were renamed.
+    /// Returns the enrolled and removed leaves whose present or former names look like that of a new leaf.
     fn namesakes(&self, new: &Enrolment) -> impl Iterator<Item = (&PeerId, &Enrolment)> {
         let all = self.leaves.iter().map(|(peer, old)| (peer, &**old));
         let former = self.former.iter().map(|(peer, old)| (peer, old));
         all.chain(former).filter(move |(_, old)| old.key == new.key && old.fleet == new.fleet)
     }
 
-    /// The leaves that have to make way if a device is approved. Version 0.5 has enrolled names that look alike, so there can
-    /// be several. A leaf with exactly the device's name is then the only one.
+    /// Returns the leaves that an approved device would replace. There can be several, since version 0.5
+    /// enrolled names that look alike. If a leaf has exactly the device's name, only that leaf is returned.
     pub(super) fn predecessors(&self, new: &Enrolment) -> Vec<PeerId> {
         let mut present: Vec<_> = self.namesakes(new).filter(|(_, old)| !old.is_removed).collect();
         if present.iter().any(|(_, old)| old.name == new.name) {
@@ -361,13 +415,12 @@ impl Registry {
         present.into_iter().map(|(peer, _)| *peer).collect()
     }
 
-    /// Makes a device a leaf. That uses up an invitation for one device.
-    pub(super) fn enrol(&mut self, peer: PeerId, new: Enrolment) -> Result<(), String> {
-        let most = limits::LEAVES.min(memory::budget() / limits::LEAF_BYTES).min(ports::most_served_peers());
-        if self.leaves.values().filter(|one| !one.is_removed).count() >= most
-            || self.leaves.len() >= limits::RECORDS
+    /// Enrols a device as a leaf, and closes its invitation if that is for a single use.
+    pub(super) fn enrol(&mut self, peer: PeerId, new: Enrolment) -> Result<(), AdmissionError> {
+        let most = limits::LEAVES.min(memory::budget() / LEAF_BYTES).min(ports::most_served_peers());
+        if self.leaves.values().filter(|one| !one.is_removed).count() >= most || self.leaves.len() >= RECORDS
         {
-            return Err(format!("the hub is full with up to {most} leaves; remove some, or use another hub"));
+            return Err(AdmissionError::Full(most));
         }
         self.waiting.retain(|other| other.peer != peer);
         self.close_invitations(&|one| one.id == new.invitation && one.is_once);
@@ -389,7 +442,7 @@ impl Registry {
     }
 
     fn add_former(&mut self, peer: PeerId, old: Enrolment) {
-        if self.former.len() >= limits::FORMER_NAMES {
+        if self.former.len() >= FORMER_NAMES {
             self.former.pop_front();
         }
         self.former.push_back((peer, Enrolment { is_removed: true, ..old }));
@@ -405,10 +458,10 @@ impl Registry {
         }
     }
 
-    /// Removes a leaf, or a board that waits.
+    /// Marks a leaf or a waiting device as removed, and returns its enrolment.
     pub(super) fn remove(&mut self, peer: &PeerId) -> Option<&Enrolment> {
         if let Some(at) = self.waiting.iter().position(|other| other.peer == *peer)
-            && self.leaves.len() < limits::RECORDS
+            && self.leaves.len() < RECORDS
         {
             let applicant = self.waiting.remove(at)?;
             self.leaves.insert(*peer, Box::new(applicant.enrolment));
@@ -419,7 +472,7 @@ impl Registry {
         Some(removed)
     }
 
-    /// All leaves, removed leaves and waiting devices.
+    /// Returns all enrolled leaves, removed leaves and waiting devices.
     pub(super) fn devices(&self) -> impl Iterator<Item = (&PeerId, &Enrolment, LeafState)> + Clone {
         let enrolled = self.leaves.iter().map(|(peer, one)| {
             (peer, &**one, if one.is_removed { LeafState::Removed } else { LeafState::Enrolled })
@@ -431,6 +484,7 @@ impl Registry {
         self.waiting.iter().find(|applicant| applicant.peer == *peer)
     }
 
+    /// Returns the invitation whose seed a greeting presents.
     pub(super) fn invitation(&self, greeting: &Greeting) -> Option<&LeafInvitation> {
         let hash = hash_of(&greeting.seed);
         self.invitations.iter().find(|one| one.hash == hash)
@@ -438,6 +492,7 @@ impl Registry {
 }
 
 impl LeafInvitation {
+    /// Whether the invitation is open and has not expired at the time `seconds`.
     pub(super) fn admits(&self, seconds: u32) -> bool {
         self.is_open && seconds < self.expires
     }
@@ -447,6 +502,7 @@ pub(super) fn hash_of(seed: &[u8]) -> String {
     base64::encode_url(&sha256(seed))
 }
 
-fn version(told: &str) -> String {
-    label::version(told).unwrap_or_else(|| "unknown".into())
+/// Returns a version that a device has reported, or "unknown" if the text is not a valid version.
+fn version(reported: &str) -> String {
+    label::version(reported).unwrap_or_else(|| "unknown".into())
 }

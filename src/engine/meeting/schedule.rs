@@ -1,4 +1,11 @@
-//! When cards are put and read, and bells polled and rung. Pure, but for random numbers.
+//! Decides when to publish and read address records in the mainline DHT, and when to poll signalling slots.
+//!
+//! The schedule has one [`Entry`] for each relation, which is a secret shared with a peer or a group. An
+//! entry publishes this node's record, reads the other end's record, and *calls* that end by writing to its
+//! signalling slot (see [`call`]). The parent module explains the slots.
+//!
+//! The schedule does no I/O except for drawing random numbers. It takes the time as an argument, and returns
+//! [`Action`]s.
 
 mod call;
 #[cfg(test)]
@@ -8,10 +15,10 @@ use std::time::{Duration, Instant};
 
 use libp2p::{PeerId, identity::Keypair};
 
-use self::call::{Other, Step};
+use self::call::{Remote, Step};
 use super::{
     Obstacle, Trouble, limits,
-    peer_record::{self, Bell, PeerRecord, Place, Purpose, SlotKey},
+    peer_record::{self, PeerRecord, Place, Purpose, SignalSeed, SlotKey},
 };
 use crate::{
     base::{
@@ -23,139 +30,229 @@ use crate::{
     net::{discovery::mainline::Urgency, nat::hole_punch::Stage},
 };
 
+/// Interval at which an address record is republished.
+const RECORD_REFRESH: Duration = Duration::from_secs(55 * 60);
+
+/// First pause before a record that did not reach its slot is published again. The pause doubles up to
+/// [`RECORD_REFRESH`].
+const RECORD_RETRY: Duration = Duration::from_secs(4);
+
+/// Maximum number of relations whose lookups all fit into the NAT's table at once.
+const FEW_RELATIONS: usize = 3;
+
+/// How many times in a row all records may be republished because this node's addresses have changed.
+const RECORD_BURST: u32 = 8;
+
+/// Interval between such republications once the burst is spent.
+const RECORD_PACE: Duration = Duration::from_secs(5 * 60);
+
+/// How long a node polls quickly after its start, after an invitation, or after it begins to wait for a peer.
+const QUICK_PERIOD: Duration = Duration::from_secs(10 * 60);
+
+/// Interval between polls of a signalling slot while an answer is expected. A poll costs about 1.5 kB, and a
+/// put with its lookup about 25 kB.
+const POLL_CALLING: Duration = Duration::from_millis(700);
+
+/// Interval between polls of a signalling slot during [`QUICK_PERIOD`].
+const POLL_QUICK: Duration = Duration::from_millis(1500);
+
+/// Interval between polls of a signalling slot after [`QUICK_PERIOD`]. Such a poll asks one node, which costs
+/// 6 MB a day. The polls also keep the NAT's mapping alive, which may last only 30 s.
+const POLL_SLOW: Duration = Duration::from_secs(10);
+
+/// Replaces [`POLL_SLOW`] for a node with contacts, whose users wait at a prompt. It costs about 11 MB a day.
+const POLL_CONTACTS: Duration = Duration::from_secs(6);
+
+/// Replaces [`POLL_CONTACTS`] for a node with IPv6. It also costs about 11 MB a day.
+const POLL_CONTACTS_IPV6: Duration = Duration::from_secs(8);
+
+/// Replaces [`POLL_QUICK`] on a metered uplink.
+const POLL_METERED_QUICK: Duration = Duration::from_secs(6);
+
+/// Replaces [`POLL_SLOW`] on a metered uplink. It still keeps the NAT's mapping alive.
+const POLL_METERED_SLOW: Duration = Duration::from_secs(25);
+
+/// Pause between the first two reads of a peer's record. It doubles up to [`limits::READ_QUICK`],
+/// [`READ_SLOW`] or [`READ_MISSING`].
+const READ_FIRST: Duration = Duration::from_secs(1);
+
+/// Maximum pause between reads of an awaited peer's record after [`QUICK_PERIOD`].
+const READ_SLOW: Duration = Duration::from_secs(30);
+
+/// Maximum pause between reads of a missing member's record, to be multiplied by the number of missing
+/// members. A member that returns calls by itself, so these reads matter only if a signalling slot is jammed.
+const READ_MISSING: Duration = Duration::from_secs(20 * 60);
+
+/// The slots of yesterday and tomorrow are read once in this many reads, to find a peer with a wrong clock.
+const OTHER_DAYS: u32 = 8;
+
+/// Replaces [`OTHER_DAYS`] at the pace of [`READ_SLOW`], where each such read costs a lookup.
+const OTHER_DAYS_SLOW: u32 = 64;
+
+/// How long to look for a peer's record before reporting to the user that the DHT has none.
+const RECORD_PATIENCE: Duration = Duration::from_secs(20);
+
+const _: () = assert!(2 * RECORD_REFRESH.as_secs() < limits::RECORD_AGE.as_secs());
+
+const _: () = assert!(
+    POLL_SLOW.as_secs() < POLL_METERED_SLOW.as_secs()
+        && POLL_METERED_SLOW.as_secs() < limits::CALL_PATIENCE.as_secs()
+);
+
+/// Seconds in a day. The slots of records change daily.
 const DAY: u32 = 24 * 60 * 60;
 
-/// Between the puts of a card that do not reach its slot.
-const RETRIES: Backoff = Backoff { first: limits::CARD_RETRY, most: limits::CARD_REFRESH };
+/// Pauses between the puts of a record that do not reach its slot.
+const RETRIES: Backoff = Backoff { first: RECORD_RETRY, most: RECORD_REFRESH };
 
-/// Puts of all cards after a change, and as many of the boards after a member has left.
-const CHANGES: Rate = Rate { burst: limits::CARD_BURST, interval: limits::CARD_PACE };
+/// Rate limit for republishing all records after a change. The same rate applies separately to rewriting the
+/// shared slots after a member has left.
+const CHANGES: Rate = Rate { burst: RECORD_BURST, interval: RECORD_PACE };
 
 /// A relation, and whether this node looks for its other end.
 #[derive(Clone, Copy)]
 pub(crate) struct Wish {
     pub(crate) relation: Relation,
-    /// The secret follows from a peer ID, so the other end may be anybody. Only that peer has a card.
+    /// Whether the secret is derived from a peer ID, so that anybody can know it. Only that peer publishes a
+    /// record.
     pub(crate) is_open: bool,
-    /// The other end is a member of a room with a board.
+    /// Whether the other end is a member of a room that has a shared slot.
     pub(crate) has_board: bool,
     pub(crate) is_contact: bool,
     pub(crate) want: Want,
 }
 
+/// How much this node wants to reach the other end of a relation.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Want {
     No,
-    /// A member of a room. It calls by itself when it returns.
+    /// The other end is an absent member of a room. It calls by itself when it returns.
     Missing,
-    /// It does not know that this node waits for it.
+    /// The other end does not know that this node waits for it, so this node has to keep looking.
     Awaited,
 }
 
-/// The time by both clocks.
+/// The present time by the monotonic clock and by the wall clock.
 #[derive(Clone, Copy)]
 pub(super) struct Time {
     pub(super) now: Instant,
-    /// Since 1970.
+    /// Seconds since 1970.
     pub(super) seconds: u32,
 }
 
+/// An operation that the schedule asks its owner to perform.
 pub(super) enum Action {
+    /// Read a slot.
     Get([u8; 32], Urgency),
-    /// A get that asks one node instead of two.
-    Glance([u8; 32]),
+    /// Read a slot, but ask one DHT node instead of two.
+    GetFromOne([u8; 32]),
+    /// Write a value to the slot of a key pair.
     Put(Keypair, Vec<u8>, Urgency),
     Reach(Reach),
-    /// A peer that seems to be connected has called: it may have restarted.
+    /// Check the connections to a peer. It seems to be connected, but has called, so it may have restarted.
     Check(PeerId),
 }
 
-/// Packets are to be sent towards a peer.
+/// A request to send packets towards a peer, either to open this node's NAT or to dial.
 pub(crate) struct Reach {
     pub(crate) peer: PeerId,
     pub(crate) place: Place,
     pub(crate) stage: Stage,
+    /// Identifies the hole punch at both ends.
     pub(crate) token: [u8; 16],
-    /// The place is from the card of a member or a contact.
+    /// Whether the addresses come from a relation that is not open, such as that with a member or a contact.
     pub(crate) is_trusted: bool,
 }
 
 pub(super) struct Schedule {
     own: Own,
     entries: Vec<Entry>,
-    /// When all cards are put again. `None`: the external address is not known yet.
+    /// When all records are republished. `None` until the external address is known.
     refresh: Option<Instant>,
-    /// The day for which they were put.
+    /// The day for which the records were published, counted from 1970.
     day: u32,
+    /// The token bucket for republishing after a change.
     changes: Option<Bucket>,
-    /// They do not say the truth any more.
+    /// Whether the published records are out of date.
     is_outdated: bool,
+    /// The token bucket for rewriting the shared slots.
     departures: Option<Bucket>,
-    /// A member has left, whose card may be the one on a board.
+    /// Whether a member has left. Its record may be the one in a shared slot.
     has_departure: bool,
-    /// A peer that knew a bell has lost its relation.
-    needs_bells: bool,
-    /// Until when a call is likely.
-    quick: Instant,
-    /// The DHT does not answer.
+    /// Whether the signalling slots must be replaced, because a peer that knew one has lost its relation.
+    needs_new_signal_slots: bool,
+    /// Until when a call is likely, so that the signalling slots are polled quickly.
+    quick_until: Instant,
+    /// Whether the DHT does not answer.
     is_silent: bool,
     pub(super) is_metered: bool,
 }
 
-/// What the cards of this node say.
+/// This node's identity, and the content of its records.
 struct Own {
     key: Keypair,
     peer: PeerId,
     place: Option<Place>,
+    /// See [`PeerRecord::number`].
     number: u32,
-    /// For relations with trust, and for open ones: a stranger must not be able to jam the first.
-    bells: [OwnBell; 2],
+    /// The signalling slots for trusted and for open relations, indexed by `is_open`. They are separate so
+    /// that a stranger cannot jam the first.
+    signal_slots: [SignalSlot; 2],
 }
 
+/// One of this node's signalling slots.
 #[derive(Default)]
-struct OwnBell {
-    seed: Bell,
-    slot: Visit,
+struct SignalSlot {
+    seed: SignalSeed,
+    slot: TrackedSlot,
+    /// When the slot was last polled.
     polled: Option<Instant>,
-    /// When this node last called a peer that answers there.
+    /// When this node last called a peer that will answer in this slot.
     called: Option<Instant>,
 }
 
-/// A slot, and whether the latest work on it has reached the nodes that others find too.
+/// A slot, and whether the latest operation on it has reached the DHT nodes that other peers find, too.
 #[derive(Default)]
-struct Visit {
+struct TrackedSlot {
     key: [u8; 32],
     is_reached: bool,
 }
 
+/// The state of one relation.
 struct Entry {
     wish: Wish,
-    /// When the want began.
+    /// Since when this node has been looking for the other end.
     since: Instant,
-    /// The relation is an invitation or a code that was made a moment ago.
+    /// Whether the relation is an invitation or a pairing code that was created a moment ago.
     is_new: bool,
-    /// When this node's card is put next, apart from the refresh of all, and the pause after the latest failure.
-    list: Option<Instant>,
+    /// When this node's record is published next, apart from the refresh of all records.
+    next_put: Option<Instant>,
+    /// The pause after the latest failure to publish.
     retry: Duration,
-    /// The slots of this node's card, of the other end's card of today, and of that end's bell.
-    listed: [u8; 32],
-    sought: Visit,
-    rung: Visit,
-    /// When the other end's card is read next, the pause before that, and how often it was.
-    read: Instant,
+    /// The slot in which this node's record was last published.
+    published_slot: [u8; 32],
+    /// The slot of the other end's record for today.
+    read_slot: TrackedSlot,
+    /// The other end's signalling slot.
+    called_slot: TrackedSlot,
+    /// When the other end's record is read next.
+    next_read: Instant,
+    /// The pause before that read.
     pause: Duration,
+    /// The number of reads since `since`.
     reads: u32,
-    other: Option<Other>,
-    /// Whether the writer of that card is connected.
+    /// The other end, once its record is known.
+    remote: Option<Remote>,
+    /// Whether the writer of that record is connected.
     is_connected: bool,
 }
 
 impl Schedule {
     pub(super) fn new(key: Keypair, now: Instant) -> Self {
         let peer = key.public().to_peer_id();
-        let bells = Default::default();
-        let mut own = Own { key, peer, place: None, number: 0, bells };
-        own.renew_bells();
+        let signal_slots = Default::default();
+        let mut own = Own { key, peer, place: None, number: 0, signal_slots };
+        own.renew_signal_slots();
         Schedule {
             own,
             entries: Vec::new(),
@@ -165,14 +262,15 @@ impl Schedule {
             is_outdated: false,
             departures: None,
             has_departure: false,
-            needs_bells: false,
-            quick: now,
+            needs_new_signal_slots: false,
+            quick_until: now,
             is_silent: false,
             is_metered: false,
         }
     }
 
-    /// Takes over all relations, and who is connected.
+    /// Replaces the set of relations, keeping the state of known ones, and notes which other ends are
+    /// connected.
     pub(super) fn review(&mut self, wishes: &[Wish], is_connected: &dyn Fn(&PeerId) -> bool, now: Instant) {
         let mut former = std::mem::take(&mut self.entries);
         let is_running = !former.is_empty();
@@ -180,218 +278,260 @@ impl Schedule {
             let mut entry = match former.iter().position(|entry| entry.wish.relation == wish.relation) {
                 Some(at) => former.swap_remove(at),
                 None => {
-                    self.quick = now + limits::MEETING_QUICK;
+                    self.quick_until = now + QUICK_PERIOD;
                     Entry::new(*wish, is_running && wish.relation.with == With::Guests, now)
                 }
             };
-            entry.is_connected = entry.other.as_ref().is_some_and(|other| is_connected(&other.card.peer));
+            entry.is_connected =
+                entry.remote.as_ref().is_some_and(|remote| is_connected(&remote.record.peer));
             let want = if entry.is_connected { Want::No } else { wish.want };
             entry.wish.has_board = wish.has_board;
-            self.has_departure |= wish.has_board && entry.wish.want == Want::No && want == Want::Missing;
-            if std::mem::replace(&mut entry.wish.want, want) != want && want != Want::No {
-                entry.begin(now);
+            if wish.has_board && entry.wish.want == Want::No && want == Want::Missing {
+                self.has_departure = true;
+            }
+            let former_want = std::mem::replace(&mut entry.wish.want, want);
+            if want != former_want && want != Want::No {
+                entry.restart(now);
             }
             self.entries.push(entry);
         }
-        self.needs_bells |= former.iter().any(|entry| entry.has_card() && !entry.wish.is_open);
-        self.is_outdated |= self.needs_bells;
+        self.needs_new_signal_slots |= former.iter().any(|entry| entry.has_record() && !entry.wish.is_open);
+        self.is_outdated |= self.needs_new_signal_slots;
     }
 
+    /// Returns the addresses that this node publishes.
     pub(super) fn place(&self) -> Option<&Place> {
         self.own.place.as_ref()
     }
 
+    /// Sets the addresses that this node publishes. A new external address restarts all searches.
     pub(super) fn set_place(&mut self, place: Place, now: Instant) {
         let former = self.own.place.as_ref();
+        self.is_outdated |= former != Some(&place);
         if former.is_none_or(|former| former.nat != place.nat || former.ipv6 != place.ipv6) {
             self.own.number = fastrand::u32(1..);
-            self.entries.iter_mut().for_each(|entry| entry.begin(now));
+            self.restart_all(now);
         }
-        self.is_outdated |= former != Some(&place);
         self.own.place = Some(place);
     }
 
-    /// After a silence, whatever was asked meanwhile has to be asked again.
+    /// Sets whether the DHT is silent. When it answers again, everything that was asked meanwhile is asked
+    /// again.
     pub(super) fn set_silent(&mut self, is_silent: bool, now: Instant) {
-        if std::mem::replace(&mut self.is_silent, is_silent) && !is_silent {
+        let was_silent = std::mem::replace(&mut self.is_silent, is_silent);
+        if was_silent && !is_silent {
             self.is_outdated = true;
-            self.entries.iter_mut().for_each(|entry| entry.begin(now));
+            self.restart_all(now);
         }
     }
 
-    /// A slot has a new value. Call [`Self::review`] before the next poll.
+    fn restart_all(&mut self, now: Instant) {
+        for entry in &mut self.entries {
+            entry.restart(now);
+        }
+    }
+
+    /// Handles a new value of a slot. Call [`Self::review`] before the next poll.
     pub(super) fn on_value(&mut self, slot: &[u8; 32], value: &[u8], now: Instant) {
-        let bell = self.own.bells.iter().position(|bell| bell.slot.key == *slot);
-        let mut on_board = None;
+        let signal_index = self.own.signal_slots.iter().position(|signal_slot| signal_slot.slot.key == *slot);
+        let mut shared_record = None;
         for entry in &mut self.entries {
             let Relation { secret, with } = entry.wish.relation;
-            let Some(card) = PeerRecord::open(value, &secret, slot) else { continue };
-            let is_in_place = match card.purpose {
-                Purpose::Listing => bell.is_none(),
-                Purpose::Call | Purpose::Answer => bell == Some(entry.wish.is_open.into()),
+            let Some(record) = PeerRecord::open(value, &secret, slot) else { continue };
+            let is_in_right_slot = match record.purpose {
+                Purpose::Listing => signal_index.is_none(),
+                Purpose::Call | Purpose::Answer => signal_index == Some(entry.wish.is_open.into()),
             };
-            let is_another = with.peer().is_some_and(|peer| peer != card.peer);
-            if is_in_place && !is_another && card.peer != self.own.peer {
+            let has_wrong_writer = with.peer().is_some_and(|peer| peer != record.peer);
+            if is_in_right_slot && !has_wrong_writer && record.peer != self.own.peer {
                 match with {
-                    With::Members => on_board = Some(card).filter(|_| bell.is_none()),
-                    _ => entry.on_card(card, false, now),
+                    With::Members => shared_record = signal_index.is_none().then_some(record),
+                    _ => entry.on_record(record, false, now),
                 }
             }
         }
-        // The call is made under the secret of the two, so a board leads only to a member that this node would seek anyway.
-        if let Some(card) = on_board {
-            let is_writer = |entry: &&mut Entry| {
-                entry.wish.has_board && entry.wish.relation.with == With::Peer(card.peer)
-            };
-            self.entries
-                .iter_mut()
-                .filter(is_writer)
-                .for_each(|entry| entry.on_card(card.clone(), true, now));
+        // The call uses the secret of the two members, so a shared slot leads only to a member that this node
+        // would look for anyway.
+        if let Some(record) = shared_record {
+            for entry in &mut self.entries {
+                if entry.wish.has_board && entry.wish.relation.with == With::Peer(record.peer) {
+                    entry.on_record(record.clone(), true, now);
+                }
+            }
         }
     }
 
-    /// The work on a slot has ended. `is_reached`: at the nodes that others find too.
+    /// Handles the end of an operation on a slot, and schedules a retry if a put has failed. `is_reached` is
+    /// whether the operation has reached the DHT nodes that other peers find, too.
     pub(super) fn on_done(&mut self, slot: &[u8; 32], is_reached: bool, now: Instant) {
-        let note = |visit: &mut Visit| {
+        let note = |visit: &mut TrackedSlot| {
             if visit.key == *slot {
                 visit.is_reached = is_reached;
             }
         };
-        self.own.bells.iter_mut().for_each(|bell| note(&mut bell.slot));
+        for signal_slot in &mut self.own.signal_slots {
+            note(&mut signal_slot.slot);
+        }
         for entry in &mut self.entries {
-            note(&mut entry.sought);
-            note(&mut entry.rung);
-            if entry.listed == *slot && entry.list.is_none() {
+            note(&mut entry.read_slot);
+            note(&mut entry.called_slot);
+            if entry.published_slot == *slot && entry.next_put.is_none() {
                 entry.retry = if is_reached { Duration::ZERO } else { RETRIES.after(entry.retry) };
-                entry.list = (!is_reached).then_some(now + entry.retry);
+                entry.next_put = (!is_reached).then_some(now + entry.retry);
             }
         }
     }
 
-    /// Does what is due, and returns when there is more.
+    /// Appends the actions that are due, and returns when to poll again.
     pub(super) fn poll(&mut self, time: Time, actions: &mut Vec<Action>) -> Option<Instant> {
-        let are_few = self.entries.len() <= limits::FEW_RELATIONS;
-        let mut due = self.list(are_few, time, actions);
+        let has_few_relations = self.entries.len() <= FEW_RELATIONS;
+        let mut due = self.publish(has_few_relations, time, actions);
         let mut wake = |at: Option<Instant>| due = due.into_iter().chain(at).min();
         let missing = self.entries.iter().filter(|entry| entry.wish.want == Want::Missing).count() as u32;
-        let writer = |entry: &Entry| entry.other.as_ref().map(|other| other.card.peer);
+        let writer = |entry: &Entry| entry.remote.as_ref().map(|remote| remote.record.peer);
         let is_sought = |entry: &&Entry| !entry.wish.is_open && entry.wish.want != Want::No;
         let trusted: Vec<_> = self.entries.iter().filter(is_sought).map(writer).collect();
         for entry in &mut self.entries {
-            // A call with trust does more, and shows strangers nothing.
-            let is_second = entry.wish.is_open && trusted.contains(&writer(entry));
-            if self.own.place.is_some() && !self.is_silent && !is_second {
-                wake(entry.call(&mut self.own, are_few, time, actions));
+            // Prefer a trusted relation with the same peer: its call achieves more, and shows strangers
+            // nothing.
+            let is_redundant = entry.wish.is_open && trusted.contains(&writer(entry));
+            if self.own.place.is_some() && !self.is_silent && !is_redundant {
+                wake(entry.call(&mut self.own, has_few_relations, time, actions));
             }
-            wake(entry.read(missing, are_few, time, actions));
+            wake(entry.read(missing, has_few_relations, time, actions));
         }
         let has_contacts = self.entries.iter().any(|entry| entry.wish.is_contact);
         let has_ipv6 = self.place().is_some_and(|place| place.ipv6.is_some());
-        for (is_open, bell) in [false, true].into_iter().zip(&mut self.own.bells) {
-            let is_listed =
-                self.entries.iter().any(|entry| entry.wish.is_open == is_open && entry.has_card());
-            let pause = match bell.called {
-                Some(called) if time.now < called + limits::CALL_PATIENCE => limits::BELL_CALLING,
-                _ if !is_listed => continue,
-                _ if self.is_metered => limits::BELL_METERED[usize::from(time.now >= self.quick)],
-                _ if time.now < self.quick => limits::BELL_QUICK,
-                _ if has_contacts && !is_open => limits::BELL_CONTACTS[usize::from(has_ipv6)],
-                _ => limits::BELL_SLOW,
+        for (is_open, signal_slot) in [false, true].into_iter().zip(&mut self.own.signal_slots) {
+            let is_published =
+                self.entries.iter().any(|entry| entry.wish.is_open == is_open && entry.has_record());
+            let pause = match signal_slot.called {
+                Some(called) if time.now < called + limits::CALL_PATIENCE => POLL_CALLING,
+                _ if !is_published => continue,
+                _ if self.is_metered && time.now < self.quick_until => POLL_METERED_QUICK,
+                _ if self.is_metered => POLL_METERED_SLOW,
+                _ if time.now < self.quick_until => POLL_QUICK,
+                _ if has_contacts && !is_open && has_ipv6 => POLL_CONTACTS_IPV6,
+                _ if has_contacts && !is_open => POLL_CONTACTS,
+                _ => POLL_SLOW,
             };
-            if bell.polled.is_none_or(|polled| polled + pause <= time.now) {
-                bell.polled = Some(time.now);
-                let slot = bell.slot.key;
-                actions.push(if pause > limits::BELL_QUICK {
-                    Action::Glance(slot)
+            if signal_slot.polled.is_none_or(|polled| polled + pause <= time.now) {
+                signal_slot.polled = Some(time.now);
+                let slot = signal_slot.slot.key;
+                actions.push(if pause > POLL_QUICK {
+                    Action::GetFromOne(slot)
                 } else {
                     Action::Get(slot, Urgency::Now)
                 });
             }
-            wake(bell.polled.map(|polled| polled + pause));
+            wake(signal_slot.polled.map(|polled| polled + pause));
         }
         due
     }
 
-    /// Puts the cards that are due.
-    fn list(
+    /// Publishes the records that are due, and returns when the next one is.
+    fn publish(
         &mut self,
-        are_few: bool,
+        has_few_relations: bool,
         Time { now, seconds }: Time,
         actions: &mut Vec<Action>,
     ) -> Option<Instant> {
-        self.own.place.as_ref().filter(|_| !self.is_silent)?;
-        let changed = CHANGES.take(self.changes, now).filter(|_| self.is_outdated);
-        let is_new_day = std::mem::replace(&mut self.day, seconds / DAY) != seconds / DAY;
+        if self.own.place.is_none() || self.is_silent {
+            return None;
+        }
+        // The bucket after taking a token, if the records are outdated and the rate limit allows
+        // republishing.
+        let changed = if self.is_outdated { CHANGES.take(self.changes, now) } else { None };
+        let today = seconds / DAY;
+        let is_new_day = self.day != today;
+        self.day = today;
         if changed.is_some() || is_new_day || self.refresh.is_none_or(|refresh| refresh <= now) {
-            // The DHT could follow one bell for as long as this node runs.
-            if std::mem::take(&mut self.needs_bells) || is_new_day && self.refresh.is_some() {
-                self.own.renew_bells();
+            // Replace the signalling slots daily, or the DHT could track this node for as long as it runs.
+            if self.needs_new_signal_slots || (is_new_day && self.refresh.is_some()) {
+                self.needs_new_signal_slots = false;
+                self.own.renew_signal_slots();
             }
             self.changes = changed.or(self.changes);
             self.is_outdated = false;
-            self.refresh = Some(now + limits::CARD_REFRESH);
-            self.entries.iter_mut().for_each(|entry| entry.list = Some(now));
+            self.refresh = Some(now + RECORD_REFRESH);
+            for entry in &mut self.entries {
+                entry.next_put = Some(now);
+            }
         }
-        let is_board_due = self.has_departure && CHANGES.admit(&mut self.departures, now);
-        self.has_departure &= !is_board_due;
-        // The polls of a bell wake the node often enough to notice a new day, and that a board may be put again.
+        let is_shared_slot_due = self.has_departure && CHANGES.admit(&mut self.departures, now);
+        if is_shared_slot_due {
+            self.has_departure = false;
+        }
+        // Polling the signalling slots wakes the node often enough to notice a new day, or that the rate
+        // limit allows rewriting a shared slot.
         let mut due = self.refresh?;
-        for entry in self.entries.iter_mut().filter(|entry| entry.has_card()) {
+        for entry in self.entries.iter_mut().filter(|entry| entry.has_record()) {
             let Relation { secret, with } = entry.wish.relation;
-            if (entry.list.take_if(|at| *at <= now).is_some() || is_board_due && with == With::Members)
-                && let Some(slot) = SlotKey::of_card(&secret, with.peer().map(|_| self.own.peer), self.day)
+            let is_due = entry.next_put.take_if(|at| *at <= now).is_some();
+            if (is_due || (is_shared_slot_due && with == With::Members))
+                && let Some(slot) = SlotKey::of_record(&secret, with.peer().map(|_| self.own.peer), self.day)
             {
                 let is_new = std::mem::take(&mut entry.is_new);
-                // A card that is only repeated is in no hurry.
-                let is_first = std::mem::replace(&mut entry.listed, slot.public) != slot.public;
-                let urgency = match are_few || is_first || changed.is_some() {
-                    true => entry.urgency(are_few || is_new),
-                    false => entry.urgency(false).max(Urgency::Soon),
+                // A record that is only repeated is not urgent.
+                let is_first = std::mem::replace(&mut entry.published_slot, slot.public) != slot.public;
+                let urgency = if has_few_relations || is_first || changed.is_some() {
+                    entry.urgency(has_few_relations || is_new)
+                } else {
+                    entry.urgency(false).max(Urgency::Soon)
                 };
                 actions.extend(self.own.put(&entry.wish, (Purpose::Listing, 0), slot, urgency, seconds));
             }
-            due = entry.list.map_or(due, |at| at.min(due));
+            due = entry.next_put.map_or(due, |at| at.min(due));
         }
         Some(if self.is_outdated { due.min(CHANGES.next_token(self.changes, now)) } else { due })
     }
 
-    /// What keeps this node from a peer, the most certain first, and that peer if it is known. `is_alone`: no member is
-    /// there. Otherwise a peer that is just off, or that this node does not want, is not worth a word.
+    /// Returns the most certain obstacle between this node and a peer, and that peer if it is known.
+    ///
+    /// `is_alone` is whether no member is connected. Unless it is set, nothing is reported about a peer that
+    /// is just offline, or that this node does not look for.
     pub(super) fn obstacle(&self, is_alone: bool, now: Instant) -> Option<Trouble> {
-        let of = |entry: &Entry| {
+        let obstacle_of = |entry: &Entry| {
             let Wish { relation, is_open, want, .. } = entry.wish;
             let is_awaited = is_alone && want == Want::Awaited;
-            let (obstacle, peer) = match &entry.other {
+            let (obstacle, peer) = match &entry.remote {
                 _ if entry.is_connected || want == Want::No && (is_open || !is_alone) => None,
-                Some(other) => {
-                    Some((other.obstacle(self.own.place.as_ref()?, is_awaited, now)?, Some(other.card.peer)))
-                }
-                None => (is_awaited && now >= entry.since + limits::CARD_PATIENCE)
-                    .then_some((Obstacle::NoCard, relation.with.peer())),
+                Some(remote) => Some((
+                    remote.obstacle(self.own.place.as_ref()?, is_awaited, now)?,
+                    Some(remote.record.peer),
+                )),
+                None => (is_awaited && now >= entry.since + RECORD_PATIENCE)
+                    .then_some((Obstacle::NoRecord, relation.with.peer())),
             }?;
             let is_proven = match obstacle {
-                Obstacle::NoCard => entry.sought.is_reached,
+                Obstacle::NoRecord => entry.read_slot.is_reached,
                 Obstacle::NoAnswer => {
-                    entry.rung.is_reached && self.own.bells[usize::from(is_open)].slot.is_reached
+                    entry.called_slot.is_reached
+                        && self.own.signal_slots[usize::from(is_open)].slot.is_reached
                 }
                 _ => true,
             };
             Some((if is_proven { obstacle } else { Obstacle::OutOfReach }, peer))
         };
-        self.entries.iter().filter_map(of).min_by_key(|(obstacle, _)| *obstacle)
+        self.entries.iter().filter_map(obstacle_of).min_by_key(|(obstacle, _)| *obstacle)
     }
 }
 
 impl Own {
-    fn renew_bells(&mut self) {
-        for bell in &mut self.bells {
-            // Without random numbers no card is sealed, so nobody learns of this bell.
-            bell.seed = random::bytes().unwrap_or_default();
-            bell.slot.aim(SlotKey::of_bell(&bell.seed).map(|key| key.public).unwrap_or_default());
-            bell.polled = None;
+    /// Replaces both signalling slots by new random ones.
+    fn renew_signal_slots(&mut self) {
+        for signal_slot in &mut self.signal_slots {
+            // Without random numbers no record can be sealed, so nobody learns of this predictable slot.
+            signal_slot.seed = random::bytes().unwrap_or_default();
+            signal_slot
+                .slot
+                .track(SlotKey::of_signal_slot(&signal_slot.seed).map(|key| key.public).unwrap_or_default());
+            signal_slot.polled = None;
         }
     }
 
+    /// Returns the action that writes this node's record to `slot`. See [`PeerRecord`] for `purpose` and
+    /// `opened`.
     fn put(
         &self,
         wish: &Wish,
@@ -401,41 +541,45 @@ impl Own {
         seconds: u32,
     ) -> Option<Action> {
         let place = self.place.clone()?;
-        let bell = self.bells[usize::from(wish.is_open)].seed;
-        let expires = seconds.saturating_add(limits::CARD_AGE.as_secs() as u32);
-        let card = PeerRecord { purpose, peer: self.peer, expires, place, number: self.number, opened, bell };
-        Some(Action::Put(slot.signer, card.seal(&self.key, &wish.relation.secret, &slot.public)?, urgency))
+        let signal_seed = self.signal_slots[usize::from(wish.is_open)].seed;
+        let expires = seconds.saturating_add(limits::RECORD_AGE.as_secs() as u32);
+        let record =
+            PeerRecord { purpose, peer: self.peer, expires, place, number: self.number, opened, signal_seed };
+        Some(Action::Put(slot.signer, record.seal(&self.key, &wish.relation.secret, &slot.public)?, urgency))
     }
 }
 
-impl Visit {
-    fn aim(&mut self, key: [u8; 32]) {
-        self.is_reached &= std::mem::replace(&mut self.key, key) == key;
+impl TrackedSlot {
+    /// Tracks the slot `key`, which counts as not reached if it is a different one.
+    fn track(&mut self, key: [u8; 32]) {
+        if self.key != key {
+            self.key = key;
+            self.is_reached = false;
+        }
     }
 }
 
 impl Entry {
     fn new(wish: Wish, is_new: bool, now: Instant) -> Self {
-        let pause = Duration::ZERO;
         Entry {
             wish,
             since: now,
             is_new,
-            list: Some(now),
-            retry: pause,
-            listed: [0; 32],
-            sought: Visit::default(),
-            rung: Visit::default(),
-            read: now,
-            pause,
+            next_put: Some(now),
+            retry: Duration::ZERO,
+            published_slot: [0; 32],
+            read_slot: TrackedSlot::default(),
+            called_slot: TrackedSlot::default(),
+            next_read: now,
+            pause: Duration::ZERO,
             reads: 0,
-            other: None,
+            remote: None,
             is_connected: false,
         }
     }
 
-    /// Whether this end has a card in the relation's slot.
-    fn has_card(&self) -> bool {
+    /// Whether this node publishes a record for the relation.
+    fn has_record(&self) -> bool {
         match self.wish.relation.with {
             With::Guests | With::Members => true,
             With::Host => false,
@@ -443,7 +587,8 @@ impl Entry {
         }
     }
 
-    /// Of the work on both cards. `is_pressing`: whatever the relation is.
+    /// Returns the urgency of publishing and reading the relation's records. `is_pressing` forces the
+    /// highest.
     fn urgency(&self, is_pressing: bool) -> Urgency {
         match (self.wish.want, self.wish.relation.with) {
             _ if is_pressing => Urgency::Now,
@@ -453,61 +598,65 @@ impl Entry {
         }
     }
 
-    /// Takes a card of the other end. A member's cards lie in two slots, of which one may be from an earlier run.
-    fn on_card(&mut self, card: PeerRecord, is_from_board: bool, now: Instant) {
-        if !(self.wish.has_board && self.other.as_ref().is_some_and(|other| other.outdates(&card, now))) {
-            let other = Other::after(self.other.take(), card, now);
-            self.other.insert(other).is_from_board |= is_from_board;
+    /// Handles a record of the other end. A member's records are in two slots, its own and the shared one,
+    /// and one of them may date from before the member's restart.
+    fn on_record(&mut self, record: PeerRecord, is_from_shared_slot: bool, now: Instant) {
+        if self.wish.has_board && self.remote.as_ref().is_some_and(|remote| remote.outdates(&record, now)) {
+            return;
+        }
+        let mut remote = Remote::after(self.remote.take(), record, now);
+        remote.is_from_shared_slot |= is_from_shared_slot;
+        self.remote = Some(remote);
+    }
+
+    /// Restarts the search for the other end, and forgets earlier failures.
+    fn restart(&mut self, now: Instant) {
+        self.since = now;
+        self.next_read = now;
+        self.pause = Duration::ZERO;
+        self.reads = 0;
+        if let Some(remote) = &mut self.remote {
+            remote.restart();
         }
     }
 
-    /// Earlier failures do not count any more.
-    fn begin(&mut self, now: Instant) {
-        self.since = now;
-        self.read = now;
-        self.pause = Duration::ZERO;
-        self.reads = 0;
-        self.other.iter_mut().for_each(Other::begin);
-    }
-
-    /// Reads the other end's card, if that is due.
+    /// Reads the other end's record if that is due, and returns when the next read is. `missing` is the
+    /// number of relations with [`Want::Missing`].
     fn read(
         &mut self,
         missing: u32,
-        are_few: bool,
+        has_few_relations: bool,
         Time { now, seconds }: Time,
         actions: &mut Vec<Action>,
     ) -> Option<Instant> {
         let most = match self.wish.want {
             Want::No => return None,
-            Want::Missing => limits::READ_MISSING * missing,
-            Want::Awaited if now < self.since + limits::MEETING_QUICK => limits::READ_QUICK,
-            Want::Awaited => limits::READ_SLOW,
+            Want::Missing => READ_MISSING * missing,
+            Want::Awaited if now < self.since + QUICK_PERIOD => limits::READ_QUICK,
+            Want::Awaited => READ_SLOW,
         };
-        if self.read <= now {
-            self.pause = Backoff { first: limits::READ_FIRST, most }.after(self.pause);
-            self.read = now + self.pause;
+        if self.next_read <= now {
+            self.pause = Backoff { first: READ_FIRST, most }.after(self.pause);
+            self.next_read = now + self.pause;
             self.reads = self.reads.wrapping_add(1);
             let Relation { secret, with } = self.wish.relation;
-            let writer = with.peer();
+            let writer = if self.wish.is_open { None } else { with.peer() };
             // The other end's clock may show another day.
             let today = seconds / DAY;
-            let turns = if most == limits::READ_SLOW { limits::OTHER_DAYS_SLOW } else { limits::OTHER_DAYS };
+            let turns = if most == READ_SLOW { OTHER_DAYS_SLOW } else { OTHER_DAYS };
             let other_day = match self.reads % turns {
-                _ if self.other.as_ref().is_some_and(|other| other.card.is_fresh(seconds)) => None,
+                _ if self.remote.as_ref().is_some_and(|remote| remote.record.is_fresh(seconds)) => None,
                 _ if with == With::Members => None,
                 3 => Some(today.wrapping_sub(1)),
                 4 => Some(today + 1),
                 _ => None,
             };
             for day in [today].into_iter().chain(other_day) {
-                let Some(slot) = SlotKey::of_card(&secret, writer.filter(|_| !self.wish.is_open), day) else {
-                    continue;
-                };
+                let Some(slot) = SlotKey::of_record(&secret, writer, day) else { continue };
                 let urgency = match self.wish.want {
                     _ if day == today => {
-                        self.sought.aim(slot.public);
-                        self.urgency(are_few)
+                        self.read_slot.track(slot.public);
+                        self.urgency(has_few_relations)
                     }
                     Want::Awaited => Urgency::Soon,
                     _ => Urgency::Last,
@@ -515,26 +664,28 @@ impl Entry {
                 actions.push(Action::Get(slot.public, urgency));
             }
         }
-        Some(self.read)
+        Some(self.next_read)
     }
 
-    /// Calls the other end, or answers it, if that is due.
+    /// Calls or answers the other end if that is due, and returns when the next call is.
     fn call(
         &mut self,
         own: &mut Own,
-        are_few: bool,
+        has_few_relations: bool,
         time: Time,
         actions: &mut Vec<Action>,
     ) -> Option<Instant> {
-        self.other.take_if(|other| other.is_forgotten(time.now));
-        let other = self.other.as_mut()?;
+        self.remote.take_if(|remote| remote.is_forgotten(time.now));
+        let remote = self.remote.as_mut()?;
         let wish = &self.wish;
         if self.is_connected {
-            actions.extend(other.on_connected().then_some(Action::Check(other.card.peer)));
+            if remote.on_connected() {
+                actions.push(Action::Check(remote.record.peer));
+            }
             return None;
         }
-        let Step { stage, ring, is_promising } = other.step(wish, own.number, time);
-        let PeerRecord { peer, place, number, bell, .. } = &other.card;
+        let Step { stage, signal, is_promising } = remote.step(wish, own.number, time);
+        let PeerRecord { peer, place, number, signal_seed, .. } = &remote.record;
         if let Some((stage, token)) = stage.zip(peer_record::token([own.number, *number])) {
             let is_trusted = !wish.is_open;
             actions.push(Action::Reach(Reach {
@@ -545,18 +696,18 @@ impl Entry {
                 is_trusted,
             }));
         }
-        if let Some((purpose, opened)) = ring
-            && let Some(slot) = SlotKey::of_bell(bell)
+        if let Some((purpose, opened)) = signal
+            && let Some(slot) = SlotKey::of_signal_slot(signal_seed)
         {
-            let is_pressing = are_few || is_promising || wish.want == Want::Awaited;
+            let is_pressing = has_few_relations || is_promising || wish.want == Want::Awaited;
             let urgency = if is_pressing { Urgency::Now } else { Urgency::Soon };
-            self.rung.aim(slot.public);
+            self.called_slot.track(slot.public);
             actions.extend(own.put(wish, (purpose, opened), slot, urgency, time.seconds));
-            // A stranger's calls do not keep this node polling quickly.
+            // A stranger's calls must not keep this node polling quickly.
             if purpose == Purpose::Call && (!wish.is_open || wish.want != Want::No) {
-                own.bells[usize::from(wish.is_open)].called = Some(time.now);
+                own.signal_slots[usize::from(wish.is_open)].called = Some(time.now);
             }
         }
-        other.due(wish.want)
+        remote.due(wish.want)
     }
 }

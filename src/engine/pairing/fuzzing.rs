@@ -7,10 +7,7 @@ use libp2p::Multiaddr;
 use prost::Message as _;
 use smol::future::block_on;
 
-use super::{
-    limits,
-    wire::{self, End},
-};
+use super::wire::{self, LocalEnd};
 use crate::{
     base::{
         base64,
@@ -25,14 +22,14 @@ use crate::{
 /// # Panics
 /// If a stranger is admitted, or a right or an invitation changes when it is written and read again.
 pub(crate) fn guest(input: &[u8]) -> bool {
-    let end = End::new(&Code::new([1; _]), "host".into());
+    let end = LocalEnd::new(&Code::new([1; _]), "host".into());
     let (peers, ends) = ([peer(1), peer(2)], &[Arc::downgrade(&end)]);
     for is_host in [false, true] {
         assert!(block_on(wire::exchange(&mut script(input), is_host, peers, ends)).is_err());
     }
     let mut stream = AllowStdIo::new(Guest(script(&[&[0; 64], input].concat()).into_inner(), &end));
     let Ok(met) = block_on(wire::exchange(&mut stream, true, peers, ends)) else { return false };
-    assert!(met.greeting.len() <= limits::PAIRING_GREETING_BYTES);
+    assert!(met.greeting.len() <= wire::PAIRING_GREETING_BYTES);
     let mut lines = met.greeting.split('\n');
     let [nick, rights, invitation] = [(); 3].map(|()| lines.next().unwrap_or_default());
     for right in rights.split(' ').filter_map(|word| word.parse::<Right>().ok()) {
@@ -45,7 +42,7 @@ pub(crate) fn guest(input: &[u8]) -> bool {
 }
 
 /// Its script begins with a nonce of zeros, and with room for the proof.
-struct Guest<'a>(Script, &'a End);
+struct Guest<'a>(Script, &'a LocalEnd);
 
 impl io::Read for Guest<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {

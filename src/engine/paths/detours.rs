@@ -1,12 +1,22 @@
-//! The other ways to a bootstrap peer or relay whose dial has not connected: first the other transport at the same port,
-//! then the HTTP proxy. Pure.
+//! Schedules other ways to reach a *host* (a bootstrap peer or a relay) whose regular dial has not connected.
+//!
+//! Each regular dial starts a *round* of two steps: first the other transport at the same port, then the HTTP
+//! proxy. This module does no I/O and takes the time as an argument.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use libp2p::{Multiaddr, PeerId, multiaddr::Protocol, swarm::ConnectionId};
 
 use super::{limits, outages::Outages};
 use crate::net::scope;
+
+/// Minimum pause between the last step of a round and the next round. The first dials of the round have timed
+/// out by then.
+const DETOUR_PAUSE: Duration = Duration::from_secs(8);
+
+/// After this many rounds, only one round in this many tries QUIC, which costs 6 kB where nothing answers.
+/// The same holds for TCP while knocks show that it gets no answer.
+const QUIC_GUESS_ROUNDS: u32 = 8;
 
 #[derive(Default)]
 pub(super) struct Detours(Vec<Host>);
@@ -14,13 +24,15 @@ pub(super) struct Detours(Vec<Host>);
 /// A host that was dialled, and has not been connected since.
 struct Host {
     addr: Multiaddr,
+    /// The address of the other transport at the same port.
     twin: Multiaddr,
     /// The regular dial that began the latest round.
     dial: ConnectionId,
+    /// The number of earlier rounds.
     rounds: u32,
-    /// The next step of that round.
+    /// The next step of the latest round, or `None` if the round is over.
     step: Option<Step>,
-    /// When that is due, or else when another round may begin.
+    /// When that step is due, or else when another round may begin.
     due: Instant,
 }
 
@@ -31,7 +43,8 @@ pub(super) enum Step {
 }
 
 impl Detours {
-    /// A regular dial of one host at these addresses is under way. It may be reported any number of times.
+    /// Starts a round for a regular dial of one host at `addrs`. The same dial may be reported any number of
+    /// times.
     pub(super) fn on_dial(
         &mut self,
         dial: ConnectionId,
@@ -51,11 +64,14 @@ impl Detours {
                 let Some(at) = self.0.iter().position(is_over) else { return };
                 self.0.remove(at);
             }
-            let is_worth = !(scope::is_quic(&twin) || outages.is_knocking(addr))
-                || rounds < limits::QUIC_GUESS_ROUNDS
-                || rounds.is_multiple_of(limits::QUIC_GUESS_ROUNDS);
-            let step =
-                Some(if is_worth && !addrs.contains(&twin) { Step::OtherTransport } else { Step::Proxy });
+            let is_worth_trying = !(scope::is_quic(&twin) || outages.is_knocking(addr))
+                || rounds < QUIC_GUESS_ROUNDS
+                || rounds.is_multiple_of(QUIC_GUESS_ROUNDS);
+            let step = Some(if is_worth_trying && !addrs.contains(&twin) {
+                Step::OtherTransport
+            } else {
+                Step::Proxy
+            });
             self.0.push(Host {
                 addr: addr.clone(),
                 twin,
@@ -67,7 +83,7 @@ impl Detours {
         }
     }
 
-    /// There is a direct connection.
+    /// Forgets a host, because there is a direct connection to it.
     pub(super) fn on_connected(&mut self, peer: PeerId, addr: &Multiaddr) {
         self.0.retain(|host| {
             scope::peer_of(&host.addr) != Some(peer)
@@ -80,20 +96,28 @@ impl Detours {
         self.0.iter().filter(|host| host.step.is_some()).map(|host| host.due).min()
     }
 
-    /// A step that is due, and the address for it.
+    /// Returns a step that is due, and the address to dial. For the proxy, that is the host's TCP address.
     pub(super) fn poll(&mut self, now: Instant) -> Option<(Step, Multiaddr)> {
         let host = self.0.iter_mut().find(|host| host.step.is_some() && host.due <= now)?;
         let step = host.step?;
-        (host.step, host.due) = match step {
-            Step::OtherTransport => (Some(Step::Proxy), now + limits::DETOUR_STEP),
-            Step::Proxy => (None, now + limits::DETOUR_REST),
-        };
+        match step {
+            Step::OtherTransport => {
+                host.step = Some(Step::Proxy);
+                host.due = now + limits::DETOUR_STEP;
+            }
+            Step::Proxy => {
+                host.step = None;
+                host.due = now + DETOUR_PAUSE;
+            }
+        }
         let is_twin = step == Step::OtherTransport || scope::is_quic(&host.addr);
-        Some((step, if is_twin { &host.twin } else { &host.addr }.clone()))
+        let addr = if is_twin { &host.twin } else { &host.addr };
+        Some((step, addr.clone()))
     }
 }
 
-/// The address of the other transport at the same host and port, where a relay has it. Nothing blocks one on loopback.
+/// Returns the address of the other transport (TCP or QUIC) at the same host and port, which is where a relay
+/// listens. Returns `None` for loopback, where nothing blocks a transport.
 pub(super) fn twin(addr: &Multiaddr) -> Option<Multiaddr> {
     let mut parts = addr.iter();
     let host = Multiaddr::empty().with(parts.next().filter(|host| match host {

@@ -1,4 +1,6 @@
-//! Measures what a path carries, by many pings at once. Every libp2p peer returns those.
+//! Measures the throughput of a path by sending many pings at once, which every libp2p peer echoes.
+//!
+//! This is the I/O behind the decisions in `trial.rs`.
 
 use std::{
     future::poll_fn,
@@ -29,22 +31,44 @@ use crate::{
         connections::upkeep::PING,
         nat::autonat::exchange::DrivenConnection,
         protocols::Streams,
-        transport::{self, Authenticated, Outbound, TransportSet, Unsecured},
+        transport::{self, Authenticated, Outbound, TransportSet, Unsecured, limits::SLOW_RATE},
     },
 };
 
+/// Number of bytes that a probe sends and gets back. That is more than the burst of a throttle, and takes
+/// four round trips on a new connection.
+const PROBE_BYTES: usize = 48 * 1024;
+
+/// Number of bytes that a probe sends at first. That doubles with each round trip, so a slow link is not
+/// filled for long.
+const PROBE_FIRST_BYTES: usize = PROBE_BYTES / 7;
+
+const _: () = assert!(PROBE_BYTES as u64 / limits::PROBE_DURATION.as_secs() < SLOW_RATE as u64);
+
+/// A measurement is discarded if this node is stalled for this long, since that could make a good path seem
+/// slow.
+const STALL: Duration = Duration::from_secs(1);
+
+/// Timeout for the handshake of a probe. Both transports send their first packet three times within this.
+const PROBE_HANDSHAKE: Duration = Duration::from_secs(4);
+
+/// Number of bytes in the last probe, which only tests whether a full packet passes.
+const LAST_PROBE_BYTES: usize = 2048;
+
+/// The measurements of one trial.
 pub(super) struct Probes {
     pub(super) streams: Streams,
+    /// The peer and the connection on trial, unless that is closed already.
     pub(super) suspect: (PeerId, Option<ConnectionId>),
     pub(super) witness: Option<Witness>,
     pub(super) outbound: Outbound,
 }
 
-/// A host that this node can dial.
+/// A host that this node can dial by both transports, to compare them.
 pub(super) struct Witness {
     pub(super) quic: Multiaddr,
     pub(super) tcp: Multiaddr,
-    /// QUIC has reached it, so a handshake that fails is evidence.
+    /// Whether QUIC has reached the host before, so that a failed handshake counts against QUIC.
     pub(super) has_quic: bool,
 }
 
@@ -59,11 +83,14 @@ impl Measure for Probes {
 
     async fn witness(&mut self) -> Option<(u32, u32)> {
         let Witness { quic, tcp, has_quic } = self.witness.take()?;
-        // With this node's key, the witness would take them for replacements of the connection that it has.
+        // Use a new key, or the witness would take these connections for replacements of the existing one.
         let (mut transport, driver) =
             transport::beside_node(&Keypair::generate_ed25519(), TransportSet::All, &self.outbound).ok()?;
         self.streams.spawn(driver);
-        let both = future::zip(anew(&mut transport, quic), anew(&mut transport, tcp));
+        let both = future::zip(
+            measure_new_connection(&mut transport, quic),
+            measure_new_connection(&mut transport, tcp),
+        );
         let (quic, tcp) = unless_stalled(both).await?;
         let quic = quic.or(has_quic.then_some(0))?;
         let tcp = tcp?;
@@ -72,52 +99,54 @@ impl Measure for Probes {
     }
 }
 
-/// `None` if this node has stood still meanwhile. That would count against whichever transport had not finished.
+/// Runs a measurement, but returns `None` if this node was stalled meanwhile. A stall would count against
+/// whichever transport had not finished.
 async fn unless_stalled<T>(measuring: impl Future<Output = T>) -> Option<T> {
     let mut measuring = pin!(measuring);
     loop {
         let began = Instant::now();
-        match timeout(limits::STALL / 4, &mut measuring).await {
-            _ if began.elapsed() > limits::STALL => return None,
+        match timeout(STALL / 4, &mut measuring).await {
+            _ if began.elapsed() > STALL => return None,
             None => {}
             done => return done,
         }
     }
 }
 
-/// The rate of a new connection, if there is one.
-fn anew(transport: &mut Authenticated, addr: Multiaddr) -> BoxFuture<'static, Option<u32>> {
+/// Dials a new connection and measures its rate. Returns `None` if the connection fails.
+fn measure_new_connection(transport: &mut Authenticated, addr: Multiaddr) -> BoxFuture<'static, Option<u32>> {
     let dial = transport.dial(addr, DialOpts { role: Endpoint::Dialer, port_use: PortUse::New });
     Box::pin(async move {
-        let (_, muxer) = timeout(limits::PROBE_HANDSHAKE, dial.ok()?).await?.ok()?;
+        let (_, muxer) = timeout(PROBE_HANDSHAKE, dial.ok()?).await?.ok()?;
         let mut connection = DrivenConnection(muxer);
         // A new connection permits a stream at once.
         let stream = poll_fn(|cx| connection.poll_open(cx)).now_or_never()?.ok()?;
         let stream = dialer_select_proto(stream, std::iter::once(PING), Version::V1)
             .map(|agreed| Ok(Unsecured::new(agreed.map_err(io::Error::other)?.1)));
-        future::or(rate(stream.boxed(), limits::PROBE).map(Some), connection.map(|()| None)).await
+        future::or(rate(stream.boxed(), limits::PROBE_DURATION).map(Some), connection.map(|()| None)).await
     })
 }
 
-/// The bytes a second that come back within `time`. A peer that knows no pings cannot be found slow.
+/// Returns the bytes per second that are echoed within `time`. A peer that does not support pings gets
+/// `u32::MAX`, so that it never counts as slow.
 async fn rate(stream: BoxFuture<'static, io::Result<Unsecured>>, time: Duration) -> u32 {
     let began = Instant::now();
     let mut sent = 0;
     let mut returned = 0;
-    let all = if time == limits::LAST_PROBE { limits::LAST_PROBE_BYTES } else { limits::PROBE_BYTES };
+    let all = if time == limits::LAST_PROBE_DURATION { LAST_PROBE_BYTES } else { PROBE_BYTES };
     let exchange = async {
         let mut stream = pin!(stream.await?);
         let mut bytes = [0; 1024];
         poll_fn(|cx| {
             while returned < all {
-                let most = all.min(limits::PROBE_FIRST_BYTES + 2 * returned);
+                let most = all.min(PROBE_FIRST_BYTES + 2 * returned);
                 while sent < most
                     && let Poll::Ready(count @ 1..) =
                         stream.as_mut().poll_write(cx, &bytes[..bytes.len().min(most - sent)])?
                 {
                     sent += count;
                 }
-                // Reading must go on while that is pending.
+                // Reading must go on while the flush is pending.
                 let _ = stream.as_mut().poll_flush(cx)?;
                 match ready!(stream.as_mut().poll_read(cx, &mut bytes))? {
                     0 => break,

@@ -1,9 +1,14 @@
-//! Begins trials, and carries out their verdicts.
+//! Starts a *trial* (see `trial.rs`) when a QUIC connection carries too little, and carries out its verdict.
 //!
-//! To *shun* an address is to refuse QUIC to it and from it. Dials, relays and hole punches then find TCP as they do
-//! where UDP is blocked, also with a peer of an earlier release.
+//! If TCP is better, the peer's address is *shunned*: the transport refuses QUIC to it and from it. Dials,
+//! relays and hole punches then fall back to TCP as they do where UDP is blocked, even with a peer of an
+//! earlier release.
 
-use std::{net::IpAddr, sync::atomic::Ordering::Relaxed, time::Instant};
+use std::{
+    net::IpAddr,
+    sync::atomic::Ordering::Relaxed,
+    time::{Duration, Instant},
+};
 
 use futures::FutureExt;
 use libp2p::{Multiaddr, PeerId, swarm::ConnectionId};
@@ -13,7 +18,7 @@ use super::{
     detours::twin,
     limits,
     probe::{Probes, Witness},
-    trial::{self, Rests, Verdict},
+    trial::{self, SymptomPauses, Verdict},
 };
 use crate::{
     base::logs,
@@ -28,34 +33,45 @@ use crate::{
     },
 };
 
+/// How long QUIC is refused for a shunned address. That outlasts the hole punches of the new connection.
+const SHUN_DURATION: Duration = Duration::from_secs(30 * 60);
+
+/// Interval at which a shunned peer is checked for a connection. Without one, the shun is lifted, since a bad
+/// path is better than none.
+const SHUN_CHECK: Duration = Duration::from_secs(20);
+
 pub(super) struct Replacing {
-    /// One at a time, or they would measure each other.
+    /// The running trial. There is only one at a time, or they would measure each other.
     trial: Option<Trial>,
-    rests: Rests,
-    /// The oldest first.
+    pauses: SymptomPauses,
+    /// The shunned addresses, the oldest first.
     shuns: Vec<Shun>,
-    /// Tells the transport.
+    /// Passes the shunned addresses to the transport.
     handshakes: Handshakes,
 }
 
 struct Trial {
     strain: Strain,
-    /// `None`: it is closed already.
+    /// The connection on trial, or `None` if it is closed already.
     connection: Option<ConnectionId>,
+    /// The host at which the two transports are compared.
     witness: Option<(PeerId, IpAddr)>,
-    /// The witness's address of TCP.
+    /// The TCP address of the witness.
     tcp: Option<Multiaddr>,
 }
 
+/// An address with which QUIC is refused.
 struct Shun {
     peer: PeerId,
     ip: IpAddr,
     until: Instant,
-    /// When to look whether the peer is connected.
+    /// When to check whether the peer is connected.
     due: Instant,
 }
 
 impl Paths {
+    /// Starts a trial for a connection with a symptom, unless a trial is running, the peer is on a local
+    /// network, or the symptom is being ignored.
     pub(super) fn on_strain(
         &mut self,
         strain: Strain,
@@ -63,15 +79,17 @@ impl Paths {
         network: &dyn Network,
         now: Instant,
     ) {
-        let (&Strain { peer, ip, symptom, .. }, table) = (&strain, &connections.table);
+        let Strain { peer, ip, symptom, .. } = strain;
+        let table = &connections.table;
         if self.replacing.trial.is_some()
             || connections.book.networks().is_neighbour(ip)
-            || !self.replacing.rests.allows(symptom, now)
+            || !self.replacing.pauses.allows(symptom, now)
         {
             return;
         }
         let connection = quic_connections(table, peer).max();
-        // A peer that is no host may be behind a NAT, which admits no new connection.
+        // Prefer a bootstrap peer or relay as the witness. Any other peer may be behind a NAT that admits no
+        // new connection.
         let is_host = |peer: &PeerId| connections.bootstraps.has(peer) || network.is_relay_in_use(peer);
         let hosts = std::iter::once(&peer).chain(table.peers.keys()).filter(|peer| is_host(peer));
         let (host, witness) = hosts.chain([&peer]).find_map(|host| self.witness(*host, connections)).unzip();
@@ -88,14 +106,19 @@ impl Paths {
         }
     }
 
-    /// A peer that comes through a relay may have given up its QUIC connection. Any packet there brings the reset that
-    /// tells so, and the next keep-alive is many seconds away.
+    /// Sends a packet on the direct QUIC connection to a peer that has just connected through a relay.
+    ///
+    /// That peer may have given up the direct connection. Any packet then provokes a reset, whereas the next
+    /// keep-alive is many seconds away.
     pub(super) fn nudge(&mut self, peer: PeerId, table: &ConnectionTable) {
-        if let Some(connection) = quic_connections(table, peer).max().filter(|_| self.tasks.has_room()) {
+        if let Some(connection) = quic_connections(table, peer).max()
+            && self.tasks.has_room()
+        {
             self.tasks.spawn(self.streams.open_on(peer, connection, PING).map(|_| None));
         }
     }
 
+    /// Returns a peer as a witness, if this node has dialled it directly outside its local networks.
     fn witness(&self, peer: PeerId, connections: &Connections) -> Option<((PeerId, IpAddr), Witness)> {
         let book = &connections.book;
         let (ip, addr) = self
@@ -112,10 +135,11 @@ impl Paths {
 
 impl Replacing {
     pub(super) fn new(handshakes: Handshakes, now: Instant) -> Self {
-        Replacing { trial: None, rests: Rests::new(now), shuns: Vec::new(), handshakes }
+        Replacing { trial: None, pauses: SymptomPauses::new(now), shuns: Vec::new(), handshakes }
     }
 
-    /// Returns where to dial a witness that loses its connection.
+    /// Carries out the verdict of the running trial. Returns the TCP address to dial if the witness loses its
+    /// QUIC connection.
     pub(super) fn on_verdict(
         &mut self,
         verdict: Verdict,
@@ -131,23 +155,25 @@ impl Replacing {
                     if self.shuns.len() == limits::ENTRIES {
                         self.shuns.remove(0);
                     }
-                    self.shuns.push(Shun {
-                        peer,
-                        ip,
-                        until: now + limits::SHUN,
-                        due: now + limits::SHUN_UNCONNECTED,
-                    });
-                    quic_connections(table, peer).for_each(|id| network.close(id));
+                    self.shuns.push(Shun { peer, ip, until: now + SHUN_DURATION, due: now + SHUN_CHECK });
+                    for id in quic_connections(table, peer) {
+                        network.close(id);
+                    }
                 }
-                self.tell_transport();
-                return quic_connections(table, witness?.0).next().and(tcp);
+                self.update_transport();
+                let (witness, _) = witness?;
+                if quic_connections(table, witness).next().is_some() {
+                    return tcp;
+                }
             }
             Verdict::Silent if strain.is_void.load(Relaxed) => {
                 logs::info!("no data reaches {} any more: closing that connection", strain.peer);
-                connection.into_iter().for_each(|id| network.close(id));
+                if let Some(id) = connection {
+                    network.close(id);
+                }
             }
-            Verdict::Slow => self.rests.on_slow(now),
-            Verdict::Silent | Verdict::Keep => self.rests.on_kept(strain.symptom, now),
+            Verdict::Slow => self.pauses.on_slow(now),
+            Verdict::Silent | Verdict::Keep => self.pauses.on_kept(strain.symptom, now),
         }
         None
     }
@@ -156,28 +182,29 @@ impl Replacing {
         self.shuns.iter().map(|shun| shun.due).min()
     }
 
+    /// Lifts the shuns that have expired, or whose peer is not connected.
     pub(super) fn poll(&mut self, table: &ConnectionTable, now: Instant) {
         while let Some(at) = self.shuns.iter().position(|shun| shun.due <= now) {
             let shun = &mut self.shuns[at];
-            shun.due = now + limits::SHUN_UNCONNECTED;
+            shun.due = now + SHUN_CHECK;
             let is_lost = !table.has(&shun.peer);
             if is_lost || now >= shun.until {
                 self.shuns.remove(at);
-                self.tell_transport();
+                self.update_transport();
             }
-            // The verdict has not helped, so the next one must wait.
+            // Shunning has not helped, so the next trial must wait.
             if is_lost {
-                self.rests.on_slow(now);
+                self.pauses.on_slow(now);
             }
         }
     }
 
-    fn tell_transport(&self) {
+    fn update_transport(&self) {
         self.handshakes.set_shunned(self.shuns.iter().map(|shun| shun.ip).collect());
     }
 }
 
-/// The direct ones of a peer.
+/// Returns the direct QUIC connections to a peer.
 fn quic_connections(table: &ConnectionTable, peer: PeerId) -> impl Iterator<Item = ConnectionId> {
     let all = table.peers.get(&peer).into_iter().flat_map(|entry| &entry.connections);
     all.filter(|(_, one)| scope::is_quic(&one.addr) && !scope::is_circuit(&one.addr)).map(|(id, _)| *id)

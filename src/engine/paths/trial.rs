@@ -1,47 +1,63 @@
-//! Whether a QUIC connection with a symptom is to be replaced. Pure: the caller measures.
+//! The *trial* of a QUIC connection that carries too little: decides whether to replace or close the
+//! connection. The caller does the I/O, through [`Measure`].
 //!
-//! A slow connection alone proves nothing, since its peer may be busy or its line slow. So two new connections to one
-//! host, the *witness*, are measured at the same time. They differ only in their transport.
+//! A slow connection alone proves nothing, since its peer may be busy or its link slow. So two new
+//! connections to one host, the *witness*, are measured at the same time. They differ only in their
+//! transport.
 
 use std::time::{Duration, Instant};
 
 use super::limits;
-use crate::net::transport::{gauge::Symptom, limits::SLOW_RATE};
+use crate::{
+    base::backoff::Backoff,
+    net::transport::{gauge::Symptom, limits::SLOW_RATE},
+};
+
+/// The factor by which TCP has to be faster to replace QUIC. Two flows that share a link differ by less.
+const TCP_ADVANTAGE: u32 = 4;
+
+/// How long a symptom is ignored after trials that found nothing. A trial costs up to 400 kB.
+const TRIAL_PAUSE: Backoff = Backoff::with_doublings(Duration::from_secs(15), 7);
+
+/// Minimum time for which symptoms are ignored if the link or the peer is slow by itself. A trial occupies
+/// such a link for some seconds.
+const SLOW_PAUSE: Duration = Duration::from_secs(120);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// Nothing better is known.
+    /// The connection is fast enough, or nothing better is known.
     Keep,
-    /// It is slow, and TCP is no remedy.
+    /// The connection is slow, and TCP is no remedy.
     Slow,
-    /// The line carries far more by TCP.
+    /// The network link carries far more by TCP.
     TcpIsBetter,
     /// The connection has returned nothing at all.
     Silent,
 }
 
-/// Rates are in bytes per second.
+/// The measurements that a trial needs. Rates are in bytes per second.
 pub(super) trait Measure {
-    /// The rate of the connection on trial, within this time.
+    /// Measures the rate of the connection on trial, for at most `time`.
     async fn suspect(&mut self, time: Duration) -> u32;
-    /// The rates of QUIC and of TCP at the witness, if both are known.
+    /// Measures the rates of QUIC and of TCP at the witness. Returns `None` unless both are known.
     async fn witness(&mut self) -> Option<(u32, u32)>;
 }
 
+/// Runs a trial.
 pub(super) async fn judge(mut measure: impl Measure) -> Verdict {
-    let rate = measure.suspect(limits::PROBE).await;
+    let rate = measure.suspect(limits::PROBE_DURATION).await;
     if rate >= SLOW_RATE {
         return Verdict::Keep;
     }
     let compared = measure.witness().await;
     let (quic, tcp) = compared.unwrap_or_default();
-    let is_beaten = |rate: u32| tcp >= SLOW_RATE && rate < SLOW_RATE.min(tcp / limits::TCP_ADVANTAGE);
+    let is_beaten = |rate: u32| tcp >= SLOW_RATE && rate < SLOW_RATE.min(tcp / TCP_ADVANTAGE);
     let is_worse = is_beaten(rate.max(quic));
     if !is_worse && rate > 0 {
         return if compared.is_some() { Verdict::Slow } else { Verdict::Keep };
     }
-    // An outage may have ended meanwhile, just in time for TCP.
-    match measure.suspect(if is_worse { limits::PROBE } else { limits::LAST_PROBE }).await {
+    // Measure again: an outage may have ended meanwhile, just in time to favour TCP.
+    match measure.suspect(if is_worse { limits::PROBE_DURATION } else { limits::LAST_PROBE_DURATION }).await {
         again if is_worse && is_beaten(again) => Verdict::TcpIsBetter,
         0 => Verdict::Silent,
         _ if !is_worse && compared.is_some() => Verdict::Slow,
@@ -49,34 +65,36 @@ pub(super) async fn judge(mut measure: impl Measure) -> Verdict {
     }
 }
 
-/// For each symptom, when a trial last found nothing, and for how long it is ignored. A mild one that is always there
-/// does not hide a grave one.
-pub(super) struct Rests([(Instant, Duration); 3]);
+/// For each symptom: when a trial last found no remedy, and for how long the symptom is ignored from then on.
+/// They are separate, so that a mild and permanent symptom does not hide a severe one.
+pub(super) struct SymptomPauses([(Instant, Duration); 3]);
 
-impl Rests {
+impl SymptomPauses {
     pub(super) fn new(now: Instant) -> Self {
-        Rests([(now, Duration::ZERO); _])
+        SymptomPauses([(now, Duration::ZERO); _])
     }
 
+    /// Whether a symptom may start a trial now.
     pub(super) fn allows(&self, symptom: Symptom, now: Instant) -> bool {
-        let (since, rest) = self.0[symptom as usize];
-        now >= since + rest
+        let (since, pause) = self.0[symptom as usize];
+        now >= since + pause
     }
 
-    /// Such a path has each symptom now and then.
+    /// Ignores all symptoms for a while, since a path that is slow by itself shows each of them now and then.
     pub(super) fn on_slow(&mut self, now: Instant) {
         for symptom in [Symptom::Trickle, Symptom::Loss, Symptom::Void] {
             self.on_kept(symptom, now);
-            let (_, rest) = &mut self.0[symptom as usize];
-            *rest = limits::SLOW_REST.max(*rest);
+            let (_, pause) = &mut self.0[symptom as usize];
+            *pause = SLOW_PAUSE.max(*pause);
         }
     }
 
+    /// Ignores a symptom for a time that grows while the symptom keeps coming back.
     pub(super) fn on_kept(&mut self, symptom: Symptom, now: Instant) {
-        let (since, rest) = &mut self.0[symptom as usize];
-        let has_lasted = now < *since + *rest + limits::TRIAL_REST.most;
+        let (since, pause) = &mut self.0[symptom as usize];
+        let has_lasted = now < *since + *pause + TRIAL_PAUSE.most;
         *since = now;
-        *rest = limits::TRIAL_REST.after(if has_lasted { *rest } else { Duration::ZERO });
+        *pause = TRIAL_PAUSE.after(if has_lasted { *pause } else { Duration::ZERO });
     }
 }
 
@@ -120,13 +138,13 @@ mod tests {
     #[test]
     fn a_lasting_symptom_costs_few_trials_and_hides_no_other() {
         let start = Instant::now();
-        let (mut rests, mut trials) = (Rests::new(start), 0);
+        let (mut pauses, mut trials) = (SymptomPauses::new(start), 0);
         for now in (0..24 * 3600).map(|second| start + Duration::from_secs(second)) {
-            if rests.allows(Symptom::Trickle, now) {
-                rests.on_kept(Symptom::Trickle, now);
+            if pauses.allows(Symptom::Trickle, now) {
+                pauses.on_kept(Symptom::Trickle, now);
                 trials += 1;
             }
-            assert!(rests.allows(Symptom::Void, now));
+            assert!(pauses.allows(Symptom::Void, now));
         }
         assert_eq!(trials, 52);
     }

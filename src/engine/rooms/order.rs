@@ -1,13 +1,17 @@
-//! The ordering stage of a room: live, recovered and stored messages pass it, and leave in their authors' order. Pure.
+//! The ordering stage of a room. Live, fetched and stored messages pass through it, and leave for the room's
+//! log in their authors' order. It does no I/O and takes the time as an argument.
 //!
-//! A post whose number follows the previous one is appended to the log at once. Any other post is held, and neighbours are
-//! asked in a [`Round`]. There are two cases:
+//! A *post* is a validated envelope, which has any number of lines. An author numbers its lines from 0 after
+//! each start, and one such sequence is a *run*. A post whose number follows the previous one is appended to
+//! the log at once. Any other post is *held*, and neighbours are asked in a [`Round`]. There are two cases:
 //!
-//! - **A beginning**: the first post of an author or of a run, or one without a number. Nothing tells whether something came before
-//!   it, so it waits only until the neighbours have answered.
+//! - **A beginning**: the first post of an author or of a run, or a post without a number. Nothing shows
+//!   whether something came before it, so it waits only until the neighbours have answered.
 //! - **A hole**: numbers are missing. They are given up when no member of a private room has them, or after
-//!   [`limits::ORDER_PATIENCE`]. That is a gap, unless they were said before this node listened. Such numbers are waited for
-//!   only if a reader that resumes would miss them. [`Occasion::release`] decides both cases.
+//!   [`limits::ORDER_PATIENCE`]. That is reported as a *gap*, unless the lines were written before this node
+//!   listened. Such older lines are awaited only if a resuming reader would miss them.
+//!
+//! [`Trigger::release`] decides both cases.
 
 mod author_clock;
 mod listening;
@@ -25,8 +29,8 @@ pub(crate) use self::round::Neighbours;
 use self::{
     listening::Listening,
     round::Round,
-    sequence::{Sequence, Stage},
-    waiting::Occasion,
+    sequence::{Sequence, SharedState},
+    waiting::Trigger,
 };
 use super::{
     history::{ledger::Ledger, limits::RUNS, runs::End, window::Progress},
@@ -47,12 +51,20 @@ use crate::{
     engine::api::start_point::LineInfo,
 };
 
+/// Maximum number of tracked authors that have been silent for [`limits::AUTHOR_SILENCE`]. If one of these
+/// returns, the lines that it wrote meanwhile count as a gap.
+const ORDER_SILENT_AUTHORS: usize = 64;
+
+/// The ordering stage of one room.
 pub(crate) struct Order {
+    /// The state of each author, by [`sequence::key_of`].
     sequences: FlatMap<Author, Box<Sequence>>,
+    /// The record of which lines of each run have arrived.
     pub(crate) ledger: Ledger,
     pub(crate) listening: Listening,
-    /// This node has compared its history with a neighbour since it was last alone.
+    /// Whether this node has compared its history with a neighbour since it was last alone.
     is_settled: bool,
+    /// The request for missing lines that is in progress.
     round: Option<Round>,
     /// The earliest time of the next round.
     next_round: Instant,
@@ -60,20 +72,21 @@ pub(crate) struct Order {
     due: Option<Instant>,
     /// Bytes of the held posts.
     bytes: usize,
+    /// Released posts that the log has yet to take.
     ready: VecDeque<Appended>,
 }
 
-/// What to ask neighbours for.
+/// A request for missing lines, which the caller of [`Order::poll`] sends to `peers`.
 pub(crate) struct Question {
     pub(crate) peers: Vec<PeerId>,
-    /// The missing lines were said after this time.
+    /// The missing lines were written after this time.
     pub(crate) from: Timestamp,
-    /// Readers wait for the lines said after this time, so those are wanted even if the history has no room for them.
+    /// Readers wait for the lines written after this time, so those are wanted even if the history is full.
     pub(crate) needed: Timestamp,
 }
 
 impl Order {
-    /// For a room that is joined at `start`.
+    /// Creates the ordering stage of a room that is joined at `start`.
     pub(crate) fn new(start: Steady, now: Instant) -> Self {
         Order {
             sequences: FlatMap::default(),
@@ -88,33 +101,49 @@ impl Order {
         }
     }
 
-    /// Holds or releases a post. `is_new`: the post has not been here before, so it is appended even if it is late.
+    /// Holds or releases a post. If `is_new`, this node has not seen the post before, and appends it even if
+    /// it is late.
     ///
-    /// A released post gets its offset at once. The log takes it from [`Self::next_appended`], for `Readers::deliver`.
+    /// A released post gets its offset at once. The log takes it from [`Self::next_appended`], for
+    /// `Readers::deliver`.
     pub(crate) fn push(&mut self, post: Post, is_new: bool, now: Instant) {
         let key = sequence::key_of(&post);
         self.note_runs(&post, &[]);
         if !self.sequences.contains_key(&key) {
             let since = self.sequences.values().map(|sequence| sequence.waits_since);
             let silent = since.filter(|since| now > *since + limits::AUTHOR_SILENCE).count();
-            if self.sequences.len() >= limits::ORDER_AUTHORS || silent > limits::ORDER_SILENT_AUTHORS {
+            if self.sequences.len() >= limits::ORDER_AUTHORS || silent > ORDER_SILENT_AUTHORS {
                 self.evict(now);
             }
             self.sequences.insert(key, Box::new(Sequence::new(post.author, now)));
         }
-        // What an answer brings needs no further question.
-        let arrived = self.round.as_ref().filter(|_| !post.is_live()).map_or(now, |round| round.began);
-        let (is_own, (sequences, mut stage)) = (post.is_own(), self.stage(now));
+        // A post that was fetched during a round counts as part of that round, and needs no further one.
+        let arrived = match &self.round {
+            Some(round) if !post.is_live() => round.began,
+            _ => now,
+        };
+        let is_own = post.is_own();
+        let (sequences, mut shared) = self.split(now);
         let Some(sequence) = sequences.get_mut(&key) else { return };
         if features::MQTT.is_built && post.origin == Origin::Gossip {
             sequence.clock.on_live(post.time, now);
         }
         let before = sequence.bytes;
-        if let Some(late) = sequence.hold(post, arrived, &stage).filter(|_| is_new) {
-            stage.give(late);
+        if let Some(late) = sequence.hold(post, arrived, &shared)
+            && is_new
+        {
+            shared.append(late);
         }
-        let occasion = if is_own { Occasion::Written } else { Occasion::None };
-        while occasion.release(sequence, &mut stage) || is_own && sequence.let_own_overtake() {}
+        let trigger = if is_own { Trigger::Written } else { Trigger::None };
+        loop {
+            if trigger.release(sequence, &mut shared) {
+                continue;
+            }
+            // A line that this node has just written never waits, so it overtakes the posts that still do.
+            if !is_own || !sequence.let_own_overtake() {
+                break;
+            }
+        }
         let after = sequence.bytes;
         self.bytes = self.bytes + after - before;
         if after > 0 {
@@ -122,6 +151,7 @@ impl Order {
         }
     }
 
+    /// Returns the next released post.
     pub(crate) fn next_appended(&mut self) -> Option<Appended> {
         let appended = self.ready.pop_front();
         if appended.is_none() {
@@ -130,11 +160,14 @@ impl Order {
         appended
     }
 
-    /// Notes what a post tells about the order of its author's runs. `goodbyes`: the ends of earlier runs that the post lists.
+    /// Records what a post shows about the order of its author's runs. `goodbyes` are the ends of earlier
+    /// runs that the post lists.
     pub(crate) fn note_runs(&mut self, post: &Post, goodbyes: &[Post]) {
         self.ledger.run_order.note_endings(post, goodbyes);
         if self.ledger.run_order.take_change() {
-            self.sequences.values_mut().for_each(|sequence| sequence.sort(&self.ledger));
+            for sequence in self.sequences.values_mut() {
+                sequence.sort(&self.ledger);
+            }
         }
     }
 
@@ -146,12 +179,12 @@ impl Order {
             Some(run) => run.end == End::Open || run.next < goodbye.place.number,
             // This node may have had all lines of the run.
             None if goodbye.said.at < self.ledger.floor(id, 0) => false,
-            // In a large room, the runs from before would push out those that matter.
+            // In a large room, old runs would push the runs that matter out of the ledger.
             None => self.ledger.len() < RUNS / 2 || self.needed(&LineInfo::first_of(goodbye)) < u32::MAX,
         }
     }
 
-    /// Gives a held post the message of a later version.
+    /// Replaces the message of a held post by `version`, if that is a later revision of the same line.
     pub(crate) fn replace(&mut self, version: &Post) {
         if let Some(sequence) = self.sequences.get_mut(&sequence::key_of(version)) {
             self.bytes -= sequence.bytes;
@@ -160,26 +193,27 @@ impl Order {
         }
     }
 
-    /// Bytes of the posts that are held.
+    /// Returns the bytes of the held posts.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Frees memory: gives up the first hole of the author with the most held bytes. Holes that are no gap go first.
+    /// Frees memory by giving up the first hole of the author with the most held bytes. Holes that would not
+    /// be reported as a gap are given up first.
     pub(crate) fn relieve(&mut self, now: Instant) {
-        let (sequences, mut stage) = self.stage(now);
+        let (sequences, mut shared) = self.split(now);
         if let Some(largest) =
             sequences.values_mut().max_by_key(|sequence| (sequence.waits_without_gap(), sequence.bytes))
         {
-            Occasion::Forced.release(largest, &mut stage);
+            Trigger::Forced.release(largest, &mut shared);
         }
-        self.release(Occasion::None, now);
+        self.release(Trigger::None, now);
     }
 
-    /// Gives up all holes: this node leaves the room.
+    /// Gives up all holes, because this node leaves the room.
     pub(crate) fn end(&mut self, now: Instant) {
         self.ledger.is_ending = true;
-        self.release(Occasion::Forced, now);
+        self.release(Trigger::Forced, now);
         debug_assert_eq!(self.bytes, 0, "a forced release leaves no post held");
     }
 
@@ -187,32 +221,33 @@ impl Order {
         self.is_settled
     }
 
-    /// Neighbours may have what this node has never heard of.
+    /// Records that neighbours may have messages that this node has never heard of.
     pub(crate) fn unsettle(&mut self) {
         self.is_settled = false;
     }
 
-    /// This node has all that a neighbour has of the time before `until`.
+    /// Records that this node has all of a neighbour's messages from before `until`.
     pub(crate) fn on_compared(&mut self, until: Timestamp, now: Instant) {
         self.is_settled |= until == Timestamp::END;
-        self.release(Occasion::Compared(until), now);
+        self.release(Trigger::Compared(until), now);
     }
 
-    /// A neighbour has sent all the lines that it has up to a time, and has more.
+    /// Records that a neighbour has sent all its lines up to `until`, and has more.
     pub(crate) fn on_fetched(&mut self, until: Timestamp, now: Instant) {
-        self.release(Occasion::Fetched(until), now);
+        self.release(Trigger::Fetched(until), now);
     }
 
-    /// An exchange has succeeded. `is_fetching`: the exchange has brought something, or the neighbour still fetches from others.
+    /// Records a successful history exchange. `is_fetching` says that the exchange has brought something, or
+    /// that the neighbour is still fetching from others.
     pub(crate) fn on_exchanged(&mut self, is_fetching: bool, now: Instant) {
         if let Some(round) = &mut self.round {
             round.active = now;
-            round.has_hope |= is_fetching;
+            round.is_spreading |= is_fetching;
         }
     }
 
-    /// A neighbour has nothing more to send, or cannot be asked. `began`: when the neighbour was last asked. `is_answer`:
-    /// the neighbour would have the messages if it could get them.
+    /// Records that a neighbour has nothing more to send, or cannot be asked. `began` is when it was last
+    /// asked. `is_answer` says that its answer is complete: it would have the messages if it could get them.
     pub(crate) fn on_answer(&mut self, peer: &PeerId, began: Instant, is_answer: bool, now: Instant) {
         if let Some(round) = self.round.as_mut().filter(|round| round.began <= began) {
             round.on_answer(peer, is_answer);
@@ -220,21 +255,21 @@ impl Order {
         }
     }
 
-    /// A neighbour is still fetching from others, so what it lacks now it may have in a moment.
+    /// Records that a neighbour is still fetching from others, so it may soon have what it lacks now.
     pub(crate) fn on_fetching(&mut self) {
         if let Some(round) = &mut self.round {
-            round.is_early = true;
+            round.has_early_answer = true;
         }
     }
 
-    /// A neighbour has reported that [`Self::awaits_neighbour`] is true at its end.
+    /// Records that [`Self::awaits_neighbour`] is true at a neighbour.
     pub(crate) fn on_passed_on(&mut self) {
         if let Some(round) = &mut self.round {
-            round.is_passed_on = true;
+            round.neighbour_awaits_author = true;
         }
     }
 
-    /// A neighbour has answered without its disk, so it may have the missing messages after all.
+    /// Records that a neighbour has answered without its disk, which may have the missing messages.
     pub(crate) fn on_disk_away(&mut self) {
         if let Some(round) = &mut self.round {
             round.has_partial_answer = true;
@@ -246,23 +281,26 @@ impl Order {
         self.sequences.values().any(|sequence| sequence.is_waiting() && is_neighbour(&sequence.author))
     }
 
-    /// When [`Self::poll`] has something to do.
+    /// Returns when [`Self::poll`] next has something to do.
     pub(crate) fn next_timeout(&self) -> Option<Instant> {
         self.due
     }
 
-    /// Ends the waits that are over, and begins a round if others remain.
+    /// Releases the posts whose wait is over. If others remain and a new round is due, begins that round and
+    /// returns the request to send.
     pub(crate) fn poll(&mut self, neighbours: &Neighbours, now: Instant) -> Option<Question> {
         // The ledger and the readers may have changed.
-        self.release(Occasion::None, now);
+        self.release(Trigger::None, now);
         if neighbours.peers.is_empty() {
             self.round = None;
-            self.release(Occasion::Alone, now);
+            self.release(Trigger::Alone, now);
         } else if let Some(round) = self.round.take() {
             let state = round.state(neighbours, now);
-            self.is_settled |= state.has_ended && !round.is_early || state.ends_beginnings;
-            self.release(Occasion::Asked(&round, state), now);
-            self.round = Some(round).filter(|_| !state.has_ended && self.bytes > 0);
+            self.is_settled |= state.has_ended && !round.has_early_answer || state.ends_beginnings;
+            self.release(Trigger::Asked(&round, state), now);
+            if !state.has_ended && self.bytes > 0 {
+                self.round = Some(round);
+            }
         }
         let tick = if neighbours.peers.is_empty() { limits::ORDER_PACE } else { limits::ORDER_TICK };
         self.due = (self.bytes > 0).then_some(now + tick);
@@ -275,13 +313,15 @@ impl Order {
         Some(question)
     }
 
-    /// Whether a live post of the same author shows that a recovered post is no older than a neighbour says.
+    /// Whether a live post of the same author shows that a fetched post is no older than the neighbour
+    /// claims.
     pub(crate) fn vouches_for(&self, post: &Post) -> bool {
         let live = self.sequences.get(&author_of(&post.author)).and_then(|sequence| sequence.live);
         live.is_some_and(|(time, at)| post.time >= time.back(post.said.age(at) + limits::CLOCK_SLACK))
     }
 
-    /// The number from which on the lines of a run would be missed, given its first line.
+    /// Returns the lowest line number of a run that this node or a reader would miss, or `u32::MAX` if there
+    /// is none. `first` describes the run's first line.
     pub(crate) fn needed(&self, first: &LineInfo) -> u32 {
         let author = first.end.author;
         let run = first.end.next.run;
@@ -293,20 +333,22 @@ impl Order {
         heard.unwrap_or(u32::MAX).min(self.listening.unread_from(first))
     }
 
+    /// Returns how far this node has come in an author's current run.
     pub(crate) fn progress(&self, author: &PeerId) -> Progress {
         self.sequences.get(&author_of(author)).map_or_else(Progress::default, |sequence| sequence.progress())
     }
 
-    /// The lines of an author's latest run that this node has.
+    /// Returns which lines of an author's latest run have arrived.
     pub(crate) fn arrived(&self, author: &PeerId) -> Option<&Spans> {
         self.sequences.get(&author_of(author)).map(|sequence| &sequence.arrived)
     }
 
-    /// What the clock of a post's author shows now, if gossip has brought any post of that author.
+    /// Estimates what the clock of a post's author shows now, if any post of that author has come by gossip.
     pub(crate) fn author_time(&self, post: &Post, now: Instant) -> Option<Timestamp> {
         self.sequences.get(&sequence::key_of(post))?.clock.read(now)
     }
 
+    /// Combines the needs of all waiting authors into one request. Returns `None` if no request is due.
     fn question(&self, neighbours: &Neighbours, now: Instant) -> Option<Question> {
         let mut question = Question { peers: Vec::new(), from: Timestamp::END, needed: Timestamp::END };
         let mut authors = Vec::new();
@@ -322,32 +364,34 @@ impl Order {
         (!authors.is_empty()).then_some(question)
     }
 
-    fn stage(&mut self, now: Instant) -> (&mut FlatMap<Author, Box<Sequence>>, Stage<'_>) {
+    /// Borrows the sequences and their shared state separately.
+    fn split(&mut self, now: Instant) -> (&mut FlatMap<Author, Box<Sequence>>, SharedState<'_>) {
         let Order { sequences, ledger, listening, ready, is_settled, .. } = self;
         let is_crowded = sequences.len() >= limits::ORDER_AUTHORS;
-        (sequences, Stage { ledger, listening, ready, is_settled: *is_settled, is_crowded, now })
+        (sequences, SharedState { ledger, listening, ready, is_settled: *is_settled, is_crowded, now })
     }
 
     /// Releases the posts that have waited enough, and the posts that follow them.
-    fn release(&mut self, occasion: Occasion<'_>, now: Instant) {
-        let (sequences, mut stage) = self.stage(now);
+    fn release(&mut self, trigger: Trigger<'_>, now: Instant) {
+        let (sequences, mut shared) = self.split(now);
         let mut waiting: Vec<_> = sequences.values_mut().filter(|sequence| sequence.is_waiting()).collect();
-        // By time, so that a conversation reads as it went.
+        // Release in the order of timestamps, so that a conversation reads as it happened.
         while let Some(at) = (0..waiting.len()).min_by_key(|at| waiting[*at].first_time()) {
-            if !occasion.release(waiting[at], &mut stage) {
+            if !trigger.release(waiting[at], &mut shared) {
                 waiting.swap_remove(at);
             }
         }
         self.bytes = self.sequences.values().map(|sequence| sequence.bytes).sum();
     }
 
-    /// Makes room for an author.
+    /// Evicts the author that has been idle longest, and releases its held posts. Authors without held posts
+    /// are evicted first.
     fn evict(&mut self, now: Instant) {
         let least =
             self.sequences.iter().min_by_key(|(_, sequence)| (sequence.is_waiting(), sequence.waits_since));
         let key = least.map_or(0, |(key, _)| *key);
         let Some(mut sequence) = self.sequences.remove(&key) else { return };
         self.bytes -= sequence.bytes;
-        while Occasion::Forced.release(&mut sequence, &mut self.stage(now).1) {}
+        while Trigger::Forced.release(&mut sequence, &mut self.split(now).1) {}
     }
 }

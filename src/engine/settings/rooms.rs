@@ -1,39 +1,39 @@
-//! The rooms that settings name, by their names or by invitations.
+//! Parses the values of options such as `--room`, each of which is the name of a room or an invitation.
 
 use libp2p::{Multiaddr, PeerId};
 
 use super::{addresses::dialable, at_most, error::ConfigError};
 use crate::base::model::{Invitation, Room, Secret, limits};
 
-/// The rooms that options name.
+/// The rooms that an option names, and what their invitations contain.
 #[derive(Default)]
 pub(crate) struct Named {
     pub(crate) rooms: Vec<Room>,
-    /// Members that invitations name.
+    /// The addresses of members, from the invitations.
     pub(crate) invited: Vec<Multiaddr>,
-    /// The peers of their marks.
+    /// The inviters that, according to their invitations, can be found in the mainline DHT.
     pub(crate) inviters: Vec<(Room, PeerId)>,
     pub(crate) secrets: Vec<(Room, Secret)>,
 }
 
+/// Parses room names and invitations, and drops duplicate rooms. Without `values`, it uses `default`.
 pub(crate) fn named_rooms(values: &[String], default: &[&str]) -> Result<Named, ConfigError> {
     let mut named = Named::default();
-    let names: Vec<&str> = match values.is_empty() {
-        true => default.to_vec(),
-        false => values.iter().map(String::as_str).collect(),
-    };
+    let names: Vec<&str> =
+        if values.is_empty() { default.to_vec() } else { values.iter().map(String::as_str).collect() };
     for name in names {
-        let room: Room = match Invitation::is_meant(name) {
-            true => {
-                let mut invitation: Invitation = name.parse()?;
-                if let Some(inviter) = Invitation::take_mark(&mut invitation.addrs) {
-                    named.inviters.push((invitation.room.clone(), inviter));
-                }
-                named.invited.extend(invitation.addrs.into_iter().filter(|addr| dialable(addr).is_ok()));
-                named.secrets.extend(invitation.secret.map(|secret| (invitation.room.clone(), secret)));
-                invitation.room
+        let room: Room = if Invitation::is_meant(name) {
+            let mut invitation: Invitation = name.parse()?;
+            if let Some(inviter) = Invitation::take_mark(&mut invitation.addrs) {
+                named.inviters.push((invitation.room.clone(), inviter));
             }
-            false => Room::read(name)?,
+            named.invited.extend(invitation.addrs.into_iter().filter(|addr| dialable(addr).is_ok()));
+            if let Some(secret) = invitation.secret {
+                named.secrets.push((invitation.room.clone(), secret));
+            }
+            invitation.room
+        } else {
+            Room::read(name)?
         };
         if !named.rooms.contains(&room) {
             named.rooms.push(room);

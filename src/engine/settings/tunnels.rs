@@ -1,4 +1,5 @@
-//! Forwarded ports, what peers may use of this node through tunnels, and which nodes are its fleet.
+//! Parses the options for tunnels: the ports that this node forwards to peers, the services that peers may
+//! use here, and the *fleet* of nodes that this node controls.
 
 use std::{fmt, net::SocketAddr, str::FromStr};
 
@@ -10,35 +11,38 @@ use crate::{
     engine::limits,
 };
 
-/// From `--allow-forward`, `--operator` and `--fleet`.
+/// The values of `--allow-forward`, `--operator` and `--fleet`.
 #[derive(Clone, Debug, Default)]
 pub struct TunnelConfig {
+    /// The services of this node, each with the peers that may use it.
     pub grants: Vec<(Service, Grantee)>,
+    /// The nodes that this node controls.
     pub fleet: Vec<Grantee>,
 }
 
-/// A TCP or UDP port, written `[HOST:]PORT[/udp]`. The host is an IP address, and 127.0.0.1 if it is left out.
+/// A TCP or UDP port, written `[HOST:]PORT[/udp]`. The host is an IP address, and 127.0.0.1 if it is left
+/// out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Port {
     pub addr: SocketAddr,
     pub is_udp: bool,
 }
 
-/// From `--forward`.
+/// A value of `--forward`: a local port that leads to a port of a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ForwardRule {
     pub(crate) listen: Port,
-    /// It was written without an IP address, and so means loopback in both families.
+    /// Whether `listen` was written without an IP address, and so means loopback in both IP families.
     pub(crate) is_localhost: bool,
     pub(crate) peer: PeerId,
     pub(crate) port: Port,
 }
 
-/// What a channel leads to at the other peer.
+/// The destination of a tunnel's channel at the other peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Service {
     Port(Port),
-    /// What a program serves: a letter, then letters, digits and `-_.`.
+    /// A service of a program. The name is a letter, followed by letters, digits and `-_.`.
     Named(String),
     /// JSON lines, as on the control socket. Written `/control`.
     Control,
@@ -53,9 +57,9 @@ impl TunnelConfig {
         fleet: &[String],
     ) -> Result<Self, ConfigError> {
         let mut config = TunnelConfig::default();
-        // Otherwise the options were refused before.
+        // A build without tunnels has already rejected these options.
         if features::HAS_TUNNELS {
-            each("allow-forward", allow_forward, &mut |value| {
+            parse_each("allow-forward", allow_forward, &mut |value| {
                 let (port, peer, dir) = rule_parts(value);
                 if port.is_empty() || dir.is_some() {
                     return Err(format!("'{value}' is not like '22 from PEER'"));
@@ -63,27 +67,33 @@ impl TunnelConfig {
                 config.grants.push((Service::Port(port.parse()?), grantee(peer)?));
                 Ok(())
             })?;
-            each("operator", operator, &mut |value| {
-                config.grants.push((Service::Control, grantee(value)?));
-                grantee(value).map(|operator| config.grants.push((Service::Metrics, operator)))
+            parse_each("operator", operator, &mut |value| {
+                let operator = grantee(value)?;
+                config.grants.push((Service::Control, operator.clone()));
+                config.grants.push((Service::Metrics, operator));
+                Ok(())
             })?;
-            each("fleet", fleet, &mut |value| grantee(value).map(|node| config.fleet.push(node)))?;
+            parse_each("fleet", fleet, &mut |value| {
+                config.fleet.push(grantee(value)?);
+                Ok(())
+            })?;
         }
         Ok(config)
     }
 }
 
 impl ForwardRule {
-    /// The parts of `LOCAL PEER:PORT`, as slices of it.
+    /// Splits `LOCAL PEER:PORT` into its three parts.
     pub(crate) fn parts(value: &str) -> Option<[&str; 3]> {
         let (local, target) = value.trim().split_once(char::is_whitespace)?;
         target.split_once(':').map(|(peer, port)| [local, peer.trim(), port])
     }
 
+    /// Parses all values of `--forward`.
     pub(crate) fn all(values: &[String]) -> Result<Vec<Self>, ConfigError> {
         let mut rules: Vec<Self> = Vec::new();
         if features::FORWARD.is_built {
-            each("forward", values, &mut |value| {
+            parse_each("forward", values, &mut |value| {
                 let wrong = || format!("'{value}' is not like '2222 PEER:22', with a contact or a peer ID");
                 let [local, peer, port] = Self::parts(value).ok_or_else(wrong)?;
                 let ([listen, port], is_localhost) = Port::ends(local, port)?;
@@ -104,7 +114,8 @@ impl ForwardRule {
 }
 
 impl Port {
-    /// The two ends of a forward, which is for UDP if one of them says so; and whether the local one lacks an IP address.
+    /// Parses the two ends of a forward, which are both UDP if either is. Also returns whether the local end
+    /// was written without an IP address.
     pub(crate) fn ends(local: &str, remote: &str) -> Result<([Port; 2], bool), String> {
         let ends: [Port; 2] = [local.parse()?, remote.parse()?];
         let is_udp = ends[0].is_udp || ends[1].is_udp;
@@ -112,13 +123,14 @@ impl Port {
     }
 }
 
-fn each(
+/// Calls `parse_value` for each value of an option, and adds the option's name to an error.
+fn parse_each(
     option: &'static str,
     values: &[String],
-    take: &mut dyn FnMut(&str) -> Result<(), String>,
+    parse_value: &mut dyn FnMut(&str) -> Result<(), String>,
 ) -> Result<(), ConfigError> {
     at_most(option, values.len(), limits::GRANTS)?;
-    values.iter().try_for_each(|value| take(value)).map_err(|why| ConfigError::Grant { option, why })
+    values.iter().try_for_each(|value| parse_value(value)).map_err(|why| ConfigError::Grant { option, why })
 }
 
 fn grantee(text: &str) -> Result<Grantee, String> {
@@ -146,21 +158,21 @@ impl fmt::Display for Port {
 }
 
 impl Service {
-    /// A service of a program.
+    /// Creates the service of a program from its name.
     ///
     /// # Errors
-    /// A sentence that quotes the name and says what one consists of.
+    /// A sentence that quotes the name and says what a valid name consists of.
     pub fn named(name: &str) -> Result<Self, String> {
         let is_valid = name.len() <= limits::SERVICE_NAME_BYTES
             && name.as_bytes().first().is_some_and(u8::is_ascii_alphabetic)
             && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
         let most = limits::SERVICE_NAME_BYTES;
-        match is_valid {
-            true => Ok(Service::Named(name.into())),
-            false => Err(format!(
+        if !is_valid {
+            return Err(format!(
                 "'{name}' is not the name of a service: up to {most} letters, digits and -_., a letter first"
-            )),
+            ));
         }
+        Ok(Service::Named(name.into()))
     }
 
     pub fn is_udp(&self) -> bool {

@@ -1,10 +1,13 @@
-//! An incomplete file with the hashes of its pieces, or an incomplete folder with a checkpoint. Both are hidden, in the directory
-//! of the complete one. All functions block.
+//! A file or folder that is being received, with the data that is needed to resume it.
 //!
-//! A checkpoint is written when all before it is synced. It has [`CHECKPOINT`], and six numbers of 8 bytes, big-endian: the
-//! offset, and of the [`Unpacker`] the bytes written, the length of the head, the reason to drop the file or 0, the count of
-//! unnamed exceptions, and the length of the named ones. Then follow the head, the named exceptions, and what has arrived of
-//! the next piece. Version 1 has only the first three numbers.
+//! An incomplete file is accompanied by the hashes of its pieces, and an incomplete folder by a checkpoint.
+//! All of these are hidden files in the destination directory. All functions block.
+//!
+//! A checkpoint is written once everything before it is synced. It has [`CHECKPOINT`], and six big-endian
+//! numbers of 8 bytes. The first is the offset. The others are the state of the [`Unpacker`]: the bytes
+//! written, the length of the head, the reason to drop the file or 0, the count of unnamed exceptions, and
+//! the length of the named ones. Then follow the head, the named exceptions, and what has arrived of the next
+//! piece. Version 1 has only the first three numbers.
 
 use std::{
     fs::{self, File},
@@ -40,64 +43,83 @@ use crate::{
     engine::{api::TransferState, limits::FILE_NAME_TRIES},
 };
 
+/// Number of inodes that a transfer leaves free, or a tenth of all on a smaller file system. It is more than
+/// one piece of a folder can use.
+const FILE_SPARE_INODES: u64 = 20_000;
+
+/// Number of bytes between two syncs.
 const SYNC_BYTES: u64 = limits::PIECES_PER_SYNC * PIECE;
 
 const CHECKPOINT: &[u8] = b"warren folder 2\n";
 const CHECKPOINT_1: &[u8] = b"warren folder 1\n";
 
+/// An incompletely received file or folder.
 pub(super) struct PartialFile {
     /// The file or the folder.
     data: File,
     contents: Contents,
+    /// The size of the complete file or archive.
     size: u64,
-    /// The bits of a mode that the group gets: those that it has in a directory that hands its group down, or none.
+    /// The permission bits that the group gets: those that it has on the directory if that is setgid, and
+    /// otherwise none.
     group: u32,
-    /// Bytes that are verified and written: whole pieces.
+    /// The number of bytes that are verified and written. Only whole pieces count.
     pub(super) offset: u64,
-    /// Bytes of the next piece that are in the worker's buffer, and not verified yet.
+    /// The number of bytes of the next piece that are in the worker's buffer, and not verified yet.
     pub(super) begun: usize,
 }
 
 enum Contents {
-    /// With the file of hashes.
+    /// A single file, with the file that has the hashes of its pieces.
     File(File),
-    /// With the path of the checkpoint.
+    /// A folder or a bundle of files, with the path of its checkpoint.
     Archive(Box<Unpacker>, PathBuf),
 }
 
 impl PartialFile {
-    /// Opens or creates it, and puts what has arrived of the next piece into `buffer`.
+    /// Opens or creates the incomplete file or folder, and puts what has arrived of the next piece into
+    /// `buffer`.
     pub(super) fn open(record: &Record, buffer: &mut [u8]) -> io::Result<Self> {
         let dir = os_text::decode(record.dir());
         files::make_private_dir(&dir)?;
         let mode = fs::metadata(dir)?.mode();
         let group = if mode & Mode::SGID.bits() == 0 { 0 } else { mode & 0o070 };
-        let path = record.beside("part");
-        let beside = record.beside("hashes");
+        let path = record.hidden_path("part");
+        let resume_path = record.hidden_path("hashes");
         let size = record.transfer.size;
         let mut offset = 0;
         let mut begun = 0;
         let (data, contents) = if record.traits.kind.is_archive() {
-            let checkpoint = match store::read(&beside, 2 * PIECE) {
+            let checkpoint = match store::read(&resume_path, 2 * PIECE) {
                 Err(e) if e.kind() == io::ErrorKind::NotFound => Vec::new(),
                 bytes => bytes?,
             };
             let mut unpacker = Box::<Unpacker>::default();
             // A user may have removed the folder, and left its checkpoint.
-            if let Some(found) = read_checkpoint(&checkpoint, size, buffer).filter(|_| store::exists(&path)) {
-                (*unpacker, offset, begun) = found;
+            if let Some((restored, restored_offset, restored_begun)) =
+                read_checkpoint(&checkpoint, size, buffer)
+                && store::exists(&path)
+            {
+                *unpacker = restored;
+                offset = restored_offset;
+                begun = restored_begun;
             } else {
-                // Nothing is known about what is there. Usually that is nothing, and otherwise the next call fails.
-                let _ = (fs::remove_file(&beside), fs::remove_dir_all(&path));
+                // Without a checkpoint, leftovers are useless. Usually there are none, and if they cannot be
+                // removed, the next call fails.
+                let _ = fs::remove_file(&resume_path);
+                let _ = fs::remove_dir_all(&path);
                 rustix::fs::mkdirat(CWD, &path, Mode::RWXU)?;
                 files::owner::inherit(&path);
             }
             unpacker.placer = Placer::new(record.token, record.traits.kind == Kind::Bundle);
-            unpacker.placer.has_substitutes = unpacker.is_repeating;
+            unpacker.placer.has_substitutes = unpacker.is_resuming;
             let flags = (OFlags::NOFOLLOW | OFlags::DIRECTORY).bits().cast_signed();
-            (File::options().read(true).custom_flags(flags).open(path)?, Contents::Archive(unpacker, beside))
+            (
+                File::options().read(true).custom_flags(flags).open(path)?,
+                Contents::Archive(unpacker, resume_path),
+            )
         } else {
-            (create(&path)?, Contents::File(create(&beside)?))
+            (create(&path)?, Contents::File(create(&resume_path)?))
         };
         let mut part = PartialFile { data, contents, size, group, offset, begun };
         part.restore(buffer)?;
@@ -105,11 +127,13 @@ impl PartialFile {
         Ok(part)
     }
 
-    /// Finds out how far a file is. It ends before the first damaged one of the pieces that may not have been synced.
+    /// Finds the offset at which a single file resumes. It verifies the pieces that may not have been synced,
+    /// and truncates the file before the first damaged one.
     fn restore(&mut self, buffer: &mut [u8]) -> io::Result<()> {
         let Contents::File(hashes) = &self.contents else { return Ok(()) };
         let length = self.data.metadata()?.len().min(self.size);
-        // A byte behind a multiple of `SYNC_BYTES` is written only after all before it are synced.
+        // A byte after a multiple of `SYNC_BYTES` is written only when all bytes before that multiple are
+        // synced.
         self.offset = length.saturating_sub(1) / SYNC_BYTES * SYNC_BYTES;
         while self.offset < length {
             let (hash, data) = wire::piece(buffer, self.offset, self.size).split_at_mut(HASH_BYTES);
@@ -145,16 +169,16 @@ impl PartialFile {
             }
             Contents::Archive(unpacker, _) => {
                 unpacker.write_piece(&self.data, self.group, data, marks)?;
-                // An earlier run has written nothing behind the next checkpoint.
-                unpacker.is_repeating &= !(self.offset + PIECE).is_multiple_of(SYNC_BYTES);
+                // An earlier run cannot have written anything beyond the next checkpoint.
+                unpacker.is_resuming &= !(self.offset + PIECE).is_multiple_of(SYNC_BYTES);
             }
         }
-        self.offset = self.offset + data.len() as u64;
+        self.offset += data.len() as u64;
         self.begun = 0;
         Ok(())
     }
 
-    /// Has all verified pieces outlast a power cut, and keeps the beginning of the next one.
+    /// Makes all verified pieces survive a power cut, and saves `begun`, the beginning of the next piece.
     pub(super) fn sync(&self, begun: &[u8]) -> io::Result<()> {
         match &self.contents {
             Contents::File(_) => {
@@ -164,11 +188,12 @@ impl PartialFile {
             }
             Contents::Archive(unpacker, path) => {
                 durable::sync_file_system(&self.data)?;
-                let Unpacker { head, written, spoiled, exceptions: Exceptions { named, unnamed }, .. } =
-                    &**unpacker;
-                let spoiled = spoiled.map_or(0, |reason| reason as u64);
+                let Unpacker {
+                    head, written, drop_reason, exceptions: Exceptions { named, unnamed }, ..
+                } = &**unpacker;
+                let drop_reason = drop_reason.map_or(0, |reason| reason as u64);
                 let numbers =
-                    [self.offset, *written, head.len() as u64, spoiled, *unnamed, named.len() as u64];
+                    [self.offset, *written, head.len() as u64, drop_reason, *unnamed, named.len() as u64];
                 let numbers = numbers.map(u64::to_be_bytes);
                 files::write_atomically(
                     path,
@@ -178,18 +203,19 @@ impl PartialFile {
         }
     }
 
-    /// Gives the complete file or folder its name, or the files of a bundle theirs.
+    /// Moves the complete file or folder, or each file of a bundle, to its final name.
     pub(super) fn finish(&self, record: &mut Record) -> io::Result<()> {
         if matches!(&self.contents, Contents::Archive(unpacker, _) if !unpacker.head.is_empty()) {
             return Err(wire::malformed());
         }
-        unpacker::apply(&self.data, record.traits, self.group);
+        unpacker::apply_traits(&self.data, record.traits, self.group);
         self.sync(&[])?;
-        let part = record.beside("part");
+        let part = record.hidden_path("part");
         let dir = record.dir().to_owned();
         let kind = record.traits.kind;
         let name = record.transfer.name.clone();
-        // Before the renaming: in the other order, a crash between the two steps would have the file received twice.
+        // The record is saved before the rename. In the other order, a crash between the two would make the
+        // node receive the file twice.
         let mut save = |path: &str| {
             record.transfer.path = path.into();
             match &self.contents {
@@ -202,7 +228,7 @@ impl PartialFile {
         };
         if kind == Kind::Bundle {
             save(&format!("{dir}/"));
-            // A listing may miss entries while others leave.
+            // A listing may miss entries while others are moved away, so repeat until the folder is empty.
             while fs::remove_dir(&part).is_err_and(|e| e.kind() == io::ErrorKind::DirectoryNotEmpty) {
                 for entry in fs::read_dir(&part)? {
                     let (from, is_folder) =
@@ -212,7 +238,7 @@ impl PartialFile {
                     rename(&from, &dir, &name, is_folder, &mut |_| {})?;
                 }
             }
-            // The folder is gone, but its descriptor still names the file system.
+            // The folder is gone, but its descriptor still identifies the file system.
             durable::sync_file_system(&self.data)?;
             durable::sync_path(&os_text::decode(dir))
         } else {
@@ -222,32 +248,39 @@ impl PartialFile {
     }
 }
 
-/// Returns the state at a checkpoint, its offset, and how many bytes of the next piece are now in `buffer`. `None`: it is damaged.
+/// Parses a checkpoint. Returns the unpacker's state, the offset, and how many bytes of the next piece were
+/// copied to `buffer`, or `None` if the checkpoint is damaged.
 pub(super) fn read_checkpoint(bytes: &[u8], size: u64, buffer: &mut [u8]) -> Option<(Unpacker, u64, usize)> {
-    let (mut rest, count) =
-        bytes.strip_prefix(CHECKPOINT).zip(Some(6)).or(bytes.strip_prefix(CHECKPOINT_1).zip(Some(3)))?;
+    let (mut rest, count) = match bytes.strip_prefix(CHECKPOINT) {
+        Some(rest) => (rest, 6),
+        None => (bytes.strip_prefix(CHECKPOINT_1)?, 3),
+    };
     let mut numbers = [0; 6];
     let mut unpacker = Unpacker::default();
     for number in &mut numbers[..count] {
         *number = wire::number(rest.split_off(..8)?);
     }
-    let [offset, written, head_bytes, spoiled, unnamed, named_bytes] = numbers;
+    let [offset, written, head_bytes, drop_reason, unnamed, named_bytes] = numbers;
     unpacker.head = rest.split_off(..head_bytes as usize)?.into();
     let named = str::from_utf8(rest.split_off(..named_bytes as usize)?).ok()?.into();
     unpacker.exceptions = Exceptions { named, unnamed };
-    unpacker.spoiled = Reason::decode(spoiled as u8);
+    unpacker.drop_reason = Reason::decode(drop_reason as u8);
     unpacker.written = written;
-    unpacker.is_repeating = true;
-    let piece = (offset <= size).then(|| wire::piece(buffer, offset, size))?;
+    unpacker.is_resuming = true;
+    if offset > size {
+        return None;
+    }
+    let piece = wire::piece(buffer, offset, size);
     piece[HASH_BYTES..].get_mut(..rest.len())?.copy_from_slice(rest);
     Some((unpacker, offset, rest.len()))
 }
 
+/// Returns the position in the file of hashes for the piece at `offset`.
 fn hash_offset(offset: u64) -> u64 {
     offset / PIECE * HASH_BYTES as u64
 }
 
-/// As [`rename_to`], and to a plainer name if the disk refuses this one.
+/// Like [`rename_to`], but falls back to a plainer name if the file system refuses `name`.
 fn rename(
     from: &Path,
     dir: &str,
@@ -256,14 +289,15 @@ fn rename(
     before: &mut dyn FnMut(&str),
 ) -> io::Result<()> {
     match rename_to(from, dir, name, is_folder, before) {
-        Err(e) if Errno::from_io_error(&e).is_some_and(placer::is_about_name) => {
+        Err(e) if Errno::from_io_error(&e).is_some_and(placer::is_name_error) => {
             rename_to(from, dir, &name::plain(name), is_folder, before)
         }
         result => result,
     }
 }
 
-/// Moves something to `name` in `dir`, or to `name-2.ext` and so on. It replaces nothing. `before` gets the new path.
+/// Moves `from` to `name` in `dir`, or to `name-2.ext` and so on, so that nothing is replaced. `before` is
+/// called with the new path before each attempt.
 fn rename_to(
     from: &Path,
     dir: &str,
@@ -281,9 +315,13 @@ fn rename_to(
         before(&text);
         return match rustix::fs::renameat_with(CWD, from, CWD, &path, RenameFlags::NOREPLACE) {
             Err(Errno::EXIST) => continue,
-            // NFS and old kernels do not know the flag.
+            // NFS and old kernels do not support the flag, so the name is reserved first.
             Err(Errno::INVAL | Errno::NOSYS) => {
-                if is_folder { fs::create_dir(&path) } else { File::create_new(&path).map(drop) }?;
+                if is_folder {
+                    fs::create_dir(&path)?;
+                } else {
+                    File::create_new(&path)?;
+                }
                 fs::rename(from, &path)
             }
             result => Ok(result?),
@@ -292,7 +330,7 @@ fn rename_to(
     Err(io::ErrorKind::AlreadyExists.into())
 }
 
-/// Opens or creates a file, but follows no link: other users may write to the directory.
+/// Opens or creates a file without following a symbolic link, because other users may write to the directory.
 pub(super) fn create(path: &Path) -> io::Result<File> {
     let flags = (OFlags::NOFOLLOW | OFlags::NONBLOCK).bits().cast_signed();
     File::options()
@@ -306,12 +344,12 @@ pub(super) fn create(path: &Path) -> io::Result<File> {
         .inspect(|_| files::owner::inherit(path))
 }
 
-/// Fails unless the file system of `file` has room for so many bytes more, and some to spare.
+/// Fails unless the file system of `file` has space for `bytes` more, and some space and inodes to spare.
 pub(super) fn check_space(file: &File, bytes: u64) -> io::Result<()> {
     let system = rustix::fs::fstatvfs(file)?;
     let [all, free] = [system.f_blocks, system.f_bavail].map(|blocks| blocks.saturating_mul(system.f_frsize));
     // Some file systems report no size.
     let fits = all == 0 || free.saturating_sub(limits::FILE_SPARE_BYTES.min(all / 10)) >= bytes;
-    let has_inodes = system.f_ffree >= limits::FILE_SPARE_INODES.min(system.f_files / 10);
+    let has_inodes = system.f_ffree >= FILE_SPARE_INODES.min(system.f_files / 10);
     if fits && has_inodes { Ok(()) } else { Err(Errno::NOSPC.into()) }
 }

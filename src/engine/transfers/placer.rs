@@ -1,9 +1,12 @@
-//! Gives each entry of an archive a place of its own on the receiver's disk. All functions block.
+//! Creates the file or folder for each entry of a received archive, under a name of its own. The unpacker
+//! then writes the contents. All functions block.
 //!
-//! A disk may refuse a name, as FAT does `12:00`, or take it for another one, as `Notes` for `NOTES`. Such an entry gets a
-//! *substitute*, as `12_00~5f3a9c1d`. That follows from the name and the transfer alone, so it is found again after a crash.
+//! A file system may refuse a name, as FAT refuses `12:00`, or treat two names as one, such as `Notes` and
+//! `NOTES`. Such an entry gets a *substitute* name, such as `12_00~5f3a9c1d`. The substitute depends only on
+//! the name and the transfer, so it is found again after a crash.
 //!
-//! Each name of a path is opened relative to the one before it, and none may be a link. So nothing is made outside the folder.
+//! Each component of a path is opened relative to the one before it, and none may be a symbolic link. So
+//! nothing is created outside the folder.
 
 use std::{
     fs::File,
@@ -23,32 +26,38 @@ use crate::base::{
     limits,
 };
 
+/// Maps the paths of one archive to files and folders on the disk.
 #[derive(Default)]
 pub(super) struct Placer {
-    /// The token of the transfer. It keeps substitutes apart from those of an earlier transfer that are in the folder.
+    /// The token of the transfer. It keeps substitutes distinct from those of an earlier transfer that are in
+    /// the folder.
     token: u64,
+    /// Whether the archive is a bundle: loose files, each named with a unique number, a space and its own
+    /// name.
     is_bundle: bool,
-    /// Some entry may have a substitute. Until then, none is looked for.
+    /// Whether any entry may have a substitute. Until then, none is looked for.
     pub(super) has_substitutes: bool,
-    /// For folders along the current path in which a name was taken: the path, and the sorted hashes of the names in it.
+    /// The path and the sorted hashes of the names in each folder along the current path in which a name
+    /// already existed.
     listings: Vec<(Vec<u8>, Vec<u64>)>,
     hasher: RandomState,
 }
 
-/// Whether an entry is on the disk already.
+/// Whether an entry has been created on the disk already.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Made {
+pub(super) enum Created {
     No,
     Perhaps,
     Yes,
 }
 
-/// An open file or folder.
-pub(super) struct Place {
+/// The open file or folder for an entry of the archive.
+pub(super) struct OpenEntry {
     pub(super) file: File,
     parent: File,
+    /// The entry's name on the disk, which may be a substitute.
     pub(super) name: Vec<u8>,
-    /// The name is a substitute that the user has to be told of.
+    /// Whether the name is a substitute that must be reported to the user.
     pub(super) is_renamed: bool,
 }
 
@@ -57,23 +66,25 @@ impl Placer {
         Placer { token, is_bundle, ..Self::default() }
     }
 
-    /// Opens or makes the file or folder for a path of the archive.
+    /// Opens or creates the file or folder for a path of the archive.
     pub(super) fn open(
         &mut self,
         root: &File,
         path: &[u8],
         is_folder: bool,
-        made: Made,
-    ) -> io::Result<Place> {
+        created: Created,
+    ) -> io::Result<OpenEntry> {
         let names: Vec<&[u8]> = path.split(|byte| *byte == b'/').collect();
         let is_bad = |name: &&[u8]| matches!(*name, b"" | b"." | b"..") || name.contains(&0);
-        let is_valid = names.len() <= limits::FOLDER_DEPTH && !names.iter().any(is_bad);
-        let (&wanted, folders) = names.split_last().filter(|_| is_valid).ok_or_else(malformed)?;
+        if names.len() > limits::FOLDER_DEPTH || names.iter().any(is_bad) {
+            return Err(malformed());
+        }
+        let (&wanted, folders) = names.split_last().ok_or_else(malformed)?;
         let mut parent = root.try_clone()?;
         for (depth, name) in folders.iter().enumerate() {
             let substitute = self.find_substitute(&parent, name, depth);
             parent = match open_in(&parent, substitute.as_deref().unwrap_or(name), OFlags::DIRECTORY) {
-                // Unlike a missing disk, a folder that the archive lacks does not come back.
+                // The archive lacks this folder. Unlike a missing disk, that is not worth waiting for.
                 Err(Errno::NOENT) => return Err(malformed()),
                 result => result?,
             };
@@ -82,7 +93,8 @@ impl Placer {
         let folder = &path[..path.len() - wanted.len()];
         let existing =
             |name: &[u8]| open_in(&parent, name, if is_folder { OFlags::DIRECTORY } else { OFlags::WRONLY });
-        let substitute = if made == Made::No { None } else { self.find_substitute(&parent, wanted, depth) };
+        let substitute =
+            if created == Created::No { None } else { self.find_substitute(&parent, wanted, depth) };
         let (file, name) = match substitute {
             Some(name) => (existing(&name)?, name),
             None => match create(&parent, wanted, is_folder) {
@@ -90,22 +102,23 @@ impl Placer {
                     return Err(malformed());
                 }
                 Err(Errno::EXIST)
-                    if made == Made::Yes
-                        || made == Made::Perhaps && self.is_listed(&parent, folder, wanted)? =>
+                    if created == Created::Yes
+                        || created == Created::Perhaps && self.is_listed(&parent, folder, wanted)? =>
                 {
                     (existing(wanted)?, wanted.into())
                 }
-                Err(e) if is_about_name(e) => self.create_substitute(&parent, wanted, depth, is_folder)?,
+                Err(e) if is_name_error(e) => self.create_substitute(&parent, wanted, depth, is_folder)?,
                 file => (file?, wanted.into()),
             },
         };
-        Ok(Place { file, parent, is_renamed: name != wanted && !self.is_bundled(depth), name })
+        Ok(OpenEntry { file, parent, is_renamed: name != wanted && !self.is_bundled(depth), name })
     }
 
-    /// Whether a folder has a name in exactly this spelling. If a taken name is not listed, it belongs to another entry.
+    /// Whether a folder contains a name in exactly this spelling. A name that exists but is not listed
+    /// belongs to another entry.
     fn is_listed(&mut self, folder: &File, path: &[u8], name: &[u8]) -> io::Result<bool> {
         self.listings.retain(|(listed, _)| path.starts_with(listed));
-        // One listing is enough: the question is about what an earlier run has made.
+        // One listing of a folder is enough, because only the entries that an earlier run has created matter.
         if self.listings.last().is_none_or(|(listed, _)| listed != path) {
             let mut hashes = Vec::new();
             for entry in Dir::read_from(folder)? {
@@ -119,14 +132,18 @@ impl Placer {
         Ok(self.listings.last().is_some_and(|(_, hashes)| hashes.binary_search(&hash).is_ok()))
     }
 
-    /// The next [`Made::Perhaps`] is about a file that this run may have made.
+    /// Drops the cached listings, because the next [`Created::Perhaps`] concerns an entry that this run may
+    /// have created.
     pub(super) fn forget_listings(&mut self) {
         self.listings.clear();
     }
 
+    /// Returns the substitute for a name, if one exists in `parent`.
     fn find_substitute(&self, parent: &File, name: &[u8], depth: usize) -> Option<Vec<u8>> {
-        let substitutes = self.has_substitutes.then(|| self.substitutes(name, depth))?;
-        substitutes.into_iter().find(|name| type_of(parent, name).is_some())
+        if !self.has_substitutes {
+            return None;
+        }
+        self.substitutes(name, depth).into_iter().find(|name| type_of(parent, name).is_some())
     }
 
     fn create_substitute(
@@ -139,17 +156,19 @@ impl Placer {
         self.has_substitutes = true;
         let [safe, plain] = self.substitutes(name, depth);
         match create(parent, &safe, is_folder) {
-            Err(e) if e != Errno::EXIST && is_about_name(e) => {
+            Err(e) if e != Errno::EXIST && is_name_error(e) => {
                 Ok((create(parent, &plain, is_folder)?, plain))
             }
             file => Ok((file?, safe)),
         }
     }
 
-    /// The one that is closer to the name comes first.
+    /// Returns the two possible substitutes for a name. The one that is closer to the name comes first.
     fn substitutes(&self, name: &[u8], depth: usize) -> [Vec<u8>; 2] {
         let text = os_text::with_mark(name, "%");
-        if let Some((number, rest)) = text.split_once(' ').filter(|_| self.is_bundled(depth)) {
+        if self.is_bundled(depth)
+            && let Some((number, rest)) = text.split_once(' ')
+        {
             let safe = name::safe(rest);
             return [&safe, &name::plain(&safe)].map(|name| format!("{number} {name}").into());
         }
@@ -161,13 +180,14 @@ impl Placer {
         })
     }
 
-    /// A file of a bundle is unique by its number, and gets a safe name in the end on any disk, as a single file does.
+    /// Whether an entry at this depth is a file of a bundle. Its number makes it unique, and like a single
+    /// file it finally gets a safe name on any file system.
     fn is_bundled(&self, depth: usize) -> bool {
         self.is_bundle && depth == 0
     }
 }
 
-impl Place {
+impl OpenEntry {
     pub(super) fn remove_file(self) -> io::Result<()> {
         // NFS and FUSE would keep an open file under a hidden name.
         drop(self.file);
@@ -175,15 +195,16 @@ impl Place {
     }
 }
 
-/// Whether another name may work. File systems do not agree on the error for one that they refuse.
-pub(super) fn is_about_name(error: Errno) -> bool {
+/// Whether an error may be caused by the name, so that another name may work. File systems do not agree on
+/// the error for a name that they refuse.
+pub(super) fn is_name_error(error: Errno) -> bool {
     [Errno::EXIST, Errno::INVAL, Errno::ILSEQ, Errno::NAMETOOLONG, Errno::NOENT, Errno::PERM, Errno::ACCESS]
         .contains(&error)
 }
 
-/// Makes a new file or folder.
+/// Creates a new file or folder.
 fn create(parent: &File, name: &[u8], is_folder: bool) -> Result<File, Errno> {
-    // FAT drops the dots at the end of a name without an error, and the rest may be the name of a later entry.
+    // FAT silently drops the dots at the end of a name, and what remains may be the name of a later entry.
     let trimmed =
         &name[..name.iter().rposition(|byte| !b". ".contains(byte)).map_or(name.len(), |at| at + 1)];
     let may_be_trimmed = trimmed != name && type_of(parent, trimmed).is_none();
@@ -203,6 +224,6 @@ fn create(parent: &File, name: &[u8], is_folder: bool) -> Result<File, Errno> {
 }
 
 fn type_of(parent: &File, name: &[u8]) -> Option<FileType> {
-    let about = rustix::fs::statat(parent, name, AtFlags::SYMLINK_NOFOLLOW).ok()?;
-    Some(FileType::from_raw_mode(about.st_mode))
+    let metadata = rustix::fs::statat(parent, name, AtFlags::SYMLINK_NOFOLLOW).ok()?;
+    Some(FileType::from_raw_mode(metadata.st_mode))
 }

@@ -1,4 +1,8 @@
-//! The transfers of a node: commands, offers of peers, and the threads that they share.
+//! The subsystem for file transfers.
+//!
+//! [`Transfers`] keeps the list of transfers, each in a [`Slot`]. It handles the commands of frontends and
+//! the offers of peers, and starts a [`Worker`] thread for each job that blocks. Rules from the configuration
+//! decide which peers may send files, and whether the user has to accept them.
 
 mod saved;
 mod slot;
@@ -10,8 +14,8 @@ use futures::FutureExt;
 use libp2p::{PeerId, Stream};
 use smol::future;
 
-use self::saved::Spared;
-use self::slot::{Lane, Slot, StreamProgress, Wait};
+use self::saved::PendingRecords;
+use self::slot::{CommandError, Lane, Slot, StreamProgress, Wait};
 use super::{
     inboxes::Inboxes,
     limits,
@@ -51,46 +55,52 @@ use crate::{
 
 const NO_STATE: &str = "this node has no state directory for the file; start it with --state-dir";
 
+/// The rate limit for a peer's new offers that need acceptance.
 const OFFERS: Rate = Rate { burst: limits::FILE_OFFER_BURST, interval: limits::FILE_OFFER_INTERVAL };
 
+/// All file transfers of a node.
 pub(crate) struct Transfers {
     protocols: [(Protocol<()>, Version); 3],
     streams: Streams,
     event_bus: EventBus,
     rules: Vec<FileRule>,
-    /// The directories of the records and of received files. `None`: the node has no state directory.
+    /// The directories for the records and for received files, or `None` if the node has no state directory.
     dirs: Option<[String; 2]>,
-    /// At most [`limits::TRANSFERS`]. A slot keeps its index and its file.
+    /// At most [`limits::TRANSFERS`] transfers. A slot keeps its index and its file when it is reused.
     slots: Vec<Slot>,
-    spared: Spared,
-    /// Streams of named peers whose offers are being read or refused.
+    pending: PendingRecords,
+    /// Inbound streams of permitted peers whose offers are being read or refused.
     callers: Vec<(PeerId, Wait)>,
-    /// For new offers that need acceptance.
-    paces: FlatMap<PeerId, Bucket>,
+    /// Each peer's bucket for [`OFFERS`].
+    offer_buckets: FlatMap<PeerId, Bucket>,
+    /// Cloned for each worker, whose reports arrive in `reports`.
     reporter: Sender<Box<Report>>,
     reports: Receiver<Box<Report>>,
-    /// Changes that frontends were told of.
+    /// The number of changes that have been reported to frontends.
     changes: u64,
     faults: FaultList,
-    /// Tries the directories of the rules.
+    /// Runs the checks of the rules' directories off the node's thread.
     errands: Arc<Errands>,
     inboxes: Inboxes,
 }
 
-/// What [`Transfers::next`] has waited for.
+/// An event from [`Transfers::next`], to be passed to [`Transfers::on_event`].
 pub(crate) enum Event {
+    /// A peer has opened a stream.
     Inbound(PeerId, Box<Stream>, Version),
+    /// An offer has been read from such a stream.
     Offer(PeerId, Box<(Stream, Offer)>, Version),
     Report(Box<Report>),
-    /// A slot has changed by itself.
+    /// A slot has changed without needing further input.
     Changed,
 }
 
-type Asker = Sender<Result<Answer, Refusal>>;
+/// The channel on which a client receives the answer to its command.
+type ReplySender = Sender<Result<Answer, Refusal>>;
 
 impl Transfers {
-    /// Reads the saved transfers. They go on after [`Self::configure`].
-    /// `dirs`: for the list of transfers, and for received files.
+    /// Loads the saved transfers, which resume after [`Self::configure`]. `dirs` has the directories for the
+    /// records and for received files.
     pub(crate) fn new(
         dirs: Option<[&Path; 2]>,
         streams: &Streams,
@@ -98,7 +108,7 @@ impl Transfers {
         faults: &FaultList,
     ) -> Self {
         let dirs = dirs.and_then(|[list, files]| Some([absolute(list)?, absolute(files)?]));
-        let (slots, spared) = dirs.as_ref().map(|[dir, _]| saved::read(dir, faults)).unwrap_or_default();
+        let (slots, pending) = dirs.as_ref().map(|[dir, _]| saved::read(dir, faults)).unwrap_or_default();
         let (reporter, reports) = async_channel::bounded(limits::TRANSFER_THREADS);
         Transfers {
             protocols: Version::ALL
@@ -109,9 +119,9 @@ impl Transfers {
             inboxes: Inboxes::new(dirs.as_ref().map(|[list, _]| os_text::decode(list).join("disks")), faults),
             dirs,
             slots,
-            spared,
+            pending,
             callers: Vec::new(),
-            paces: FlatMap::default(),
+            offer_buckets: FlatMap::default(),
             reporter,
             reports,
             changes: 0,
@@ -120,7 +130,8 @@ impl Transfers {
         }
     }
 
-    /// Applies the rules, also to running transfers, and reports their directories that cannot be written.
+    /// Applies new rules, also to running transfers, and reports any of their directories that cannot be
+    /// written.
     pub(crate) fn configure(&mut self, rules: &[FileRule], rooms: &Rooms) {
         for old in std::mem::replace(&mut self.rules, rules.to_vec()) {
             if let Some(dir) = &old.dir
@@ -145,30 +156,32 @@ impl Transfers {
         self.advance(rooms);
     }
 
-    /// Goes on with the transfers whose records could not be read at the start.
+    /// Resumes the transfers whose records could not be read at the start, and have become readable.
     pub(crate) fn take_returned(&mut self, rooms: &Rooms) {
-        while let Some(slot) = self.spared.take_returned(&self.slots, &self.faults) {
+        while let Some(slot) = self.pending.take_returned(&self.slots, &self.faults) {
             self.slots.push(slot);
             self.advance(rooms);
         }
     }
 
-    /// Reports the offers of earlier runs that wait to be accepted.
+    /// Reports the offers from earlier runs that wait to be accepted.
     pub(crate) fn repeat_offers(&mut self, rooms: &Rooms) {
         let is_waiting = |slot: &&mut Slot| slot.record.transfer.is_inbound && slot.state() == State::Offered;
-        self.slots.iter_mut().filter(is_waiting).for_each(|slot| slot.shown = None);
+        for slot in self.slots.iter_mut().filter(is_waiting) {
+            slot.shown = None;
+        }
         self.advance(rooms);
     }
 
-    /// Ends the transfers from these peers that have begun without acceptance, and now would need it. `is_all`: also all
-    /// others from and to them.
+    /// Cancels the inbound transfers from `grantee` that are past acceptance, unless a rule still accepts
+    /// them automatically. With `is_all`, cancels all transfers from and to `grantee`.
     pub(crate) fn cancel(&mut self, grantee: &Grantee, is_all: bool, rooms: &Rooms) {
         for slot in &mut self.slots {
             let Transfer { peer, size, is_inbound, state, .. } = slot.record.transfer;
             let is_automatic =
-                rule(&self.rules, &peer, size, rooms).is_some_and(|(_, is_automatic)| is_automatic);
-            let has_lost_right = is_inbound && state != State::Offered && !is_automatic;
-            if (is_all || has_lost_right) && rooms.membership().includes(grantee, &peer) {
+                find_rule(&self.rules, &peer, size, rooms).is_some_and(|(_, is_automatic)| is_automatic);
+            let has_lost_permission = is_inbound && state != State::Offered && !is_automatic;
+            if (is_all || has_lost_permission) && rooms.membership().includes(grantee, &peer) {
                 slot.end(State::Cancelled, "");
             }
         }
@@ -176,34 +189,39 @@ impl Transfers {
     }
 
     pub(crate) async fn next(&mut self) -> Event {
-        let Self { protocols: [one, two, three], slots, spared, callers, reports, .. } = self;
+        let Self { protocols: [one, two, three], slots, pending, callers, reports, .. } = self;
         let step = future::poll_fn(|cx| {
-            if let Some(slot) = spared.poll_checked(slots, cx) {
+            if let Some(slot) = pending.poll_checked(slots, cx) {
                 slots.push(slot);
                 return Poll::Ready(Event::Changed);
             }
             for slot in &mut *slots {
-                if slot.next_save.take_if(|due| due.poll_unpin(cx).is_ready()).is_some() {
+                if let Some(due) = &mut slot.next_save
+                    && due.poll_unpin(cx).is_ready()
+                {
+                    slot.next_save = None;
                     slot.is_unsaved = true;
                     return Poll::Ready(Event::Changed);
                 }
-                if let Some(Poll::Ready(step)) = slot.wait.as_mut().map(|wait| wait.as_mut().poll(cx)) {
+                if let Some(wait) = &mut slot.wait
+                    && let Poll::Ready(step) = wait.as_mut().poll(cx)
+                {
                     slot.wait = None;
                     slot.on_step(step);
                     return Poll::Ready(Event::Changed);
                 }
             }
             for index in (0..callers.len()).rev() {
-                if let Poll::Ready(step) = callers[index].1.as_mut().poll(cx)
-                    && let ((peer, _), Some(Ok(StreamProgress::OfferRead(stream, version, offer)))) =
-                        (callers.swap_remove(index), step)
-                {
+                let Poll::Ready(step) = callers[index].1.as_mut().poll(cx) else { continue };
+                let (peer, _) = callers.swap_remove(index);
+                if let Some(Ok(StreamProgress::OfferRead(stream, version, offer))) = step {
                     return Poll::Ready(Event::Offer(peer, Box::new((stream, offer)), version));
                 }
             }
             Poll::Pending
         });
-        // This struct holds a sender itself, and the protocol has no tasks.
+        // Neither fallback to `Changed` occurs: this struct holds a sender itself, and the protocols have no
+        // tasks.
         let report = async { reports.recv().await.map_or(Event::Changed, Event::Report) };
         let inbound = async |(protocol, version): &mut (Protocol<()>, Version)| match protocol.next().await {
             StreamEvent::Inbound(caller, stream) => Event::Inbound(caller.peer, stream, *version),
@@ -219,9 +237,10 @@ impl Transfers {
             Event::Inbound(peer, stream, version) => return self.on_inbound(peer, *stream, version, rooms),
             Event::Offer(peer, read, version) => match self.on_offer(peer, read.1, rooms) {
                 Ok(slot) => {
-                    // The sender has given up the earlier stream, whose end may not have shown here.
-                    slot.cut();
-                    slot.job = Some(Job::Carry(read.0, version));
+                    // The sender has abandoned any earlier stream, although this node may not have noticed
+                    // its end.
+                    slot.abort_stream();
+                    slot.job = Some(Job::MovePieces(read.0, version));
                 }
                 Err(verdict) => self.callers.push((peer, slot::end_with(read.0, verdict.with_text("")))),
             },
@@ -245,17 +264,18 @@ impl Transfers {
         self.advance(rooms);
     }
 
-    /// Notes the names of leaves in their transfers, since the rooms do not know those names.
+    /// Sets the nicknames of leaves in their transfers, because the rooms do not know those names.
     fn name_leaves(&mut self, directory: &Directory<'_>) {
         for slot in &mut self.slots {
             slot.record.transfer.nick = directory.leaf_name(&slot.record.transfer.peer);
         }
     }
 
-    /// Nothing is read from a peer that may not offer, and nothing is kept for it.
+    /// Handles a new inbound stream. Nothing is read from a peer that may not offer files, and no state is
+    /// kept for it.
     fn on_inbound(&mut self, peer: PeerId, mut stream: Stream, version: Version, rooms: &Rooms) {
         let own = self.callers.iter().filter(|(caller, _)| *caller == peer).count();
-        if rule(&self.rules, &peer, 0, rooms).is_none() {
+        if find_rule(&self.rules, &peer, 0, rooms).is_none() {
             logs::debug!("refused a file from {peer}, which --allow-files does not name");
             OfferStatus::NotAllowed.end(stream);
         } else if own >= limits::TRANSFERS_PER_PEER || self.callers.len() >= limits::TRANSFERS_OPEN {
@@ -270,14 +290,15 @@ impl Transfers {
         }
     }
 
-    /// Finds the transfer of an offer, or adds it.
+    /// Returns the slot of an offered transfer, which is added if it is new, or else the verdict that refuses
+    /// the offer.
     fn on_offer(&mut self, peer: PeerId, offer: Offer, rooms: &Rooms) -> Result<&mut Slot, OfferStatus> {
         let is_meant = |Slot { record: Record { transfer, token, .. }, .. }: &Slot| {
             let is_same_file =
                 *token == offer.token && transfer.size == offer.size && transfer.name == offer.name;
             transfer.is_inbound && transfer.peer == peer && is_same_file
         };
-        if self.spared.is_checking(peer, offer.token) {
+        if self.pending.is_checking(peer, offer.token) {
             return Err(OfferStatus::Busy);
         }
         let known = self.slots.iter().position(is_meant);
@@ -293,7 +314,8 @@ impl Transfers {
         if rooms.membership().is_silenced(&peer) {
             return Err(OfferStatus::NotAllowed);
         }
-        let (dir, is_automatic) = rule(&self.rules, &peer, offer.size, rooms).ok_or(OfferStatus::TooLarge)?;
+        let (dir, is_automatic) =
+            find_rule(&self.rules, &peer, offer.size, rooms).ok_or(OfferStatus::TooLarge)?;
         let dir = dir.or(self.dirs.as_ref().map(|[_, files]| files));
         let path = dir.map(|dir| format!("{dir}/{}", offer.name)).unwrap_or_default();
         let (state, cause) = match (dir, is_automatic) {
@@ -301,13 +323,17 @@ impl Transfers {
             (_, true) => (State::Waiting, ""),
             (_, false) => (State::Offered, ""),
         };
-        let pace = match state {
+        let bucket = match state {
             State::Waiting => None,
-            _ => Some(OFFERS.take(self.paces.get(&peer).copied(), Instant::now()).ok_or(OfferStatus::Busy)?),
+            _ => Some(
+                OFFERS
+                    .take(self.offer_buckets.get(&peer).copied(), Instant::now())
+                    .ok_or(OfferStatus::Busy)?,
+            ),
         };
         let index = self.add(peer, true, offer, path).ok_or(OfferStatus::Busy)?;
-        if let Some(bucket) = pace {
-            rate_limit::store(&mut self.paces, limits::TRANSFERS, peer, bucket);
+        if let Some(bucket) = bucket {
+            rate_limit::store(&mut self.offer_buckets, limits::TRANSFERS, peer, bucket);
         }
         let slot = &mut self.slots[index];
         slot.record.set(state, cause);
@@ -315,7 +341,8 @@ impl Transfers {
         Ok(slot)
     }
 
-    /// Returns the index of the slot. `None`: too many transfers are open.
+    /// Adds a transfer, and returns the index of its slot, or `None` if too many transfers are open. In a
+    /// full list, it replaces the finished transfer that has been unchanged longest.
     fn add(&mut self, peer: PeerId, is_inbound: bool, offer: Offer, path: String) -> Option<usize> {
         let is_of_peer = |slot: &&Slot| slot.record.transfer.is_inbound && slot.record.transfer.peer == peer;
         let has_many = self.slots.iter().filter(is_of_peer).count() >= limits::TRANSFERS_LISTED_PER_PEER;
@@ -330,8 +357,8 @@ impl Transfers {
                 open += 1;
                 with_peer += usize::from(transfer.peer == peer);
             }
-            let is_spared = has_many && !is_of_peer(&slot);
-            let age = (is_spared, slot.changed, transfer.number);
+            let is_protected = has_many && !is_of_peer(&slot);
+            let age = (is_protected, slot.changed, transfer.number);
             if slot.is_free() && free.is_none_or(|(_, oldest)| age < oldest) {
                 free = Some((index, age));
             }
@@ -339,7 +366,7 @@ impl Transfers {
         if open >= limits::TRANSFERS_OPEN || with_peer >= limits::TRANSFERS_PER_PEER {
             return None;
         }
-        let has_room = self.slots.len() + self.spared.len() < limits::TRANSFERS;
+        let has_room = self.slots.len() + self.pending.len() < limits::TRANSFERS;
         let index = if has_room { self.slots.len() } else { free?.0 };
         let Offer { token, size, name, traits, .. } = offer;
         let traits = traits.unwrap_or_default();
@@ -367,47 +394,47 @@ impl Transfers {
         Some(index)
     }
 
-    /// The file for the record of a slot. A new slot gets the first one that no other has.
+    /// Returns the path of the record for a slot. A new slot gets the first file that is not in use.
     fn file_of(&self, index: usize) -> Option<String> {
         let [dir, _] = self.dirs.as_ref()?;
         let is_unused = |file: &String| self.slots.iter().all(|slot| slot.record.file != *file);
         match self.slots.get(index) {
             Some(slot) => Some(slot.record.file.clone()),
             None => (0..limits::TRANSFERS)
-                .filter(|number| !self.spared.has(*number))
+                .filter(|number| !self.pending.has(*number))
                 .map(|number| format!("{dir}/{number}"))
                 .find(is_unused),
         }
     }
 
-    /// Answers at once, or when the file to send has been examined or written.
+    /// Handles a command. The answer is sent at once, or when the file to send has been examined or written.
     pub(crate) fn on_command(
         &mut self,
         command: FileCommand,
         details: UploadDetails,
-        asker: Asker,
+        client: ReplySender,
         directory: &mut Directory<'_>,
     ) {
         let rooms = directory.rooms;
         self.name_leaves(directory);
         match self.run(command, details, directory) {
-            Ok(Some(slot)) if slot.state() == State::Preparing => slot.asker = Some(asker),
-            Ok(Some(slot)) => reply(&asker, Ok(Answer::Transfers(vec![shown(slot, rooms)]))),
+            Ok(Some(slot)) if slot.state() == State::Preparing => slot.client = Some(client),
+            Ok(Some(slot)) => reply(&client, Ok(Answer::Transfers(vec![describe(slot, rooms)]))),
             Ok(None) => {
                 let mut all: Vec<Transfer> = Vec::new();
                 for slot in &self.slots {
                     let earlier =
                         all.iter().filter(|other| other.number < slot.record.transfer.number).count();
-                    all.insert(earlier, shown(slot, rooms));
+                    all.insert(earlier, describe(slot, rooms));
                 }
-                reply(&asker, Ok(Answer::Transfers(all)));
+                reply(&client, Ok(Answer::Transfers(all)));
             }
-            Err(refusal) => reply(&asker, Err(refusal)),
+            Err(refusal) => reply(&client, Err(refusal)),
         }
         self.advance(rooms);
     }
 
-    /// Returns the transfer that a command is about; `None` for all.
+    /// Runs a command, and returns the transfer that it concerns, or `None` if it lists all transfers.
     fn run(
         &mut self,
         command: FileCommand,
@@ -420,7 +447,7 @@ impl Transfers {
             FileCommand::Accept(number) | FileCommand::Cancel(number) | FileCommand::Upload(number, _) => {
                 let slot = self.slots.iter_mut().find(|slot| slot.record.transfer.number == number);
                 let done = slot
-                    .ok_or("is not in the list of files")
+                    .ok_or(CommandError::NotListed)
                     .and_then(|slot| slot.on_command(command, details.has_more));
                 return done.map(Some).map_err(|why| Refusal::File(format!("transfer {number} {why}")));
             }
@@ -450,14 +477,14 @@ impl Transfers {
         Ok(Some(slot))
     }
 
-    /// Starts what each transfer needs next, and informs the frontends.
+    /// Starts the next step of each transfer, and reports changes to the frontends.
     fn advance(&mut self, rooms: &Rooms) {
         for index in 0..self.slots.len() {
             let slot = &mut self.slots[index];
             let Transfer { peer, size, is_inbound, state, .. } = slot.record.transfer;
-            if is_inbound && !state.has_ended() && rule(&self.rules, &peer, size, rooms).is_none() {
-                slot.cut();
-                if let Some(Job::Carry(stream, _)) = slot.job.take() {
+            if is_inbound && !state.has_ended() && find_rule(&self.rules, &peer, size, rooms).is_none() {
+                slot.abort_stream();
+                if let Some(Job::MovePieces(stream, _)) = slot.job.take() {
                     OfferStatus::NotAllowed.end(stream);
                 }
             }
@@ -470,7 +497,8 @@ impl Transfers {
         }
     }
 
-    /// Starts the next job of a slot, if its lane has room beside earlier transfers. Each running transfer holds a piece in memory.
+    /// Starts the next job of a slot, unless its lane is filled by running jobs and those of earlier
+    /// transfers. Each running transfer holds a piece in memory, so fewer run when memory is short.
     fn start(&mut self, index: usize, lane: Lane) -> io::Result<()> {
         let number = self.slots[index].record.transfer.number;
         let is_in_lane = |slot: &&Slot| match &slot.worker {
@@ -485,7 +513,7 @@ impl Transfers {
             return Ok(());
         }
         let slot = &mut self.slots[index];
-        let job = slot.job.take_if(|_| !slot.is_unsaved).unwrap_or(Job::Save);
+        let job = if slot.is_unsaved { Job::Save } else { slot.job.take().unwrap_or(Job::Save) };
         let (stopper, stop) = async_channel::bounded(1);
         let record = slot.record.clone();
         let reports = self.reporter.clone();
@@ -504,26 +532,27 @@ impl Transfers {
         Ok(())
     }
 
-    /// Answers the client that waits for a slot, and publishes what has changed.
+    /// Answers the client that waits for a slot, and reports the slot's changes to the frontends.
     fn show(&mut self, index: usize, rooms: &Rooms) {
         let slot = &mut self.slots[index];
         let state = slot.state();
         let is_prepared = state != State::Preparing || slot.job.is_none() && slot.worker.is_none();
-        if let Some(asker) = slot.asker.take_if(|_| is_prepared) {
-            let transfer = shown(slot, rooms);
+        if is_prepared && let Some(client) = slot.client.take() {
+            let transfer = describe(slot, rooms);
             if state == State::Failed {
-                reply(&asker, Err(Refusal::File(format!("cannot send {}", transfer.cause))));
-                // Other clients need not learn of a mistyped path.
+                reply(&client, Err(Refusal::File(format!("cannot send {}", transfer.cause))));
+                // Other clients need not learn of a mistyped path, so the failure counts as shown.
                 slot.shown.get_or_insert(state);
             } else {
-                reply(&asker, Ok(Answer::Transfers(vec![transfer])));
+                reply(&client, Ok(Answer::Transfers(vec![transfer])));
             }
         }
         let is_progress = std::mem::take(&mut slot.has_progress);
-        if is_prepared && (slot.shown.replace(state) != Some(state) || is_progress) {
+        if is_prepared && (slot.shown != Some(state) || is_progress) {
+            slot.shown = Some(state);
             self.changes += 1;
             slot.changed = self.changes;
-            let transfer = Box::new(shown(slot, rooms));
+            let transfer = Box::new(describe(slot, rooms));
             if !is_progress {
                 logs::info!(
                     "file '{}' with {}: {} {}",
@@ -547,9 +576,12 @@ fn warn_unless_writable(dir: &str, inboxes: &Inboxes, event_bus: &EventBus) {
     }
 }
 
-/// The directory of the first rule that lets a peer send so many bytes, and whether it needs no acceptance. A contact or a
-/// member of a private room may offer any file, unless a rule names it and so limits the size, or `--allow-files` lists who may.
-fn rule<'a>(
+/// Finds the first rule that lets a peer send `size` bytes. Returns its directory and whether it accepts
+/// files automatically, or `None` if the peer may not send such a file.
+///
+/// Without a rule, a contact or a member of a private room may still offer any file, unless a rule names that
+/// peer and so limits the size, or `--allow-files` lists who may send.
+fn find_rule<'a>(
     rules: &'a [FileRule],
     peer: &PeerId,
     size: u64,
@@ -575,7 +607,8 @@ fn rule<'a>(
     (is_known && !is_named && !has_list && size <= FILE_BYTES).then_some((None, false))
 }
 
-fn shown(slot: &Slot, rooms: &Rooms) -> Transfer {
+/// Returns a transfer as frontends show it, with the peer's name and with hints added to its cause.
+fn describe(slot: &Slot, rooms: &Rooms) -> Transfer {
     let mut transfer = slot.record.transfer.clone();
     transfer.nick = rooms.membership().name_of(&transfer.peer).or(transfer.nick);
     if transfer.cause == NOT_ALLOWED {
@@ -606,7 +639,8 @@ fn shown(slot: &Slot, rooms: &Rooms) -> Transfer {
     transfer
 }
 
-/// A path that means the same after a restart in another directory.
+/// Returns an absolute path, which stays valid after a restart in another directory, or `None` if it is too
+/// long or contains NUL.
 fn absolute(path: &Path) -> Option<String> {
     let path = std::env::current_dir().unwrap_or_default().join(path);
     let bytes = path.as_os_str().as_encoded_bytes();

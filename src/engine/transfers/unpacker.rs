@@ -1,4 +1,7 @@
-//! Makes the files of an [archive](crate::base::files::archive) as its bytes arrive. All functions block.
+//! Unpacks a received [archive](crate::base::files::archive) into a folder as its bytes arrive.
+//!
+//! `part` feeds it the verified pieces and saves its state in checkpoints, and `placer` chooses the names on
+//! the disk. All functions block.
 
 use std::{fs::File, io, num::NonZeroU64, os::unix::fs::FileExt};
 
@@ -6,7 +9,7 @@ use rustix::fs::{Advice, Mode, Timespec, Timestamps};
 
 use super::{
     limits,
-    placer::{Made, Place, Placer},
+    placer::{Created, OpenEntry, Placer},
     wire::{malformed, number},
 };
 use crate::base::{
@@ -19,24 +22,26 @@ use crate::base::{
     limits::FILE_PATH_BYTES,
 };
 
+/// The state of unpacking, which may pause anywhere within an entry.
 #[derive(Default)]
 pub(super) struct Unpacker {
-    /// What has arrived of the current entry before its contents.
+    /// The bytes of the current entry's head that have arrived.
     pub(super) head: Vec<u8>,
-    /// Bytes of its contents that are written.
+    /// The number of bytes of the current entry's contents that have been processed.
     pub(super) written: u64,
-    /// Why its file is dropped when all of it has passed.
-    pub(super) spoiled: Option<Reason>,
-    /// Those of the entries before it.
+    /// Why the current file is to be removed once all of its bytes have passed.
+    pub(super) drop_reason: Option<Reason>,
+    /// The earlier entries that were left out or renamed.
     pub(super) exceptions: Exceptions,
-    /// An earlier run may have made the next files already.
-    pub(super) is_repeating: bool,
+    /// Whether an earlier run may have created the next files already.
+    pub(super) is_resuming: bool,
     pub(super) placer: Placer,
-    place: Option<Place>,
+    /// The current file, while its contents are incomplete.
+    open_entry: Option<OpenEntry>,
 }
 
 impl Unpacker {
-    /// Writes a piece, and drops the files that the sender has marked in it.
+    /// Unpacks a piece, and drops the files that the sender has marked in it.
     pub(super) fn write_piece(
         &mut self,
         root: &File,
@@ -46,14 +51,17 @@ impl Unpacker {
     ) -> io::Result<()> {
         let mut done = 0;
         for &(at, reason) in marks {
-            self.write(root, group, piece.get(done..at).filter(|_| at < piece.len()).ok_or_else(malformed)?)?;
-            self.spoiled = Some(reason);
+            if at < done || at >= piece.len() {
+                return Err(malformed());
+            }
+            self.write(root, group, &piece[done..at])?;
+            self.drop_reason = Some(reason);
             done = at;
         }
         self.write(root, group, &piece[done..])
     }
 
-    /// `group`: as for [`apply`].
+    /// Unpacks the next bytes of the archive below `root`. `group` is passed to [`apply_traits`].
     pub(super) fn write(&mut self, root: &File, group: u32, mut bytes: &[u8]) -> io::Result<()> {
         loop {
             let length = FIXED_BYTES + self.head.get(FIXED_BYTES - 2..FIXED_BYTES).map_or(0, number) as usize;
@@ -75,31 +83,32 @@ impl Unpacker {
             let (part, rest) = bytes.split_at(left.min(bytes.len() as u64) as usize);
             match entry {
                 Entry::Present(traits) if !traits.kind.is_archive() => {
-                    let place = self.add_to_file(root, &path, part)?;
+                    let open_entry = self.add_to_file(root, &path, part)?;
                     if self.written < size {
-                        self.place = Some(place);
+                        self.open_entry = Some(open_entry);
                         return Ok(());
                     }
-                    self.end_file(place, &path, traits, group)?;
+                    self.end_file(open_entry, &path, traits, group)?;
                 }
-                _ if size > 0 || self.spoiled.is_some() => return Err(malformed()),
+                _ if size > 0 || self.drop_reason.is_some() => return Err(malformed()),
                 Entry::Present(Traits { kind: Kind::Bundle, .. }) => return Err(malformed()),
-                // Until its second entry, a folder has to keep the bit by which it hands down its group.
+                // A folder's first entry has no time. Its mode is not set until its second entry, because it
+                // has to keep its setgid bit meanwhile.
                 Entry::Present(Traits { modified: None, .. }) => {
-                    if !self.is_repeating {
-                        // An archive of another program may name a folder more than once.
+                    if !self.is_resuming {
+                        // An archive from another program may name a folder more than once.
                         self.placer.forget_listings();
                     }
-                    let place = self.placer.open(root, &path, true, Made::Perhaps)?;
-                    self.note_name(&place, &path);
+                    let open_entry = self.placer.open(root, &path, true, Created::Perhaps)?;
+                    self.note_name(&open_entry, &path);
                 }
                 Entry::Present(traits) => {
-                    apply(&self.placer.open(root, &path, true, Made::Yes)?.file, traits, group)
+                    apply_traits(&self.placer.open(root, &path, true, Created::Yes)?.file, traits, group)
                 }
                 Entry::LeftOut(reason) => self.exceptions.on_left_out(&path, reason),
                 Entry::TakenBack(reason) => {
                     self.placer.forget_listings();
-                    self.placer.open(root, &path, false, Made::Perhaps)?.remove_file()?;
+                    self.placer.open(root, &path, false, Created::Perhaps)?.remove_file()?;
                     self.exceptions.on_left_out(&path, reason);
                 }
             }
@@ -109,45 +118,53 @@ impl Unpacker {
         }
     }
 
-    /// Writes the next bytes of the current file, unless it is spoiled.
-    fn add_to_file(&mut self, root: &File, path: &[u8], bytes: &[u8]) -> io::Result<Place> {
-        let made = if self.is_repeating { Made::Perhaps } else { Made::No };
-        let place = self.place.take().map_or_else(|| self.placer.open(root, path, false, made), Ok)?;
-        if self.is_repeating && place.file.metadata()?.len() < self.written {
-            self.spoiled.get_or_insert(Reason::Lost);
+    /// Writes the next bytes of the current file, unless it is to be dropped.
+    fn add_to_file(&mut self, root: &File, path: &[u8], bytes: &[u8]) -> io::Result<OpenEntry> {
+        let created = if self.is_resuming { Created::Perhaps } else { Created::No };
+        let open_entry = match self.open_entry.take() {
+            Some(open_entry) => open_entry,
+            None => self.placer.open(root, path, false, created)?,
+        };
+        if self.is_resuming && open_entry.file.metadata()?.len() < self.written {
+            self.drop_reason.get_or_insert(Reason::Lost);
         }
-        if self.spoiled.is_none() {
-            match write_behind(&place.file, bytes, self.written) {
+        if self.drop_reason.is_none() {
+            match write_behind(&open_entry.file, bytes, self.written) {
                 // A file on FAT has less than 4 GiB.
-                Err(e) if e.kind() == io::ErrorKind::FileTooLarge => self.spoiled = Some(Reason::TooLarge),
+                Err(e) if e.kind() == io::ErrorKind::FileTooLarge => {
+                    self.drop_reason = Some(Reason::TooLarge)
+                }
                 result => result?,
             }
         }
         self.written += bytes.len() as u64;
-        Ok(place)
+        Ok(open_entry)
     }
 
-    fn end_file(&mut self, place: Place, path: &[u8], traits: Traits, group: u32) -> io::Result<()> {
-        if let Some(reason) = self.spoiled.take() {
+    /// Sets the time and the mode of a complete file, or removes the file if it is to be dropped.
+    fn end_file(&mut self, open_entry: OpenEntry, path: &[u8], traits: Traits, group: u32) -> io::Result<()> {
+        if let Some(reason) = self.drop_reason.take() {
             self.exceptions.on_left_out(path, reason);
-            return place.remove_file();
+            return open_entry.remove_file();
         }
-        apply(&place.file, traits, group);
-        self.note_name(&place, path);
+        apply_traits(&open_entry.file, traits, group);
+        self.note_name(&open_entry, path);
         Ok(())
     }
 
-    fn note_name(&mut self, place: &Place, path: &[u8]) {
-        if place.is_renamed {
-            self.exceptions.on_renamed(path, &place.name);
+    /// Records an exception if the entry got a substitute name.
+    fn note_name(&mut self, open_entry: &OpenEntry, path: &[u8]) {
+        if open_entry.is_renamed {
+            self.exceptions.on_renamed(path, &open_entry.name);
         }
     }
 }
 
-/// Gives a received file or folder its time and its mode. `group`: the bits of a mode that its group may have.
-pub(super) fn apply(file: &File, traits: Traits, group: u32) {
+/// Sets the time and the mode of a received file or folder. `group` has the permission bits that its group
+/// may get.
+pub(super) fn apply_traits(file: &File, traits: Traits, group: u32) {
     let most = if traits.kind == Kind::File { 0o660 } else { 0o770 };
-    // FAT has no modes, and the contents matter more.
+    // Errors are ignored: FAT has no modes, and the contents matter more.
     let _ = rustix::fs::fchmod(file, Mode::from_raw_mode((0o700 | group) & most));
     if let Some(time) = traits.modified {
         let time =
@@ -156,11 +173,12 @@ pub(super) fn apply(file: &File, traits: Traits, group: u32) {
     }
 }
 
-/// Writes bytes. The disk begins with a whole piece at once, so that the next sync does not hold up the stream.
+/// Writes bytes to a file. For a whole piece, it starts the write-back at once, so that the next sync does
+/// not hold up the stream.
 pub(super) fn write_behind(file: &File, bytes: &[u8], offset: u64) -> io::Result<()> {
     file.write_all_at(bytes, offset)?;
     if bytes.len() == limits::PIECE_BYTES {
-        // It is only advice.
+        // This is only advice, so an error does not matter.
         let _ = rustix::fs::fadvise(file, offset, NonZeroU64::new(bytes.len() as u64), Advice::DontNeed);
     }
     Ok(())
@@ -199,7 +217,7 @@ mod tests {
         let (dir, mut unpacker, bytes) = (TestDir::new(), Unpacker::default(), archive(|_| {}));
         let root = File::open(&dir.0).expect("there");
         unpacker.write(&root, 0, &bytes[..500]).expect("valid");
-        (unpacker.place, unpacker.is_repeating) = (None, true);
+        (unpacker.open_entry, unpacker.is_resuming) = (None, true);
         fs::remove_file(dir.0.join("log")).expect("there");
         unpacker.write(&root, 0, &bytes[500..]).expect("valid");
         assert_eq!(unpacker.exceptions.to_string(), "'log' is left out (its beginning was lost)");

@@ -1,5 +1,9 @@
-//! The jobs that block: each runs on a thread of its own, so that neither a slow disk nor hashing delays the node. A transfer has
-//! one job at a time, so its files have one writer.
+//! Runs the jobs of a transfer that block: saving its record, preparing the file to send, and sending or
+//! receiving pieces.
+//!
+//! The service starts a thread for each job, so that neither a slow disk nor hashing delays the node. A
+//! transfer has one job at a time, so its files have one writer. The worker changes its own copy of the
+//! record, and reports that back.
 
 use std::{
     fs::{self, File},
@@ -44,49 +48,54 @@ use crate::{
 pub(super) enum Job {
     /// Save the record.
     Save,
-    /// Append these bytes to an upload, and examine the file to send when it is complete. `true`: it is not, whatever its size.
+    /// Append these bytes to an upload, and examine the file to send once it is complete. The flag is whether
+    /// more bytes will follow, whatever the size says.
     Prepare(Vec<u8>, bool),
     /// Send or receive pieces.
-    Carry(Stream, Version),
+    MovePieces(Stream, Version),
 }
 
-/// What a worker reports about the transfer in a slot.
+/// A worker's report on the transfer in a slot.
 pub(crate) struct Report {
     pub(super) slot: usize,
-    /// `None`: the job does not change it.
+    /// The worker's copy of the record, or `None` if the job does not change the record.
     pub(super) record: Option<Record>,
-    /// The job has ended.
+    /// Whether the job has finished.
     pub(super) is_last: bool,
-    /// It could not save the record.
+    /// Whether the worker failed to save the record.
     pub(super) is_unsaved: bool,
 }
 
+/// The state of the thread that runs one job.
 pub(super) struct Worker {
+    /// The index of the transfer's slot.
     pub(super) slot: usize,
     pub(super) record: Record,
     pub(super) reports: Sender<Box<Report>>,
-    /// Closes when the stream is not wanted any more.
+    /// Is closed when the job should abort its stream.
     pub(super) stop: Receiver<()>,
     pub(super) inboxes: Inboxes,
+    /// The earliest time for the next report of progress.
     pub(super) next_report: Instant,
     pub(super) is_unsaved: bool,
 }
 
-/// Why a job ends early.
-pub(super) enum Fault {
-    /// Another stream resumes the transfer.
-    Cut(io::Error),
-    /// The transfer fails, unless it [can wait](Worker::can_wait).
+/// Why a job has stopped early.
+pub(super) enum JobError {
+    /// The stream has failed. Another stream will resume the transfer.
+    Interrupted(io::Error),
+    /// A file operation has failed. The transfer fails too, unless it [can wait](Worker::can_wait).
     Disk(io::Error),
 }
 
-impl From<io::Error> for Fault {
+impl From<io::Error> for JobError {
     fn from(error: io::Error) -> Self {
-        Fault::Disk(error)
+        JobError::Disk(error)
     }
 }
 
 impl Worker {
+    /// Runs a job to its end, and sends the final report.
     pub(super) fn run(mut self, job: Job) {
         let result = match job {
             Job::Save => {
@@ -96,10 +105,10 @@ impl Worker {
                 self.is_unsaved = self.record.save().is_some();
                 return self.report(None, true);
             }
-            Job::Prepare(bytes, has_more) => self.prepare(&bytes, has_more).map_err(Fault::Disk),
-            Job::Carry(mut stream, version) => {
+            Job::Prepare(bytes, has_more) => self.prepare(&bytes, has_more).map_err(JobError::Disk),
+            Job::MovePieces(mut stream, version) => {
                 crate::net::unread::bulk::mark_bulk(&mut stream);
-                let mut stream = Blocking { stream, stop: self.stop.clone() };
+                let mut stream = BlockingStream { stream, stop: self.stop.clone() };
                 let buffer = &mut vec![0; HASH_BYTES + limits::PIECE_BYTES];
                 if self.record.transfer.is_inbound {
                     self.receive(&mut stream, buffer, version).map(|()| {
@@ -114,8 +123,8 @@ impl Worker {
         };
         match result {
             Ok(()) => {}
-            Err(Fault::Cut(e)) => self.record.set(State::Waiting, &format!("interrupted: {e}")),
-            Err(Fault::Disk(e)) => {
+            Err(JobError::Interrupted(e)) => self.record.set(State::Waiting, &format!("interrupted: {e}")),
+            Err(JobError::Disk(e)) => {
                 let state = if self.can_wait(&e) { State::Waiting } else { State::Failed };
                 self.record.set(state, &format!("'{}': {e}", self.record.source().display()))
             }
@@ -123,27 +132,29 @@ impl Worker {
         self.report(Some(&self.record), true);
     }
 
-    /// Whether an error may pass, and a failure would throw away pieces that have arrived.
+    /// Whether the transfer should wait rather than fail: the error may be temporary, and failing would
+    /// discard pieces that have arrived.
     fn can_wait(&self, error: &io::Error) -> bool {
-        const PASSING: [Errno; 7] =
+        const TEMPORARY: [Errno; 7] =
             [Errno::NOSPC, Errno::DQUOT, Errno::MFILE, Errno::NFILE, Errno::NOENT, Errno::IO, Errno::ROFS];
         let record = &self.record;
         let has_pieces = if record.transfer.is_inbound {
             let kept = if record.traits.kind.is_archive() { "hashes" } else { "part" };
-            fs::metadata(record.beside(kept)).is_ok_and(|part| part.len() > 0)
+            fs::metadata(record.hidden_path(kept)).is_ok_and(|part| part.len() > 0)
         } else {
             record.has_begun && record.transfer.offset > 0
         };
-        has_pieces && Errno::from_io_error(error).is_some_and(|errno| PASSING.contains(&errno))
+        has_pieces && Errno::from_io_error(error).is_some_and(|errno| TEMPORARY.contains(&errno))
     }
 
+    /// Runs a [`Job::Prepare`]. Once the source is complete, this determines its size and saves the record.
     fn prepare(&mut self, bytes: &[u8], has_more: bool) -> io::Result<()> {
         let watch = self.watch();
         let record = &mut self.record;
         let source = record.source();
         if record.transfer.path.is_empty() {
             if record.transfer.offset == 0 {
-                // This makes the directory, and has the upload removed after a crash.
+                // Saving creates the directory, and ensures that the upload is removed after a crash.
                 record.save();
             }
             let file = part::create(&source)?;
@@ -159,10 +170,10 @@ impl Worker {
         } else {
             record.traits = Traits::of(&fs::metadata(&source)?);
         }
-        // Listing a large folder takes long on a sound disk, too.
+        // Listing a large folder takes long even on a healthy disk, so it is not watched.
         drop(watch);
         let mut notes = Vec::new();
-        (record.transfer.size, record.modified) = if is_folder(record) {
+        let (size, modified) = if is_folder(record) {
             let summary = listing::make(record)?;
             if !summary.exceptions.is_empty() {
                 notes.push(format!("{}{}", obstacle::OFFERED_PARTLY, summary.exceptions));
@@ -170,21 +181,32 @@ impl Worker {
             (summary.size, summary.fingerprint)
         } else {
             let file = files::open(files::locked::check(&source)?)?;
-            let version = version(&file)?;
+            let version = size_and_time(&file)?;
             // Files in /proc claim to be empty.
             if file.read_at(&mut [0], version.0)? > 0 {
                 return Err(changed());
             }
             version
         };
+        record.transfer.size = size;
+        record.modified = modified;
         record.transfer.offset = 0;
         record.set(State::Waiting, "");
-        notes.extend(record.save().inspect(|_| self.is_unsaved = true));
+        if let Some(failure) = record.save() {
+            self.is_unsaved = true;
+            notes.push(failure);
+        }
         record.transfer.cause = notes.join("; ");
         Ok(())
     }
 
-    fn send(&mut self, stream: &mut Blocking, buffer: &mut [u8], version: Version) -> Result<(), Fault> {
+    /// Sends the pieces from the offset that the receiver has asked for, and reads its verdict.
+    fn send(
+        &mut self,
+        stream: &mut BlockingStream,
+        buffer: &mut [u8],
+        version: Version,
+    ) -> Result<(), JobError> {
         let Record { transfer: Transfer { size, offset: mut sent, .. }, modified, .. } = self.record;
         let watch = self.watch();
         let mut source = Source::open(&mut self.record, version)?;
@@ -207,29 +229,31 @@ impl Worker {
                     !preface.marks.is_empty() && piece[HASH_BYTES..].iter().all(|byte| *byte == 0);
             }
             if version == Version::Three {
-                stream.write_all(&preface.encode()).map_err(Fault::Cut)?;
+                stream.write_all(&preface.encode()).map_err(JobError::Interrupted)?;
             }
             let hash = sha256(&piece[HASH_BYTES..]);
             let length = piece.len() - HASH_BYTES;
-            // The hash replaces the end of what the receiver has.
+            // The hash is put directly before the bytes that the receiver lacks, over bytes that it has.
             let rest = &mut piece[(sent - offset) as usize..];
             rest[..HASH_BYTES].copy_from_slice(&hash);
-            stream.write_all(if preface.is_blank { &hash } else { rest }).map_err(Fault::Cut)?;
+            stream.write_all(if preface.is_blank { &hash } else { rest }).map_err(JobError::Interrupted)?;
             offset += length as u64;
             sent = offset;
         }
-        stream.flush().map_err(Fault::Cut)?;
-        let reply = future::block_on(Reply::read(&mut AllowStdIo::new(stream))).map_err(Fault::Cut)?;
+        stream.flush().map_err(JobError::Interrupted)?;
+        let reply =
+            future::block_on(Reply::read(&mut AllowStdIo::new(stream))).map_err(JobError::Interrupted)?;
         self.record.on_verdict(reply.verdict, &reply.exceptions);
         Ok(())
     }
 
+    /// Receives the missing pieces, and moves the complete file or folder to its final name.
     pub(super) fn receive(
         &mut self,
         stream: &mut (impl Read + Write),
         buffer: &mut [u8],
         version: Version,
-    ) -> Result<(), Fault> {
+    ) -> Result<(), JobError> {
         let watch = self.watch();
         self.inboxes.check_disk(&os_text::decode(self.record.dir()))?;
         let mut part = PartialFile::open(&self.record, buffer)?;
@@ -239,8 +263,8 @@ impl Worker {
         }
         let result = self.receive_pieces(stream, buffer, &mut part, version);
         let _watch = self.watch();
-        if let Err(Fault::Cut(_)) = result {
-            // A relay may cut each connection before a piece is whole.
+        if let Err(JobError::Interrupted(_)) = result {
+            // Keep the incomplete piece, because a relay may cut every connection before a piece is complete.
             part.sync(&buffer[HASH_BYTES..][..part.begun])?;
         }
         result?;
@@ -255,29 +279,29 @@ impl Worker {
         buffer: &mut [u8],
         part: &mut PartialFile,
         version: Version,
-    ) -> Result<(), Fault> {
+    ) -> Result<(), JobError> {
         let size = self.record.transfer.size;
         let reply = OfferStatus::Send.encode(part.offset + part.begun as u64);
-        stream.write_all(&reply).and_then(|()| stream.flush()).map_err(Fault::Cut)?;
+        stream.write_all(&reply).and_then(|()| stream.flush()).map_err(JobError::Interrupted)?;
         while part.offset < size {
             self.progress(part.offset + part.begun as u64);
             let (hash, data) = wire::piece(buffer, part.offset, size).split_at_mut(HASH_BYTES);
             let preface = match version {
-                Version::Three => Preface::read(stream).map_err(Fault::Cut)?,
+                Version::Three => Preface::read(stream).map_err(JobError::Interrupted)?,
                 _ => Preface::default(),
             };
-            stream.read_exact(hash).map_err(Fault::Cut)?;
+            stream.read_exact(hash).map_err(JobError::Interrupted)?;
             if preface.is_blank {
                 data.fill(0);
                 part.begun = data.len();
             }
             while part.begun < data.len() {
-                // The end of the stream is an error.
-                part.begun += stream.read(&mut data[part.begun..]).map_err(Fault::Cut)?;
+                // The stream returns an error at its end, never 0.
+                part.begun += stream.read(&mut data[part.begun..]).map_err(JobError::Interrupted)?;
             }
             if *hash != sha256(&*data) {
                 part.begun = 0;
-                return Err(Fault::Cut(io::Error::other("a piece does not match its hash")));
+                return Err(JobError::Interrupted(io::Error::other("a piece does not match its hash")));
             }
             let _watch = self.watch();
             part.append(hash, data, &preface.marks)?;
@@ -285,11 +309,12 @@ impl Worker {
         Ok(())
     }
 
-    /// Until the result is dropped, a disk that does not answer is a standing fault.
+    /// Returns a guard that raises a fault if the disk stops responding while the guard lives.
     fn watch(&self) -> Watch {
         Watch::new(&self.record.source(), faults!(self.record.faults, faults::Kind::Unavailable))
     }
 
+    /// Records the offset, and reports it unless the last report was too recent.
     fn progress(&mut self, offset: u64) {
         self.record.transfer.offset = offset;
         let now = Instant::now();
@@ -301,7 +326,7 @@ impl Worker {
     }
 
     fn report(&self, record: Option<&Record>, is_last: bool) {
-        // The node may have ended.
+        // The node may have shut down.
         let _ = self.reports.send_blocking(Box::new(Report {
             slot: self.slot,
             record: record.cloned(),
@@ -311,7 +336,7 @@ impl Worker {
     }
 }
 
-/// What is sent.
+/// The file or folder that is being sent.
 enum Source {
     File(File),
     Folder(Box<Packer>),
@@ -326,52 +351,56 @@ impl Source {
         check_exceptions(&exceptions, version).map(|()| Source::Folder(Box::new(packer)))
     }
 
-    /// Reads the next piece. The size and the time are checked after that, so the receiver never completes a mix of two versions.
+    /// Reads the next piece. A file's size and time are checked after the read, so that the receiver never
+    /// completes a mix of two versions.
     fn read(&mut self, data: &mut [u8], offset: u64, (size, modified): (u64, u64)) -> io::Result<()> {
         match self {
             Source::File(file) => {
                 let read = file.read_exact_at(data, offset);
-                if version(file)? == (size, modified) { read } else { Err(changed()) }
+                if size_and_time(file)? == (size, modified) { read } else { Err(changed()) }
             }
             Source::Folder(packer) => packer.read_exact(data),
         }
     }
 }
 
-/// Whether the node has to pack what it sends. An upload is an archive already.
+/// Whether the node has to pack what it sends. An uploaded folder is an archive already.
 fn is_folder(record: &Record) -> bool {
     record.traits.kind == Kind::Folder && !record.transfer.path.is_empty()
 }
 
-/// Fails if there are any, and the receiver cannot be told of them: it would keep zeros in place of a file.
+/// Fails if entries are left out and the protocol version cannot report that. The receiver would keep zeros
+/// in place of a file.
 fn check_exceptions(exceptions: &Exceptions, version: Version) -> io::Result<()> {
     if exceptions.is_empty() || version == Version::Three {
         return Ok(());
     }
     let named = &exceptions.named;
     Err(io::Error::other(format!(
-        "{named}, and the peer's warren takes only whole folders; upgrade it, or send the folder again"
+        "{named}, and the peer's warren accepts only whole folders; upgrade it, or send the folder again"
     )))
 }
 
-/// The size of a file, and when it was last modified.
-fn version(file: &File) -> io::Result<(u64, u64)> {
-    let about = file.metadata()?;
-    Ok((about.len(), Traits::of(&about).modified.unwrap_or_default().cast_unsigned()))
+/// Returns the size and the modification time of a file.
+fn size_and_time(file: &File) -> io::Result<(u64, u64)> {
+    let metadata = file.metadata()?;
+    Ok((metadata.len(), Traits::of(&metadata).modified.unwrap_or_default().cast_unsigned()))
 }
 
-/// A stream for a thread. The node's thread drives its connection.
-struct Blocking {
+/// Blocking access to a stream, for a worker thread. The node's thread drives the stream's connection.
+struct BlockingStream {
     stream: Stream,
     stop: Receiver<()>,
 }
 
 type Operation<'a> = &'a mut dyn FnMut(Pin<&mut Stream>, &mut Context<'_>) -> Poll<io::Result<usize>>;
 
-impl Blocking {
+impl BlockingStream {
+    /// Blocks until the operation completes, the stream stalls, or the job is stopped. The end of the stream
+    /// is an error.
     fn wait(&mut self, operation: Operation<'_>) -> io::Result<usize> {
         let stopped = async {
-            // Nothing is ever sent.
+            // Nothing is ever sent, so this returns when the channel is closed.
             let _ = self.stop.recv().await;
             Err(io::ErrorKind::ConnectionAborted.into())
         };
@@ -383,13 +412,13 @@ impl Blocking {
     }
 }
 
-impl Read for Blocking {
+impl Read for BlockingStream {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         self.wait(&mut |stream, cx| stream.poll_read(cx, buffer))
     }
 }
 
-impl Write for Blocking {
+impl Write for BlockingStream {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.wait(&mut |stream, cx| stream.poll_write(cx, bytes))
     }

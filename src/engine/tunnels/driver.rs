@@ -1,4 +1,9 @@
-//! The task of one tunnel: moves bytes between its link, its session and the sockets of its channels.
+//! The task that drives one tunnel.
+//!
+//! It moves bytes between the [`Link`] (the current libp2p stream), the [`Session`] (the protocol's state)
+//! and the sockets of the channels. The service spawns one [`Tunnel`] for each peer and role, and controls it
+//! with [`TunnelInput`]. The *initiator* opens the streams and the channels, and the *responder* connects
+//! each channel to a local service.
 
 use std::{
     net::Ipv4Addr,
@@ -15,11 +20,11 @@ use futures::{StreamExt, channel::mpsc};
 use libp2p::{PeerId, Stream};
 
 use super::{
-    endpoint::{TunnelEnd, Way, twin},
-    gate::Gate,
+    endpoint::{PollResources, TunnelEnd, on_other_loopback},
+    gate::MemoryGate,
     limits,
     link::{Link, LinkError, Opener},
-    session::{Session, Standing},
+    session::{Admission, Channel, Session},
 };
 use crate::{
     base::{delay::Delay, features, logs, memory},
@@ -36,43 +41,53 @@ use crate::{
     },
 };
 
-/// A service that the peer may use, the frontend that serves it unless it is a port, and whether 127.0.0.1 includes ::1.
-pub(super) type Right = (Service, Option<Arc<dyn Calls>>, bool);
-
-/// From the node to a tunnel. The tunnel ends when the node closes the queue.
-pub(super) enum TunnelInput {
-    /// At the initiator.
-    Open(Service, Box<TunnelEnd>),
-    /// At the other end: the initiator's next stream.
-    Stream(Box<Stream>),
-    /// At the other end: the stream for copies, which follows that one.
-    Express(Box<Stream>),
-    /// At the other end: all that the initiator may use from now on.
-    Rights(Vec<Right>),
+/// Allows the peer to use one service.
+pub(super) struct Permission {
+    pub(super) service: Service,
+    /// The frontend that handles the service's calls, unless the service is a port.
+    pub(super) calls: Option<Arc<dyn Calls>>,
+    /// Whether a port on 127.0.0.1 may also be reached on ::1.
+    pub(super) includes_ipv6: bool,
 }
 
+/// A message from the node to a tunnel. The tunnel ends when the node closes the queue.
+pub(super) enum TunnelInput {
+    /// At the initiator: opens a channel to a service for this socket.
+    Open(Service, Box<TunnelEnd>),
+    /// At the responder: the initiator's next stream.
+    Stream(Box<Stream>),
+    /// At the responder: the express stream that belongs to the latest [`Self::Stream`].
+    Express(Box<Stream>),
+    /// At the responder: everything that the initiator may use from now on.
+    Permissions(Vec<Permission>),
+}
+
+/// One end of a tunnel, as a future that completes when the tunnel has ended.
 pub(super) struct Tunnel {
     peer: PeerId,
     inputs: mpsc::Receiver<TunnelInput>,
+    /// Keeps the connection to the peer open, and at the initiator has the peer dialled.
     lease: Lease,
     session: Session<TunnelEnd>,
     link: Option<Link>,
-    /// For datagrams outside the link.
+    /// Carries UDP datagrams as QUIC datagrams, outside the link.
     carrier: Option<Carrier>,
-    /// Only at the initiator.
+    /// Opens new streams. Only the initiator has one.
     opener: Option<Opener>,
-    rights: Vec<Right>,
-    /// The bytes that all tunnels hold, and the part of this one.
-    memory: (Arc<AtomicUsize>, usize),
-    /// For reads. Empty while the tunnel is idle.
+    permissions: Vec<Permission>,
+    /// The bytes that all tunnels of the node hold.
+    total_memory: Arc<AtomicUsize>,
+    /// This tunnel's part of `total_memory`.
+    own_memory: usize,
+    /// The buffer for reads. It is freed while the tunnel is idle.
     buffer: Vec<u8>,
-    /// When data last moved, or a channel began or ended.
-    active: Instant,
-    /// Tells the node that the initiator has no channel.
+    /// When data last moved, or a channel was opened or closed.
+    last_active: Instant,
+    /// Tells the node whether this is an initiator without channels.
     pub(super) is_unused: Arc<AtomicBool>,
-    /// Since when there is no link.
-    down: Option<Instant>,
-    /// The tunnel is over, and waits until then for its peer to receive that.
+    /// Since when the tunnel has had no working link.
+    down_since: Option<Instant>,
+    /// Set once the tunnel has ended: the deadline for the peer to receive the last frame.
     ending: Option<Instant>,
     timer: Delay,
 }
@@ -87,7 +102,8 @@ impl Tunnel {
         carriers: Option<&Arc<Carriers>>,
     ) -> Self {
         let now = Instant::now();
-        // The system's random numbers: those of `fastrand` follow from the time since the boot.
+        // The session ID needs the system's random numbers, because those of `fastrand` follow from the time
+        // since boot.
         let random = PeerId::random().to_bytes().last_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes));
         let mut session = Session::new(is_initiator, random);
         session.announce(ports::spare_files().clamp(limits::TUNNEL_CHANNELS, TUNNEL_PLACES));
@@ -99,49 +115,55 @@ impl Tunnel {
             session,
             link: None,
             opener: is_initiator.then(Opener::default),
-            rights: Vec::new(),
-            memory: (memory, 0),
+            permissions: Vec::new(),
+            total_memory: memory,
+            own_memory: 0,
             buffer: Vec::new(),
-            active: now,
+            last_active: now,
             is_unused: Arc::default(),
-            down: Some(now),
+            down_since: Some(now),
             ending: None,
             timer: Delay::never(),
         }
     }
 
-    /// Does what can be done now, and returns when something is due.
+    /// Does all the work that is possible now, and returns the next deadline. An error ends the tunnel.
     fn step(&mut self, now: Instant, cx: &mut Context<'_>) -> Result<Option<Instant>, Reason> {
         let inputs = self.poll_inputs(now, cx);
-        if let Some(Poll::Ready(stream)) =
-            self.opener.as_mut().map(|opener| opener.poll(&self.lease, now, cx))
+        if let Some(opener) = &mut self.opener
+            && let Poll::Ready(stream) = opener.poll(&self.lease, now, cx)
         {
             self.attach(stream?);
         }
-        // What came before the end is still delivered, as far as the sockets take it.
+        // Errors are returned only after the data that came before them is delivered, as far as the sockets
+        // accept it.
         let read = self.poll_read(cx);
         self.poll_carrier(now, cx);
         let mut channels = self.poll_channels(now, cx);
         inputs.and(read)?;
-        // Filling a short queue again for as long as the stream takes all of it saves turns of every task on the way. With a long one,
-        // the tunnel would outrun those tasks, and other channels would wait behind its data.
+        // Refilling a short queue for as long as the stream accepts all of it saves turns of every task on
+        // the way. With a long queue, the tunnel would outrun those tasks, and other channels would wait
+        // behind its data.
         for _ in 0..TUNNEL_CALLS {
             if !self.session.log.is_queue_short() || !self.write_full_queue(cx)? {
                 break;
             }
             channels = self.poll_channels(now, cx);
         }
-        let trim = Some(self.active + limits::TUNNEL_TRIM).filter(|trim| now < *trim);
+        let trim = Some(self.last_active + limits::TUNNEL_TRIM).filter(|trim| now < *trim);
         if trim.is_none() {
             self.session.trim();
             self.buffer = Vec::new();
         }
         self.poll_write(cx)?;
         let is_up = self.link.as_ref().is_some_and(Link::is_up);
-        self.down = if is_up { None } else { self.down.or(Some(now)) };
+        self.down_since = if is_up { None } else { self.down_since.or(Some(now)) };
         let is_unused = self.opener.is_some() && self.session.channels.is_empty();
         self.is_unused.store(is_unused, Ordering::Relaxed);
-        let end = self.down.or(is_unused.then_some(self.active)).map(|since| since + limits::TUNNEL_PATIENCE);
+        let end = self
+            .down_since
+            .or(is_unused.then_some(self.last_active))
+            .map(|since| since + limits::TUNNEL_PATIENCE);
         if end.is_some_and(|end| end <= now) {
             return Err(Reason::TimedOut);
         }
@@ -153,11 +175,12 @@ impl Tunnel {
         while let Poll::Ready(input) = self.inputs.poll_next_unpin(cx) {
             match input.ok_or(Reason::Lost)? {
                 TunnelInput::Open(service, endpoint) => {
-                    // Prometheus asks for a node that is off again and again, and no user waits for it.
+                    // Prometheus keeps asking for the metrics of a node that is off, and no user waits for
+                    // them. So those requests do not cut the back-off short.
                     if self.link.is_none() && service != Service::Metrics {
                         self.lease.hurry();
                     }
-                    self.active = now;
+                    self.last_active = now;
                     self.session.open(service.to_string(), *endpoint);
                 }
                 TunnelInput::Stream(stream) => self.attach(*stream),
@@ -166,19 +189,20 @@ impl Tunnel {
                         link.set_express(*stream);
                     }
                 }
-                TunnelInput::Rights(rights) => {
+                TunnelInput::Permissions(permissions) => {
                     for (channel, _) in &mut self.session.channels {
-                        if find(&rights, &channel.service).is_none() {
+                        if find(&permissions, &channel.service).is_none() {
                             channel.abort(Reason::Denied, &mut self.session.log);
                         }
                     }
-                    self.rights = rights;
+                    self.permissions = permissions;
                 }
             }
         }
         Ok(())
     }
 
+    /// Replaces the link with one on a new stream.
     fn attach(&mut self, stream: Stream) {
         logs::debug!("the tunnel with {} has a new stream", self.peer);
         let link = self.link.insert(Link::new(stream, self.session.hello()));
@@ -190,7 +214,7 @@ impl Tunnel {
         self.on_link(written, cx)
     }
 
-    /// Returns whether the queue was full, and has room now.
+    /// Writes to the link if the send queue is full. Returns whether it was full and now has space.
     fn write_full_queue(&mut self, cx: &mut Context<'_>) -> Result<bool, Reason> {
         if self.session.log.queue_room() > 0 {
             return Ok(false);
@@ -207,7 +231,7 @@ impl Tunnel {
         self.on_link(read, cx)
     }
 
-    /// Drops a link that has failed.
+    /// Handles the result of polling the link, and drops the link if it has failed.
     fn on_link(
         &mut self,
         result: Option<Poll<Result<(), LinkError>>>,
@@ -225,9 +249,12 @@ impl Tunnel {
         }
     }
 
-    /// Delivers some of the datagrams that have come outside the link.
+    /// Delivers a limited number of the datagrams that have arrived outside the link.
     fn poll_carrier(&mut self, now: Instant, cx: &mut Context<'_>) {
-        let Some(carrier) = self.carrier.as_ref().filter(|_| features::FORWARD.is_built) else { return };
+        if !features::FORWARD.is_built {
+            return;
+        }
+        let Some(carrier) = &self.carrier else { return };
         for _ in 0..4 * TUNNEL_CALLS {
             let Some(bytes) = carrier.receive(cx) else { return };
             if let Some((id, datagram)) = bytes.split_first_chunk()
@@ -240,30 +267,35 @@ impl Tunnel {
         cx.waker().wake_by_ref();
     }
 
-    /// Connects new channels, moves data, and removes those that are over. Returns the earliest deadline of the others.
+    /// Connects new channels, moves data, and removes closed channels. Returns the earliest deadline of the
+    /// others.
     fn poll_channels(&mut self, now: Instant, cx: &mut Context<'_>) -> Option<Instant> {
-        let ((is_crowded, mut due), tag) = (self.session.admit(now), self.session.tags().1);
+        let (is_crowded, mut due) = self.session.admit(now);
+        let (_, peer_tag) = self.session.tags();
         let is_up = self.link.as_ref().is_some_and(Link::is_up);
         let Self {
             peer,
             session: Session { channels, log, .. },
-            rights,
+            permissions,
             buffer,
-            active,
-            memory,
+            last_active,
+            total_memory,
             carrier,
             ..
         } = self;
-        let held = memory.0.load(Ordering::Relaxed);
+        let held = total_memory.load(Ordering::Relaxed);
         let usage = memory::usage(now);
         let free = limits::TUNNEL_BYTES.saturating_sub(held);
         log.set_free(free);
         log.limit(memory::window(), held);
-        let mut gate = Gate::new(usage, channels);
+        let mut gate = MemoryGate::new(usage, channels);
         let has_flows = channels.iter().any(|(_, endpoint)| endpoint.as_ref().is_some_and(TunnelEnd::is_udp));
-        let route =
-            carrier.as_mut().zip(tag.filter(|_| has_flows)).and_then(|(carrier, tag)| carrier.route(tag, cx));
-        let mut way = Way { buffer, was_full: route.as_ref().is_some_and(|route| route.is_full), route };
+        let route = match (carrier, peer_tag) {
+            (Some(carrier), Some(tag)) if has_flows => carrier.route(tag, cx),
+            _ => None,
+        };
+        let mut resources =
+            PollResources { buffer, was_full: route.as_ref().is_some_and(|route| route.is_full), route };
         let mut used = 0;
         let before = log.len();
         let count = channels.len();
@@ -273,45 +305,40 @@ impl Tunnel {
                     due = due.into_iter().chain([now + memory::limits::RETRY]).min();
                     return true;
                 }
-                // Extra channels leave some memory and some files to the first ones of each service.
-                let is_scarce = || free < limits::TUNNEL_BYTES / 8 || ports::spare_files() == 0;
-                let connected = match find(rights, &channel.service).filter(|_| channel.reset.is_none()) {
-                    Some(_) if free == 0 || channel.standing == Standing::Extra && is_scarce() => {
-                        Err(Reason::Busy)
-                    }
-                    Some((service, calls, has_twin)) => {
-                        TunnelEnd::of_service(*peer, service, calls.as_deref(), *has_twin, now)
-                    }
-                    None => Err(Reason::Denied),
-                };
+                let connected = connect(*peer, channel, permissions, free, now);
                 logs::debug!("{peer} opens {:?}: {:?}", channel.service, connected.as_ref().map(drop));
-                *endpoint = connected.map_err(|reason| channel.abort(reason, log)).ok();
+                match connected {
+                    Ok(connected) => *endpoint = Some(connected),
+                    Err(reason) => channel.abort(reason, log),
+                }
             }
             let Some(endpoint) = endpoint else { return false };
-            if let Err(reason) = endpoint.poll((channel, log), &mut way, now, cx) {
+            if let Err(reason) = endpoint.poll((channel, log), &mut resources, now, cx) {
                 channel.abort(reason, log);
             }
             let is_queued = is_up && channel.is_waiting();
             let deadline = endpoint.deadline(channel, is_queued, is_crowded, now);
             if deadline.is_some_and(|deadline| deadline <= now) {
                 channel.abort(if is_queued { Reason::Busy } else { Reason::TimedOut }, log);
-            } else if endpoint.active + limits::TUNNEL_TRIM <= now {
+            } else if endpoint.last_active + limits::TUNNEL_TRIM <= now {
                 channel.trim(log);
             }
-            if channel.is_over() {
-                channel.reset.into_iter().for_each(|reason| endpoint.close(*peer, reason));
-                *active = now;
+            if channel.is_closed() {
+                if let Some(reason) = channel.reset {
+                    endpoint.close(*peer, reason);
+                }
+                *last_active = now;
                 return false;
             }
-            *active = endpoint.active.max(*active);
-            used += channel.memory().max(channel.least) + endpoint.memory();
+            *last_active = endpoint.last_active.max(*last_active);
+            used += channel.memory().max(channel.min_window) + endpoint.memory();
             due = due.into_iter().chain(deadline).min();
             true
         });
         if is_crowded && channels.len() < count {
             cx.waker().wake_by_ref();
         }
-        // The first channel may have filled the log, so they take turns at being the first.
+        // The first channel may have filled the log, so the channels take turns at being first.
         if log.len() > before && !channels.is_empty() {
             let first = channels.remove(0);
             channels.push(first);
@@ -321,17 +348,20 @@ impl Tunnel {
     }
 
     fn set_memory(&mut self, bytes: usize) {
-        let before = std::mem::replace(&mut self.memory.1, bytes);
-        self.memory.0.fetch_add(bytes.wrapping_sub(before), Ordering::Relaxed);
+        let before = std::mem::replace(&mut self.own_memory, bytes);
+        self.total_memory.fetch_add(bytes.wrapping_sub(before), Ordering::Relaxed);
     }
 
+    /// Closes all channels, and queues the frame that ends the tunnel.
     fn end(&mut self, reason: Reason, now: Instant, cx: &mut Context<'_>) {
         logs::debug!("the tunnel with {} ends: {reason:?}", self.peer);
         self.inputs.close();
-        // Takes the channels that wait in the queue, and then reports that it is closed.
+        // This takes in the channels that wait in the queue. Its error only reports that the queue is closed.
         let _ = self.poll_inputs(now, cx);
         while let Some((_, endpoint)) = self.session.channels.pop() {
-            endpoint.inspect(|endpoint| endpoint.close(self.peer, reason));
+            if let Some(endpoint) = endpoint {
+                endpoint.close(self.peer, reason);
+            }
         }
         self.set_memory(0);
         self.session.log.end();
@@ -352,7 +382,7 @@ impl Future for Tunnel {
             }
         }
         if let Some(end) = self.ending {
-            // The peer drops the stream when it has read the end.
+            // The peer drops the stream when it has read the last frame.
             if self.poll_read(cx).and(self.poll_write(cx)).is_err() || self.link.is_none() || end <= now {
                 return Poll::Ready(());
             }
@@ -366,12 +396,38 @@ impl Future for Tunnel {
     }
 }
 
-fn find<'a>(rights: &'a [Right], name: &str) -> Option<&'a Right> {
+/// Connects a channel that the peer has opened to its local service. `free` is the memory that is left for
+/// all tunnels.
+fn connect(
+    peer: PeerId,
+    channel: &Channel,
+    permissions: &[Permission],
+    free: usize,
+    now: Instant,
+) -> Result<TunnelEnd, Reason> {
+    let Permission { service, calls, includes_ipv6 } =
+        find(permissions, &channel.service).ok_or(Reason::Denied)?;
+    if channel.reset.is_some() {
+        return Err(Reason::Denied);
+    }
+    // Extra channels leave some memory and file descriptors for the first channels of each service.
+    let is_scarce = || free < limits::TUNNEL_BYTES / 8 || ports::spare_files() == 0;
+    if free == 0 || channel.admission == Admission::Extra && is_scarce() {
+        return Err(Reason::Busy);
+    }
+    TunnelEnd::for_service(peer, service, calls.as_deref(), *includes_ipv6, now)
+}
+
+/// Returns the permission that covers the service with this name.
+fn find<'a>(permissions: &'a [Permission], name: &str) -> Option<&'a Permission> {
     let service: Service = name.parse().ok()?;
-    let granted = |service: &Service| rights.iter().find(|(granted, ..)| granted == service);
+    let granted = |service: &Service| permissions.iter().find(|permission| permission.service == *service);
     granted(&service).or_else(|| match &service {
-        // A port without an address means loopback. The channel leads to the address that is granted.
-        Service::Port(port) if port.addr.ip() == Ipv4Addr::LOCALHOST => granted(&Service::Port(twin(port))),
+        // A port without an address means loopback, so a permission for ::1 covers it too. The channel then
+        // leads to ::1.
+        Service::Port(port) if port.addr.ip() == Ipv4Addr::LOCALHOST => {
+            granted(&Service::Port(on_other_loopback(port)))
+        }
         _ => None,
     })
 }

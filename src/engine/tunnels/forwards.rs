@@ -1,12 +1,15 @@
-//! The ports that the configuration forwards.
+//! The local ports that the configuration forwards to peers (`--forward`).
+//!
+//! Each [`Forward`] listens on its port, and yields a request for a channel for each new client. The service
+//! opens that channel in the tunnel to the peer.
 
 use std::{
     pin::Pin,
     task::{Context, Poll},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
-use super::{endpoint::Reply, limits};
+use super::endpoint::Reply;
 use crate::{
     base::{
         delay::Delay,
@@ -21,11 +24,14 @@ use crate::{
     },
 };
 
+/// Minimum interval between two log lines about the failures of one forward.
+const FORWARD_REPORT: Duration = Duration::from_secs(60);
+
 pub(super) struct Forward {
     rule: ForwardRule,
-    /// None while the port cannot be bound.
+    /// Empty while the port cannot be bound.
     listeners: Vec<Listener>,
-    /// When to try that.
+    /// When to try binding again.
     retry: Delay,
     /// When a failure was last logged.
     reported: Option<Instant>,
@@ -33,9 +39,12 @@ pub(super) struct Forward {
 }
 
 impl Forward {
-    /// A rule that stays keeps its port. TCP connections outlast their rule.
+    /// Makes `all` match the rules. A rule that remains keeps its port, and TCP connections outlast their
+    /// rule.
     pub(super) fn configure(all: &mut Vec<Forward>, rules: &[ForwardRule], faults: &FaultList) {
-        all.extract_if(.., |forward| !rules.contains(&forward.rule)).for_each(|gone| gone.set_fault(None));
+        for removed in all.extract_if(.., |forward| !rules.contains(&forward.rule)) {
+            removed.set_fault(None);
+        }
         for rule in rules {
             if all.iter().all(|forward| forward.rule != *rule) {
                 let retry = Delay::at(Instant::now());
@@ -52,7 +61,8 @@ impl Forward {
         }
     }
 
-    /// Ready with the channel that a new client needs, and where its answers go.
+    /// Polls for a new client. Returns the channel to open for it, and where to send the answers about that
+    /// channel.
     pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<(OpenChannel, Reply)> {
         while self.listeners.is_empty() && Pin::new(&mut self.retry).poll(cx).is_ready() {
             self.bind();
@@ -70,7 +80,8 @@ impl Forward {
         Poll::Pending
     }
 
-    /// The address may come later, and another program may release the port.
+    /// Tries to bind the port. A failure is retried, because the address may appear later, or another program
+    /// may release the port.
     fn bind(&mut self) {
         let ForwardRule { mut listen, is_localhost, peer, port } = self.rule;
         let sockets = ports::bind(&mut listen, is_localhost);
@@ -86,14 +97,14 @@ impl Forward {
         self.retry = Delay::new(NAMED_RETRY_FIRST);
     }
 
-    /// `why`: the port cannot be bound.
+    /// Raises the fault that the port cannot be bound, or clears it if `why` is `None`.
     fn set_fault(&self, why: Option<String>) {
         let option = format!("--forward {}", self.rule.listen);
         faults!(self.faults, Kind::NotListening).set(&option, why.map(|why| format!("{option}: {why}")));
     }
 
     fn report(&mut self, why: &dyn std::fmt::Display) {
-        if self.reported.is_none_or(|at| at.elapsed() >= limits::FORWARD_REPORT) {
+        if self.reported.is_none_or(|at| at.elapsed() >= FORWARD_REPORT) {
             logs::warn!("--forward {}: {why}", self.rule.listen);
             self.reported = Some(Instant::now());
         }

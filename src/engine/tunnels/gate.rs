@@ -1,30 +1,39 @@
-//! Which new channels wait for memory before they get a socket. Pure.
+//! Decides which new channels of a tunnel must wait for memory before they get a socket.
+//!
+//! While the process's memory is exhausted, each service is limited to a few channels, so that many downloads
+//! from one port do not lock out, say, SSH. The driver creates a [`MemoryGate`] for each poll. It does no
+//! I/O.
 
-use super::{limits, session::Channel};
+use super::session::Channel;
 use crate::base::{flat::FlatMap, memory::Usage};
 
-/// For one turn of a tunnel. While the memory is exhausted, it has the number of connected channels of each service.
-pub(super) struct Gate(Option<FlatMap<String, usize>>);
+/// Number of channels of one peer to one service that never wait for memory. A browser opens six for a page.
+const GUARANTEED_CHANNELS: usize = 6;
 
-impl Gate {
+/// The number of channels of each service, or `None` if no channel has to wait.
+pub(super) struct MemoryGate(Option<FlatMap<String, usize>>);
+
+impl MemoryGate {
+    /// Counts the channels that have a socket, if the memory is exhausted and any channel lacks one.
     pub(super) fn new<E>(usage: Option<Usage>, channels: &[(Channel, Option<E>)]) -> Self {
         let has_new = || channels.iter().any(|(_, endpoint)| endpoint.is_none());
-        let mut gate =
-            Gate(usage.filter(|usage| usage.is_exhausted() && has_new()).map(|_| FlatMap::default()));
-        if gate.0.is_some() {
-            for (channel, _) in channels.iter().filter(|(_, endpoint)| endpoint.is_some()) {
-                gate.admits(&channel.service);
-            }
+        let is_limiting = usage.is_some_and(|usage| usage.is_exhausted() && has_new());
+        if !is_limiting {
+            return MemoryGate(None);
+        }
+        let mut gate = MemoryGate(Some(FlatMap::default()));
+        for (channel, _) in channels.iter().filter(|(_, endpoint)| endpoint.is_some()) {
+            gate.admits(&channel.service);
         }
         gate
     }
 
-    /// Counts a channel, and returns whether it may have a socket.
+    /// Counts a channel of `service`, and returns whether it may have a socket.
     pub(super) fn admits(&mut self, service: &str) -> bool {
         let Some(counts) = &mut self.0 else { return true };
         let count = counts.get_or_insert(service.into(), 0);
         *count += 1;
-        *count <= limits::SURE_CHANNELS
+        *count <= GUARANTEED_CHANNELS
     }
 }
 
@@ -39,12 +48,12 @@ mod tests {
             channel.service = "80".into();
             (channel, endpoint)
         };
-        let mut channels: Vec<_> = (0..limits::SURE_CHANNELS).map(|_| channel(Some(()))).collect();
+        let mut channels: Vec<_> = (0..GUARANTEED_CHANNELS).map(|_| channel(Some(()))).collect();
         channels.push(channel(None));
         for (process, expected) in [(0, [true, true]), (1600, [false, true])] {
             let mut usage = Usage::default();
             (usage.budget, usage.process) = (1600, process);
-            let mut gate = Gate::new(Some(usage), &channels);
+            let mut gate = MemoryGate::new(Some(usage), &channels);
             assert_eq!(["80", "22"].map(|service| gate.admits(service)), expected);
         }
     }

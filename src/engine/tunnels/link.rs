@@ -1,4 +1,8 @@
-//! The stream that carries a tunnel, and at the initiator the next one.
+//! The libp2p stream that currently carries a tunnel.
+//!
+//! A [`Link`] exchanges the hellos, and then moves the bytes of the [`Session`]. It may have a second,
+//! *express* stream, on which copies of small writes overtake bulk data. At the end that initiated the
+//! tunnel, an [`Opener`] opens a new stream when the link fails or a better connection appears.
 
 use std::{
     io,
@@ -13,7 +17,7 @@ use libp2p::{Stream, StreamProtocol, swarm::ConnectionId};
 use super::{
     endpoint::TunnelEnd,
     limits,
-    session::{Log, Session, TunnelHello},
+    session::{SendLog, Session, TunnelHello},
 };
 use crate::{
     engine::{api::Reason, limits::TUNNEL_CALLS},
@@ -23,23 +27,32 @@ use crate::{
 pub(super) const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/tunnel/1.0.0");
 pub(super) const EXPRESS: StreamProtocol = StreamProtocol::new("/warren/tunnel/express/1.0.0");
 
+/// A stream that is being opened.
 type Opening = BoxFuture<'static, io::Result<Stream>>;
 
 pub(super) struct Link {
     stream: Stream,
-    /// The hello of each end, and how much of it is written or read.
-    ours: (TunnelHello, usize),
-    theirs: (TunnelHello, usize),
-    /// The stream for copies of sparse data, and the received part of a copy.
+    ours: PartialHello,
+    theirs: PartialHello,
+    /// The express stream, with the bytes of an incomplete copy that have arrived on it.
     express: Option<(Stream, Vec<u8>)>,
-    /// At the initiator: opens that stream, once the other end has this link.
+    /// At the initiator: opens the express stream, once the other end has answered on this link.
     pub(super) opening: Option<Opening>,
+}
+
+/// The hello of one end, which may be partly transferred.
+#[derive(Default)]
+struct PartialHello {
+    bytes: TunnelHello,
+    /// The number of bytes that have been written or read.
+    done: usize,
 }
 
 /// Why a link cannot be used any more.
 pub(super) enum LinkError {
-    /// The tunnel goes on with another one.
+    /// The stream has failed. The tunnel continues on another one.
     Broken,
+    /// The tunnel has to end.
     Fatal(Reason),
 }
 
@@ -52,7 +65,8 @@ impl From<io::Error> for LinkError {
 impl Link {
     pub(super) fn new(mut stream: Stream, hello: TunnelHello) -> Self {
         mark_bulk(&mut stream);
-        Link { stream, ours: (hello, 0), theirs: (TunnelHello::default(), 0), express: None, opening: None }
+        let ours = PartialHello { bytes: hello, done: 0 };
+        Link { stream, ours, theirs: PartialHello::default(), express: None, opening: None }
     }
 
     pub(super) fn set_express(&mut self, stream: Stream) {
@@ -61,10 +75,10 @@ impl Link {
 
     /// Whether the other end has sent its hello.
     pub(super) fn is_up(&self) -> bool {
-        self.theirs.1 == size_of::<TunnelHello>()
+        self.theirs.done == size_of::<TunnelHello>()
     }
 
-    /// Hands the session some of what has arrived. Ready only if the link fails.
+    /// Passes a limited amount of received data to the session. It is ready only if the link fails.
     pub(super) fn poll_read(
         &mut self,
         session: &mut Session<TunnelEnd>,
@@ -74,13 +88,13 @@ impl Link {
         self.read_copies(session, buffer, cx);
         for _ in 0..TUNNEL_CALLS {
             let is_up = self.is_up();
-            let target = if is_up { &mut *buffer } else { &mut self.theirs.0[self.theirs.1..] };
+            let target = if is_up { &mut *buffer } else { &mut self.theirs.bytes[self.theirs.done..] };
             match ready!(Pin::new(&mut self.stream).poll_read(cx, target))? {
                 0 => return Poll::Ready(Err(LinkError::Broken)),
                 length if is_up => session.receive(&buffer[..length]).map_err(LinkError::Fatal)?,
                 length => {
-                    self.theirs.1 += length;
-                    if self.is_up() && !session.on_hello(&self.theirs.0).map_err(LinkError::Fatal)? {
+                    self.theirs.done += length;
+                    if self.is_up() && !session.on_hello(&self.theirs.bytes).map_err(LinkError::Fatal)? {
                         return Poll::Ready(Err(LinkError::Broken));
                     }
                 }
@@ -90,6 +104,7 @@ impl Link {
         Poll::Pending
     }
 
+    /// Passes the copies from the express stream to the session, and drops that stream if it fails.
     fn read_copies(&mut self, session: &mut Session<TunnelEnd>, buffer: &mut [u8], cx: &mut Context<'_>) {
         let Some((stream, received)) = &mut self.express else { return };
         let Poll::Ready(read) = Pin::new(stream).poll_read(cx, buffer) else { return };
@@ -101,11 +116,13 @@ impl Link {
         cx.waker().wake_by_ref();
     }
 
+    /// Writes the queued copies to the express stream. Without that stream, they are discarded.
     fn write_copies(&mut self, copies: &mut Vec<u8>, cx: &mut Context<'_>) {
         if self.is_up()
-            && let Some(Poll::Ready(opened)) = self.opening.as_mut().map(|opening| opening.as_mut().poll(cx))
+            && let Some(opening) = &mut self.opening
+            && let Poll::Ready(opened) = opening.as_mut().poll(cx)
         {
-            // An older peer does not have the protocol.
+            // This fails if the peer is too old to have the protocol.
             self.express = opened.ok().map(|stream| (stream, Vec::new()));
             self.opening = None;
             cx.waker().wake_by_ref();
@@ -114,16 +131,24 @@ impl Link {
             match self.express.as_mut().map(|(stream, _)| Pin::new(stream).poll_write(cx, copies)) {
                 Some(Poll::Pending) => return,
                 Some(Poll::Ready(Ok(length @ 1..))) => drop(copies.drain(..length)),
-                _ => (self.express, *copies) = (None, Vec::new()),
+                _ => {
+                    self.express = None;
+                    *copies = Vec::new();
+                }
             }
         }
     }
 
-    /// Ready when the stream has all that can be written.
-    pub(super) fn poll_write(&mut self, log: &mut Log, cx: &mut Context<'_>) -> Poll<Result<(), LinkError>> {
+    /// Writes the hello and then the log. It is ready when everything that can be written is flushed, or the
+    /// link fails.
+    pub(super) fn poll_write(
+        &mut self,
+        log: &mut SendLog,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<(), LinkError>> {
         self.write_copies(&mut log.copies, cx);
         loop {
-            let hello = &self.ours.0[self.ours.1..];
+            let hello = &self.ours.bytes[self.ours.done..];
             let bytes = if hello.is_empty() && self.is_up() { log.unwritten() } else { hello };
             if bytes.is_empty() {
                 return Pin::new(&mut self.stream).poll_flush(cx).map_err(LinkError::from);
@@ -131,13 +156,13 @@ impl Link {
             match ready!(Pin::new(&mut self.stream).poll_write(cx, bytes))? {
                 0 => return Poll::Ready(Err(LinkError::Broken)),
                 length if hello.is_empty() => {
-                    // Channels have not been read for want of room.
+                    // The channels were not read while the queue was full, so poll them again.
                     if log.queue_room() == 0 {
                         cx.waker().wake_by_ref();
                     }
                     log.on_written(length);
                 }
-                length => self.ours.1 += length,
+                length => self.ours.done += length,
             }
         }
     }
@@ -146,20 +171,22 @@ impl Link {
 /// Opens a stream whenever the tunnel has none on the best connection.
 #[derive(Default)]
 pub(super) struct Opener {
-    /// The connection of the latest attempt, and whether that has failed since.
+    /// The connection of the latest attempt.
     connection: Option<ConnectionId>,
+    /// Whether that attempt, or its stream, has failed.
     pub(super) has_failed: bool,
     attempt: Option<Opening>,
-    /// Until then there is no second attempt on that connection.
+    /// The earliest time for another attempt on the same connection.
     pub(super) pause: Option<Instant>,
 }
 
 impl Opener {
-    /// For [`Link::opening`], on the connection of the latest stream.
+    /// Returns the future for [`Link::opening`], on the connection of the latest stream.
     pub(super) fn express(&self, lease: &Lease) -> Option<Opening> {
         Some(Box::pin(lease.open_on(self.connection?, EXPRESS)))
     }
 
+    /// Polls for a new stream. Fails only if the peer lacks the protocol.
     pub(super) fn poll(
         &mut self,
         lease: &Lease,
@@ -169,8 +196,9 @@ impl Opener {
         self.pause.take_if(|pause| *pause <= now);
         let is_retry = self.has_failed && self.pause.is_none() && self.attempt.is_none();
         if let Some(best) = lease.connection(cx)
-            && (self.connection.replace(best) != Some(best) || is_retry)
+            && (self.connection != Some(best) || is_retry)
         {
+            self.connection = Some(best);
             self.attempt = Some(Box::pin(lease.open_on(best, PROTOCOL)));
         }
         let Some(attempt) = &mut self.attempt else { return Poll::Pending };

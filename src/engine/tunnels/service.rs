@@ -1,4 +1,8 @@
-//! The tunnels of a node, and the rights of peers.
+//! The subsystem that owns a node's tunnels, and decides which peer may use which service.
+//!
+//! [`Tunnels`] spawns a [`Tunnel`] task for each peer that this node opens channels to, and for each
+//! permitted peer that opens a stream. Permissions come from the grants in the configuration, and from
+//! frontends that serve a service. They are reviewed while a tunnel runs.
 
 use std::{
     future::poll_fn,
@@ -15,7 +19,7 @@ use libp2p::{PeerId, Stream};
 use smol::future::or;
 
 use super::{
-    driver::{Right, Tunnel, TunnelInput},
+    driver::{Permission, Tunnel, TunnelInput},
     endpoint::{Initiator, Reply, TunnelEnd, refusal},
     forwards::Forward,
     limits,
@@ -41,41 +45,54 @@ use crate::{
     },
 };
 
+/// All tunnels of a node.
 pub(crate) struct Tunnels {
     initiator: Initiator,
     config: TunnelConfig,
-    /// Those of its grants that are for 127.0.0.1 alone.
+    /// The grants in `config` that are for 127.0.0.1 only, and do not include ::1.
     ipv4_grants: Vec<(Service, Grantee)>,
     streams: Streams,
     protocol: Protocol<()>,
     express: Protocol<()>,
-    tunnels: Vec<Running>,
+    tunnels: Vec<TunnelHandle>,
     served: Vec<Served>,
     forwards: Vec<Forward>,
+    /// Carries UDP datagrams outside the tunnels' streams.
     carriers: Option<Arc<Carriers>>,
-    /// The bytes that the tunnels hold.
+    /// The number of bytes that all tunnels hold.
     memory: Arc<AtomicUsize>,
-    /// When to look at the members of private rooms again.
+    /// When to review the permissions again, because the members of private rooms may have changed.
     review: Option<Instant>,
     faults: FaultList,
 }
 
-/// The node's handle of a tunnel. Dropping it ends the tunnel.
-struct Running {
+/// The node's handle to a tunnel. Dropping it ends the tunnel.
+struct TunnelHandle {
     peer: PeerId,
     is_initiator: bool,
     inputs: mpsc::Sender<TunnelInput>,
-    /// This node has begun the tunnel, and has no channel there. It makes way for a tunnel to another peer.
+    /// Whether this node initiated the tunnel and has no channel in it. Such a tunnel may be closed in favour
+    /// of one to another peer.
     is_unused: Arc<AtomicBool>,
 }
 
-/// A service of a frontend.
+/// A service that a frontend provides.
 struct Served {
     service: Service,
+    /// Who may use the service.
     from: Vec<Grantee>,
-    /// The peers among `from` that were given by their names in rosters need those names.
+    /// The peers in `from` that were given by their name in a private room. They are permitted only while
+    /// they have that name.
     namings: Vec<Naming>,
     calls: Arc<dyn Calls>,
+}
+
+/// The event that has woken [`Tunnels::next`].
+enum Wakeup {
+    Tunnel(StreamEvent<()>),
+    Express(StreamEvent<()>),
+    /// A client has connected to a forwarded port.
+    Forward(OpenChannel, Reply),
 }
 
 impl Tunnels {
@@ -96,14 +113,14 @@ impl Tunnels {
             tunnels: Vec::new(),
             served: Vec::new(),
             forwards: Vec::new(),
-            carriers: side.map(Side::carriers).filter(|_| features::FORWARD.is_built),
+            carriers: if features::FORWARD.is_built { side.map(Side::carriers) } else { None },
             memory: Arc::default(),
             review: None,
             faults: faults.clone(),
         }
     }
 
-    /// A right that the operator has withdrawn ends at once, also for open channels.
+    /// Applies a new configuration. A permission that it withdraws ends at once, also for open channels.
     pub(crate) fn set_config(
         &mut self,
         config: &TunnelConfig,
@@ -121,13 +138,13 @@ impl Tunnels {
         }
     }
 
-    /// Whether the operator has granted something to this peer or room.
+    /// Whether the configuration or a frontend has granted anything to exactly this grantee.
     pub(crate) fn names(&self, grantee: &Grantee) -> bool {
         self.config.grants.iter().any(|(_, named)| named == grantee)
             || self.served.iter().any(|served| served.calls.is_used() && served.from.contains(grantee))
     }
 
-    /// The services that running frontends offer to exactly this grantee.
+    /// Returns the services that running frontends offer to exactly this grantee.
     pub(crate) fn served_to<'a>(&'a self, grantee: &'a Grantee) -> impl Iterator<Item = &'a Service> {
         let served =
             self.served.iter().filter(|served| served.calls.is_used() && served.from.contains(grantee));
@@ -151,37 +168,40 @@ impl Tunnels {
             }
             TunnelCommand::Fleet { or_members } => self.fleet(or_members, rooms).map(Answer::Fleet),
         };
-        // The frontend may not wait any more.
+        // The frontend may have stopped waiting.
         let _ = reply.try_send(result);
     }
 
-    /// Serves the forwards of the configuration, and waits for a stream of a peer, which is for [`Self::on_stream`].
+    /// Serves the forwarded ports until a peer opens a stream, which must be passed to [`Self::on_stream`].
     pub(crate) async fn next(&mut self) -> (Caller, Box<Stream>) {
         loop {
             let Self { forwards, protocol, express, .. } = self;
             let forward = poll_fn(|cx| {
-                for forward in forwards.iter_mut().filter(|_| features::FORWARD.is_built) {
-                    if let Poll::Ready(open) = forward.poll(cx) {
-                        return Poll::Ready(Err(open));
+                if features::FORWARD.is_built {
+                    for forward in forwards.iter_mut() {
+                        if let Poll::Ready((open, reply)) = forward.poll(cx) {
+                            return Poll::Ready(Wakeup::Forward(open, reply));
+                        }
                     }
                 }
                 Poll::Pending
             });
-            // These futures have to live while they wait, or nothing wakes them.
-            let streams =
-                or(async { Ok((protocol.next().await, false)) }, async { Ok((express.next().await, true)) });
-            match or(streams, forward).await {
-                Ok((StreamEvent::Inbound(caller, stream), false)) => return (caller, stream),
-                // Only a peer with a right has a tunnel, and that does without the stream if its queue is full.
-                Ok((StreamEvent::Inbound(Caller { peer, .. }, stream), true)) => {
+            // These futures must stay alive while they wait, or nothing would wake them.
+            let tunnel = async { Wakeup::Tunnel(protocol.next().await) };
+            let express = async { Wakeup::Express(express.next().await) };
+            match or(or(tunnel, express), forward).await {
+                Wakeup::Tunnel(StreamEvent::Inbound(caller, stream)) => return (caller, stream),
+                // Only a permitted peer has a tunnel. If its queue is full, it does without an express
+                // stream.
+                Wakeup::Express(StreamEvent::Inbound(Caller { peer, .. }, stream)) => {
                     if let Some(tunnel) =
                         self.tunnels.iter_mut().find(|it| it.peer == peer && !it.is_initiator)
                     {
                         let _ = tunnel.inputs.try_send(TunnelInput::Express(stream));
                     }
                 }
-                Ok((StreamEvent::Done(()), _)) => {}
-                Err((open, reply)) => {
+                Wakeup::Tunnel(StreamEvent::Done(())) | Wakeup::Express(StreamEvent::Done(())) => {}
+                Wakeup::Forward(open, reply) => {
                     self.open(open, None, &reply);
                     smol::future::yield_now().await;
                 }
@@ -189,20 +209,22 @@ impl Tunnels {
         }
     }
 
-    /// A peer without any right has no tunnel, and nothing that it sends is looked at.
+    /// Passes a peer's stream to its tunnel. A peer without any permission gets a refusal, and nothing that
+    /// it sends is interpreted.
     pub(crate) fn on_stream(&mut self, caller: Caller, mut stream: Box<Stream>, rooms: &Rooms) {
-        let rights = self.rights(&caller.peer, rooms);
-        if !rights.is_empty() {
+        let permissions = self.permissions(&caller.peer, rooms);
+        if !permissions.is_empty() {
             // If there are too many tunnels, the peer tries again.
-            self.send(caller.peer, false, TunnelInput::Rights(rights));
+            self.send(caller.peer, false, TunnelInput::Permissions(permissions));
             self.send(caller.peer, false, TunnelInput::Stream(stream));
             return;
         }
-        logs::debug!("{} has no right to a tunnel", caller.peer);
+        logs::debug!("{} has no permission to open a tunnel", caller.peer);
         let refuse = async move {
             stream.write_all(&REFUSAL).await?;
             stream.flush().await?;
-            // A reset could overtake the refusal, so this waits for the end behind the peer's hello.
+            // A reset could overtake the refusal, so read past the peer's hello until the peer closes the
+            // stream.
             stream.read_exact(&mut [0; REFUSAL.len() + 1]).await
         };
         self.protocol.serve(caller, async { drop(io_timeout(STREAM_PATIENCE, refuse).await) }, ());
@@ -212,7 +234,8 @@ impl Tunnels {
         self.review
     }
 
-    /// Any event of the node may have changed the members of a private room, so a review follows it.
+    /// Reviews the permissions if that is due, and otherwise schedules a review: any event of the node may
+    /// have changed the members of a private room.
     pub(crate) fn poll(&mut self, rooms: &Rooms, now: Instant) {
         if self.review.take_if(|due| *due <= now).is_some() {
             self.review(rooms);
@@ -221,7 +244,7 @@ impl Tunnels {
         }
     }
 
-    /// Ends the tunnels to and from a peer, and the rights that frontends have given to it.
+    /// Closes the tunnels to and from a peer, and revokes the permissions that frontends have given to it.
     pub(crate) fn forget(&mut self, peer: PeerId) {
         self.tunnels.retain(|tunnel| tunnel.peer != peer);
         for served in &mut self.served {
@@ -229,34 +252,34 @@ impl Tunnels {
         }
     }
 
-    /// Whether a missing peer is sought in the mainline DHT, for which a new channel has to wait longer.
+    /// Sets whether absent peers are searched for in the mainline DHT, in which case a new channel waits
+    /// longer.
     pub(crate) fn set_seeking(&mut self, is_seeking: bool) {
         self.initiator.patience = if is_seeking { limits::TUNNEL_SEEK } else { limits::TUNNEL_OPEN };
     }
 
-    /// Ends all tunnels.
+    /// Closes all tunnels and forwarded ports.
     pub(crate) fn end(&mut self) {
         self.tunnels.clear();
         self.forwards.clear();
     }
 
-    /// See [`TunnelCommand::Open`].
+    /// Opens a channel to a peer's service. See [`TunnelCommand::Open`].
     pub(crate) fn open(&mut self, open: OpenChannel, failure: Option<Arc<Failure>>, reply: &Reply) {
         let peer = open.peer;
         let service = open.service.clone();
         let is_begun = self.memory.load(Ordering::Relaxed) < limits::TUNNEL_BYTES
-            && TunnelEnd::of_face(open, failure, (reply.clone(), self.initiator), Instant::now()).is_ok_and(
-                |endpoint| {
+            && TunnelEnd::for_frontend(open, failure, (reply.clone(), self.initiator), Instant::now())
+                .is_ok_and(|endpoint| {
                     self.send(peer, true, TunnelInput::Open(service.clone(), Box::new(endpoint))).is_some()
-                },
-            );
+                });
         if !is_begun {
-            // The frontend may not wait any more.
+            // The frontend may have stopped waiting.
             let _ = reply.try_send(Err(refusal(&self.initiator.local, peer, &service, Reason::Busy)));
         }
     }
 
-    /// See [`TunnelCommand::Serve`].
+    /// Registers a frontend's service. See [`TunnelCommand::Serve`].
     pub(crate) fn serve(
         &mut self,
         service: Service,
@@ -266,7 +289,7 @@ impl Tunnels {
         rooms: &Rooms,
     ) -> Result<Answer, Refusal> {
         self.served.retain(|served| served.calls.is_used());
-        if self.face(&service).is_some() {
+        if self.frontend(&service).is_some() {
             return Err(Refusal::Tunnel(format!("'{service}' is served here already; choose another name")));
         }
         for grantee in &from {
@@ -281,13 +304,14 @@ impl Tunnels {
         Ok(Answer::Done)
     }
 
-    /// The frontend that takes the calls of a service now.
-    fn face(&self, service: &Service) -> Option<&Arc<dyn Calls>> {
+    /// Returns the frontend that currently accepts the calls of a service.
+    fn frontend(&self, service: &Service) -> Option<&Arc<dyn Calls>> {
         let mut open = self.served.iter().filter(|served| served.calls.is_open());
         open.find(|served| served.service == *service).map(|served| &served.calls)
     }
 
-    /// This node, and those of `--fleet`.
+    /// Returns this node and the nodes that `--fleet` names. Without that option, `or_members` allows the
+    /// members of all rooms instead.
     pub(crate) fn fleet(
         &self,
         or_members: bool,
@@ -300,29 +324,37 @@ impl Tunnels {
             }
         };
         match &*self.config.fleet {
-            [] if or_members => rooms
-                .membership()
-                .iter()
-                .for_each(|(_, members)| members.iter().for_each(|(peer, _)| add(peer))),
+            [] if or_members => {
+                for (_, members) in rooms.membership().iter() {
+                    for (peer, _) in members.iter() {
+                        add(peer);
+                    }
+                }
+            }
             [] => {
                 return Err(Refusal::Tunnel(
                     "this would go to all members of all rooms; name your nodes with --fleet".into(),
                 ));
             }
-            named => named
-                .iter()
-                .for_each(|grantee| rooms.membership().peers_of(grantee).iter().for_each(&mut add)),
+            named => {
+                for grantee in named {
+                    for peer in &rooms.membership().peers_of(grantee) {
+                        add(peer);
+                    }
+                }
+            }
         }
-        // Any peer can make up members.
+        // Any peer can make up members, so their number is limited.
         if self.config.fleet.is_empty() {
             nodes.truncate(1 + limits::FLEET_NODES);
         }
         Ok(nodes)
     }
 
-    fn rights(&self, peer: &PeerId, rooms: &Rooms) -> Vec<Right> {
-        let mut rights = Vec::new();
-        let mut grant = |service: &Service, grantee: &Grantee, face: Option<&Arc<dyn Calls>>| {
+    /// Returns everything that a peer may use.
+    fn permissions(&self, peer: &PeerId, rooms: &Rooms) -> Vec<Permission> {
+        let mut permissions = Vec::new();
+        let mut grant = |service: &Service, grantee: &Grantee, frontend: Option<&Arc<dyn Calls>>| {
             if rooms.membership().includes(grantee, peer) {
                 let count = |grants: &[(Service, Grantee)]| {
                     grants
@@ -330,15 +362,20 @@ impl Tunnels {
                         .filter(|(granted, to)| granted == service && rooms.membership().includes(to, peer))
                         .count()
                 };
-                rights.push((
-                    service.clone(),
-                    face.cloned(),
-                    count(&self.config.grants) > count(&self.ipv4_grants),
-                ));
+                // ::1 is included unless all matching grants are for 127.0.0.1 only.
+                let includes_ipv6 = count(&self.config.grants) > count(&self.ipv4_grants);
+                permissions.push(Permission {
+                    service: service.clone(),
+                    calls: frontend.cloned(),
+                    includes_ipv6,
+                });
             }
         };
-        self.config.grants.iter().for_each(|(service, grantee)| grant(service, grantee, self.face(service)));
-        // The latest first: a frontend that only finishes its channels may have a successor, with other grantees.
+        for (service, grantee) in &self.config.grants {
+            grant(service, grantee, self.frontend(service));
+        }
+        // The latest frontend comes first, because one that only finishes its channels may have a successor
+        // with other grantees.
         for Served { service, from, namings, calls } in
             self.served.iter().rev().filter(|served| served.calls.is_used())
         {
@@ -349,10 +386,10 @@ impl Tunnels {
                 grant(service, grantee, Some(calls));
             }
         }
-        rights
+        permissions
     }
 
-    /// Gives each peer's tunnel its rights, and ends it if there are none.
+    /// Sends each tunnel that a peer initiated its current permissions, and closes it if there are none.
     pub(crate) fn review(&mut self, rooms: &Rooms) {
         for Served { from, namings, .. } in &mut self.served {
             for ended in
@@ -366,14 +403,15 @@ impl Tunnels {
             if tunnel.is_initiator {
                 return true;
             }
-            let rights = self.rights(&tunnel.peer, rooms);
-            let has_any = !rights.is_empty();
-            tunnel.inputs.try_send(TunnelInput::Rights(rights)).is_ok() && has_any
+            let permissions = self.permissions(&tunnel.peer, rooms);
+            let has_any = !permissions.is_empty();
+            tunnel.inputs.try_send(TunnelInput::Permissions(permissions)).is_ok() && has_any
         });
         self.tunnels = tunnels;
     }
 
-    /// Begins the tunnel if there is none. `None`: a limit is reached.
+    /// Sends an input to the tunnel with a peer, which is started if there is none. Returns `None` if a limit
+    /// is reached.
     fn send(&mut self, peer: PeerId, is_initiator: bool, input: TunnelInput) -> Option<()> {
         self.tunnels.retain(|tunnel| !tunnel.inputs.is_closed());
         let mut others = 0;
@@ -385,19 +423,18 @@ impl Tunnels {
             others += 1;
         }
         let is_fleet = matches!(input, TunnelInput::Open(Service::Control | Service::Metrics, _));
-        if others >= if is_fleet { limits::FLEET_NODES } else { limits::TUNNELS } {
-            self.tunnels.remove(
-                self.tunnels
-                    .iter()
-                    .position(|tunnel| is_initiator && tunnel.is_unused.load(Ordering::Relaxed))?,
-            );
+        let limit = if is_fleet { limits::FLEET_NODES } else { limits::TUNNELS };
+        if others >= limit {
+            let is_unused = |tunnel: &TunnelHandle| is_initiator && tunnel.is_unused.load(Ordering::Relaxed);
+            let unused = self.tunnels.iter().position(is_unused)?;
+            self.tunnels.remove(unused);
         }
         let (mut inputs, receiver) = mpsc::channel(2 * TUNNEL_PLACES);
         inputs.try_send(input).ok()?;
         let lease = if is_initiator { self.streams.lease(peer) } else { self.streams.keep(peer) };
         let tunnel =
             Tunnel::new(peer, is_initiator, lease, receiver, self.memory.clone(), self.carriers.as_ref());
-        self.tunnels.push(Running { peer, is_initiator, inputs, is_unused: tunnel.is_unused.clone() });
+        self.tunnels.push(TunnelHandle { peer, is_initiator, inputs, is_unused: tunnel.is_unused.clone() });
         self.streams.spawn(tunnel);
         Some(())
     }

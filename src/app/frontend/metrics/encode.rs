@@ -1,4 +1,8 @@
-//! Encodes a snapshot as OpenMetrics, with names and units that follow the conventions of Prometheus.
+//! Encodes a snapshot of the node as OpenMetrics text, with names and units that follow the conventions of
+//! Prometheus.
+//!
+//! The node does not update a registry as it runs. Each scrape builds a new one, whose collectors write out
+//! the values that were just fetched from the node.
 
 use std::{
     fmt::{Error, Result},
@@ -30,7 +34,7 @@ use crate::{
     net::named_hosts::{HostState, NamedHost},
 };
 
-/// Encodes all metrics as text. `lost`: the lines in the gaps of each room.
+/// Encodes all metrics as text. `lost` has, for each room, the number of messages in its gaps.
 pub(super) fn encode(
     snapshot: Box<Snapshot>,
     lost: Vec<(Room, u64)>,
@@ -54,9 +58,11 @@ pub(super) fn encode(
     Ok(text)
 }
 
+/// Wraps some of the fetched values, so that [`Collector`] can be implemented for them.
 struct MetricSource<T>(T);
 
-/// A collector must have one. The derived one would link that of all that a snapshot holds.
+/// A collector must implement `Debug`. Deriving it would link in the `Debug` code of everything in a
+/// snapshot.
 impl<T> std::fmt::Debug for MetricSource<T> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> Result {
         f.write_str("MetricSource")
@@ -66,7 +72,7 @@ impl<T> std::fmt::Debug for MetricSource<T> {
 /// Writes metrics, one after the other.
 struct Encoder<'a>(DescriptorEncoder<'a>);
 
-/// A value with its labels' values.
+/// The values of a sample's labels, and the sample's own value.
 type Sample<'a, const N: usize> = ([&'a str; N], u64);
 
 impl Encoder<'_> {
@@ -75,7 +81,7 @@ impl Encoder<'_> {
     }
 
     fn counter(&mut self, name: &str, help: &str, value: impl Into<u64>) -> Result {
-        count(&mut self.0.encode_descriptor(name, help, None, MetricType::Counter)?, value.into())
+        write_counter(&mut self.0.encode_descriptor(name, help, None, MetricType::Counter)?, value.into())
     }
 
     fn gauges<'s, const N: usize>(
@@ -86,9 +92,10 @@ impl Encoder<'_> {
         samples: impl IntoIterator<Item = Sample<'s, N>>,
     ) -> Result {
         let mut family = self.0.encode_descriptor(name, help, None, MetricType::Gauge)?;
-        samples
-            .into_iter()
-            .try_for_each(|(values, value)| sample(&mut family, &labels, &values, value, level))
+        for (values, value) in samples {
+            sample(&mut family, &labels, &values, value, write_gauge)?;
+        }
+        Ok(())
     }
 
     fn counters<'s, const N: usize>(
@@ -110,12 +117,14 @@ impl Encoder<'_> {
         samples: impl IntoIterator<Item = Sample<'s, N>>,
     ) -> Result {
         let mut family = self.0.encode_descriptor(name, help, unit, MetricType::Counter)?;
-        samples
-            .into_iter()
-            .try_for_each(|(values, value)| sample(&mut family, &labels, &values, value, count))
+        for (values, value) in samples {
+            sample(&mut family, &labels, &values, value, write_counter)?;
+        }
+        Ok(())
     }
 }
 
+/// Writes one sample of a metric family. `write` encodes the value as a gauge or as a counter.
 fn sample(
     family: &mut MetricEncoder<'_>,
     labels: &[&str],
@@ -127,11 +136,11 @@ fn sample(
     write(&mut family.encode_family(&labels)?, value)
 }
 
-fn level(metric: &mut MetricEncoder<'_>, value: u64) -> Result {
+fn write_gauge(metric: &mut MetricEncoder<'_>, value: u64) -> Result {
     metric.encode_gauge(&value)
 }
 
-fn count(metric: &mut MetricEncoder<'_>, value: u64) -> Result {
+fn write_counter(metric: &mut MetricEncoder<'_>, value: u64) -> Result {
     metric.encode_counter::<NoLabelSet, u64, u64>(&value, None)
 }
 
@@ -144,45 +153,54 @@ impl Collector for MetricSource<Vec<(Room, Reach)>> {
 
 impl Collector for MetricSource<Arc<Monitoring>> {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> Result {
-        let (mut to, Monitoring { devices, waiting, registrations, refusals }) = (Encoder(encoder), &*self.0);
-        to.gauge("relay_registrations", "Registrations at this rendezvous point", *registrations as u64)?;
+        let mut encoder = Encoder(encoder);
+        let Monitoring { devices, waiting, registrations, refusals } = &*self.0;
+        encoder.gauge(
+            "relay_registrations",
+            "Registrations at this rendezvous point",
+            *registrations as u64,
+        )?;
         let refusals = relay_services::REQUESTS
             .iter()
             .zip(refusals)
             .map(|(request, count)| ([*request], (*count).into()));
-        to.counters(
+        encoder.counters(
             "relay_refusals",
             "Requests that were past a limit of this relay",
             ["request"],
             refusals,
         )?;
-        let versions = devices
-            .iter()
-            .filter_map(|one| Some(([one.room.as_str(), &one.name, &one.peer, one.version.as_ref()?], 1)));
-        to.gauges(
+        let versions = devices.iter().filter_map(|device| {
+            Some(([device.room.as_str(), &device.name, &device.peer, device.version.as_ref()?], 1))
+        });
+        encoder.gauges(
             "device_version",
             "The warren of each device",
             ["room", "device", "peer", "version"],
             versions,
         )?;
         let mut each = |name, help, value: fn(&MonitoredDevice) -> Option<u64>| {
-            let samples = devices.iter().filter_map(|one| {
-                Some(([one.room.as_str(), &one.name, &one.peer], value(one)?.min(u32::MAX.into())))
+            let samples = devices.iter().filter_map(|device| {
+                Some((
+                    [device.room.as_str(), &device.name, &device.peer],
+                    value(device)?.min(u32::MAX.into()),
+                ))
             });
-            to.gauges(name, help, ["room", "device", "peer"], samples)
+            encoder.gauges(name, help, ["room", "device", "peer"], samples)
         };
-        each("device_last_contact_seconds", "When a device was last online", |one| {
-            Some(one.last_seen.into())
+        each("device_last_contact_seconds", "When a device was last online", |device| {
+            Some(device.last_seen.into())
         })?;
-        each("device_backlog_messages", "Messages that waited at a device then", |one| one.backlog)?;
-        each("device_awaits_commands", "Whether messages wait for a leaf", |one| {
-            one.awaits_commands.map(u64::from)
+        each("device_backlog_messages", "Messages that waited at a device then", |device| device.backlog)?;
+        each("device_awaits_commands", "Whether messages wait for a leaf", |device| {
+            device.awaits_commands.map(u64::from)
         })?;
-        to.gauge("leaves_waiting", "Boards that wait for approval", *waiting as u64)
+        encoder.gauge("leaves_waiting", "Boards that wait for approval", *waiting as u64)
     }
 }
 
-/// Without their subjects, since anybody who reaches the port would see the paths.
+/// Reports only the number of faults of each kind. Their subjects would show file paths to anybody who
+/// reaches the port.
 impl Collector for MetricSource<Vec<StandingFault>> {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> Result {
         let count = |kind| self.0.iter().filter(|fault| fault.kind == kind).count() as u64;
@@ -193,7 +211,8 @@ impl Collector for MetricSource<Vec<StandingFault>> {
 
 impl Collector for MetricSource<(Snapshot, Vec<(Room, u64)>, Option<Box<MainlineStatus>>)> {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> Result {
-        let (mut encoder, (snapshot, lost, dht)) = (Encoder(encoder), &self.0);
+        let mut encoder = Encoder(encoder);
+        let (snapshot, lost, dht) = &self.0;
         build_info(&mut encoder)?;
         gossip(&mut encoder, snapshot)?;
         messages(&mut encoder, snapshot)?;
@@ -382,7 +401,8 @@ fn nat(encoder: &mut Encoder<'_>, snapshot: &Snapshot) -> Result {
     stun(encoder, snapshot)
 }
 
-/// One series a host and metric: as many as the operator has named.
+/// Encodes the state of the bootstrap peers, relays and STUN servers that the user has configured. Each
+/// metric has one series for each host, so their number is bounded by the configuration.
 fn named(encoder: &mut Encoder<'_>, hosts: &[NamedHost]) -> Result {
     let mut gauges = |name: &str, help: &str, value: fn(&NamedHost) -> Option<u64>| {
         let samples =
@@ -438,7 +458,10 @@ fn mainline(encoder: &mut Encoder<'_>, status: Option<&MainlineStatus>) -> Resul
     encoder.counter("mainline_answers", "Valid answers from it", status.answers)?;
     let help = "Size of those queries and answers";
     let unit = Some(&Unit::Bytes);
-    count(&mut encoder.0.encode_descriptor("mainline", help, unit, MetricType::Counter)?, status.bytes)
+    write_counter(
+        &mut encoder.0.encode_descriptor("mainline", help, unit, MetricType::Counter)?,
+        status.bytes,
+    )
 }
 
 fn discovery(encoder: &mut Encoder<'_>, snapshot: &Snapshot) -> Result {

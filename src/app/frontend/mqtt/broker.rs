@@ -1,5 +1,9 @@
-//! The broker: sessions, and which of them gets which message. Bytes of clients and messages of the room go in; bytes for clients
-//! and envelopes for the room come out. Pure.
+//! The broker: it owns the sessions, and decides which session gets which message.
+//!
+//! The server passes in the bytes from clients and the envelopes (signed messages) of the room. It takes out
+//! the bytes for clients, and the envelopes for the room. The broker does no I/O of its own, and gets the
+//! time at the beginning of each *turn*, which is one poll of the server's task. The submodules each add a
+//! part of `impl Broker`.
 
 mod catching_up;
 mod commits;
@@ -20,20 +24,21 @@ use libp2p::PeerId;
 
 pub(super) use self::{catching_up::HistoryKind, mirroring::Mirror};
 use self::{
-    catching_up::LogReading, commits::Commits, publishing::Uploads, system::System, trimming::Allowance,
+    catching_up::LogReading, commits::Commits, publishing::Uploads, system::SystemTopics,
+    trimming::MemoryAllowance,
 };
 use super::{
     Uptime,
     boot::BootTime,
     connection::Connection,
     counts::{Count, Counts},
-    large::Blobs,
+    large::Bodies,
     losses::{Loss, Losses},
     outbox::Outbox,
     packet::{self, CONNECT, DISCONNECT, PUBLISH, Reason, SUBSCRIBE},
     publication::Publication,
     retained::{Retained, RetainedEntry, Version},
-    session::{Session, Source, Sources},
+    session::{SendContext, Session, Source},
     subscriptions::SYSTEM,
     users::Users,
 };
@@ -55,90 +60,104 @@ use crate::{
 };
 
 pub(super) struct Broker {
-    /// Slots, to which connections refer.
+    /// The sessions. Connections refer to a session by its index, which is called a *slot*.
     sessions: Vec<Session>,
     users: Users,
     pub(super) retained: Retained,
-    pub(super) bodies: Blobs,
+    /// Access to large payloads, which the node stores.
+    pub(super) bodies: Bodies,
     uploads: Uploads,
-    allowance: Allowance,
+    allowance: MemoryAllowance,
     pub(super) outbox: Outbox,
     pub(super) commits: Commits,
     pub(super) history: HistoryKind,
     log: LogReading,
-    /// The latest envelopes with QoS 2 of other brokers, which send them again if they cannot tell whether they have.
+    /// Author and position of the latest envelopes with QoS 2 from other brokers, to detect duplicates. A
+    /// broker sends an envelope again if it cannot tell whether it has sent it already.
     known: VecDeque<(Option<PeerId>, Position)>,
     pub(super) losses: Losses,
     pub(super) room: RoomState,
-    /// The stored sessions cannot be read yet.
+    /// Whether the stored sessions cannot be read yet. Persistent clients are refused meanwhile.
     pub(super) lacks_sessions: bool,
-    /// At a leaf, clients publish only small values below its name.
+    /// Set if this node is a leaf in the room. Clients can then publish only small payloads, under the leaf's
+    /// name.
     pub(super) leaf: Option<LeafRoom>,
-    /// `--mqtt-site`: at a leaf, the topics of clients are put below its name.
+    /// `--mqtt-site`: whether a leaf prefixes its clients' topics with its name.
     pub(super) is_site: bool,
-    /// Damage has cost the end of the journal, so the queues may lack messages of this node's own clients.
+    /// Whether the end of the journal was lost to damage, so that the queues may lack messages of this node's
+    /// own clients.
     pub(super) lacks_own: bool,
-    /// Publishers wait for a subscriber, at most until then.
-    pub(super) congested: Option<Uptime>,
-    /// They have waited in vain. Until then they wait neither for a slow connection nor for a new one, which may be the same client.
-    impatient: Uptime,
-    /// Bytes that were queued or compared in this turn. While there are any, another turn may have something to do.
+    /// While publishers wait for a slow subscriber, the time at which they stop waiting.
+    pub(super) congested_until: Option<Uptime>,
+    /// Set after publishers have waited for a subscriber in vain. Until this time they wait neither for a
+    /// slow connection nor for a new one, which may be the same client.
+    no_waiting_until: Uptime,
+    /// The work done in this turn, roughly in bytes that were queued or compared. It bounds the turn. If it
+    /// is not zero, the server runs another turn, which may have more to do.
     pub(super) work: usize,
     /// The number of the latest connection.
     connections: u32,
-    /// The time of this turn, and the same in milliseconds since 1970.
+    /// The time of this turn.
     pub(super) now: Uptime,
+    /// The time of this turn in milliseconds since 1970.
     pub(super) wall_ms: u64,
     /// When the server started.
     pub(super) began: BootTime,
-    /// For how long the machine has been suspended since then. `now` does not count that time, but the ages of messages do.
+    /// Total time for which the machine was suspended since the server started. `now` does not include that
+    /// time, but the ages of messages do.
     suspended: Duration,
-    /// No warning is logged before.
-    quiet: Uptime,
-    system: System,
-    /// Some envelopes of the room have not come.
+    /// The earliest time at which [`Self::report`] logs another warning.
+    next_warning: Uptime,
+    system: SystemTopics,
+    /// Whether some envelopes of the room have been missed.
     pub(super) has_gap: bool,
     pub(super) counts: Counts,
     /// The peer ID of this node.
     pub(super) local: Option<PeerId>,
-    /// It takes no more messages, and ends then at the latest, unless the room takes the envelope of this number before.
+    /// Set while the server is stopping, and accepts no more messages. It has the deadline for the stop, and
+    /// the number of the first envelope in the outbox. The deadline is extended if the room accepts that
+    /// envelope.
     pub(super) stop: Option<(Uptime, u32)>,
 }
 
-/// What happens to a CONNECT.
+/// Whether the room is usable, which decides how a CONNECT is handled.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum RoomState {
-    /// It waits.
+    /// The node has not answered yet, so a CONNECT waits.
     Unknown,
     Open,
-    /// It is refused.
+    /// The node has refused the room, so a CONNECT is refused too.
     Closed,
 }
 
-/// How an envelope comes to the broker.
+/// How an envelope has reached the broker, which decides who gets its messages.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Provenance {
-    /// With all retained values of the room. Present subscribers do not get it.
+    /// From the room's retained messages, only to fill the broker's copy. Current subscribers do not get it.
     Loaded,
-    /// The later ones of its author will follow.
+    /// As part of a series, so the later envelopes of its author will follow.
     InOrder,
+    /// Without a position in a series.
     Unordered,
-    /// From the room's retained values. Restored sessions get it when its envelope has its turn, unless there was a gap.
+    /// As a change in the room's retained messages. Sessions that were restored after a restart get it later,
+    /// when its envelope arrives, unless there was a gap.
     Mirrored,
-    /// It was said while the node was down or out of reach. Only persistent sessions that had subscribed by then get it.
+    /// Published while the node was down or unreachable. Only persistent sessions that had subscribed by then
+    /// get it.
     Missed,
 }
 
 impl Broker {
-    /// `retained_bytes`: what the room has for retained values. `series`: a random number.
+    /// Creates a broker without sessions. `retained_bytes` is the room's budget for retained messages, and
+    /// `series` is a random ID for the envelopes that this broker sends.
     pub(super) fn new(users: Vec<MqttUser>, retained_bytes: usize, series: u32) -> Self {
         Broker {
             sessions: Vec::new(),
             users: Users::new(users),
             retained: Retained::new(retained_bytes),
-            bodies: Blobs::new(),
+            bodies: Bodies::new(),
             uploads: Uploads::default(),
-            allowance: Allowance::default(),
+            allowance: MemoryAllowance::default(),
             outbox: Outbox::new(series),
             commits: Commits::default(),
             history: HistoryKind::default(),
@@ -150,16 +169,16 @@ impl Broker {
             leaf: None,
             is_site: false,
             lacks_own: false,
-            congested: None,
-            impatient: Uptime(0),
+            congested_until: None,
+            no_waiting_until: Uptime(0),
             work: 0,
             connections: 0,
             now: Uptime(0),
             wall_ms: 0,
             began: BootTime::default(),
             suspended: Duration::ZERO,
-            quiet: Uptime(0),
-            system: System::default(),
+            next_warning: Uptime(0),
+            system: SystemTopics::default(),
             has_gap: false,
             counts: Counts::default(),
             local: None,
@@ -167,7 +186,7 @@ impl Broker {
         }
     }
 
-    /// A new broker with the users, the node and the time of this one.
+    /// Returns a new broker without sessions, which has the users, settings and clock of this one.
     pub(super) fn successor(&self, retained_bytes: usize, series: u32) -> Self {
         let Broker { now, wall_ms, began, suspended, local, .. } = *self;
         let new = Broker::new(self.users.known.clone(), retained_bytes, series);
@@ -179,7 +198,8 @@ impl Broker {
         new
     }
 
-    /// Returns whether the wall clock has jumped ahead since the last turn, as it does while the machine is suspended.
+    /// Returns whether the wall clock has jumped ahead since the last turn, as it does while the machine is
+    /// suspended.
     pub(super) fn may_have_slept(&self, now: Uptime, wall_ms: u64) -> bool {
         wall_ms > self.wall_ms + now.after(BootTime::RESOLUTION).0.saturating_sub(self.now.0)
     }
@@ -195,8 +215,9 @@ impl Broker {
         self.now.after(self.suspended)
     }
 
-    /// Begins a turn, and does what is due.
-    pub(super) fn begin(&mut self, now: Uptime, wall_ms: u64) {
+    /// Begins a turn: sets the clock, and handles the deadlines that have passed, such as those of wills and
+    /// sessions.
+    pub(super) fn begin_turn(&mut self, now: Uptime, wall_ms: u64) {
         self.now = now;
         self.wall_ms = wall_ms;
         self.work = 0;
@@ -211,12 +232,13 @@ impl Broker {
                 }
             }
         }
-        if self.system.due <= now && self.sessions.iter().any(Session::reads_figures) {
-            self.update_figures();
+        if self.system.due <= now && self.sessions.iter().any(Session::reads_statistics) {
+            self.update_statistics();
         }
     }
 
-    /// The node is to end: wills are published. If sessions are stored, those with a delay wait in them.
+    /// Begins to stop the server, and publishes the wills. If the sessions are going to be stored
+    /// (`is_stored`), wills with a delay stay in their sessions instead.
     pub(super) fn begin_stop(&mut self, stop: (Uptime, u32), is_stored: bool) {
         self.stop = Some(stop);
         self.work += 1;
@@ -228,7 +250,8 @@ impl Broker {
         }
     }
 
-    /// Whether the room has all envelopes, and connected clients have acknowledged all messages.
+    /// Whether all envelopes, commits and uploads are finished, and connected clients have acknowledged all
+    /// messages.
     pub(super) fn is_drained(&self) -> bool {
         self.outbox.is_empty()
             && self.commits.wanted <= self.commits.passed()
@@ -236,29 +259,33 @@ impl Broker {
             && self.sessions.iter().all(|session| session.offline.is_some() || session.queue.bytes == 0)
     }
 
-    /// The server is about to sleep. Returns when [`Self::begin`] has something to do.
-    pub(super) fn rest(&mut self) -> Option<Uptime> {
-        let mut due = Uptime::first(self.users.pardon, self.losses.report(self.now));
-        due = Uptime::first(due, self.stop.map(|(until, _)| until));
-        due = Uptime::first(due, self.outbox.lingers_until());
+    /// Frees spare memory before the server sleeps. Returns when [`Self::begin_turn`] next has something to do.
+    pub(super) fn prepare_sleep(&mut self) -> Option<Uptime> {
+        let mut due = Uptime::earliest(self.users.blocked_until, self.losses.report(self.now));
+        due = Uptime::earliest(due, self.stop.map(|(until, _)| until));
+        due = Uptime::earliest(due, self.outbox.lingers_until());
         for session in &mut self.sessions {
             session.queue.shrink();
-            due = Uptime::first(due, session.due());
-            due = Uptime::first(due, session.reads_figures().then_some(self.system.due));
+            due = Uptime::earliest(due, session.due());
+            due = Uptime::earliest(due, session.reads_statistics().then_some(self.system.due));
         }
         due
     }
 
-    /// Whether to read from a connection. One that waits for its password's turn is read, so that it takes no turn if it has ended.
+    /// Whether the server should read from a connection.
+    ///
+    /// A connection that waits for its password check is still read, so that it does not use up a check if
+    /// the client has gone.
     pub(super) fn wants_input(&self, from: &Connection) -> bool {
-        // The end of the stream would discard an output that waits for a commit.
+        // Reading the end of the stream would discard output that waits for a commit.
         !from.is_paused && from.commit.is_none()
             || from.session.is_none()
                 && !self.users.may_try(from.from)
                 && from.input.len() < limits::MQTT_CHUNK_BYTES
     }
 
-    /// Handles the complete packets of a connection, up to one that has to wait. After an error it is for [`Self::close`].
+    /// Handles the complete packets of a connection, up to the first one that has to wait. After an error,
+    /// the caller must pass the connection to [`Self::close`].
     pub(super) fn receive(&mut self, from: &mut Connection) -> Result<(), Reason> {
         if from.session.is_some() && self.slot(from).is_none() {
             return Err(Reason::TakenOver);
@@ -274,17 +301,20 @@ impl Broker {
                 return Err(Reason::Protocol);
             }
             let Some((body, length, missing)) = packet::frame(rest)? else { break };
-            from.is_paused = from.is_deaf() || self.must_wait(first, from);
-            if let Some(slot) = from.session.filter(|_| !from.is_paused) {
-                self.on_heard(slot);
+            from.is_paused = from.is_not_reading() || self.must_wait(first, from);
+            if !from.is_paused {
+                if let Some(slot) = from.session {
+                    self.on_heard(slot);
+                    if first & 0xf0 == PUBLISH {
+                        self.on_publish(first, body, missing, slot, from)?;
+                    } else {
+                        self.on_packet(first, body, slot, from)?;
+                    }
+                } else {
+                    self.on_connect(body, from)?;
+                }
             }
-            match from.session {
-                _ if from.is_paused => {}
-                Some(slot) if first & 0xf0 == PUBLISH => self.on_publish(first, body, missing, slot, from)?,
-                Some(slot) => self.on_packet(first, body, slot, from)?,
-                None => self.on_connect(body, from)?,
-            }
-            if from.session.is_some() && !from.is_deaf() {
+            if from.session.is_some() && !from.is_not_reading() {
                 from.heard = self.now;
             }
             if from.is_paused {
@@ -297,13 +327,15 @@ impl Broker {
         if let Some(slot) = from.session {
             let was_behind = self.sessions[slot].is_behind;
             let catches_up = (was_paused || was_behind) && rest.len() < input.len();
-            let is_behind = catches_up || from.commit.is_some() || from.is_paused && !from.is_deaf();
+            let is_behind = catches_up || from.commit.is_some() || from.is_paused && !from.is_not_reading();
             self.sessions[slot].is_behind = is_behind;
-            self.work += usize::from(is_behind != was_behind);
+            if is_behind != was_behind {
+                self.work += 1;
+            }
         }
         from.input = if rest.len() == input.len() { input } else { rest.to_vec() };
         if from.commit.is_some() {
-            // It is not read meanwhile.
+            // The connection is not read while it waits for a commit, so its silence does not count.
             from.heard = self.now;
         }
         if from.deadline().is_some_and(|deadline| deadline <= self.now) {
@@ -315,11 +347,12 @@ impl Broker {
         }
     }
 
-    /// Fills the output of a connection.
+    /// Fills a connection's output with acknowledgements and queued messages, and updates whether publishers
+    /// have to wait for the connection.
     pub(super) fn send(&mut self, to: &mut Connection) {
         let Some(slot) = self.slot(to) else { return };
         self.send_receipts(to);
-        // Reading a body is work, too, of which other tasks get their share.
+        // Reading a large payload counts as work too, so that other tasks get to run.
         if self.work < 2 * limits::MQTT_TURN_BYTES
             && let Some(download) = to.download.as_mut().filter(|download| download.piece.is_empty())
             && let Poll::Ready(goes_on) = download.refill(&self.bodies.waker, self.now)
@@ -332,9 +365,9 @@ impl Broker {
         let before = to.output.len();
         let is_journaled = self.is_journaled(slot);
         let Broker { retained, bodies, losses, work, .. } = self;
-        let sources = Sources { retained, bodies, losses, work };
+        let context = SendContext { retained, bodies, losses, work };
         if !self.commits.stalls(to)
-            && self.sessions[slot].queue.send(to, self.now, &mut self.counts, sources, is_journaled)
+            && self.sessions[slot].queue.send(to, self.now, &mut self.counts, context, is_journaled)
         {
             self.hold_output(slot, to);
         }
@@ -345,62 +378,75 @@ impl Broker {
             queue.has_backlog() || to.commit.is_some() || to.download.is_some(),
         );
         let is_long = queue.bytes > limits::MQTT_CONGESTED_BYTES;
-        to.is_slow &= is_long || self.now < self.impatient;
+        to.is_slow &= is_long || self.now < self.no_waiting_until;
         // A session that is behind gets further messages from the log, so nobody has to wait for it.
         if queue.bytes == 0 || queue.deferred.is_behind() || queue.deferred.awaits_own() {
-            to.congested = None;
-        } else if to.congested.take_if(|until| *until <= self.now).is_some() {
+            to.congested_until = None;
+        } else if to.congested_until.take_if(|until| *until <= self.now).is_some() {
             to.is_slow = true;
-            self.impatient = self.now.after(limits::MQTT_IMPATIENT);
+            self.no_waiting_until = self.now.after(limits::MQTT_IMPATIENT);
         } else if is_long && !to.is_slow {
-            // All share one deadline, so that connections cannot take turns in holding the publishers.
-            let until = self.congested.unwrap_or(self.now.after(limits::MQTT_CONGESTED));
-            to.congested = (self.now < until).then_some(until);
+            // All connections share one deadline, so that they cannot take turns in holding up the
+            // publishers.
+            let until = self.congested_until.unwrap_or(self.now.after(limits::MQTT_CONGESTED));
+            to.congested_until = (self.now < until).then_some(until);
         }
     }
 
-    /// Whether it takes more messages of the room in this turn.
+    /// Whether the broker accepts more messages from the room in this turn.
     pub(super) fn is_ready(&self) -> bool {
-        self.stop.is_none() && self.congested.is_none() && self.work < limits::MQTT_TURN_BYTES
+        self.stop.is_none() && self.congested_until.is_none() && self.work < limits::MQTT_TURN_BYTES
     }
 
-    /// Handles a message of the room that has its turn.
+    /// Handles an envelope that the room delivers in order.
     pub(super) fn on_envelope(&mut self, envelope: &WholeEnvelope) {
         let WholeEnvelope { message, rank, position, age, is_earlier, is_outdated, .. } = envelope;
-        let Some(data) = message.content.data().filter(|_| !message.content.is_chat()) else { return };
+        let Some(data) = message.content.data() else { return };
+        if message.content.is_chat() {
+            return;
+        }
         self.work += 1;
-        if let Some(place) = data.position() {
+        if let Some(in_series) = data.position() {
             if self.local.is_some() && message.author == self.local {
-                // What the clients of this node have sent is in the queues already, also from before a restart.
-                self.outbox.on_found(place);
-                let is_queued = !self.lacks_own && place.series < limits::MQTT_UNQUEUED_SERIES;
-                if is_queued || place.series == self.outbox.position.series {
+                // Messages of this node's clients are usually in the queues already, even those from before a
+                // restart.
+                self.outbox.on_found(in_series);
+                let is_queued = !self.lacks_own && in_series.series < limits::MQTT_UNQUEUED_SERIES;
+                if is_queued || in_series.series == self.outbox.position.series {
                     return self.on_retained(message, *rank, *age, false);
                 }
-            } else if data.values().any(|value| value.qos == 2) && self.is_repeated(message.author, place) {
+            } else if data.values().any(|value| value.qos == 2) && self.is_repeated(message.author, in_series)
+            {
                 return self.on_retained(message, *rank, *age, true);
             }
         }
-        // Subscribers have had the value that has won, and must end on that.
+        // Subscribers already have the retained message that replaced this one, and that must remain their
+        // last.
         if *is_outdated {
             self.on_retained(message, *rank, *age, true);
         } else if !is_earlier {
             self.on_message(message, *rank, *age);
         } else if position.is_some() || data.is_retained {
-            let is_news = self.is_news(message, *rank);
+            let changes_retained = self.changes_retained(message, *rank);
             self.on_retained(message, *rank, *age, false);
-            if is_news && self.has_gap {
+            if changes_retained && self.has_gap {
                 return;
             }
             self.accept(message, *rank, Provenance::Missed, *age);
         }
     }
 
-    /// Handles an envelope that comes after later ones of its author. MQTT cannot mark it as out of order, so only persistent
-    /// sessions get it, and only if it `is_wanted`. A retained value that wins is never left out.
+    /// Handles an envelope that arrives after later ones of its author.
+    ///
+    /// MQTT cannot mark a message as out of order, so only persistent sessions get it, and only if
+    /// `is_wanted` (`--mqtt-late`). Retained messages and those of this node's clients are handled in any
+    /// case.
     pub(super) fn on_late_envelope(&mut self, envelope: &WholeEnvelope, is_wanted: bool) {
         let message = &envelope.message;
-        let Some(data) = message.content.data().filter(|_| !message.content.is_chat()) else { return };
+        let Some(data) = message.content.data() else { return };
+        if message.content.is_chat() {
+            return;
+        }
         if is_wanted || data.is_retained || self.is_of_own_client(message) {
             self.on_envelope(&WholeEnvelope { is_earlier: true, ..envelope.clone() });
         } else {
@@ -408,24 +454,27 @@ impl Broker {
         }
     }
 
-    /// Handles a message that was said since this node is in the room.
+    /// Handles a message that was published after this node joined the room. Of two retained messages on one
+    /// topic, the one with the higher `rank` wins.
     pub(super) fn on_message(&mut self, message: &Message, rank: u64, age: Duration) {
         let Some(data) = message.content.data() else { return };
         self.work += data.bytes.len();
         if let Some(own) = data.position().filter(|position| position.series == self.outbox.position.series) {
             self.on_own_stored(data, own.number, version(message, rank));
         } else {
-            let arrival = if data.position().is_some() { Provenance::InOrder } else { Provenance::Unordered };
-            self.accept(message, rank, arrival, age);
+            let provenance =
+                if data.position().is_some() { Provenance::InOrder } else { Provenance::Unordered };
+            self.accept(message, rank, provenance, age);
         }
     }
 
-    /// Notes that the room has this broker's envelope of a number.
+    /// Notes that the room has stored this broker's envelope with the given number.
     fn on_own_stored(&mut self, data: &Data, number: u32, version: Version) {
         self.retained.on_stored(self.topic_of(data.subject.as_str()), number, version, &data.subject);
     }
 
-    /// Keeps a retained message of the room, or returns the later one that the broker has.
+    /// Stores a retained message of the room. If the broker has a later one for the topic, returns that
+    /// instead.
     fn retain(
         &mut self,
         message: &Arc<Publication>,
@@ -446,7 +495,7 @@ impl Broker {
         has_position && self.local.is_some() && envelope.author == self.local
     }
 
-    /// Whether an envelope has come before. It is known from now on.
+    /// Returns whether an envelope has been seen before, and records it as seen.
     fn is_repeated(&mut self, author: Option<PeerId>, position: Position) -> bool {
         let is_known = self.known.iter().any(|known| known.1 == position && known.0 == author);
         if !is_known {
@@ -456,71 +505,80 @@ impl Broker {
         is_known
     }
 
-    /// Logs a warning, or an info if there was a warning a moment ago.
+    /// Logs a warning, or logs at info level if there was a warning recently.
     pub(super) fn report(&mut self, text: fmt::Arguments<'_>) {
         let mut level = log::Level::Info;
         if self.may_warn() {
             level = log::Level::Warn;
-            self.quiet = self.now.after(limits::MQTT_REPORT);
+            self.next_warning = self.now.after(limits::MQTT_REPORT);
         }
         logs::at!(level, "MQTT: {text}");
     }
 
-    /// Whether the next report is a warning.
+    /// Whether the next [`Self::report`] is logged as a warning.
     pub(super) fn may_warn(&self) -> bool {
-        self.quiet <= self.now
+        self.next_warning <= self.now
     }
 
-    /// A room that was closed may have been opened since.
+    /// Lets CONNECT packets wait for another attempt to use a closed room, which may have been opened since.
     pub(super) fn check_room_again(&mut self) {
         if self.room == RoomState::Closed {
             self.room = RoomState::Unknown;
         }
     }
 
+    /// Whether the packet that begins with the byte `first` cannot be handled yet.
     fn must_wait(&self, first: u8, from: &Connection) -> bool {
-        let is_tired = self.work >= limits::MQTT_TURN_BYTES;
+        let is_turn_used_up = self.work >= limits::MQTT_TURN_BYTES;
         match first {
             _ if self.commits.stalls(from) => true,
             DISCONNECT => from.commit.is_some(),
             _ if self.stop.is_some() => matches!(first & 0xf0, CONNECT | PUBLISH),
-            // It may bring a will, which cannot wait later.
+            // A CONNECT may bring a will, which cannot wait for space in the outbox when it is due.
             CONNECT if self.room == RoomState::Open => {
                 self.outbox.is_full() || !self.users.may_try(from.from)
             }
             CONNECT => self.room == RoomState::Unknown,
-            SUBSCRIBE => is_tired,
+            SUBSCRIBE => is_turn_used_up,
             _ if first & 0xf0 == PUBLISH => {
-                // The acknowledgements of a congested client may be behind this packet.
-                let is_held = self.congested.is_some() && from.congested.is_none();
-                is_tired || is_held || self.outbox.is_full() || from.receipts.len() >= limits::MQTT_IN_FLIGHT
+                // A congested client is not paused, because its acknowledgements may be behind this packet.
+                let is_held = self.congested_until.is_some() && from.congested_until.is_none();
+                is_turn_used_up
+                    || is_held
+                    || self.outbox.is_full()
+                    || from.receipts.len() >= limits::MQTT_IN_FLIGHT
             }
             _ => false,
         }
     }
 
-    /// The slot of a connection's session, unless another connection has taken it over.
+    /// Returns the slot of a connection's session, unless another connection has taken the session over.
     fn slot(&self, connection: &Connection) -> Option<usize> {
         connection.session.filter(|slot| self.sessions[*slot].connection == connection.number)
     }
 
-    /// Takes the values of an envelope.
-    fn accept(&mut self, envelope: &Message, rank: u64, arrival: Provenance, age: Duration) {
+    /// Retains the messages of an envelope as needed, and distributes them to the sessions that are to get
+    /// them.
+    fn accept(&mut self, envelope: &Message, rank: u64, provenance: Provenance, age: Duration) {
         let Some(data) = envelope.content.data() else { return };
-        if let (Some(author), Some(nick), Some(_)) = (envelope.author, &envelope.nick, data.position()) {
-            self.on_home(author, nick, false);
+        if let Some(author) = envelope.author
+            && let Some(nick) = &envelope.nick
+            && data.position().is_some()
+        {
+            self.on_other_broker(author, nick, false);
         }
         for (at, value) in data.values().enumerate() {
             let Some(message) = self.publication_of(envelope, at, &value, age) else {
                 self.report(format_args!("a message of a member is not valid in MQTT"));
                 continue;
             };
-            // A leaf's link drops stale commands, but the leaf cannot tell the age of one that it stored before a restart.
-            let is_old_command = arrival == Provenance::Missed
+            // A leaf's link drops stale commands, but the leaf cannot tell the age of one that it stored
+            // before a restart.
+            let is_old_command = provenance == Provenance::Missed
                 && envelope.taken_ms.is_some()
                 && leaf::is_downward(value.subject);
             if value.qos == 0 && !data.is_retained && (age >= limits::MQTT_STALE || is_old_command) {
-                self.losses.add(Loss::Stale, usize::from(arrival != Provenance::Missed), value.subject);
+                self.losses.add(Loss::Stale, usize::from(provenance != Provenance::Missed), value.subject);
                 continue;
             }
             let topic = message.topic.as_str();
@@ -529,40 +587,43 @@ impl Broker {
             }
             let version = version(envelope, rank);
             let is_own = self.local.is_some() && envelope.author == self.local;
-            let later = match arrival {
+            let later = match provenance {
                 _ if data.is_retained => self.retain(&message, data, version, is_own),
-                // One from before has lost its retain flag if there is a later one.
+                // A missed message has lost its retain flag if the topic has a later retained message.
                 Provenance::Missed => {
                     self.retained.get(topic).filter(|known| known.version.rank() > rank).cloned()
                 }
                 _ => None,
             };
-            if arrival == Provenance::Loaded || !is_own && self.on_mark(&message, age, later.is_some()) {
+            if provenance == Provenance::Loaded || !is_own && self.on_mark(&message, age, later.is_some()) {
                 continue;
             }
-            // Sessions that are not restored get retained values from the mirror.
             let has_gap = self.has_gap;
             let now = self.elapsed();
-            let is_missed = arrival == Provenance::Missed && rank == u64::MAX;
+            // A message that is not retained has the rank `u64::MAX`.
+            let is_missed = provenance == Provenance::Missed && rank == u64::MAX;
             let has_waited = |session: &Session| {
                 is_missed && session.subscribed.is_some_and(|since| since.after(age) <= now)
             };
             let loses =
-                |session: &Session| has_waited(session) && !session.is_lasting() && session.matches(topic);
+                |session: &Session| has_waited(session) && !session.is_persistent() && session.matches(topic);
             if is_missed && self.sessions.iter().any(loses) {
                 self.losses.add(Loss::Late, 1, topic);
             }
-            let is_for = &|session: &Session| match arrival {
+            let is_for = &|session: &Session| match provenance {
+                // Sessions that were not restored get retained messages from the mirror.
                 Provenance::Mirrored => has_gap || !session.is_restored,
-                Provenance::Missed => session.is_restored || has_waited(session) && session.is_lasting(),
+                Provenance::Missed => session.is_restored || has_waited(session) && session.is_persistent(),
                 _ => true,
             };
-            // Subscribers must end on the value that is retained, and must not go back to one that it has replaced.
-            let is_ordered = matches!(arrival, Provenance::InOrder | Provenance::Missed);
+            // A subscriber's last message must be the retained one, so it must not get a message that has
+            // been replaced. The exception is an ordered message whose replacement, by the same author, is
+            // still to come.
+            let is_ordered = matches!(provenance, Provenance::InOrder | Provenance::Missed);
             match later.filter(|later| !(is_ordered && later.version.has_author_of(version))) {
                 None => self.distribute_to(is_for, &message, None, self.log.source(at)),
-                // A restored session may not have got that yet.
-                Some(later) if arrival == Provenance::Missed && !self.retained.owe(topic) => {
+                // A restored session may not have the later message yet.
+                Some(later) if provenance == Provenance::Missed && !self.retained.owe(topic) => {
                     self.distribute_to(is_for, &later.message, None, Source::Unlogged)
                 }
                 Some(_) => {}
@@ -570,8 +631,11 @@ impl Broker {
         }
     }
 
-    /// Sends a client's message to the subscribers here and to the room. `added`: see [`Retained::admits`].
-    /// Returns `false` if it was to be retained, and is not, or if it is too large.
+    /// Sends a client's message to the local subscribers and to the room. For `added`, see
+    /// [`Retained::admits`].
+    ///
+    /// Returns `false` if the message is too large, or if it should have been retained and there was no
+    /// space.
     fn publish(&mut self, mut message: Arc<Publication>, slot: usize, added: &mut usize) -> bool {
         let is_retained = message.is_retained;
         self.counts.add(Count::MessagesIn, 1);
@@ -596,10 +660,11 @@ impl Broker {
             message = Publication::new(&message.value(), false, Duration::ZERO, self.now);
         }
         self.store(&message);
-        self.distribute(&message, Some(slot), Source::Client(self.outbox.latest_place()));
+        self.distribute(&message, Some(slot), Source::Client(self.outbox.latest_position()));
         message.is_retained == is_retained
     }
 
+    /// Adds a message to the outbox, and to the retained messages if it has the retain flag.
     fn store(&mut self, message: &Arc<Publication>) {
         self.send_to_room(message);
         if message.is_retained {
@@ -607,7 +672,8 @@ impl Broker {
         }
     }
 
-    /// Deletes a topic's retained value, here and in the room. The deletion expires at once, so no client gets it as a message.
+    /// Deletes a topic's retained message, here and in the room. The deletion expires at once, so no client
+    /// gets it as a message.
     fn delete_retained(&mut self, subject: &str) {
         if self.retained.may_have(subject) {
             let deletion =
@@ -626,6 +692,8 @@ impl Broker {
         self.distribute_to(&|_| true, message, publisher, source);
     }
 
+    /// Offers a message to each session for which `is_for` is true. `publisher` is the slot of the session
+    /// that published the message, if that is a client of this broker.
     fn distribute_to(
         &mut self,
         is_for: &dyn Fn(&Session) -> bool,
@@ -637,9 +705,11 @@ impl Broker {
         for (slot, session) in self.sessions.iter_mut().enumerate().filter(|(_, session)| is_for(session)) {
             let before = session.queue.bytes;
             let is_deferred = session.offer(message, publisher == Some(slot), source, limit);
-            // The publisher's receipt says that the session has the message.
+            // The acknowledgement promises the publisher that persistent sessions have the message, so it
+            // needs a commit.
             let is_queued = session.queue.bytes > before && session.queue.is_changed;
-            if (is_queued || is_deferred) && session.is_lasting() && publisher.is_some() && message.qos > 0 {
+            if (is_queued || is_deferred) && session.is_persistent() && publisher.is_some() && message.qos > 0
+            {
                 self.commits.demand();
             }
             self.work += 1 + session.subscriptions.wildcards() + session.queue.bytes - before;
@@ -647,6 +717,7 @@ impl Broker {
         self.trim();
     }
 
+    /// Publishes a session's will, and frees its slot.
     fn end_session(&mut self, slot: usize) {
         self.publish_will(slot);
         self.report_dropped(slot);
@@ -662,6 +733,7 @@ impl Broker {
     }
 }
 
+/// Returns the version of a retained message that the room has stored with this rank.
 fn version(message: &Message, rank: u64) -> Version {
     let author = message.author.map(|author| author.to_bytes()).unwrap_or_default();
     Version::Stored(rank, author.last_chunk().map_or(0, |end| u32::from_be_bytes(*end)))

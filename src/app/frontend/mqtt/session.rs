@@ -1,4 +1,8 @@
-//! What the server keeps of a client, also between its connections (4.1). Pure.
+//! A client's session (4.1 of MQTT 5): its subscriptions, its will and its queue of messages.
+//!
+//! The broker offers each message to each session, and the session queues it if a subscription matches. A
+//! *persistent* session outlives its connection. When its queue is full, it *defers* messages, and reads them
+//! from the room's log later (see `deferred.rs`).
 
 mod changes;
 mod choosing;
@@ -8,9 +12,9 @@ mod record;
 use std::{collections::VecDeque, sync::Arc};
 
 pub(super) use self::{
-    changes::Written,
-    choosing::Sources,
-    deferred::{Deferred, LogPlace, SeriesPlace, Source},
+    changes::MessageIndices,
+    choosing::SendContext,
+    deferred::{Deferred, LogPosition, SeriesPosition, Source},
     record::{put, put_value},
 };
 use super::{
@@ -23,96 +27,107 @@ use super::{
     packet::{self, PUBLISH, PUBREC, PUBREL},
     publication::Publication,
     retained::Replays,
-    rights::Rights,
+    rights::Permissions,
     subscriptions::{NO_LOCAL, QOS, RETAIN_AS_PUBLISHED, SYSTEM, Subscription, Subscriptions},
 };
 use crate::{app::frontend::limits, engine::api::Body};
 
-/// The default is a free slot.
+/// The state of one client. The default value is a free slot in the broker's table.
 #[derive(Default)]
 pub(super) struct Session {
-    /// The client identifier. Empty: the slot is free.
+    /// The client identifier, or empty if the slot is free.
     pub(super) name: String,
-    /// The name of its user, or empty. One user cannot take over the session of another one.
+    /// The user name, or empty. One user cannot take over the session of another.
     pub(super) user: String,
-    /// The number of its latest connection.
+    /// The number of the session's latest connection.
     pub(super) connection: u32,
-    /// That connection had to wait, and has not caught up: a takeover would discard its packets.
+    /// Whether the connection was paused, and has not caught up with its input. A takeover would discard
+    /// those packets.
     pub(super) is_behind: bool,
-    /// Since when it has none.
+    /// Since when the session has no connection. `None` while its client is connected.
     pub(super) offline: Option<Uptime>,
-    /// Seconds for which it outlasts a connection.
+    /// Seconds for which the session outlives its connection.
     pub(super) expiry: u32,
     pub(super) will: Option<Arc<Publication>>,
-    /// Seconds.
+    /// Seconds between the end of the connection and the will.
     pub(super) will_delay: u32,
     pub(super) device: Device,
     pub(super) subscriptions: Subscriptions,
     /// Packet identifiers of the client's messages at QoS 2 that it has not released.
     pub(super) unreleased: Vec<u16>,
     pub(super) queue: Queue,
-    /// It has outlasted a restart, and gets what was said since the stop.
+    /// Whether the session was restored after a restart. It then gets what was published since the stop.
     pub(super) is_restored: bool,
-    /// When its client first subscribed, if that was since the node's start. This time includes suspensions of the machine.
+    /// When its client first subscribed, if that was since the node's start. This time includes suspensions
+    /// of the machine.
     pub(super) subscribed: Option<Uptime>,
-    pub(super) saved: changes::Saved,
+    /// How the session differs from what the journal has.
+    pub(super) saved: changes::JournalState,
 }
 
-/// Messages for a client, in order.
+/// The messages for one client, in order.
 #[derive(Default)]
 pub(super) struct Queue {
-    /// Those of the client. What it may not read is neither queued nor, after a reload, sent.
-    pub(super) rights: Rights,
+    /// The client's permissions. A message that the client may not read is not queued, and is not sent if a
+    /// reload has revoked the permission.
+    pub(super) permissions: Permissions,
     pub(super) replays: Replays,
     /// The messages that come after `waiting`, and are only in the room's log.
     pub(super) deferred: Deferred,
+    /// Not yet sent over the current connection.
     waiting: VecDeque<Delivery>,
-    /// Sent over this connection, and not acknowledged.
+    /// Sent over the current connection, and not acknowledged.
     in_flight: VecDeque<Delivery>,
-    /// Of both.
+    /// Total size of `waiting` and `in_flight`.
     pub(super) bytes: usize,
-    /// Messages that were dropped and are not reported yet.
+    /// Number of dropped messages that are not reported yet.
     pub(super) dropped: usize,
+    /// The packet identifier that was assigned last.
     latest_id: u16,
-    /// It differs from what the journal has, or the session's unreleased identifiers do.
+    /// Whether the queue or the session's unreleased identifiers differ from what the journal has.
     pub(super) is_changed: bool,
-    /// The serials of the deliveries that only the journal still has.
+    /// The serials of the deliveries that have left the queue, but are still in the journal.
     ended: Vec<u32>,
     latest_serial: u32,
 }
 
+/// A message in a queue, with the state of its delivery to the client.
 struct Delivery {
     message: Arc<Publication>,
-    terms: Terms,
-    /// The packet identifier. 0: it was never sent.
+    options: DeliveryOptions,
+    /// The packet identifier, or 0 if the message was never sent.
     id: u16,
-    /// At QoS 2: the client has the message.
+    /// At QoS 2: whether the client has confirmed the message with a PUBREC, so that only the PUBREL is left
+    /// to send.
     is_released: bool,
-    /// Its name in the journal. 0: it has none.
+    /// Identifies the delivery in the journal, or is 0 if it is not there.
     serial: u32,
-    /// The journal has it as it is.
+    /// Whether the journal has the current state of the delivery.
     is_saved: bool,
 }
 
-/// How a client gets a message, by all of its subscriptions that match (3.3.4).
+/// How a message is delivered to a client. It combines the options of all matching subscriptions (3.3.4).
 #[derive(Default)]
-pub(super) struct Terms {
+pub(super) struct DeliveryOptions {
     qos: u8,
     is_retained: bool,
-    /// It does not wait for the retained values of new subscriptions: it is one of them, or was queued before.
+    /// Whether the message need not wait for the retained messages of new subscriptions, because it is one of
+    /// them or was queued before them.
     is_ahead: bool,
-    /// Its large payload, while it waits for that.
+    /// The pending request for the message's large payload.
     body: Option<Request>,
-    /// It has waited for that in vain, and goes on while it is the retained value.
+    /// Whether a request for the large payload has failed. It is repeated only while the message is the
+    /// retained one of its topic.
     is_overdue: bool,
-    /// Subscription identifiers, as properties.
+    /// The subscription identifiers, encoded as properties.
     properties: Vec<u8>,
-    /// One of the subscriptions has the option No Local. The log cannot tell which client has published a message, so the
-    /// messages of this node's clients are not deferred then.
+    /// Whether one of the subscriptions has the option No Local. The log does not record which client has
+    /// published a message, so the messages of this node's clients are not deferred then.
     has_no_local: bool,
 }
 
-impl Terms {
+impl DeliveryOptions {
+    /// Merges in the options of one more subscription that matches `message`.
     pub(super) fn add(&mut self, subscription: &Subscription, message: &Publication) {
         self.qos = self.qos.max(message.qos.min(subscription.options & QOS));
         self.is_retained |= message.is_retained && subscription.options & RETAIN_AS_PUBLISHED != 0;
@@ -124,10 +139,11 @@ impl Terms {
 }
 
 impl Session {
-    /// Queues a message if the client has subscribed to it. `is_own`: it has published it.
+    /// Queues a message if the client has subscribed to it. `is_own` is true if this client has published the
+    /// message.
     ///
-    /// A persistent session defers the message instead if it is behind, or if its queue would exceed `limit` bytes. Returns
-    /// whether it has done that.
+    /// A persistent session defers the message instead if it has deferred messages already, or if its queue
+    /// would exceed `limit` bytes. Returns whether the message was deferred.
     pub(super) fn offer(
         &mut self,
         message: &Arc<Publication>,
@@ -135,17 +151,18 @@ impl Session {
         source: Source,
         limit: usize,
     ) -> bool {
-        let terms = self.terms(message, is_own, None);
-        self.queue_or_defer(message, terms, source, limit)
+        let options = self.delivery_options(message, is_own, None);
+        self.queue_or_defer(message, options, source, limit)
     }
 
     /// Offers a message of this node's clients that has come back from the room, like [`Self::offer`].
     pub(super) fn offer_returned(&mut self, message: &Arc<Publication>, source: Source, limit: usize) {
-        let terms = self.terms(message, false, None).filter(|terms| !terms.has_no_local);
-        self.queue_or_defer(message, terms, source, limit);
+        let options = self.delivery_options(message, false, None).filter(|options| !options.has_no_local);
+        self.queue_or_defer(message, options, source, limit);
     }
 
-    /// Queues a message from an offset of the first deferred span, if the client had subscribed to it by then.
+    /// Queues a deferred message that was read from the log at `offset`, if the client had subscribed to it
+    /// by then.
     pub(super) fn offer_deferred(
         &mut self,
         message: &Arc<Publication>,
@@ -153,10 +170,10 @@ impl Session {
         is_of_own_client: bool,
         is_stale: bool,
     ) {
-        let Some(mut terms) = self.terms(message, false, Some(offset)) else { return };
+        let Some(mut options) = self.delivery_options(message, false, Some(offset)) else { return };
         let queue = &mut self.queue;
-        if is_of_own_client && terms.has_no_local
-            || terms.qos == 0 && !queue.deferred.was_connected_at(offset)
+        if is_of_own_client && options.has_no_local
+            || options.qos == 0 && !queue.deferred.was_connected_at(offset)
         {
             return;
         }
@@ -164,14 +181,20 @@ impl Session {
             queue.dropped += 1;
             return;
         }
-        terms.is_ahead = queue.deferred.precedes_subscription(offset);
-        queue.deferred.on_queued(terms.qos);
-        queue.append(message, terms);
+        options.is_ahead = queue.deferred.precedes_subscription(offset);
+        queue.deferred.on_queued(options.qos);
+        queue.append(message, options);
     }
 
-    /// Returns how the client gets a message, if it does. With an `offset`, only the subscriptions of that time count.
-    fn terms(&self, message: &Publication, is_own: bool, offset: Option<u64>) -> Option<Terms> {
-        let mut terms = None::<Terms>;
+    /// Returns how a message is delivered to the client, or `None` if the client does not get it. With an
+    /// `offset`, only the subscriptions that existed at that offset of the log count.
+    fn delivery_options(
+        &self,
+        message: &Publication,
+        is_own: bool,
+        offset: Option<u64>,
+    ) -> Option<DeliveryOptions> {
+        let mut options = None::<DeliveryOptions>;
         let mut has_no_local = false;
         self.subscriptions.for_matching(&message.topic, &mut |subscription| {
             let filter = subscription.filter.as_str();
@@ -181,37 +204,40 @@ impl Session {
             let is_no_local = subscription.options & NO_LOCAL != 0;
             has_no_local |= is_no_local;
             if !is_own || !is_no_local {
-                terms.get_or_insert_default().add(subscription, message);
+                options.get_or_insert_default().add(subscription, message);
             }
         });
-        let terms = terms.filter(|terms| terms.qos > 0 || self.offline.is_none())?;
-        Some(Terms { has_no_local, ..terms })
+        let options = options.filter(|options| options.qos > 0 || self.offline.is_none())?;
+        Some(DeliveryOptions { has_no_local, ..options })
     }
 
+    /// Queues or defers a message, unless `options` is `None`. Returns whether the message was deferred.
     fn queue_or_defer(
         &mut self,
         message: &Arc<Publication>,
-        terms: Option<Terms>,
+        options: Option<DeliveryOptions>,
         source: Source,
         limit: usize,
     ) -> bool {
-        if let Source::Log { place, .. } = source {
-            self.queue.deferred.on_offered(place.offset);
+        if let Source::Log { position, .. } = source {
+            self.queue.deferred.on_offered(position.offset);
         }
-        let Some(terms) = terms else { return false };
+        let Some(options) = options else { return false };
         // A client that keeps up gets a message of any size at once.
         let is_waiting = self.offline.is_none() && self.queue.bytes == 0;
-        let is_full = self.is_lasting() && !is_waiting && self.queue.bytes + message.size() > limit;
+        let is_full = self.is_persistent() && !is_waiting && self.queue.bytes + message.size() > limit;
         let queue = &mut self.queue;
         let is_behind = queue.deferred.is_behind();
-        let defers = (is_full || is_behind) && queue.rights.may_read(&message.topic);
+        let defers = (is_full || is_behind) && queue.permissions.may_read(&message.topic);
         match source {
-            Source::Log { place, end } if defers => {
-                queue.dropped += usize::from(!queue.deferred.add(place, end, terms.qos));
+            Source::Log { position, end } if defers => {
+                if !queue.deferred.add(position, end, options.qos) {
+                    queue.dropped += 1;
+                }
                 return true;
             }
-            Source::Client(place) if (defers || queue.deferred.awaits_own()) && !terms.has_no_local => {
-                queue.deferred.await_own(place);
+            Source::Client(position) if (defers || queue.deferred.awaits_own()) && !options.has_no_local => {
+                queue.deferred.await_own(position);
                 return true;
             }
             _ => {}
@@ -219,23 +245,23 @@ impl Session {
         if is_behind && message.is_retained && !message.topic.starts_with(SYSTEM) {
             queue.deferred.on_overtaken(message);
         }
-        queue.push(message, terms);
+        queue.push(message, options);
         false
     }
 
-    /// Whether its client has subscribed to a topic.
+    /// Whether the client has subscribed to a topic.
     pub(super) fn matches(&self, topic: &str) -> bool {
         let mut matches = false;
         self.subscriptions.for_matching(topic, &mut |_| matches = true);
         matches
     }
 
-    /// Whether its client is connected, and has subscribed to the broker's figures.
-    pub(super) fn reads_figures(&self) -> bool {
-        self.offline.is_none() && self.subscriptions.of_figures > 0
+    /// Whether the client is connected, and has subscribed to the broker's statistics.
+    pub(super) fn reads_statistics(&self) -> bool {
+        self.offline.is_none() && self.subscriptions.statistics_filters > 0
     }
 
-    /// When its will is published, or else when it ends.
+    /// For an offline session, returns when its will is due, or when it expires if it has no will.
     pub(super) fn due(&self) -> Option<Uptime> {
         let seconds = if self.will.is_some() { self.will_delay.min(self.expiry) } else { self.expiry };
         Some(Uptime(self.offline?.0 + 1000 * u64::from(seconds)))
@@ -244,17 +270,18 @@ impl Session {
 
 impl Queue {
     /// Queues a message that was not deferred. It goes ahead of retained messages that wait for deferred ones.
-    pub(super) fn push(&mut self, message: &Arc<Publication>, mut terms: Terms) {
-        terms.is_ahead |= self.deferred.holds_replays();
-        self.append(message, terms);
+    pub(super) fn push(&mut self, message: &Arc<Publication>, mut options: DeliveryOptions) {
+        options.is_ahead |= self.deferred.holds_replays();
+        self.append(message, options);
     }
 
-    fn append(&mut self, message: &Arc<Publication>, terms: Terms) {
-        if !self.rights.may_read(&message.topic) {
+    /// Adds a message at the end, if the client may read it. Drops the message if the queue overflows.
+    fn append(&mut self, message: &Arc<Publication>, options: DeliveryOptions) {
+        if !self.permissions.may_read(&message.topic) {
             return;
         }
-        self.is_changed |= terms.qos > 0;
-        let delivery = Delivery::new(message.clone(), terms);
+        self.is_changed |= options.qos > 0;
+        let delivery = Delivery::new(message.clone(), options);
         self.bytes += delivery.size();
         self.waiting.push_back(delivery);
         if self.bytes > limits::MQTT_QUEUE_BYTES {
@@ -266,7 +293,7 @@ impl Queue {
         !self.waiting.is_empty()
     }
 
-    /// Returns the bytes that this frees.
+    /// Drops the newest message, and returns the bytes that this frees.
     pub(super) fn drop_latest(&mut self) -> usize {
         let Some(latest) = self.waiting.pop_back().or_else(|| self.in_flight.pop_back()) else { return 0 };
         self.end(&latest);
@@ -274,15 +301,20 @@ impl Queue {
         latest.size()
     }
 
-    /// What was not acknowledged is sent again (4.4). What has QoS 0 is dropped, since the client may be back much later.
+    /// Prepares the queue for the next connection. Unacknowledged messages will be sent again (4.4). Messages
+    /// with QoS 0 are dropped, since the client may be back much later.
     pub(super) fn rewind(&mut self) {
-        self.waiting.iter_mut().for_each(|delivery| delivery.terms.body = None);
+        for delivery in &mut self.waiting {
+            delivery.options.body = None;
+        }
         while let Some(delivery) = self.in_flight.pop_back() {
             self.waiting.push_front(delivery);
         }
         self.waiting.retain(|delivery| {
-            self.bytes -= if delivery.terms.qos == 0 { delivery.size() } else { 0 };
-            delivery.terms.qos > 0
+            if delivery.options.qos == 0 {
+                self.bytes -= delivery.size();
+            }
+            delivery.options.qos > 0
         });
     }
 
@@ -290,64 +322,71 @@ impl Queue {
     pub(super) fn acknowledge(&mut self, kind: u8, id: u16) {
         let Some(at) = self.in_flight.iter().position(|delivery| delivery.id == id) else { return };
         if kind == PUBREC {
-            (self.in_flight[at].is_released, self.in_flight[at].is_saved) = (true, false);
+            let delivery = &mut self.in_flight[at];
+            delivery.is_released = true;
+            delivery.is_saved = false;
         } else if let Some(done) = self.in_flight.remove(at) {
             self.end(&done);
         }
     }
 
-    /// Writes as many messages as the connection takes. Returns whether they have to wait for a commit, as those
-    /// with QoS 2 do if the session `is_journaled`. More of them are written then, since they share it.
+    /// Writes as many messages to the connection's output as it has space for.
+    ///
+    /// Returns whether the output has to wait for a journal commit, as messages with QoS 2 do if the session
+    /// `is_journaled`. More messages are written then, so that they share the commit.
     pub(super) fn send(
         &mut self,
         to: &mut Connection,
         now: Uptime,
         counts: &mut Counts,
-        mut sources: Sources<'_>,
+        mut context: SendContext<'_>,
         is_journaled: bool,
     ) -> bool {
         let mut is_held = false;
         while to.output.len() < if is_held { limits::MQTT_CONGESTED_BYTES } else { limits::MQTT_CHUNK_BYTES }
             && to.download.is_none()
-            && let Some((at, payload)) = self.choose(to, &mut sources)
+            && let Some((at, payload)) = self.choose(to, &mut context)
             && let Some(next) = self.waiting.get(at)
         {
             let id = self.latest_id.checked_add(1).unwrap_or(1);
-            // Identifiers are given out in order, so only the oldest can be in the way.
+            // Identifiers are assigned in order, so only the oldest message in flight can still have the next
+            // one.
             let is_taken = next.id == 0 && self.in_flight.front().is_some_and(|oldest| oldest.id == id);
-            if next.terms.qos > 0 && is_taken {
+            if next.options.qos > 0 && is_taken {
                 break;
             }
             let Some(mut next) = self.waiting.remove(at) else { break };
             let is_repeated = next.id != 0;
-            if !is_repeated && next.terms.qos > 0 {
+            if !is_repeated && next.options.qos > 0 {
                 next.id = id;
                 self.latest_id = id;
                 next.is_saved = false;
                 self.is_changed = true;
             }
-            let is_allowed = next.is_released || self.rights.may_read(&next.message.topic);
-            let is_sent = is_allowed
-                && (is_repeated || !next.message.is_expired(now))
-                && payload
-                    .and_then(|body| next.write(is_repeated, body, to, now))
-                    .map_err(|loss| sources.losses.add(loss, 1, &next.message.topic))
-                    .is_ok();
-            if is_sent {
-                is_held |= is_journaled && next.terms.qos == 2;
-                counts.add(Count::PacketsOut, 1);
-                counts.add(Count::MessagesOut, 1);
-                counts.add(Count::PayloadOut, next.message.payload_bytes());
+            let is_allowed = next.is_released || self.permissions.may_read(&next.message.topic);
+            if !is_allowed || !is_repeated && next.message.is_expired(now) {
+                self.end(&next);
+                continue;
             }
-            match is_sent && next.terms.qos > 0 {
-                true => self.in_flight.push_back(next),
-                false => self.end(&next),
+            if let Err(loss) = payload.and_then(|body| next.write(is_repeated, body, to, now)) {
+                context.losses.add(loss, 1, &next.message.topic);
+                self.end(&next);
+                continue;
+            }
+            is_held |= is_journaled && next.options.qos == 2;
+            counts.add(Count::PacketsOut, 1);
+            counts.add(Count::MessagesOut, 1);
+            counts.add(Count::PayloadOut, next.message.payload_bytes());
+            if next.options.qos > 0 {
+                self.in_flight.push_back(next);
+            } else {
+                self.end(&next);
             }
         }
         is_held
     }
 
-    /// A delivery has left the queue.
+    /// Accounts for a delivery that has left the queue.
     fn end(&mut self, delivery: &Delivery) {
         self.bytes -= delivery.size();
         if delivery.serial != 0 {
@@ -359,7 +398,8 @@ impl Queue {
     /// Releases the memory that a burst needed.
     pub(super) fn shrink(&mut self) {
         if self.bytes == 0 {
-            (self.waiting, self.in_flight) = Default::default();
+            self.waiting = VecDeque::new();
+            self.in_flight = VecDeque::new();
         } else if self.waiting.capacity() / 4 > self.waiting.len() {
             self.waiting.shrink_to_fit();
         }
@@ -367,15 +407,16 @@ impl Queue {
 }
 
 impl Delivery {
-    fn new(message: Arc<Publication>, terms: Terms) -> Self {
-        Delivery { message, terms, id: 0, is_released: false, serial: 0, is_saved: false }
+    fn new(message: Arc<Publication>, options: DeliveryOptions) -> Self {
+        Delivery { message, options, id: 0, is_released: false, serial: 0, is_saved: false }
     }
 
     fn size(&self) -> usize {
-        self.message.size() + self.terms.properties.len()
+        self.message.size() + self.options.properties.len()
     }
 
-    /// Fails if the client wants no packet that large (3.1.2.11.4).
+    /// Writes the PUBLISH, or the PUBREL if the message is released. Fails if the packet exceeds the client's
+    /// Maximum Packet Size (3.1.2.11.4).
     fn write(
         &self,
         is_repeated: bool,
@@ -383,7 +424,7 @@ impl Delivery {
         to: &mut Connection,
         now: Uptime,
     ) -> Result<(), Loss> {
-        let Delivery { message, terms, .. } = self;
+        let Delivery { message, options, .. } = self;
         if self.is_released {
             to.reply(PUBREL, self.id);
             return Ok(());
@@ -391,18 +432,18 @@ impl Delivery {
         let mut properties = Vec::new();
         let mut length = Vec::new();
         if to.is_v5 {
-            properties.extend_from_slice(&terms.properties);
+            properties.extend_from_slice(&options.properties);
             message.write_properties(&mut properties, now);
             packet::write_variable(&mut length, properties.len());
         }
-        let first = PUBLISH | u8::from(is_repeated) << 3 | terms.qos << 1 | u8::from(terms.is_retained);
-        let id = &self.id.to_be_bytes()[..if terms.qos > 0 { 2 } else { 0 }];
+        let first = PUBLISH | u8::from(is_repeated) << 3 | options.qos << 1 | u8::from(options.is_retained);
+        let id = &self.id.to_be_bytes()[..if options.qos > 0 { 2 } else { 0 }];
         let topic = message.topic.as_bytes();
         let before = to.output.len();
         let (payload, missing) = body.as_ref().map_or((&message.payload[..], 0), |body| (&[], body.len()));
         let parts = [&(topic.len() as u16).to_be_bytes(), topic, id, &length, &properties, payload];
         packet::write_head(&mut to.output, first, &parts, missing);
-        if to.output.len() - before + missing > to.most_bytes {
+        if to.output.len() - before + missing > to.max_packet_bytes {
             to.output.truncate(before);
             return Err(Loss::TooLarge);
         }

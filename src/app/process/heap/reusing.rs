@@ -1,7 +1,8 @@
-//! Keeps the latest freed buffers for the next allocations.
+//! An allocator that caches recently freed buffers for the next allocations.
 //!
-//! musl unmaps a group of blocks as soon as all of them are free. Packets come and go in batches, so each page of a transfer
-//! would be mapped, faulted in and unmapped again. On a router that takes longer than to encrypt the page.
+//! musl unmaps a group of blocks as soon as all of them are free. Packets come and go in batches, so each
+//! page of a transfer would be mapped, faulted in and unmapped again. On a router that takes longer than
+//! encrypting the page.
 
 use std::{
     alloc::{GlobalAlloc, Layout},
@@ -9,74 +10,81 @@ use std::{
     sync::{Mutex, MutexGuard},
 };
 
-/// The sizes that are kept, from a packet to a buffer of Noise that has doubled. Unit: bytes.
-const SIZES: RangeInclusive<usize> = 1024..=KEPT_BYTES / 2;
+/// The sizes in bytes of the blocks that are cached: from a packet up to a Noise buffer that has doubled.
+const SIZES: RangeInclusive<usize> = 1024..=CACHED_BYTES / 2;
 
-/// The most that is kept: the packets of two turns of a socket, and what a stream frees at once.
-const KEPT_BLOCKS: usize = 96;
-const KEPT_BYTES: usize = 256 * 1024;
+/// Maximum number of cached blocks. Together with [`CACHED_BYTES`], it covers the packets of two turns of a
+/// socket, and what a stream frees at once.
+const CACHED_BLOCKS: usize = 96;
+/// Maximum total size of the cached blocks.
+const CACHED_BYTES: usize = 256 * 1024;
 
-/// An allocator that gives blocks back to another one late. Unless it `IS_ON`, it only passes calls on.
+/// An allocator that delays returning freed blocks to the allocator `A`. Unless `IS_ON`, it only forwards the
+/// calls.
 pub(super) struct Reusing<A, const IS_ON: bool> {
     heap: A,
-    kept: Mutex<Kept>,
+    cache: Mutex<Cache>,
 }
 
-struct Kept {
+/// The cache of freed blocks.
+struct Cache {
     /// The oldest first.
-    blocks: heapless::Vec<(*mut u8, Layout), KEPT_BLOCKS>,
+    blocks: heapless::Vec<(*mut u8, Layout), CACHED_BLOCKS>,
     bytes: usize,
 }
 
 // SAFETY: nothing else points to the blocks.
-unsafe impl Send for Kept {}
+unsafe impl Send for Cache {}
 
 impl<A: GlobalAlloc, const IS_ON: bool> Reusing<A, IS_ON> {
     pub(super) const fn new(heap: A) -> Self {
-        Reusing { heap, kept: Mutex::new(Kept { blocks: heapless::Vec::new(), bytes: 0 }) }
+        Reusing { heap, cache: Mutex::new(Cache { blocks: heapless::Vec::new(), bytes: 0 }) }
     }
 
-    /// Gives all kept blocks back.
+    /// Frees all cached blocks.
     pub(super) fn release(&self) {
-        if IS_ON && let Ok(mut kept) = self.kept.try_lock() {
-            self.shrink(&mut kept, 0);
+        if IS_ON && let Ok(mut cache) = self.cache.try_lock() {
+            self.shrink(&mut cache, 0);
         }
     }
 
-    /// Never waits, since the holder of the lock does not exist in the child of a fork.
-    fn kept_for(&self, layout: Layout) -> Option<MutexGuard<'_, Kept>> {
-        if IS_ON && SIZES.contains(&layout.size()) { self.kept.try_lock().ok() } else { None }
+    /// Locks the cache, if blocks of this layout are cached. It never waits, because after a fork the thread
+    /// that holds the lock does not exist in the child.
+    fn cache_for(&self, layout: Layout) -> Option<MutexGuard<'_, Cache>> {
+        if IS_ON && SIZES.contains(&layout.size()) { self.cache.try_lock().ok() } else { None }
     }
 
-    /// Gives the oldest blocks back, until a place is free and at most `bytes` are left.
-    fn shrink(&self, kept: &mut Kept, bytes: usize) {
-        while kept.bytes > bytes || kept.blocks.is_full() {
-            let (block, layout) = kept.remove(0);
-            // SAFETY: it is a block of `heap` with that layout.
+    /// Frees the oldest blocks, until the cache has space for another block and holds at most `bytes`.
+    fn shrink(&self, cache: &mut Cache, bytes: usize) {
+        while cache.bytes > bytes || cache.blocks.is_full() {
+            let (block, layout) = cache.remove(0);
+            // SAFETY: the block comes from `heap`, with that layout.
             unsafe { self.heap.dealloc(block, layout) };
         }
     }
 
-    /// The newest block whose size is within an eighth of the wanted one. musl mostly resizes such a block in its place.
+    /// Takes the newest cached block whose size is within an eighth of the wanted size, and resizes it. musl
+    /// mostly does that in place.
     fn reuse(&self, wanted: Layout) -> Option<*mut u8> {
-        let mut kept = self.kept_for(wanted)?;
+        let mut cache = self.cache_for(wanted)?;
         let size = wanted.size();
         let fits =
             |layout: &Layout| layout.size().abs_diff(size) <= size / 8 && layout.align() == wanted.align();
-        let at = kept.blocks.iter().rposition(|(_, layout)| fits(layout))?;
-        let (mut block, layout) = kept.blocks[at];
+        let at = cache.blocks.iter().rposition(|(_, layout)| fits(layout))?;
+        let (mut block, layout) = cache.blocks[at];
         if layout != wanted {
-            // SAFETY: it is a block of `heap` with that layout, and stays one if this fails.
+            // SAFETY: the block comes from `heap`, with that layout, and stays valid if this fails.
             block = unsafe { self.heap.realloc(block, layout, size) };
         }
-        (!block.is_null()).then(|| {
-            kept.remove(at);
-            block
-        })
+        if block.is_null() {
+            return None;
+        }
+        cache.remove(at);
+        Some(block)
     }
 }
 
-impl Kept {
+impl Cache {
     fn remove(&mut self, at: usize) -> (*mut u8, Layout) {
         let (block, layout) = self.blocks.remove(at);
         self.bytes -= layout.size();
@@ -84,25 +92,28 @@ impl Kept {
     }
 }
 
-// SAFETY: each block is one of `A` with the same layout, and belongs either to one caller or to `kept`.
+// SAFETY: each block comes from `A` with the same layout, and belongs either to one caller or to `cache`.
 unsafe impl<A: GlobalAlloc, const IS_ON: bool> GlobalAlloc for Reusing<A, IS_ON> {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         self.reuse(layout).unwrap_or_else(|| unsafe { self.heap.alloc(layout) })
     }
 
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
-        let reused = self.reuse(layout).inspect(|block| unsafe { block.write_bytes(0, layout.size()) });
-        reused.unwrap_or_else(|| unsafe { self.heap.alloc_zeroed(layout) })
+        let Some(block) = self.reuse(layout) else {
+            return unsafe { self.heap.alloc_zeroed(layout) };
+        };
+        unsafe { block.write_bytes(0, layout.size()) };
+        block
     }
 
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
-        let Some(mut kept) = self.kept_for(layout) else {
+        let Some(mut cache) = self.cache_for(layout) else {
             return unsafe { self.heap.dealloc(block, layout) };
         };
-        self.shrink(&mut kept, KEPT_BYTES - layout.size());
-        kept.bytes += layout.size();
-        // A place has just been made.
-        let _ = kept.blocks.push((block, layout));
+        self.shrink(&mut cache, CACHED_BYTES - layout.size());
+        cache.bytes += layout.size();
+        // This cannot fail, since `shrink` has made space.
+        let _ = cache.blocks.push((block, layout));
     }
 
     unsafe fn realloc(&self, block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
@@ -156,9 +167,9 @@ mod tests {
     fn blocks_are_as_asked_for_and_few_are_kept_until_the_release() {
         let (reusing, mut random) =
             (Reusing::<_, true>::new(Checking::default()), fastrand::Rng::with_seed(1));
-        for largest in [2000, 2000, 20_000, KEPT_BYTES + 1000, 2000] {
+        for largest in [2000, 2000, 20_000, CACHED_BYTES + 1000, 2000] {
             let mut held = Vec::new();
-            for _ in 0..2 * KEPT_BLOCKS {
+            for _ in 0..2 * CACHED_BLOCKS {
                 let size = random.usize(900..largest);
                 let layout = Layout::from_size_align(size, 1 << random.u8(..7)).expect("a layout");
                 // SAFETY: the block is initialised, and has that size.
@@ -172,7 +183,7 @@ mod tests {
                 // SAFETY: each block is freed once, with its layout.
                 unsafe { reusing.dealloc(block, layout) };
             }
-            assert!((1..=KEPT_BYTES).contains(&reusing.heap.0.borrow().values().map(Layout::size).sum()));
+            assert!((1..=CACHED_BYTES).contains(&reusing.heap.0.borrow().values().map(Layout::size).sum()));
         }
         reusing.release();
         assert!(reusing.heap.0.borrow().is_empty());

@@ -38,12 +38,12 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Recorded<S> {
 /// The result of one part, and what it has read.
 type Part = (io::Result<Met>, Vec<u8>);
 
-fn end(seed: u8, greeting: &str) -> Arc<End> {
-    End::new(&Code::new([seed; 16]), greeting.into())
+fn end(seed: u8, greeting: &str) -> Arc<LocalEnd> {
+    LocalEnd::new(&Code::new([seed; 16]), greeting.into())
 }
 
 /// The host, then the guest: each with its own peer ID, that of the peer that it is connected to, and its ends.
-fn run(host: ([PeerId; 2], &[Weak<End>]), guest: ([PeerId; 2], &[Weak<End>])) -> (Part, Part) {
+fn run(host: ([PeerId; 2], &[Weak<LocalEnd>]), guest: ([PeerId; 2], &[Weak<LocalEnd>])) -> (Part, Part) {
     let part = async |stream, is_host, (peers, ends)| {
         let mut stream = Recorded(stream, Vec::new());
         (exchange(&mut stream, is_host, peers, ends).await, stream.1)
@@ -52,7 +52,7 @@ fn run(host: ([PeerId; 2], &[Weak<End>]), guest: ([PeerId; 2], &[Weak<End>])) ->
     smol::block_on(join(part(a, true, host), part(b, false, guest)))
 }
 
-fn meet([host, guest]: [PeerId; 2], hosts: &[&Arc<End>], end: &Arc<End>) -> (Part, Part) {
+fn meet([host, guest]: [PeerId; 2], hosts: &[&Arc<LocalEnd>], end: &Arc<LocalEnd>) -> (Part, Part) {
     let hosts: Vec<_> = hosts.iter().map(|end| Arc::downgrade(end)).collect();
     run(([host, guest], &hosts), ([guest, host], &[Arc::downgrade(end)]))
 }
@@ -120,7 +120,7 @@ fn a_peer_in_the_middle_cannot_pass_the_proofs_on() {
 
 #[test]
 fn a_greeting_above_the_limit_is_not_read() {
-    let long = end(1, &"x".repeat(limits::PAIRING_GREETING_BYTES));
+    let long = end(1, &"x".repeat(PAIRING_GREETING_BYTES));
     let ((host, _), _) = meet(peers(), &[&end(1, "pi")], &long);
     assert!(host.is_err_and(|e| e.kind() == io::ErrorKind::InvalidData));
 }

@@ -1,4 +1,4 @@
-//! A look into a stored envelope that decodes neither its key nor its signature.
+//! A cheap first filter for text search: it scans a stored envelope without decoding its key or signature.
 
 use crate::base::{
     model::words::Words,
@@ -8,12 +8,13 @@ use crate::base::{
 /// The tag of `content` in `Sealed`.
 const CONTENT: u64 = 1;
 
-/// The tags in `Content` of a line's text, of a batch of lines, and of the reference that has an attachment's name.
+/// The tags in `Content` of a line's text, of a batch of lines, and of the reference that has an attachment's
+/// name.
 const TEXT: u64 = 7;
 const BYTES: u64 = 10;
 const LARGE: u64 = 14;
 
-/// Whether a line of the envelope may have the words. `false` is certain.
+/// Whether a line of the envelope may contain `words`. There can be false positives, but no false negatives.
 pub(crate) fn has_words(envelope: &[u8], words: &Words) -> bool {
     Fields(Fields(envelope).bytes(CONTENT))
         .any(|field| matches!(field, (TEXT | BYTES | LARGE, Value::Bytes(text)) if words.are_in(text)))

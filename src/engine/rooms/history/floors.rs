@@ -1,17 +1,24 @@
-//! A summary of the runs that a history has forgotten. The ledger consults it so that their lines are not delivered a second
-//! time. Pure.
+//! A summary of the runs that a history has forgotten. A *run* is the series of lines that an author numbers
+//! from 0 after a start. The ledger consults the summary so that the lines of those runs are not delivered a
+//! second time.
 //!
-//! A line is below its author's **floor** if its run's ID is at most the greatest forgotten ID, and the line was said no later
-//! than the last forgotten line. Neither test is enough alone: a clock that is set back gives new runs lower IDs, and the
-//! steady time stands still while this node is off. A floor may cover too much: it also covers older lines that never arrived.
+//! A line is below its author's **floor** if its run's ID is at most the greatest forgotten ID, and the line
+//! was written no later than the last forgotten line. Neither test is enough alone: a clock that is set back
+//! gives new runs lower IDs, and the steady time stands still while this node is off. A floor may cover too
+//! much: it also covers older lines that never arrived.
 
-use super::{limits, runs::RunId};
+use super::runs::RunId;
 use crate::base::model::{cursor::Author, dating::Steady};
 
-/// The floors of one room. Their owner chooses the clock: steady time for runs, and shown time for lines without a number.
+/// Maximum number of authors in a room that have a floor of their own. Each commit writes the room's floors,
+/// and so many take up to 2 KiB.
+const FLOORS: usize = 64;
+
+/// The floors of one room. Their owner chooses the clock: steady time for runs, and shown time for lines
+/// without a number.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Floors {
-    /// The floors of up to [`limits::FLOORS`] authors, the greatest run first.
+    /// The floors of up to [`FLOORS`] authors, the greatest run first.
     #[prost(message, repeated, tag = "1")]
     authors: Vec<Floor>,
     /// The shared floor of all other authors. It exists once `authors` has overflowed.
@@ -23,38 +30,42 @@ pub(crate) struct Floors {
 struct Floor {
     #[prost(fixed64, tag = "1")]
     author: Author,
+    /// The greatest ID of a forgotten run.
     #[prost(fixed64, tag = "2")]
     run: u64,
+    /// When the last forgotten line was written.
     #[prost(sint64, tag = "3")]
     said: Steady,
 }
 
 impl Floors {
-    /// One floor for the unnumbered lines of all authors, or none.
+    /// Creates a single floor at the time `said` for the unnumbered lines of all authors. `None` creates no
+    /// floor.
     pub(super) fn shared(said: Option<Steady>) -> Self {
         Floors { authors: Vec::new(), others: said.map(|said| Floor { said, ..Floor::default() }) }
     }
 
-    /// Converts the floors for a steady clock that is so far ahead.
+    /// Converts the floors to a steady clock that is `by` milliseconds ahead.
     pub(super) fn shift(&mut self, by: Steady) {
-        self.authors
-            .iter_mut()
-            .chain(&mut self.others)
-            .for_each(|floor| floor.said = floor.said.saturating_add(by));
+        for floor in self.authors.iter_mut().chain(&mut self.others) {
+            floor.said = floor.said.saturating_add(by);
+        }
     }
 
-    /// Notes a forgotten run, whose last line was `said` at that time.
+    /// Records a forgotten run, whose last line was written at the time `said`.
     pub(crate) fn raise(&mut self, (author, run): RunId, said: Steady) {
         let floor = Floor { author, run, said }.above(self.of(author));
         self.authors.retain(|other| other.author != author);
         self.authors.insert(self.authors.partition_point(|other| other.run > floor.run), floor);
-        // The lowest floor becomes the shared one, so that a clock that is years ahead does not raise the floor of all authors.
-        if self.authors.len() > limits::FLOORS {
+        // The lowest floor becomes the shared one, so that a clock that is years ahead does not raise the
+        // floor of all authors.
+        if self.authors.len() > FLOORS {
             self.others = self.authors.pop().map(|lowest| lowest.above(self.others));
         }
     }
 
-    /// The time up to which the lines of a run are below the floor, if any are.
+    /// Returns the time up to which the lines of a run are below the floor, or `None` if the floor does not
+    /// cover the run.
     pub(crate) fn until(&self, (author, run): RunId) -> Option<Steady> {
         self.of(author).filter(|floor| run <= floor.run).map(|floor| floor.said)
     }
@@ -65,6 +76,7 @@ impl Floors {
 }
 
 impl Floor {
+    /// Returns this floor, raised so that it also covers `other`.
     fn above(self, other: Option<Floor>) -> Floor {
         other.map_or(self, |other| Floor {
             run: self.run.max(other.run),
@@ -80,12 +92,12 @@ mod tests {
 
     #[test]
     fn authors_share_a_floor_only_when_they_are_too_many_and_then_the_lowest() {
-        let (mut floors, most) = (Floors::default(), limits::FLOORS as u64);
+        let (mut floors, most) = (Floors::default(), FLOORS as u64);
         floors.raise((0, u64::MAX), 0);
         (1..most).for_each(|author| floors.raise((author, author), 10 * author as Steady));
         assert_eq!([(2, 2), (2, 3), (999, 1)].map(|run| floors.until(run)), [Some(20), None, None]);
         floors.raise((most, most), 5);
         assert_eq!([(1, 1), (999, 1), (999, 2)].map(|run| floors.until(run)), [Some(10), Some(10), None]);
-        assert_eq!(floors.authors.len(), limits::FLOORS);
+        assert_eq!(floors.authors.len(), FLOORS);
     }
 }

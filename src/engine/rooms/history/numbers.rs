@@ -1,10 +1,14 @@
-//! Members of 0.4 compare the numbers of their lines. No clock has a part in that, and it costs what has changed since the two
-//! last compared, however long their histories are. Pure.
+//! The comparison by numbers, which members use since 0.4. An author numbers its lines from 0 in each *run*.
+//! Each side lists the numbers that it has of each run, and the other side answers with the ranges that it
+//! *wants*. This needs no clock, and its cost depends on what has changed since the two last compared, not on
+//! the length of their histories. This module has the encodings and chooses the wants, and
+//! `exchange/by_numbers.rs` does the I/O.
 //!
-//! If both greetings have a `request`, each side sends its runs, reads the other's, and sends its wants. Then the responder
-//! sends the wanted lines, and the initiator does. After that they greet again, and compare the rest by time: retained values,
-//! and messages without numbers. If the lines take several exchanges, only the first and the last of those have that second
-//! greeting. Each part is a [`Step`](super::sync::Step), and all its numbers are varints:
+//! If both greetings have a `request`, each side sends its runs, reads the other's, and sends its wants. Then
+//! the responder sends the wanted lines, followed by the initiator. After that they greet again, and compare
+//! the rest by time: retained values, and messages without numbers. If the lines take several exchanges, only
+//! the first and the last of those have that second greeting. Each part is a [`Step`](super::sync::Step), and
+//! all its numbers are varints:
 //!
 //! ```text
 //! request = id, changes, age           the checkpoint in the other's ledger; runs whose last line is older are not wanted
@@ -14,8 +18,8 @@
 //! want    = author, run, first number, lines, 1 for chat only, age
 //! lines   = (age * 4 + 1 if exact + 2 if dated)*      in `ranges`, one for each of the step's `envelopes`
 //! ```
-//! Ages are milliseconds: see [`Dating`]. In a step with lines, `handled` is 1 if another one follows, and 2 if the rest is left
-//! for the next exchange.
+//! Ages are milliseconds: see [`Dating`]. In a step with lines, `handled` is 1 if another one follows, and 2
+//! if the rest is left for the next exchange.
 
 use super::{
     ledger::{Checkpoint, Ledger},
@@ -33,44 +37,55 @@ use crate::base::{
     protobuf::{varints, write_varints},
 };
 
-/// A run that a neighbour has had.
+/// Maximum number of ranges of lines that one exchange asks for, at up to 40 bytes each. They fit into a
+/// step.
+const WANTS: usize = limits::HISTORY_STEP_BYTES / 40;
+
+/// A run that a neighbour has listed.
 pub(crate) struct Offered {
     pub(crate) id: RunId,
     pub(crate) began: Steady,
+    /// The size of the run's chat, and of its other messages.
     bytes: [u64; 2],
+    /// The lines that have arrived at the neighbour.
     pub(crate) had: Spans,
 }
 
-/// Which lines of a run this node wants, if it has not had them.
+/// Which lines of an offered run this node is interested in.
 pub(crate) struct Interest<'a> {
+    /// The lines that have arrived here already, which are never wanted.
     pub(crate) had: Option<&'a Spans>,
-    /// From this number on they would be missed, so they are wanted whatever their age and size.
+    /// Lines from this number on would count as lost, so they are wanted whatever their age and size.
     pub(crate) needed: u32,
-    /// The others are wanted if they were said since then, and fit into the budget.
+    /// Earlier lines are wanted if they were written at or after this time, and fit into the budget.
     pub(crate) since: Steady,
 }
 
+/// Encodes a request for the runs that have changed since `checkpoint`, and whose latest line is no older
+/// than `since`.
 pub(crate) fn encode_request(checkpoint: Checkpoint, since: Steady, now: Steady) -> Vec<u8> {
     let mut bytes = Vec::new();
     write_varints(&mut bytes, &[checkpoint.id, checkpoint.changes, age(since, now)]);
     bytes
 }
 
-/// The query for the runs that a request asks for.
+/// Decodes a peer's request into the query for the runs that it asks for.
 pub(crate) fn decode_request(mut bytes: &[u8], ledger: &Ledger, now: Steady) -> Option<Query> {
     let [id, changes, age] = varints(&mut bytes)?;
     let after = ledger.counts_of(id).map_or(0, |counts| counts.changes.min(changes));
     Some(Query::Changed { after, since: time_of(age, now) })
 }
 
-/// `end`: the checkpoint behind all runs, when they were looked up. `peer` gets the list, and takes the ranges of its own
-/// runs as receipts.
+/// Encodes the list of runs for `peer`, which treats the ranges of its own runs as receipts. `end` is the
+/// checkpoint of this node's ledger at the time of the query.
 pub(crate) fn encode_runs(found: &Found, end: Checkpoint, peer: Author, now: Steady) -> Vec<u8> {
-    let latest = found.next.and(found.runs.iter().map(|run| run.changed).max());
+    // If the list is cut short, its checkpoint is that of its last change.
+    let latest = if found.next.is_some() { found.runs.iter().map(|run| run.changed).max() } else { None };
     let mut bytes = Vec::new();
     write_varints(&mut bytes, &[end.id, latest.unwrap_or(end.changes), latest.is_some().into()]);
     for run in &found.runs {
-        let ((author, id), [chat, data]) = (run.id(), run.bytes);
+        let (author, id) = run.id();
+        let [chat, data] = run.bytes;
         // All runs have to fit into one step.
         let mut had = run.had.clone();
         had.close_holes(u32::MAX);
@@ -78,24 +93,26 @@ pub(crate) fn encode_runs(found: &Found, end: Checkpoint, peer: Author, now: Ste
             had.remove_doubtful();
         }
         write_varints(&mut bytes, &[author, id, age(run.began, now), chat, data, had.iter().count() as u64]);
-        had.iter().for_each(|span| write_varints(&mut bytes, &[span.first.number.into(), span.lines.into()]));
+        for span in had.iter() {
+            write_varints(&mut bytes, &[span.first.number.into(), span.lines.into()]);
+        }
     }
     bytes
 }
 
-/// The checkpoint behind the runs, and whether more follow.
+/// Decodes the head of a list of runs: the checkpoint after those runs, and whether more runs follow.
 pub(super) fn decode_end(bytes: &mut &[u8]) -> Option<(Checkpoint, bool)> {
     let [id, changes, more] = varints(bytes)?;
     Some((Checkpoint { id, changes, ..Checkpoint::default() }, more != 0))
 }
 
-/// By author and run, up to the first malformed one.
+/// Decodes a list of runs up to the first malformed one, and sorts it by author and run.
 pub(crate) fn decode_runs(mut bytes: &[u8], now: Steady) -> Vec<Offered> {
     let bytes = &mut bytes;
     let mut runs = Vec::<Offered>::new();
     decode_end(bytes);
-    while let Some([author, run, age, chat, data, count]) =
-        varints(bytes).filter(|_| runs.len() < limits::QUERY_RUNS)
+    while let Some([author, run, age, chat, data, count]) = varints(bytes)
+        && runs.len() < limits::QUERY_RUNS
     {
         let id = (author, run);
         let mut had = Spans::default();
@@ -110,11 +127,13 @@ pub(crate) fn decode_runs(mut bytes: &[u8], now: Steady) -> Vec<Offered> {
     runs
 }
 
-/// Decodes the runs of one author from a neighbour's list, with only the lines that the neighbour has surely received.
+/// Decodes the runs of one author from a neighbour's list, with only the lines that the neighbour has surely
+/// received.
 pub(crate) fn decode_receipts(bytes: &[u8], author: Author, now: Steady) -> Vec<Offered> {
     let mut runs = decode_runs(bytes, now);
     runs.retain(|run| run.id.0 == author);
-    // A member with 0.4 may list lines that it has given up as if they had arrived, so doubtful spans are no receipt.
+    // A member with 0.4 may list lines that it has given up as if they had arrived, so doubtful spans are no
+    // receipt.
     for run in &mut runs {
         run.had.doubt_if_full();
         run.had.remove_doubtful();
@@ -122,12 +141,14 @@ pub(crate) fn decode_receipts(bytes: &[u8], author: Author, now: Steady) -> Vec<
     runs
 }
 
-/// What to ask for. Runs share the `budget` as authors share a history: those that have most give their latest lines.
+/// Chooses the lines to ask for. The runs share the `budget` as authors share a history: of the largest runs,
+/// only the latest lines are wanted.
 pub(crate) fn wants<'a>(
     runs: &[Offered],
     budget: u64,
     interest: &dyn Fn(&Offered) -> Interest<'a>,
 ) -> Vec<Want> {
+    // A binary search for the largest size to which the runs can be capped so that all fit.
     let mut level = 0;
     for bit in (0..=budget.max(1).ilog2()).rev() {
         let shares = runs.iter().flat_map(|run| run.bytes).map(|bytes| bytes.min(level | 1 << bit));
@@ -140,6 +161,8 @@ pub(crate) fn wants<'a>(
         let Interest { had, needed, since } = interest(run);
         let [chat, data] = run.bytes.map(|bytes| run.first_fitting(bytes, level).min(needed));
         let all = chat.max(data);
+        // Three ranges: where only chat fits the budget, where all lines fit, and the needed lines. A run
+        // without chat skips the first.
         let parts =
             [(chat..all, true, since), (all..needed, false, since), (needed..u32::MAX, false, Steady::MIN)];
         for (part, is_chat, since) in parts.into_iter().skip(usize::from(run.bytes[0] == 0)) {
@@ -150,12 +173,9 @@ pub(crate) fn wants<'a>(
                 for own in own.chain(std::iter::once(end..end)) {
                     let numbers = start..own.start.min(end);
                     start = start.max(own.end);
-                    wants.extend((!numbers.is_empty()).then_some(Want {
-                        run: run.id,
-                        numbers,
-                        is_chat,
-                        since,
-                    }));
+                    if !numbers.is_empty() {
+                        wants.push(Want { run: run.id, numbers, is_chat, since });
+                    }
                 }
             }
         }
@@ -166,7 +186,7 @@ pub(crate) fn wants<'a>(
 pub(crate) fn encode_wants(wants: &[Want], after: Timestamp, now: Steady) -> Vec<u8> {
     let mut bytes = Vec::new();
     write_varints(&mut bytes, &[after.bits()]);
-    for Want { run, numbers, is_chat, since } in wants.iter().take(limits::WANTS) {
+    for Want { run, numbers, is_chat, since } in wants.iter().take(WANTS) {
         let first = numbers.start.into();
         let lines = numbers.len() as u64;
         write_varints(&mut bytes, &[run.0, run.1, first, lines, (*is_chat).into(), age(*since, now)]);
@@ -174,12 +194,14 @@ pub(crate) fn encode_wants(wants: &[Want], after: Timestamp, now: Steady) -> Vec
     bytes
 }
 
-/// The query for wants, up to the first one that is malformed or out of order.
+/// Decodes wants into the query for their lines. It stops at the first want that is malformed or out of
+/// order.
 pub(crate) fn decode_wants(mut bytes: &[u8], most: usize, now: Steady) -> Option<Query> {
-    let ([after], mut wants) = (varints(&mut bytes)?, Vec::<Want>::new());
+    let [after] = varints(&mut bytes)?;
+    let mut wants = Vec::<Want>::new();
     while let Some([author, run, first, lines, is_chat, age]) = varints(&mut bytes)
         && wants.last().is_none_or(|last| (last.run, last.numbers.end) <= ((author, run), first as u32))
-        && wants.len() < limits::WANTS
+        && wants.len() < WANTS
     {
         let numbers = first as u32..(first as u32).saturating_add(lines as u32);
         wants.push(Want { run: (author, run), numbers, is_chat: is_chat != 0, since: time_of(age, now) });
@@ -187,6 +209,7 @@ pub(crate) fn decode_wants(mut bytes: &[u8], most: usize, now: Steady) -> Option
     Some(Query::Lines { wants, after: Timestamp::from_bits(after), most })
 }
 
+/// Encodes when a message was written, as its age and two flags.
 pub(super) fn encode_dating(said: Dating, now: Steady) -> u64 {
     age(said.at, now) << 2 | u64::from(said.is_exact) | u64::from(said.is_dated) << 1
 }
@@ -196,13 +219,15 @@ pub(crate) fn decode_dating(word: u64, now: Steady) -> Dating {
 }
 
 impl Offered {
-    /// The number from which on the lines take `level` bytes, if all of them take `bytes`.
+    /// Estimates the number of the first line to fetch, so that the lines from there on take `level` bytes.
+    /// All lines together take `bytes`.
     fn first_fitting(&self, bytes: u64, level: u64) -> u32 {
         let (lines, end) =
             self.had.iter().fold((0, 0), |(lines, _), span| (lines + span.lines, span.numbers().end));
-        match bytes > level {
-            true => end.saturating_sub(u64::from(lines).saturating_mul(level).div_ceil(bytes) as u32),
-            false => 0,
+        if bytes > level {
+            end.saturating_sub(u64::from(lines).saturating_mul(level).div_ceil(bytes) as u32)
+        } else {
+            0
         }
     }
 }

@@ -1,8 +1,11 @@
-//! Works out the order in which each author has begun its runs, so that the lines of an earlier run are delivered first. Each
-//! ledger has one `RunOrder`. Pure.
+//! Works out the order in which each author has begun its runs, so that the lines of an earlier run are
+//! delivered first. A *run* is the series of lines that an author numbers from 0 after a start, and a *post*
+//! is a validated message. Each ledger has one `RunOrder`.
 //!
-//! A run's ID is the timestamp of its beginning, so IDs are in any order once an author's clock or state was set back. The
-//! author's endings therefore decide first, then the ages of the runs, and last the IDs.
+//! A run's ID is the timestamp of its beginning, so IDs can be in any order once an author's clock or state
+//! was set back. The author's *endings*, in which its posts name the runs that came before, therefore decide
+//! first. Then the ages of the runs decide, and last the IDs. An age is *exact* if no node has restarted
+//! while it held the message.
 
 use std::ops::Range;
 
@@ -18,56 +21,70 @@ use crate::{
     engine::rooms::limits::SPREADING,
 };
 
-/// The latest runs of a room's authors.
+/// Maximum number of runs of one author whose order a node knows, at 48 bytes each. Each start of the author
+/// takes two, and its endings name eight.
+const ORDERED_RUNS: usize = 32;
+
+/// Maximum words of 8 bytes for the stored order of runs whose IDs are misleading. Each commit writes them,
+/// so they take no more than the floors do.
+const STORED_ORDER_WORDS: usize = 256;
+
+/// The order of the latest runs of a room's authors.
 #[derive(Debug, Default)]
 pub(crate) struct RunOrder {
     /// Sorted by author, and each author's earliest run first.
-    runs: Vec<Dated>,
-    /// A [`Self::rank`] may have changed since [`Self::take_change`].
+    runs: Vec<RunTimes>,
+    /// Whether a [`Self::rank`] may have changed since [`Self::take_change`].
     has_changed: bool,
 }
 
-/// What is known of the time of one run.
+/// The evidence about when one run took place.
 #[derive(Clone, Copy, Debug)]
-struct Dated {
+struct RunTimes {
     author: Author,
     run: u64,
-    /// The run began no later than this. An age can only be too low, since no node counts the time for which it is off.
+    /// The run began no later than this. An age can only be too low, since no node counts the time for which
+    /// it is off.
     began: Steady,
-    /// `began` was computed from an exact age.
+    /// Whether `began` was computed from an exact age.
     is_exact: bool,
-    /// The run went on at least until this time. Only exact ages tell that, and it only matters for a run with lines.
+    /// The run lasted at least until this time. `Steady::MIN` unless a post with an exact age has shown that
+    /// the run has lines.
     alive: Steady,
-    /// The run that the author's endings name next, or 0.
+    /// The ID of the next run according to the author's endings, or 0.
     successor: u64,
-    /// When the run began by the author's clock, in milliseconds since 1970, if another clock has confirmed that one.
+    /// When the run began by the author's clock, in milliseconds since 1970, if another clock has confirmed
+    /// that one.
     shown: Option<i64>,
-    /// This node has been off since `began`, so the run is older than it seems.
+    /// Whether the run was restored from the disk. This node has then been off since `began`, so the run is
+    /// older than it seems.
     is_stored: bool,
-    /// This node has heard the run live, so it would probably have met an older run by then.
+    /// Whether this node has received posts of the run live. It would then probably have met an older run by
+    /// that time.
     was_live: bool,
 }
 
-/// Evidence that one run precedes another, the weakest first. IDs are no evidence: they only give a new run its first position.
+/// Evidence that one run precedes another, the weakest first. IDs are no evidence: they only give a new run
+/// its first position.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum Reason {
+enum Evidence {
     Age,
     ExactAge,
     Ending,
 }
 
 impl RunOrder {
-    /// Rebuilds the order after a restart. `words` come from [`Self::encode`]. `stored` has the ID and the beginning of each
-    /// run on the disk, sorted by ID.
+    /// Rebuilds the order after a restart. `words` come from [`Self::encode`]. `stored` has the ID and the
+    /// beginning of each run on the disk, sorted by ID.
     pub(super) fn restore(mut words: &[u64], stored: &[(RunId, Steady)]) -> Self {
         let mut order = RunOrder::default();
         for &(id, began) in stored {
             let known = order.of(id.0);
-            // 0.4 has stored no order, so IDs count only as far as the ages agree.
+            // 0.4 stored no order, so the order of IDs is trusted only as far as the ages agree with it.
             if order.runs[known.clone()].last().is_some_and(|last| last.began > began) {
                 order.runs.drain(known);
             }
-            order.insert(order.runs.len(), Dated::stored(id, began));
+            order.insert(order.runs.len(), RunTimes::stored(id, began));
         }
         while let [author, count, rest @ ..] = words
             && let Some((runs, rest)) = rest.split_at_checked(*count as usize)
@@ -75,7 +92,7 @@ impl RunOrder {
             order.runs.drain(order.of(*author));
             for run in runs {
                 if let Some(&(id, began)) = stored.iter().find(|(id, _)| *id == (*author, *run)) {
-                    order.insert(order.of(*author).end, Dated::stored(id, began));
+                    order.insert(order.of(*author).end, RunTimes::stored(id, began));
                 }
             }
             words = rest;
@@ -83,8 +100,8 @@ impl RunOrder {
         order
     }
 
-    /// Encodes the order as a list of author, number of runs, and run IDs. An author is left out if IDs and ages both give the
-    /// right order.
+    /// Encodes the order as a list of author, number of runs, and run IDs. An author is left out if IDs and
+    /// ages both give the right order.
     pub(super) fn encode(&self, stored: &[(RunId, Steady)]) -> Vec<u64> {
         let mut words = Vec::new();
         for known in self.runs.chunk_by(|one, other| one.author == other.author) {
@@ -94,7 +111,7 @@ impl RunOrder {
             let is_stored = |run: &u64| stored.binary_search_by_key(run, |(id, _)| id.1).is_ok();
             let runs: Vec<_> = known.iter().map(|known| known.run).filter(is_stored).collect();
             let is_plain = runs.is_sorted() && stored.is_sorted_by_key(|(_, began)| began);
-            if !is_plain && words.len() + runs.len() < limits::STORED_ORDER_WORDS {
+            if !is_plain && words.len() + runs.len() < STORED_ORDER_WORDS {
                 words.extend([author, runs.len() as u64]);
                 words.extend(runs);
             }
@@ -104,16 +121,19 @@ impl RunOrder {
 
     /// Updates the times and the position of a post's run from the age of the post.
     fn note(&mut self, post: &Post) {
-        let new = Dated::of(post);
+        let new = RunTimes::of(post);
+        if new.run == 0 {
+            return;
+        }
         match self.position((new.author, new.run)) {
-            _ if new.run == 0 => return,
             Some(at) => self.runs[at].merge(new),
-            None => self.insert(self.place_for(&new), new),
+            None => self.insert(self.index_for(&new), new),
         }
         self.review((new.author, new.run));
     }
 
-    /// Links each run that a post names as ended to its successor. `goodbyes` has those runs, the earliest first.
+    /// Links each run that a post names as ended to its successor. `goodbyes` has those runs, the earliest
+    /// first.
     pub(crate) fn note_endings(&mut self, post: &Post, goodbyes: &[Post]) {
         let author = author_of(&post.author);
         let mut successor = post.place.run;
@@ -122,7 +142,8 @@ impl RunOrder {
             self.note(goodbye);
             let run = goodbye.place.run;
             let Some(at) = self.position((author, run)) else { return };
-            // An author's first line begins a new run, so a post from before that line names a successor that stays empty.
+            // An author's first line begins a new run, so a post from before that line names a successor that
+            // stays empty.
             let is_empty = successor == post.place.run && post.place.after(post.lines).number == 0;
             let known = self.position((author, self.runs[at].successor));
             if !is_empty || known.is_none_or(|known| self.runs[known].alive == Steady::MIN) {
@@ -133,21 +154,23 @@ impl RunOrder {
         }
     }
 
-    /// Sorts an author's runs anew if there is a reason against the place of one of them.
+    /// Sorts an author's runs again if there is evidence against the position of the run `id`.
     fn review(&mut self, id: RunId) {
-        let (Range { start, end }, Some(at)) = (self.of(id.0), self.position(id)) else { return };
+        let Range { start, end } = self.of(id.0);
+        let Some(at) = self.position(id) else { return };
         let runs = &self.runs;
         let run = &self.runs[at];
-        if runs[start..at].iter().all(|before| run.reason_to_precede(before).is_none())
-            && runs[at + 1..end].iter().all(|behind| behind.reason_to_precede(run).is_none())
+        if runs[start..at].iter().all(|before| run.evidence_to_precede(before).is_none())
+            && runs[at + 1..end].iter().all(|behind| behind.evidence_to_precede(run).is_none())
         {
             return;
         }
-        // Reasons can contradict each other. Each step picks the run that has the weakest evidence against being next.
+        // Evidence can be contradictory. Each step picks the run that has the weakest evidence against being
+        // next.
         for next in start..end {
             let rest = &self.runs[next..end];
             let objection =
-                |at: &usize| rest.iter().filter_map(|other| other.reason_to_precede(&rest[*at])).max();
+                |at: &usize| rest.iter().filter_map(|other| other.evidence_to_precede(&rest[*at])).max();
             let free = (0..rest.len()).find(|at| objection(at).is_none());
             if let Some(chosen @ 1..) = free.or_else(|| (0..rest.len()).min_by_key(objection)) {
                 let run = self.runs.remove(next + chosen);
@@ -157,19 +180,20 @@ impl RunOrder {
         }
     }
 
-    /// Whether an author has begun a run before another one. `None`: one of them is not known.
+    /// Whether an author began `run` before `other`. `None` if one of them is unknown.
     pub(crate) fn precedes(&self, author: Author, run: u64, other: u64) -> Option<bool> {
         Some(self.position((author, run))? < self.position((author, other))?)
     }
 
-    /// Like [`Self::precedes`], but true in both directions if nothing tells the order of the two runs.
+    /// Like [`Self::precedes`], but true in both directions if there is no evidence for the order of the two
+    /// runs.
     pub(crate) fn may_precede(&self, author: Author, run: u64, other: u64) -> Option<bool> {
         let at = self.position((author, run))?;
         let other_at = self.position((author, other))?;
         Some(at < other_at || self.runs[other_at].is_first_by_chance(&self.runs[at]))
     }
 
-    /// The runs that an author has begun after a known one.
+    /// Returns the runs that an author has begun after a known run.
     pub(super) fn after(&self, (author, run): RunId) -> impl Iterator<Item = u64> {
         self.runs[self.of(author)]
             .iter()
@@ -178,25 +202,28 @@ impl RunOrder {
             .skip(1)
     }
 
-    /// When the successor of a run began, if the author's endings name a successor.
+    /// Returns when the successor of a run began, if the author's endings name a successor.
     pub(crate) fn ended_by(&self, id: RunId) -> Option<Steady> {
         let successor = self.runs[self.position(id)?].successor;
         Some(self.runs[self.position((id.0, successor))?].began)
     }
 
-    /// A key that sorts all runs of an author. Unknown runs go by their IDs.
+    /// Returns a key that sorts the runs of one author. Unknown runs are sorted by their IDs.
     pub(crate) fn rank(&self, (author, run): RunId) -> (u64, isize) {
         let onwards = self.runs[self.of(author)].iter().skip_while(|known| known.run != run);
-        // A run stands just before the lowest ID that follows it.
+        // A run ranks by the lowest ID among itself and the later runs, and then by its distance before that
+        // run.
         let lowest = onwards.zip(0..).map(|(known, distance): (_, isize)| (known.run, -distance)).min();
         lowest.unwrap_or((run, 0))
     }
 
-    /// Whether anything that is sorted by [`Self::rank`] has to be sorted again.
+    /// Returns whether anything that is sorted by [`Self::rank`] has to be sorted again, and clears that
+    /// flag.
     pub(crate) fn take_change(&mut self) -> bool {
         std::mem::take(&mut self.has_changed)
     }
 
+    /// Returns the indices of an author's runs.
     fn of(&self, author: Author) -> Range<usize> {
         let start = self.runs.partition_point(|known| known.author < author);
         start..start + self.runs[start..].iter().take_while(|known| known.author == author).count()
@@ -206,17 +233,18 @@ impl RunOrder {
         self.of(author).rfind(|at| self.runs[*at].run == run)
     }
 
-    /// The index for a new run: just after the author's last run that seems earlier.
-    fn place_for(&self, new: &Dated) -> usize {
+    /// Returns the index for a new run: just after the author's last run that seems earlier.
+    fn index_for(&self, new: &RunTimes) -> usize {
         let Range { start, end } = self.of(new.author);
         (start..end).rfind(|at| self.runs[*at].precedes(new)).map_or(start, |at| at + 1)
     }
 
-    fn insert(&mut self, at: usize, new: Dated) {
+    /// Inserts a run. If the author or the room then has too many, an old run is forgotten.
+    fn insert(&mut self, at: usize, new: RunTimes) {
         self.runs.insert(at, new);
         self.note_change(new.author);
         let known = self.of(new.author);
-        if known.len() > limits::ORDERED_RUNS {
+        if known.len() > ORDERED_RUNS {
             self.runs.remove(known.start);
         } else if self.runs.len() >= limits::RUNS
             && let Some(oldest) =
@@ -228,28 +256,28 @@ impl RunOrder {
         debug_assert!(self.runs.is_sorted_by_key(|known| known.author));
     }
 
-    /// Notes that adding or removing a run may change an author's ranks. While the author's IDs are in order, each rank is just
-    /// the run's ID, and so cannot change.
+    /// Notes that adding or removing a run may change an author's ranks. While the author's IDs are in order,
+    /// each rank is just the run's ID, and so cannot change.
     fn note_change(&mut self, author: Author) {
         self.has_changed |= !self.runs[self.of(author)].is_sorted_by_key(|known| known.run);
     }
 }
 
-impl Dated {
+impl RunTimes {
     fn of(post: &Post) -> Self {
         let has_lines = post.place.after(post.lines).number > 0;
-        Dated {
+        RunTimes {
             alive: if post.said.is_exact && has_lines { post.said.at } else { Steady::MIN },
             shown: post.said.is_dated.then(|| post.time.shown_ms(post.lead).cast_signed() - post.run_age),
             is_exact: post.said.is_exact,
             is_stored: false,
             was_live: !post.is_earlier(),
-            ..Dated::stored((author_of(&post.author), post.place.run), post.began())
+            ..RunTimes::stored((author_of(&post.author), post.place.run), post.began())
         }
     }
 
     fn stored((author, run): RunId, began: Steady) -> Self {
-        Dated {
+        RunTimes {
             author,
             run,
             began,
@@ -262,7 +290,7 @@ impl Dated {
         }
     }
 
-    fn merge(&mut self, other: Dated) {
+    fn merge(&mut self, other: RunTimes) {
         // An age that is not exact may have come from a wrong clock.
         self.began = match (self.is_exact, other.is_exact) {
             (true, false) => self.began,
@@ -279,54 +307,57 @@ impl Dated {
         self.began.max(self.alive)
     }
 
-    /// Whether this run went on after another had begun. An exact age leaves out the time for which its post was under way.
-    fn was_alive_after(&self, other: &Dated) -> bool {
+    /// Whether this run was still active after `other` had begun. It allows a margin, because an exact age
+    /// leaves out the time for which a post was in transit.
+    fn was_alive_after(&self, other: &RunTimes) -> bool {
         let under_way = if self.shares_clock(other) { CLOCKS_AGREE } else { SPREADING };
         self.alive > other.began.saturating_add(millis(under_way))
     }
 
     /// Whether this run is older than another by their ages, and the ages are more trustworthy than the IDs.
-    fn seems_older(&self, other: &Dated) -> bool {
-        // An inexact age may be too low, since the member that told it may have been off. Such an age still counts if the IDs
-        // are days apart, because those IDs are even less reliable.
+    fn seems_older(&self, other: &RunTimes) -> bool {
+        // An inexact age may be too low, since the member that reported it may have been off. Such an age
+        // still counts if the IDs are days apart, because those IDs are even less reliable.
         let are_near = Timestamp::from_bits(self.run).is_near(Timestamp::from_bits(other.run), SET_BACK);
-        let is_doubtful = other.is_stored || self.is_exact && !other.is_exact && !self.was_live && are_near;
+        let is_doubtful = other.is_stored || (self.is_exact && !other.is_exact && !self.was_live && are_near);
         self.began.saturating_add(millis(SPREADING)) < other.began
             && !is_doubtful
             && !self.shares_clock(other)
     }
 
     /// Whether both runs were dated by a confirmed clock that was not set in between.
-    fn shares_clock(&self, other: &Dated) -> bool {
-        let offset = |run: &Dated| Some(run.shown? - run.began);
+    fn shares_clock(&self, other: &RunTimes) -> bool {
+        let offset = |run: &RunTimes| Some(run.shown? - run.began);
         offset(self).zip(offset(other)).is_some_and(|(one, other)| (one - other).abs() < millis(CLOCKS_AGREE))
     }
 
-    /// Whether nothing reliable puts this run before another. Lines that waited for a connection all get the age of their
-    /// arrival, and the IDs tell nothing if the author's clock was set between the runs.
-    fn is_first_by_chance(&self, other: &Dated) -> bool {
-        let offset = |run: &Dated| Timestamp::from_bits(run.run).ms().cast_signed() - run.began;
+    /// Whether nothing reliable puts this run before `other`. Lines that waited for a connection all get the
+    /// age of their arrival, and the IDs mean nothing if the author's clock was set between the runs.
+    fn is_first_by_chance(&self, other: &RunTimes) -> bool {
+        let offset = |run: &RunTimes| Timestamp::from_bits(run.run).ms().cast_signed() - run.began;
         let was_set =
             (offset(self) - offset(other)).abs() > millis(CLOCKS_AGREE) && !self.shares_clock(other);
         let came_together = self.alive.saturating_add(millis(SPREADING)) >= other.latest();
         self.successor == 0 && came_together && was_set && !other.was_live
     }
 
-    fn reason_to_precede(&self, other: &Dated) -> Option<Reason> {
+    /// Returns the strongest evidence that this run precedes `other`, if there is any.
+    fn evidence_to_precede(&self, other: &RunTimes) -> Option<Evidence> {
         if self.run == other.run || other.successor == self.run {
             None
         } else if self.successor == other.run {
-            Some(Reason::Ending)
+            Some(Evidence::Ending)
         } else if !self.precedes(other) {
             None
         } else if other.was_alive_after(self) {
-            Some(Reason::ExactAge)
+            Some(Evidence::ExactAge)
         } else {
-            self.seems_older(other).then_some(Reason::Age)
+            self.seems_older(other).then_some(Evidence::Age)
         }
     }
 
-    fn precedes(&self, other: &Dated) -> bool {
+    /// Whether this run seems to precede `other` by their times, or failing that by their IDs.
+    fn precedes(&self, other: &RunTimes) -> bool {
         match (other.was_alive_after(self), self.was_alive_after(other)) {
             (true, false) => true,
             (false, true) => false,
@@ -334,7 +365,8 @@ impl Dated {
             (false, false) if other.seems_older(self) => false,
             // After a crash, IDs are ahead of the clock for a while.
             _ if self.shares_clock(other) => (self.shown, self.run) < (other.shown, other.run),
-            // The runs seem to overlap, which only a delayed post can cause. A delay distorts the middle of a run least.
+            // The runs seem to overlap, which only a delayed post can cause. A delay distorts the middle of a
+            // run least.
             (true, true) => self.began.midpoint(self.alive) < other.began.midpoint(other.alive),
             _ => self.run < other.run,
         }

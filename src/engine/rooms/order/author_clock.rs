@@ -1,44 +1,59 @@
-//! What an author's clock shows, as far as its live messages tell. So the age of a message is known however wrong either clock is.
-//! Where in doubt, a message counts as younger. Pure.
+//! Estimates an author's clock from its live messages. The estimate gives the age of a message, however wrong
+//! either node's clock is. In doubt, a message counts as younger. This module takes the time as an argument.
 //!
-//! Gossip, too, brings old messages: those that waited while a connection was replaced. They come at once. Messages that go on
-//! being late are on a slow line, or their author's clock was set back; then they set the reading anew.
+//! Gossip can also deliver old messages, which were queued while a connection was replaced. Those arrive in
+//! one burst. If messages keep arriving late, the link is slow or the author's clock was set back, and the
+//! estimate is reset.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use crate::{base::model::Timestamp, engine::rooms::limits};
+use crate::base::model::Timestamp;
 
+/// Delay above which a live message counts as late, judged by the estimate of its author's clock.
+const AUTHOR_CLOCK_DELAY: Duration = Duration::from_secs(8);
+
+/// How long an author's live messages may be late before the estimate of its clock is reset: the author's
+/// link is slow, or its clock was set back. The sum with [`AUTHOR_CLOCK_DELAY`] is below `MQTT_STALE`.
+const AUTHOR_CLOCK_DOUBT: Duration = Duration::from_secs(3);
+
+/// Allowed drift of an author's clock: it may lose one second in this many since the author's last message.
+const AUTHOR_CLOCK_DECAY: u32 = 128;
+
+/// The estimate of one author's clock.
 #[derive(Default)]
 pub(super) struct AuthorClock {
-    /// With when it was taken.
+    /// The estimated time, and the instant at which it applied.
     reading: Option<(Timestamp, Instant)>,
-    /// It rests on a timestamp without a count. One with a count may follow the faster clock of another member.
+    /// Whether the estimate rests on a timestamp whose logical counter is 0. A timestamp with a higher
+    /// counter may follow the faster clock of another member.
     is_exact: bool,
+    /// Since when the author's messages have been arriving late.
     late_since: Option<Instant>,
 }
 
 impl AuthorClock {
-    /// `None`: no message of the author has come by gossip.
+    /// Returns the author's estimated time, or `None` if no message of the author has come by gossip.
     pub(super) fn read(&self, now: Instant) -> Option<Timestamp> {
         self.reading.map(|(time, taken)| time.ahead(now - taken))
     }
 
-    /// Gossip has brought a message with this time.
+    /// Updates the estimate with the timestamp of a message that has come by gossip.
     pub(super) fn on_live(&mut self, time: Timestamp, now: Instant) {
         let (before, taken) = self.reading.unwrap_or((time, now));
         let expected = before.ahead(now - taken);
-        // The fastest message tells most, until the clock has drifted.
-        let mut reading = expected.back((now - taken) / limits::AUTHOR_CLOCK_DECAY).max(time);
-        let is_late = reading > time.ahead(limits::AUTHOR_CLOCK_DELAY);
+        // The message with the least delay gives the best estimate, until the clock has drifted.
+        let mut reading = expected.back((now - taken) / AUTHOR_CLOCK_DECAY).max(time);
+        let is_late = reading > time.ahead(AUTHOR_CLOCK_DELAY);
         if is_late {
             self.late_since.get_or_insert(now);
         }
         let is_doubted =
-            !self.is_exact || self.late_since.is_some_and(|since| since + limits::AUTHOR_CLOCK_DOUBT <= now);
+            !self.is_exact || self.late_since.is_some_and(|since| since + AUTHOR_CLOCK_DOUBT <= now);
         if is_doubted {
             reading = time;
         }
-        if time != Timestamp::from_ms(time.ms()) {
+        let has_counter = time != Timestamp::from_ms(time.ms());
+        if has_counter {
             reading = reading.min(expected);
         } else if is_doubted || !is_late {
             self.is_exact = true;
@@ -50,8 +65,6 @@ impl AuthorClock {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
     use crate::app::frontend::limits;
 

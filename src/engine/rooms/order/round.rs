@@ -1,54 +1,68 @@
-//! One question to some neighbours for the messages that are missing. Pure.
+//! Tracks a *round*: one request to a few neighbours for missing messages, and their answers.
+//! [`Order`](super::Order) begins the rounds, and `waiting.rs` decides from their state when to stop waiting.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use libp2p::PeerId;
 
 use crate::engine::rooms::limits;
 
-/// Whom this node can ask.
+/// Maximum number of neighbours that are asked for missing messages in one round.
+const ORDER_ASKED: usize = 4;
+
+/// How long a round waits for a neighbour that does not answer. After an outage, the neighbour is busy with
+/// its own recovery, and refuses exchanges.
+const ORDER_SILENCE: Duration = Duration::from_secs(60);
+
+/// The peers that this node can ask for missing messages.
 pub(crate) struct Neighbours {
     pub(crate) peers: Vec<PeerId>,
-    /// An exchange that this node has begun is under way.
+    /// Whether a history exchange that this node has begun is in progress.
     pub(crate) is_exchanging: bool,
-    /// All members that can have lines, but for this node. `None`: the room is public or has keepers, so they are not known.
+    /// All other members that can have the room's lines. `None` if they are unknown, because the room is
+    /// public or has keepers, which store its history without being members.
     pub(crate) holders: Option<Vec<PeerId>>,
 }
 
+/// A request for missing messages that is in progress.
 pub(super) struct Round {
     pub(super) began: Instant,
     /// When an exchange last succeeded.
     pub(super) active: Instant,
-    /// Messages still spread, so the next round may bring more.
-    pub(super) has_hope: bool,
-    /// A neighbour has answered before it had all itself.
-    pub(super) is_early: bool,
-    /// A neighbour waits for messages of an author that it can ask itself.
-    pub(super) is_passed_on: bool,
-    /// A neighbour has answered without its disk.
+    /// Whether messages are still spreading, so that the next round may bring more.
+    pub(super) is_spreading: bool,
+    /// Whether a neighbour has answered while it was still fetching messages itself.
+    pub(super) has_early_answer: bool,
+    /// Whether a neighbour is waiting for messages of an author that it can ask directly.
+    pub(super) neighbour_awaits_author: bool,
+    /// Whether a neighbour has answered without its disk.
     pub(super) has_partial_answer: bool,
     asked: Vec<PeerId>,
+    /// The asked neighbours that have neither answered nor failed yet.
     pending: Vec<PeerId>,
+    /// The asked neighbours that have given a complete answer.
     answered: Vec<PeerId>,
 }
 
-/// How far a round has come.
+/// The progress of a round.
 #[derive(Clone, Copy)]
-pub(super) struct State {
+pub(super) struct RoundState {
+    /// Whether no connected neighbour's answer is pending, or the round has timed out.
     pub(super) has_ended: bool,
-    /// It has lasted long enough for posts before which nothing is known to be missing.
+    /// Whether the round has lasted long enough to release posts before which nothing is known to be missing.
     pub(super) ends_beginnings: bool,
-    /// Every listed member and every neighbour has answered, and none without its disk.
+    /// Whether every listed member and every neighbour has answered, and none of them without its disk.
     pub(super) has_all_answers: bool,
 }
 
 impl Neighbours {
-    /// The authors of what is missing know best. The others are drawn at random.
+    /// Chooses the neighbours to ask. The `authors` of the missing messages come first, since they know best.
+    /// The others are chosen at random.
     pub(super) fn choose(&self, authors: &[PeerId]) -> Vec<PeerId> {
         let (before, behind) = self.peers.split_at(fastrand::usize(..=self.peers.len()));
         let mut chosen = Vec::new();
         for peer in authors.iter().chain(behind).chain(before) {
-            if chosen.len() < limits::ORDER_ASKED && self.peers.contains(peer) && !chosen.contains(peer) {
+            if chosen.len() < ORDER_ASKED && self.peers.contains(peer) && !chosen.contains(peer) {
                 chosen.push(*peer);
             }
         }
@@ -61,9 +75,9 @@ impl Round {
         Round {
             began: now,
             active: now,
-            has_hope: false,
-            is_early: false,
-            is_passed_on: false,
+            is_spreading: false,
+            has_early_answer: false,
+            neighbour_awaits_author: false,
             has_partial_answer: false,
             asked: pending.clone(),
             pending,
@@ -71,6 +85,7 @@ impl Round {
         }
     }
 
+    /// Stops waiting for a neighbour. `is_answer` says whether it has given a complete answer.
     pub(super) fn on_answer(&mut self, peer: &PeerId, is_answer: bool) {
         if self.pending.contains(peer) && is_answer {
             self.answered.push(*peer);
@@ -78,17 +93,17 @@ impl Round {
         self.pending.retain(|other| other != peer);
     }
 
-    pub(super) fn state(&self, neighbours: &Neighbours, now: Instant) -> State {
+    pub(super) fn state(&self, neighbours: &Neighbours, now: Instant) -> RoundState {
         let is_silent_for = |time| !neighbours.is_exchanging && now >= self.active + time;
         let has_ended = !self.pending.iter().any(|peer| neighbours.peers.contains(peer))
-            || is_silent_for(limits::ORDER_SILENCE)
+            || is_silent_for(ORDER_SILENCE)
             || now >= self.began + limits::ORDER_PATIENCE_MOST;
         let has_one_answer = !self.answered.is_empty() && now >= self.began + limits::ORDER_SETTLE;
         let has_all_answers = neighbours
             .holders
             .as_ref()
             .is_some_and(|all| all.iter().chain(&neighbours.peers).all(|peer| self.has_answer_of(peer)));
-        State {
+        RoundState {
             has_ended,
             ends_beginnings: has_one_answer || is_silent_for(limits::ORDER_SETTLE),
             has_all_answers: has_all_answers && !self.has_partial_answer,
@@ -99,8 +114,10 @@ impl Round {
         self.answered.contains(peer)
     }
 
-    /// Whether the next round may bring lines of an author. Nodes that have asked the author must not keep each other waiting.
-    pub(super) fn has_hope_for(&self, author: &PeerId) -> bool {
-        self.has_hope && !self.has_answer_of(author) || self.is_passed_on && !self.asked.contains(author)
+    /// Whether the next round may bring lines of an author. Nodes that have asked the author directly must
+    /// not keep each other waiting.
+    pub(super) fn may_bring_lines_of(&self, author: &PeerId) -> bool {
+        self.is_spreading && !self.has_answer_of(author)
+            || self.neighbour_awaits_author && !self.asked.contains(author)
     }
 }

@@ -1,54 +1,61 @@
-//! Decides when a held post stops waiting for the lines before it. `Order` describes what has happened as an `Occasion`, and
-//! applies it to a `Sequence`, which holds the posts of one author. No other code gives up a hole. Pure.
+//! Decides when a held post (a validated envelope) stops waiting for the lines before it. `Order` describes
+//! what has happened as a `Trigger`, and applies it to a `Sequence`, which holds the posts of one author.
+//!
+//! No other code gives up a *hole*, which is a range of missing lines. A hole that a reader would miss is a
+//! *gap*, and is awaited much longer.
 
 use std::time::Instant;
 
 use super::{
-    round::{Round, State},
-    sequence::{Held, Sequence, Stage},
+    round::{Round, RoundState},
+    sequence::{Held, Sequence, SharedState},
 };
 use crate::{base::model::Timestamp, engine::rooms::limits};
 
-/// What has happened that may end a wait.
+/// An event that may end the wait of a held post.
 #[derive(Clone, Copy)]
-pub(super) enum Occasion<'a> {
+pub(super) enum Trigger<'a> {
     /// Nothing has happened, so only posts that follow their predecessors are released.
     None,
     /// This node has fetched all of one neighbour's lines from before this timestamp.
     Compared(Timestamp),
-    /// A neighbour has sent all its lines up to this time, and has more. Only holes wait for other neighbours.
+    /// A neighbour has sent all its lines up to this time, and has more. Only holes wait for other
+    /// neighbours.
     Fetched(Timestamp),
     /// This node has nobody to ask.
     Alone,
-    Asked(&'a Round, State),
-    /// This node has written a line, which never waits. Its earlier lines are released first, unless lines that a reader would
-    /// miss are absent before them.
+    /// Neighbours were asked in this round, which has reached this state.
+    Asked(&'a Round, RoundState),
+    /// This node has written a line, which never waits. Its earlier lines are released first, unless lines
+    /// that a reader would miss are absent before them.
     Written,
     /// The post cannot be held: the memory is full, or this node leaves the room.
     Forced,
 }
 
-impl Occasion<'_> {
-    /// Releases the first post of a sequence, unless the post has to wait on. Returns whether it was released.
-    pub(super) fn release(self, sequence: &mut Sequence, stage: &mut Stage<'_>) -> bool {
-        let now = stage.now;
-        sequence.release(&|sequence, first| self.ends_wait(sequence, first, now), stage)
+impl Trigger<'_> {
+    /// Releases the first post of a sequence, unless it has to keep waiting. Returns whether it was released.
+    pub(super) fn release(self, sequence: &mut Sequence, shared: &mut SharedState<'_>) -> bool {
+        let now = shared.now;
+        sequence.release(&|sequence, first| self.ends_wait(sequence, first, now), shared)
     }
 
+    /// Whether this event ends the wait of `first`, the first held post of `sequence`.
     fn ends_wait(self, sequence: &Sequence, first: &Held, now: Instant) -> bool {
         let is_hole = sequence.is_hole(first);
         let waited = now.saturating_duration_since(sequence.waits_since);
         match self {
-            Occasion::None => false,
-            Occasion::Forced => true,
-            Occasion::Written => first.post.is_own() || !first.is_gap(),
+            Trigger::None => false,
+            Trigger::Forced => true,
+            Trigger::Written => first.post.is_own() || !first.is_gap(),
             _ if first.is_gap() => self.gives_up(sequence, now),
-            Occasion::Compared(until) => sequence.is_unknown() && !is_hole && first.post.time < until,
-            Occasion::Fetched(until) => !is_hole && sequence.has_fetched(until),
-            Occasion::Alone => !is_hole || waited >= limits::ORDER_SETTLE,
-            Occasion::Asked(round, state) => {
-                // A neighbour that was still fetching may have answered too early, so wait a while for the author.
-                let is_answered = !round.is_early
+            Trigger::Compared(until) => sequence.is_unknown() && !is_hole && first.post.time < until,
+            Trigger::Fetched(until) => !is_hole && sequence.has_fetched(until),
+            Trigger::Alone => !is_hole || waited >= limits::ORDER_SETTLE,
+            Trigger::Asked(round, state) => {
+                // A neighbour that was still fetching may have answered too early, so wait a while for the
+                // author.
+                let is_answered = !round.has_early_answer
                     || round.has_answer_of(&sequence.author)
                     || waited >= limits::ORDER_PATIENCE;
                 sequence.was_waiting_at(round.began)
@@ -57,21 +64,23 @@ impl Occasion<'_> {
         }
     }
 
-    /// Whether lines that a reader would miss are given up. The answer of their author is no reason for that, since another
-    /// member may keep more than the author does.
+    /// Whether to give up lines that a reader would miss. Their author's answer alone is not enough, since
+    /// another member may keep more history than the author does.
     fn gives_up(self, sequence: &Sequence, now: Instant) -> bool {
         let has_waited_longest = now >= sequence.waits_since + limits::ORDER_PATIENCE_MOST;
         match self {
-            Occasion::Alone => has_waited_longest,
-            Occasion::Asked(round, state) if state.has_ended && sequence.was_waiting_at(round.began) => {
-                // Nobody is left who could have the lines. The author's answer is checked separately, since a newcomer may not
-                // be listed yet. While lines still spread (`has_hope`), an answer may be out of date.
-                if state.has_all_answers && !round.has_hope && round.has_answer_of(&sequence.author) {
+            Trigger::Alone => has_waited_longest,
+            Trigger::Asked(round, state) if state.has_ended && sequence.was_waiting_at(round.began) => {
+                // Nobody is left who could have the lines. The author's answer is checked separately, since a
+                // newcomer may not be listed yet. While lines still spread (`is_spreading`), an answer may be
+                // out of date.
+                if state.has_all_answers && !round.is_spreading && round.has_answer_of(&sequence.author) {
                     true
-                } else if round.has_hope_for(&sequence.author) {
+                } else if round.may_bring_lines_of(&sequence.author) {
                     has_waited_longest
                 } else {
-                    // The first answers of a long round are out of date by its end, so the round has to begin after the wait.
+                    // The first answers of a long round are out of date by its end, so the round has to begin
+                    // after the wait.
                     let seen = round.began.checked_sub(limits::ORDER_PATIENCE);
                     seen.is_some_and(|seen| sequence.waits_since <= seen && sequence.knew_hole_at(seen))
                 }

@@ -1,12 +1,14 @@
-//! Decides when a room's ephemeral invitations have expired at this node, so that no owner has to be online for it. Pure.
+//! Decides when a private room's ephemeral invitations have expired at this node, so that no owner has to be
+//! online for it. The holders of an *ephemeral* invitation are members only until it expires. This module
+//! does no I/O and takes the time as an argument.
 //!
-//! The system clock may be unset or wrong, and may step in either direction. An invitation therefore ends for good only when
-//! elapsed time or a confirmed clock shows that it is over. A clock that starts or jumps beyond the end merely suspends the
-//! invitation, until that clock is corrected.
+//! The system clock may be unset or wrong, and may step in either direction. An invitation therefore ends for
+//! good only when elapsed time or a confirmed clock shows that it is over. A clock that starts or jumps
+//! beyond the end merely suspends the invitation, until that clock is corrected.
 
 use std::time::Duration;
 
-use super::notice::{Invited, State};
+use super::notice::{InvitationEntry, State};
 use crate::base::model::{
     Timestamp,
     dating::{Steady, millis},
@@ -22,10 +24,12 @@ pub(super) struct Expiries(Vec<Tracked>);
 pub(crate) struct ClockReading {
     /// The time of day, as far as this node knows it.
     pub(crate) time: Timestamp,
-    /// The later of `time` and this node's latest timestamp. It does not fall back when the system clock loses its time.
+    /// The later of `time` and this node's latest timestamp. It does not fall back when the system clock
+    /// loses its time.
     pub(crate) latest: Timestamp,
     /// Whether NTP or a neighbour agrees with the system clock.
     pub(crate) is_confirmed: bool,
+    /// Elapsed time, which nobody can set.
     pub(crate) steady: Steady,
 }
 
@@ -52,12 +56,13 @@ pub(super) struct StoredExpiry {
     is_final: bool,
 }
 
+/// The state of one ephemeral invitation.
 struct Tracked {
     invitation: u32,
     /// The invitation's end, in seconds since 1970.
     expires: u32,
     status: Status,
-    /// When the invitation's whole lifetime has passed since this run first saw it.
+    /// When the invitation's whole lifetime will have passed since this process first saw it.
     lifetime_end: Option<Steady>,
     /// When the invitation expires by the latest confirmed reading.
     confirmed_end: Option<Steady>,
@@ -68,7 +73,9 @@ struct Tracked {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Status {
     Valid,
+    /// An unconfirmed clock is past the end. The invitation becomes valid again if the clock is corrected.
     Suspended,
+    /// The invitation has expired for good.
     Ended,
 }
 
@@ -90,8 +97,8 @@ impl Expiries {
         self.0.iter().filter(|tracked| tracked.status != Status::Valid).map(store).collect()
     }
 
-    /// Whether the ephemeral invitation with this number has expired. Returns `None` for any other invitation, and before the
-    /// first review.
+    /// Whether the ephemeral invitation with this number has expired. Returns `None` for any other
+    /// invitation, and before the first review.
     pub(super) fn has_expired(&self, invitation: u32) -> Option<bool> {
         let tracked = self.0.iter().find(|tracked| tracked.invitation == invitation)?;
         Some(tracked.status != Status::Valid)
@@ -111,10 +118,10 @@ impl Expiries {
         self.0.retain(|tracked| state.is_ephemeral(tracked.invitation));
         for invited in state.open_invitations().filter(|invited| invited.is_ephemeral) {
             let known = self.0.iter().position(|tracked| tracked.invitation == invited.number());
-            let index = known.unwrap_or_else(|| {
+            let index = known.unwrap_or(self.0.len());
+            if known.is_none() {
                 self.0.push(Tracked::new(invited.number(), invited.expires, Status::Valid));
-                self.0.len() - 1
-            });
+            }
             let tracked = &mut self.0[index];
             let before = tracked.status;
             tracked.update(invited, clock);
@@ -131,7 +138,8 @@ impl Tracked {
         Tracked { invitation, expires, status, lifetime_end: None, confirmed_end: None, expected_end: None }
     }
 
-    fn update(&mut self, invited: &Invited, clock: ClockReading) {
+    /// Updates the status from a reading of the clocks.
+    fn update(&mut self, invited: &InvitationEntry, clock: ClockReading) {
         if invited.expires > self.expires {
             // An owner has signed a later end.
             *self = Tracked::new(self.invitation, invited.expires, Status::Valid);
@@ -163,6 +171,7 @@ impl Tracked {
         self.expected_end = (self.status == Status::Valid).then_some(end_by_clock);
     }
 
+    /// Returns the time until the earliest deadline, or `None` if there is none or the invitation has ended.
     fn time_left(&self, now: Steady) -> Option<Duration> {
         if self.status == Status::Ended {
             return None;
@@ -186,12 +195,12 @@ mod tests {
     type Step = (i64, u64, bool, bool);
 
     fn state(expires: u64) -> State {
-        let invited = Invited {
+        let invited = InvitationEntry {
             sign: vec![0; 32],
             expires: expires as u32,
             lifetime: LIFETIME as u32,
             is_ephemeral: true,
-            ..Invited::default()
+            ..InvitationEntry::default()
         };
         State { invitations: vec![invited], ..State::default() }
     }

@@ -1,8 +1,9 @@
-//! Keeps the private rooms of a node up to date. A *notice* is a room's state, signed by an owner: its members and its key. The
-//! node asks peers for newer notices, and passes them on.
+//! Keeps the private rooms of a node up to date. A *notice* is a room's state, signed by an owner: its
+//! members and its key. The node asks peers for newer notices, and passes them on.
 //!
-//! [`PrivateRooms`] decides when to ask, and passes events between four parts: `KnownRooms` has the rooms, `KeyFile` stores
-//! them, `Questions` queues the questions to each peer, and `Exchanges` runs them on streams.
+//! [`PrivateRooms`] decides when to ask, and passes events between four parts: `KnownRooms` has the rooms,
+//! `KeyFile` stores them, `Questions` queues the questions to each peer, and `Exchanges` runs them on
+//! streams.
 
 mod exchange;
 #[cfg(test)]
@@ -32,7 +33,7 @@ use self::{
 use super::{
     Access, Admission, Change, Frame, Hold, Identity, Opened, OwnershipChange, Source,
     access::seconds,
-    known::{Entrance, Known, Lock},
+    known::{ClosedRoom, KnownRoom, RoomStatus},
     known_rooms::KnownRooms,
     limits,
     notice::Revision,
@@ -54,7 +55,7 @@ use crate::{
     net::protocols::{StreamEvent, Streams},
 };
 
-/// Interval between questions for a room that stays unconfirmed.
+/// Back-off for the questions about a room whose key stays unconfirmed.
 const RETRY: Backoff = Backoff { first: limits::NOTICE_RETRY, most: limits::NOTICE_RETRY_MOST };
 
 /// The keys and members of all private rooms that this node knows.
@@ -68,20 +69,20 @@ pub struct PrivateRooms {
     retry: Option<Instant>,
     /// The latest interval between two retries.
     pause: Duration,
-    /// This node, as an owner, has to update a notice: [`Self::poll`] sets a time for that.
+    /// Whether this node, as an owner, has to issue a new notice. [`Self::poll`] then sets `tidy`.
     is_untidy: bool,
-    /// Time at which this node updates its notices.
+    /// When this node issues its pending notices.
     tidy: Option<Instant>,
     /// When the next ephemeral invitation expires.
     next_expiry: Option<Instant>,
     events: VecDeque<(Room, PrivateEvent)>,
-    /// Changes of owners of which the user has not been told.
+    /// Changes of owners that have not been reported to the user yet.
     ownership_changes: VecDeque<(Room, OwnershipChange)>,
-    /// What the clock showed at the latest [`Self::poll`], in seconds since 1970.
+    /// The time of the latest [`Self::poll`], in seconds since 1970.
     seconds: u32,
 }
 
-/// What has happened to a room.
+/// A change in the state of a private room.
 #[derive(Debug, PartialEq, Eq)]
 pub enum PrivateEvent {
     /// This node can read the room from now on.
@@ -92,7 +93,7 @@ pub enum PrivateEvent {
     Changed,
     /// A peer has confirmed that the room's key is current, so this node may send.
     Confirmed,
-    /// This node is no longer a member, or its invitation does not count.
+    /// This node is no longer a member, or its invitation is invalid. The text explains that to the user.
     Closed(String),
 }
 
@@ -122,18 +123,20 @@ impl PrivateRooms {
         self.known(room).is_some()
     }
 
-    /// This node's access to a room, or `None` if the room is public or closed.
+    /// Returns this node's access to a room, or `None` if the room is public or this node is not admitted.
     pub fn get(&self, room: &Room) -> Option<&Access> {
         self.known(room)?.access()
     }
 
-    /// Looks up a room. In a build without private rooms this is always `None`, so the compiler drops the callers' code.
+    /// Looks up a room. In a build without private rooms this is always `None`, so the compiler drops the
+    /// callers' code.
     #[inline(always)]
-    fn known(&self, room: &Room) -> Option<&Known> {
+    fn known(&self, room: &Room) -> Option<&KnownRoom> {
         if features::PRIVATE.is_built { self.rooms.get(room) } else { None }
     }
 
-    /// The name of a room on the wire, or `None` if the room is closed.
+    /// Returns the name of a room on the wire, or `None` if the room is private and this node is not
+    /// admitted.
     pub fn topic(&self, room: &Room) -> Option<Room> {
         match self.known(room) {
             Some(known) => known.access().map(|access| access.topic().clone()),
@@ -141,7 +144,8 @@ impl PrivateRooms {
         }
     }
 
-    /// The name under which members find each other without the room's key, or `None` if the room is public.
+    /// Returns the name under which members find each other without the room's key, or `None` for a public
+    /// room.
     pub fn meeting_point(&self, room: &Room) -> Option<Room> {
         base64::encode_url(self.known(room)?.id()).parse().ok()
     }
@@ -152,7 +156,8 @@ impl PrivateRooms {
         Ok(access.read(Frame::read(data)?, source)?)
     }
 
-    /// Checks that a member made a message that this node cannot read. Returns its time, and whether to keep it.
+    /// Verifies that a member made a message, without decrypting it. Returns its time, and whether to store
+    /// it.
     pub fn check_kept(
         &self,
         room: &Room,
@@ -164,16 +169,17 @@ impl PrivateRooms {
         Ok((frame.time(), frame.is_kept()))
     }
 
-    /// The time that a message names, unverified.
+    /// Returns the timestamp that a message claims, without verifying it.
     pub fn time_of(&self, room: &Room, data: &[u8]) -> Option<Timestamp> {
-        match self.has(room) {
-            true => Some(Frame::read(data).ok()?.time()),
-            false => Some(envelope::read(data).ok()?.time()),
+        if self.has(room) {
+            Some(Frame::read(data).ok()?.time())
+        } else {
+            Some(envelope::read(data).ok()?.time())
         }
     }
 
-    /// For a keeper: the time of a message, and the peer to whose share of the history it counts. That peer is always this
-    /// node, since a keeper cannot read authors.
+    /// If this node is a keeper of the room, returns the time of a message, and the peer against whose quota
+    /// in the history it counts. That peer is always this node, since a keeper cannot see the authors.
     pub fn kept(&self, room: &Room, data: &[u8]) -> Option<(Timestamp, PeerId)> {
         self.get(room).filter(|access| access.is_keeper())?;
         Some((Frame::read(data).ok()?.time(), self.own.peer))
@@ -184,18 +190,19 @@ impl PrivateRooms {
         self.known(room).is_none_or(|known| known.is_confirmed) && self.hold(room).is_none()
     }
 
-    /// Why this node must not write in a room.
+    /// Returns why this node must not write in a room at present, if there is such a reason.
     pub(crate) fn hold(&self, room: &Room) -> Option<Hold> {
         self.get(room)?.hold()
     }
 
-    /// Whether a room has a new key of which [`Self::next_event`] has yet to tell.
+    /// Whether a room has a new key that [`Self::next_event`] has yet to report.
     pub(crate) fn is_changing_key(&self, room: &Room) -> bool {
         features::PRIVATE.is_built
             && self.events.iter().any(|(name, event)| name == room && *event == PrivateEvent::NewKey)
     }
 
-    /// Whether a peer may speak in a private room. If the peer is admitted but not listed, an owner schedules a new notice.
+    /// Whether a peer may send in a private room. If the peer is admitted but not listed, an owner schedules
+    /// a new notice.
     pub fn admits(
         &mut self,
         room: &Room,
@@ -203,20 +210,23 @@ impl PrivateRooms {
         admission: Option<&Admission>,
         time: Timestamp,
     ) -> bool {
-        let Some(Known { entrance: Entrance::Open(access), .. }) = self.rooms.get_mut(room) else {
+        let Some(KnownRoom { status: RoomStatus::Open(access), .. }) = self.rooms.get_mut(room) else {
             return false;
         };
         let is_admitted = access.admits(peer, admission, time);
-        self.is_untidy |= is_admitted && !access.includes(peer) && access.is_owner();
+        if is_admitted && !access.includes(peer) && access.is_owner() {
+            self.is_untidy = true;
+        }
         is_admitted
     }
 
-    /// The last roster that this node could read. Only this node and connected keepers are marked as online.
+    /// Returns the last roster that this node could read. Only this node and connected keepers are marked as
+    /// online.
     pub(crate) fn roster(&self, name: &Room) -> Option<Roster> {
         Some(self.with_presence(self.known(name)?.roster(name, self.own.peer)?))
     }
 
-    /// The rosters of all rooms that this node can read, also of those that it is not in now.
+    /// Returns the rosters of all rooms that this node can read, including those that it is not in now.
     pub(crate) fn all_rosters(&self) -> Vec<Roster> {
         self.rooms
             .names_of(&|known| known.access().is_some())
@@ -234,16 +244,17 @@ impl PrivateRooms {
         roster
     }
 
-    /// Notes that an admitted device has sent a message.
+    /// Records that an admitted device has sent a message.
     pub(crate) fn on_heard(&mut self, name: &Room, peer: &PeerId, nick: &Nick) {
-        if features::PRIVATE.is_built
-            && let Some(known) = self.rooms.get_mut(name)
-        {
-            match known.sightings.on_heard(peer, nick, self.seconds) {
-                _ if *peer == self.own.peer => {}
-                true => self.file.on_change(),
-                false => self.file.on_activity(),
-            }
+        let Some(known) = self.rooms.get_mut(name) else { return };
+        let is_urgent = known.sightings.on_heard(peer, nick, self.seconds);
+        if *peer == self.own.peer {
+            return;
+        }
+        if is_urgent {
+            self.file.on_change();
+        } else {
+            self.file.on_activity();
         }
     }
 
@@ -254,26 +265,24 @@ impl PrivateRooms {
         known.sightings.is_namesake(peer, nick, by_presence, &is_member)
     }
 
-    /// Notes what an admitted device announces of itself.
+    /// Records the version and the backlog that an admitted device has announced.
     pub(crate) fn on_announced(&mut self, name: &Room, peer: &PeerId, header: &envelope::Header) {
-        if features::PRIVATE.is_built
-            && let Some(known) = self.rooms.get_mut(name)
-        {
+        if let Some(known) = self.rooms.get_mut(name) {
             known.sightings.on_announced(peer, &header.release, header.backlog);
         }
     }
 
-    /// The secrets by which this node meets the members of its rooms in the mainline DHT.
+    /// Returns the secrets by which this node finds the members of its rooms in the mainline DHT.
     pub(crate) fn relations(&self) -> Vec<(Room, Relation)> {
         self.rooms.relations(&self.own)
     }
 
-    /// A number that changes whenever [`Self::relations`] may.
+    /// Returns a hash that changes whenever the result of [`Self::relations`] may change.
     pub(crate) fn relations_stamp(&self) -> u64 {
         self.rooms.relations_stamp()
     }
 
-    /// Takes an invitation. Returns the name under which this node knows the room.
+    /// Accepts an invitation. Returns the name under which this node knows the room.
     pub(crate) fn redeem(&mut self, name: &Room, secret: &Secret, time: Timestamp) -> Result<Room, Refusal> {
         if !features::PRIVATE.is_built {
             return Err(Refusal::Private(InvitationError::NotBuilt.to_string()));
@@ -283,19 +292,19 @@ impl PrivateRooms {
         if let Some((name, known)) = same {
             let name = name.clone();
             known.choose(secret);
-            match &mut known.entrance {
-                Entrance::Open(access) if is_expired && access.would_gain(secret.role, time) => {
+            match &mut known.status {
+                RoomStatus::Open(access) if is_expired && access.would_gain(secret.role, time) => {
                     return Err(Refusal::Expired(name));
                 }
-                Entrance::Open(_) if is_expired => return Ok(name),
-                Entrance::Open(access)
+                RoomStatus::Open(_) if is_expired => return Ok(name),
+                RoomStatus::Open(access)
                     if access.would_gain(secret.role, time) && access.has_closed(secret) =>
                 {
                     return Err(Refusal::NotAdmitted(format!(
                         "the invitation to '{name}' was revoked or is used up; ask for a new one"
                     )));
                 }
-                Entrance::Open(access) => {
+                RoomStatus::Open(access) => {
                     let before = access.own_invitation();
                     access.add_ticket(secret.ticket(), &self.own);
                     if before.is_some() && access.own_invitation() != before {
@@ -303,9 +312,14 @@ impl PrivateRooms {
                     }
                 }
                 // The texts are compared, since the stored secret has no lifetime.
-                Entrance::Closed(lock) if lock.secret.to_string() == secret.to_string() => return Ok(name),
-                Entrance::Closed(_) if is_expired => return Err(Refusal::Expired(name)),
-                Entrance::Closed(lock) => (lock.secret, lock.refused) = (secret.clone(), Revision::default()),
+                RoomStatus::Closed(closed) if closed.secret.to_string() == secret.to_string() => {
+                    return Ok(name);
+                }
+                RoomStatus::Closed(_) if is_expired => return Err(Refusal::Expired(name)),
+                RoomStatus::Closed(closed) => {
+                    closed.secret = secret.clone();
+                    closed.refused = Revision::default();
+                }
             }
             self.file.on_change();
             self.ask_all(&name, None);
@@ -318,19 +332,19 @@ impl PrivateRooms {
         if is_expired {
             return Err(Refusal::Expired(name.clone()));
         }
-        self.lock(name, Lock::new(secret.clone(), Revision::default()))?;
+        self.add_closed(name, ClosedRoom::new(secret.clone(), Revision::default()))?;
         Ok(name.clone())
     }
 
     /// Adds a room that is closed until a peer sends its notice.
-    fn lock(&mut self, name: &Room, lock: Lock) -> Result<(), Refusal> {
+    fn add_closed(&mut self, name: &Room, closed: ClosedRoom) -> Result<(), Refusal> {
         let is_joined = self.rooms.get(name).is_some_and(|known| known.is_joined);
-        self.insert(name, Known { is_joined, ..Known::new(Entrance::Closed(lock)) })?;
+        self.insert(name, KnownRoom { is_joined, ..KnownRoom::new(RoomStatus::Closed(closed)) })?;
         self.ask_all(name, None);
         Ok(())
     }
 
-    /// Founds a room.
+    /// Creates a room, whose first owner is this node.
     pub(crate) fn found_room(&mut self, name: &Room, time: Timestamp) -> Result<(), Refusal> {
         if !features::PRIVATE.is_built {
             return Err(Refusal::Private(InvitationError::NotBuilt.to_string()));
@@ -342,10 +356,13 @@ impl PrivateRooms {
             logs::warn!("'{name}' is private only until this node ends; --state-dir keeps its keys");
         }
         let access = Access::found(name, &self.own, time).map_err(|e| Refusal::Private(e.to_string()))?;
-        self.insert(name, Known { is_confirmed: true, ..Known::new(Entrance::Open(Box::new(access))) })
+        self.insert(
+            name,
+            KnownRoom { is_confirmed: true, ..KnownRoom::new(RoomStatus::Open(Box::new(access))) },
+        )
     }
 
-    fn insert(&mut self, name: &Room, known: Known) -> Result<(), Refusal> {
+    fn insert(&mut self, name: &Room, known: KnownRoom) -> Result<(), Refusal> {
         if self.rooms.len() >= limits::PRIVATE_ROOMS {
             return Err(Refusal::TooManyRooms);
         }
@@ -354,17 +371,15 @@ impl PrivateRooms {
         Ok(())
     }
 
-    /// Why a room does not admit this node, for people. `None`: it does, or no member was reached yet.
+    /// Explains to the user why a room does not admit this node. Returns `None` if the room does admit it, or
+    /// if no member was reached yet.
     pub fn why_refused(&self, name: &Room) -> Option<String> {
-        let Entrance::Closed(lock) = &self.known(name)?.entrance else { return None };
-        lock.is_refused().then(|| lock.why(name))
+        let RoomStatus::Closed(closed) = &self.known(name)?.status else { return None };
+        closed.is_refused().then(|| closed.why(name))
     }
 
-    /// This node is in a room now.
+    /// Records that this node has joined a room, and asks the peers for the room's latest notice.
     pub fn on_joined(&mut self, name: &Room, now: Instant) {
-        if !features::PRIVATE.is_built {
-            return;
-        }
         let Some(known) = self.rooms.get_mut(name) else { return };
         known.is_joined = true;
         if known.is_given_up || known.is_left {
@@ -379,21 +394,16 @@ impl PrivateRooms {
         self.retry.get_or_insert(now + limits::NOTICE_RETRY);
     }
 
-    /// This node has left a room. It can come back without an invitation.
+    /// Records that this node has left a room. It can return without an invitation.
     pub fn on_left(&mut self, name: &Room) {
-        if features::PRIVATE.is_built
-            && let Some(known) = self.rooms.get_mut(name)
-        {
+        if let Some(known) = self.rooms.get_mut(name) {
             known.on_left();
         }
     }
 
-    /// Handles the user's command to leave a room. A room that refuses this node, or that was left before, may be forgotten.
-    /// Returns whether the room was forgotten.
+    /// Handles the user's command to leave a room. A room that refuses this node, or that was left before,
+    /// may be forgotten. Returns whether the room was forgotten.
     pub fn forget(&mut self, name: &Room, was_joined: bool) -> bool {
-        if !features::PRIVATE.is_built {
-            return false;
-        }
         let Some(known) = self.rooms.get_mut(name) else { return false };
         let is_forgotten = known.may_forget(was_joined);
         if is_forgotten {
@@ -411,11 +421,9 @@ impl PrivateRooms {
         self.known(name).is_some_and(|known| known.is_given_up)
     }
 
-    /// The last neighbour in a room is gone. The key has to be confirmed again, since it may change while this node is alone.
+    /// Handles the loss of the last neighbour in a room. The key has to be confirmed again, since it may
+    /// change while this node is alone.
     pub fn on_alone(&mut self, name: &Room, now: Instant) {
-        if !features::PRIVATE.is_built {
-            return;
-        }
         let Some(known) = self.rooms.get_mut(name).filter(|known| known.is_joined) else { return };
         known.is_confirmed = false;
         known.proven = None;
@@ -423,12 +431,14 @@ impl PrivateRooms {
         self.retry.get_or_insert(now + limits::NOTICE_RETRY);
     }
 
-    /// This machine has slept, or the program was stopped.
+    /// Has all keys confirmed again, after the machine has slept or the process was suspended.
     pub fn on_wake(&mut self, now: Instant) {
         if !features::PRIVATE.is_built {
             return;
         }
-        self.rooms.names_of(&|known| known.is_joined).iter().for_each(|name| self.on_alone(name, now));
+        for name in &self.rooms.names_of(&|known| known.is_joined) {
+            self.on_alone(name, now);
+        }
     }
 
     /// Asks a new peer that speaks the notice protocol about all joined rooms.
@@ -438,7 +448,9 @@ impl PrivateRooms {
         }
         if self.questions.on_peer(peer) {
             self.pause = Duration::ZERO;
-            self.rooms.joined().for_each(|(name, _)| self.questions.ask(&peer, name));
+            for (name, _) in self.rooms.joined() {
+                self.questions.ask(&peer, name);
+            }
         }
     }
 
@@ -457,7 +469,7 @@ impl PrivateRooms {
         self.questions.ask_all(name, but, |peer| known.lists(peer));
     }
 
-    /// Waits for the next event, which is for [`Self::on_event`].
+    /// Waits for the next event, which the caller passes to [`Self::on_event`].
     pub async fn next(&mut self) -> Incoming {
         let Self { exchanges, file, .. } = self;
         let stored = async {
@@ -467,23 +479,24 @@ impl PrivateRooms {
         features::next_if(|| features::PRIVATE.is_built, future::or(stored, exchanges.next())).await
     }
 
-    /// What has happened, and to which room.
+    /// Returns the next event, and the room that it is about.
     pub fn next_event(&mut self) -> Option<(Room, PrivateEvent)> {
         if features::PRIVATE.is_built && self.has_event() { self.events.pop_front() } else { None }
     }
 
-    /// The next change of a room's owners of which the user has not been told.
+    /// Returns the next change of a room's owners that has not been reported to the user.
     pub(crate) fn next_ownership_change(&mut self) -> Option<(Room, OwnershipChange)> {
         if features::PRIVATE.is_built { self.ownership_changes.pop_front() } else { None }
     }
 
+    /// Whether an event is ready. `Opened` is delayed while a client waits for the key file to be written.
     fn has_event(&self) -> bool {
         self.events
             .front()
             .is_some_and(|(_, event)| *event != PrivateEvent::Opened || !self.file.is_awaited())
     }
 
-    /// When [`Self::poll`] has something to do.
+    /// Returns when [`Self::poll`] next has something to do.
     pub fn next_timeout(&self, now: Instant) -> Option<Instant> {
         if !features::PRIVATE.is_built {
             return None;
@@ -491,12 +504,12 @@ impl PrivateRooms {
         if self.file.is_unsaved() || self.is_untidy || self.has_event() {
             return Some(now);
         }
-        let question = self.questions.next_timeout(now).filter(|_| self.exchanges.has_room());
+        let question = if self.exchanges.has_room() { self.questions.next_timeout(now) } else { None };
         let settled = self.rooms.iter().filter_map(|(name, known)| self.questions.settled(name, known)).min();
         [question, settled, self.retry, self.tidy, self.next_expiry].into_iter().flatten().min()
     }
 
-    /// Does what is due.
+    /// Runs the timers that are due, starts queued questions, confirms keys, and stores changes.
     pub fn poll(&mut self, time: Timestamp, now: Instant) {
         if !features::PRIVATE.is_built {
             return;
@@ -526,9 +539,9 @@ impl PrivateRooms {
         self.store();
     }
 
-    /// Decides whether a question that has ended is repeated.
+    /// Classifies how a question has ended, which decides whether it is repeated.
     fn end_question(&mut self, peer: &PeerId, name: &Room, answer: &io::Result<Message>, now: Instant) {
-        let matters = |known: &Known| !known.is_confirmed || known.lists(peer);
+        let matters = |known: &KnownRoom| !known.is_confirmed || known.lists(peer);
         let outcome = match answer {
             Ok(_) => Outcome::Answered,
             // The peer does not know the room, or is busy.
@@ -544,6 +557,7 @@ impl PrivateRooms {
         self.questions.on_end(peer, name, outcome);
     }
 
+    /// Repeats the failed questions, and the questions about rooms whose key is not confirmed.
     fn ask_again(&mut self, now: Instant) {
         let open = self.rooms.names_of(&|known| known.is_joined && !known.is_confirmed);
         self.questions.repeat_failed();
@@ -551,24 +565,29 @@ impl PrivateRooms {
             self.pause = RETRY.after(self.pause);
             self.retry = Some(now + self.pause);
         }
-        open.iter().for_each(|name| self.ask_all(name, None));
+        for name in &open {
+            self.ask_all(name, None);
+        }
     }
 
-    /// Periodic upkeep. As an owner, this node lists newcomers and ends expired invitations. It also asks one peer for each
-    /// room's latest notice.
+    /// Runs the periodic upkeep. As an owner, this node lists newcomers and closes expired invitations. It
+    /// also asks one peer for each room's latest notice.
     pub fn tidy(&mut self, time: Timestamp) {
         if !features::PRIVATE.is_built {
             return;
         }
         self.amend_untidy(time);
-        self.rooms.names_of(&|known| known.is_joined).iter().for_each(|name| self.questions.ask_any(name));
+        for name in &self.rooms.names_of(&|known| known.is_joined) {
+            self.questions.ask_any(name);
+        }
     }
 
+    /// Issues a new notice in each room that this node owns and that has pending changes.
     fn amend_untidy(&mut self, time: Timestamp) {
         let is_untidy = |access: &Access| access.is_untidy(seconds(time)) && access.may_amend(&self.own.peer);
-        // Wait for a confirmed key, since another owner may have updated the notice already. Forks and guests do not wait,
-        // because this node may be the only one that knows of them.
-        let is_due = |known: &Known| {
+        // Wait for a confirmed key, since another owner may have updated the notice already. Forks and guests
+        // do not wait, because this node may be the only one that knows of them.
+        let is_due = |known: &KnownRoom| {
             known.is_joined
                 && known.access().is_some_and(|access| {
                     (known.is_confirmed || access.has_forks() || access.has_guests(&self.own.peer))
@@ -582,7 +601,8 @@ impl PrivateRooms {
         }
     }
 
-    /// Why the user may have private rooms that this node does not know, and what to do.
+    /// Explains to the user why there may be private rooms that this node does not know, and what to do about
+    /// it.
     pub(crate) fn doubt(&self) -> Option<&str> {
         if features::PRIVATE.is_built { self.file.doubt() } else { None }
     }
@@ -591,19 +611,20 @@ impl PrivateRooms {
         self.rooms.iter().map(|(name, _)| name).chain(self.file.truncated_room())
     }
 
-    /// Takes the rooms of a key file that has just become readable, in place of those with the same names or IDs. Returns
-    /// whether there was such a file. The node then has to join its private rooms again.
+    /// Loads the rooms of a key file that has just become readable, in place of those with the same names or
+    /// IDs. Returns whether there was such a file. The node then has to join its private rooms again.
     pub(crate) fn take_returned(&mut self) -> bool {
         features::PRIVATE.is_built && self.file.take_returned(&mut self.rooms, &self.own)
     }
 
-    /// Begins to write what has changed, and returns the file.
+    /// Starts writing the changes, and returns the file.
     pub(crate) fn store(&mut self) -> Option<&StateFile> {
         self.file.store(&self.rooms);
         features::PRIVATE.is_built.then_some(self.file.state_file())
     }
 
-    /// Delays `PrivateEvent::Opened` until the key file is written, so that a client gets the answer to its command first.
+    /// Delays `PrivateEvent::Opened` until the key file is written, so that a client gets the answer to its
+    /// command first.
     pub(crate) fn open_when_stored(&mut self) {
         if features::PRIVATE.is_built {
             self.file.await_write();

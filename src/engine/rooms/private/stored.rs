@@ -1,11 +1,12 @@
-//! The file with the private rooms of a node: `warren private rooms 1`, a line feed, and a protobuf.
+//! Encodes and decodes the file with the private rooms of a node: the line `warren private rooms 1`, followed
+//! by a protobuf message. `service/key_file.rs` reads and writes it.
 
 use prost::Message as _;
 
 use super::{
     Access, Identity,
     expiries::Expiries,
-    known::{Entrance, Known, Lock, StoredRoom},
+    known::{ClosedRoom, KnownRoom, RoomStatus, StoredRoom},
     known_rooms::KnownRooms,
     limits,
     lineage::Lineage,
@@ -20,9 +21,10 @@ use crate::base::{
     },
 };
 
+/// The first line of the file.
 const MAGIC: &[u8] = b"warren private rooms 1\n";
 
-/// Bytes of the largest file.
+/// Maximum size of the file, in bytes.
 pub(super) const FILE_BYTES: u64 = (limits::PRIVATE_ROOMS
     * ((2 + limits::FORKS) * (limits::NOTICE_BYTES + 64)
         + limits::LINEAGE_BYTES
@@ -36,13 +38,15 @@ struct Stored {
     rooms: Vec<StoredRoom>,
 }
 
-/// The rooms in a file, and whether all of it was understood. Of a damaged one, the rooms before the damage are left, and
-/// perhaps the name of the next.
+/// Decodes the file. Returns its rooms, whether it was intact, and the name of a room whose record is
+/// damaged, if that name is still readable. Of a damaged file, the rooms before the damage are returned.
 pub(super) fn decode(bytes: &[u8], own: &Identity) -> (KnownRooms, bool, Option<Room>) {
     let mut stored = Stored::default();
     let mut rooms = KnownRooms::default();
     let mut is_whole = bytes.strip_prefix(MAGIC).is_some_and(|mut bytes| stored.merge(&mut bytes).is_ok());
-    let cut = bytes.get(MAGIC.len() + stored.encoded_len() + 1..).filter(|_| !is_whole).and_then(name_at);
+    // The damaged record follows the decoded ones, after one byte with its tag.
+    let cut =
+        if is_whole { None } else { bytes.get(MAGIC.len() + stored.encoded_len() + 1..).and_then(name_at) };
     for room in stored.rooms {
         let Ok(name) = room.name.parse::<Room>() else {
             is_whole = false;
@@ -51,21 +55,21 @@ pub(super) fn decode(bytes: &[u8], own: &Identity) -> (KnownRooms, bool, Option<
         let is_given_up = room.is_given_up;
         let sightings = Sightings::decode(&room.sightings);
         let is_left = room.is_left;
-        let entrance = entrance(&room, own).unwrap_or_else(|| {
+        let status = status(&room, own).unwrap_or_else(|| {
             logs::info!("the file of private rooms has no key of this node for the room '{name}'");
-            Entrance::Closed(Lock::lost(room))
+            RoomStatus::Closed(ClosedRoom::lost(room))
         });
-        rooms.insert(name, Known { is_given_up, is_left, sightings, ..Known::new(entrance) });
+        rooms.insert(name, KnownRoom { is_given_up, is_left, sightings, ..KnownRoom::new(status) });
     }
     (rooms, is_whole, cut)
 }
 
-/// Whether the structure of a file is broken. That needs no key.
+/// Whether the structure of a file is broken. The check needs no key.
 pub(crate) fn is_damaged(bytes: &[u8]) -> bool {
     bytes.strip_prefix(MAGIC).is_none_or(|mut bytes| Stored::default().merge(&mut bytes).is_err())
 }
 
-/// The rooms in a file that the user has left. That needs no key.
+/// Returns the rooms in a file that the user has left. That needs no key.
 pub(crate) fn left_rooms(bytes: &[u8]) -> Vec<Room> {
     let mut stored = Stored::default();
     // The rooms before any damage are still read.
@@ -73,7 +77,7 @@ pub(crate) fn left_rooms(bytes: &[u8]) -> Vec<Room> {
     stored.rooms.iter().filter(|room| room.is_left).filter_map(|room| room.name.parse().ok()).collect()
 }
 
-/// The name of a room of which the beginning is left, from its length on.
+/// Returns the room name in a truncated record. `bytes` begins with the record's length, which is a varint.
 fn name_at(bytes: &[u8]) -> Option<Room> {
     let mut bytes = &bytes[bytes.iter().position(|byte| *byte < 0x80)? + 1..];
     let mut room = StoredRoom::default();
@@ -82,18 +86,20 @@ fn name_at(bytes: &[u8]) -> Option<Room> {
     room.name.parse().ok()
 }
 
-fn entrance(room: &StoredRoom, own: &Identity) -> Option<Entrance> {
+/// Restores a room as open or closed. Returns `None` if this identity cannot use the record.
+fn status(room: &StoredRoom, own: &Identity) -> Option<RoomStatus> {
     if room.secret.is_empty() {
-        return access(room, own).map(Entrance::Open);
+        return access(room, own).map(RoomStatus::Open);
     }
     let revision = Revision { epoch: room.epoch, time: room.time, sender: room.sender.clone() };
-    Some(Entrance::Closed(Lock {
+    Some(RoomStatus::Closed(ClosedRoom {
         former: access(room, own),
         notice: (!room.refused.is_empty()).then(|| room.refused[..].into()),
-        ..Lock::new(room.secret.parse().ok()?, revision)
+        ..ClosedRoom::new(room.secret.parse().ok()?, revision)
     }))
 }
 
+/// Opens the stored notice of a room, and restores its keys and forks.
 fn access(room: &StoredRoom, own: &Identity) -> Option<Box<Access>> {
     let seed = Seed::try_from(room.seed.as_slice()).ok();
     let role = Role::ALL.into_iter().find(|role| *role as u32 == room.role);
@@ -105,9 +111,9 @@ fn access(room: &StoredRoom, own: &Identity) -> Option<Box<Access>> {
     Some(Box::new(access))
 }
 
-/// What the file has for these rooms.
+/// Encodes the file.
 pub(super) fn encode(rooms: &KnownRooms) -> Vec<u8> {
-    let stored = |(name, known): (&Room, &Known)| {
+    let stored = |(name, known): (&Room, &KnownRoom)| {
         let name = name.as_str().to_owned();
         let sightings = known.sightings.encode();
         let mut room = StoredRoom { name, sightings, ..StoredRoom::default() };
@@ -122,14 +128,16 @@ pub(super) fn encode(rooms: &KnownRooms) -> Vec<u8> {
                 room.seed = ticket.seed.to_vec();
             }
         }
-        match &known.entrance {
-            Entrance::Closed(Lock { unread: Some(unread), .. }) => room = StoredRoom::clone(unread),
-            Entrance::Closed(lock) => {
-                Revision { epoch: room.epoch, time: room.time, sender: room.sender } = lock.refused.clone();
-                room.refused = lock.notice.as_deref().unwrap_or_default().into();
-                room.secret = lock.secret.to_string();
+        match &known.status {
+            RoomStatus::Closed(ClosedRoom { unread: Some(unread), .. }) => room = StoredRoom::clone(unread),
+            RoomStatus::Closed(closed) => {
+                room.epoch = closed.refused.epoch;
+                room.time = closed.refused.time;
+                room.sender = closed.refused.sender.clone();
+                room.refused = closed.notice.as_deref().unwrap_or_default().into();
+                room.secret = closed.secret.to_string();
             }
-            Entrance::Open(_) => room.is_given_up = known.is_given_up,
+            RoomStatus::Open(_) => room.is_given_up = known.is_given_up,
         }
         room.is_left = known.is_left;
         room

@@ -1,7 +1,8 @@
-//! The socket of a channel to a UDP port.
+//! Moves datagrams between a UDP socket and its channel of a tunnel.
 //!
-//! A datagram travels by QUIC behind the channel's number if it can. Otherwise it travels in the channel's byte stream, behind its
-//! length as two bytes, big-endian. What the line does not take soon is dropped: its sender has counted it as lost anyway.
+//! If possible, a datagram travels as a QUIC datagram, prefixed with the channel's number. Otherwise it
+//! travels in the channel's byte stream, prefixed with its length as two big-endian bytes. A datagram that
+//! cannot be sent soon is dropped, because its sender has counted it as lost anyway.
 
 use std::{
     io::{self, Read},
@@ -12,36 +13,57 @@ use std::{
 use async_channel::Sender;
 use rustix::net::RecvFlags;
 
-use super::{TunnelEnd, Way};
+use super::{PollResources, TunnelEnd};
 use crate::engine::{
     api::Reason,
     limits::PORT_SENDERS,
     settings::Service,
     tunnels::{
         limits,
-        session::{Channel, Log, Standing},
+        session::{Admission, Channel, SendLog},
     },
 };
 
+/// How long datagrams may wait to be sent before they are dropped. An initial window takes a round trip to
+/// grow.
+const UDP_QUEUE: Duration = Duration::from_millis(200);
+
+/// Idle timeout of an extra flow whose latest datagram was an answer, while other channels wait for a place.
+const UDP_ANSWERED: Duration = Duration::from_millis(100);
+
+/// Idle timeout of an extra flow that may still get an answer, while other channels wait for a place.
+const UDP_UNANSWERED: Duration = Duration::from_secs(2);
+
+/// Idle timeout of a flow to port 53. Resolvers give up after 5 s; see RFC 4787, REQ-5a.
+const DNS_FLOW_IDLE: Duration = Duration::from_secs(10);
+
+/// Number of QUIC datagrams that a flow may still send while its connection is full, so that a flood does not
+/// starve other flows.
+const UDP_ALLOWANCE: u8 = 4;
+
+/// The state of a channel that carries datagrams.
 #[derive(Default)]
 pub(super) struct Flow {
-    /// The received part of a datagram, and the part of one that waits for credit.
+    /// The part of a datagram that has arrived through the byte stream, with its length prefix.
     arriving: Vec<u8>,
+    /// The part of a datagram that waits for credit to enter the byte stream.
     leaving: Vec<u8>,
-    /// Since when datagrams wait in the socket.
-    behind: Option<Instant>,
-    /// How many were sent although the route is full.
-    pub(super) beyond: u8,
-    /// The latest datagram was the peer's.
+    /// Since when datagrams have been waiting in the socket.
+    waiting_since: Option<Instant>,
+    /// The number of datagrams that were sent although the QUIC route is full.
+    pub(super) sent_while_full: u8,
+    /// Whether the latest datagram came from the peer.
     is_answered: bool,
 }
 
 impl TunnelEnd {
+    /// Returns the number of bytes in partial datagrams.
     pub(in crate::engine::tunnels) fn memory(&self) -> usize {
         self.flow.arriving.len() + self.flow.leaving.len()
     }
 
-    /// A datagram has come outside the stream. It may have overtaken the frame that accepts its channel.
+    /// Handles a datagram that has arrived outside the stream. It may have overtaken the frame that accepts
+    /// its channel.
     pub(in crate::engine::tunnels) fn on_datagram(
         &mut self,
         channel: &Channel,
@@ -50,24 +72,27 @@ impl TunnelEnd {
         cx: &mut Context<'_>,
     ) {
         if self.is_udp() && channel.reset.is_none() && self.deliver(datagram, cx).is_ready() {
-            self.active = now;
+            self.last_active = now;
         }
     }
 
-    /// How long the flow lasts without a datagram.
+    /// Returns how long the flow lasts without a datagram. `is_crowded` is whether other channels wait for a
+    /// place.
     pub(super) fn idle_time(&self, channel: &Channel, is_crowded: bool) -> Duration {
-        match (&self.service, is_crowded && channel.standing == Standing::Extra) {
-            (_, true) if self.flow.is_answered => limits::UDP_ANSWERED,
-            (_, true) => limits::UDP_UNANSWERED,
-            (Service::Port(port), _) if port.addr.port() == 53 => limits::DNS_FLOW_IDLE,
+        match (&self.service, is_crowded && channel.admission == Admission::Extra) {
+            (_, true) if self.flow.is_answered => UDP_ANSWERED,
+            (_, true) => UDP_UNANSWERED,
+            (Service::Port(port), _) if port.addr.port() == 53 => DNS_FLOW_IDLE,
             _ => limits::UDP_FLOW_IDLE,
         }
     }
 
+    /// Reassembles a datagram from the channel's byte stream, and writes it to the socket once it is
+    /// complete.
     pub(super) fn write_datagram(
         &mut self,
         channel: &mut Channel,
-        log: &mut Log,
+        log: &mut SendLog,
         cx: &mut Context<'_>,
     ) -> Poll<()> {
         let length = self.flow.arriving.first_chunk().map_or(0, |length| u16::from_be_bytes(*length));
@@ -89,7 +114,7 @@ impl TunnelEnd {
         Poll::Ready(())
     }
 
-    /// Sends a datagram of the peer. An error loses it, as UDP may.
+    /// Writes a datagram from the peer to the socket. On an error it is lost, which UDP allows.
     fn deliver(&mut self, datagram: &[u8], cx: &mut Context<'_>) -> Poll<()> {
         let sent = ready!(self.socket.poll_write(cx, |socket| socket.send(datagram)));
         self.flow.is_answered = true;
@@ -103,10 +128,11 @@ impl TunnelEnd {
         Poll::Ready(())
     }
 
+    /// Reads a datagram from the socket and sends it to the peer, or continues sending a partial one.
     pub(super) fn read_datagram(
         &mut self,
-        (channel, log): (&mut Channel, &mut Log),
-        way: &mut Way<'_>,
+        (channel, log): (&mut Channel, &mut SendLog),
+        resources: &mut PollResources<'_>,
         now: Instant,
         cx: &mut Context<'_>,
     ) -> Poll<Result<(), Reason>> {
@@ -118,18 +144,26 @@ impl TunnelEnd {
             flow.leaving = rest.to_vec();
             return Poll::Ready(Ok(()));
         }
-        if flow.behind.take_if(|since| *since + limits::UDP_QUEUE <= now).is_some() {
-            // A socket holds some hundred.
-            (0..PORT_SENDERS).take_while(|_| self.socket.get_ref().as_ref().read(&mut [0]).is_ok()).count();
+        if flow.waiting_since.take_if(|since| *since + UDP_QUEUE <= now).is_some() {
+            // Drop the datagrams that have waited too long. A socket holds a few hundred.
+            for _ in 0..PORT_SENDERS {
+                if self.socket.get_ref().as_ref().read(&mut [0]).is_err() {
+                    break;
+                }
+            }
         }
+        // While no datagram can be sent, only peek, to learn whether any are waiting.
         let is_blocked = !flow.leaving.is_empty()
             || channel.reset.is_some()
-            || way
+            || resources
                 .route
                 .as_ref()
-                .map_or(room == 0, |route| route.is_full && flow.beyond >= limits::UDP_ALLOWANCE);
-        let (flags, buffer) =
-            if is_blocked { (RecvFlags::PEEK, &mut [][..]) } else { (RecvFlags::empty(), &mut *way.buffer) };
+                .map_or(room == 0, |route| route.is_full && flow.sent_while_full >= UDP_ALLOWANCE);
+        let (flags, buffer) = if is_blocked {
+            (RecvFlags::PEEK, &mut [][..])
+        } else {
+            (RecvFlags::empty(), &mut *resources.buffer)
+        };
         let length =
             match self.socket.poll_read(cx, |socket| Ok(rustix::net::recv(socket, &mut *buffer, flags)?.0)) {
                 Poll::Ready(Ok(length)) => length,
@@ -138,23 +172,23 @@ impl TunnelEnd {
                     return Poll::Ready(Ok(()));
                 }
                 Poll::Pending if !self.reply.as_ref().is_some_and(Sender::is_closed) => {
-                    flow.behind = None;
+                    flow.waiting_since = None;
                     return Poll::Pending;
                 }
                 _ => return Poll::Ready(Err(Reason::Lost)),
             };
         if is_blocked {
-            flow.behind.get_or_insert(now);
+            flow.waiting_since.get_or_insert(now);
             return Poll::Pending;
         }
-        let datagram = &way.buffer[..length];
+        let datagram = &resources.buffer[..length];
         flow.is_answered = false;
-        flow.beyond += u8::from(way.route.as_ref().is_some_and(|route| route.is_full));
-        if !way
-            .route
-            .as_mut()
-            .is_some_and(|route| route.send(&[&channel.id.to_be_bytes(), datagram].concat(), cx))
-        {
+        let mut is_sent = false;
+        if let Some(route) = &mut resources.route {
+            flow.sent_while_full += u8::from(route.is_full);
+            is_sent = route.send(&[&channel.id.to_be_bytes(), datagram].concat(), cx);
+        }
+        if !is_sent {
             flow.leaving = [&(length as u16).to_be_bytes(), datagram].concat();
         }
         Poll::Ready(Ok(()))

@@ -1,8 +1,10 @@
-//! The protocol `/warren/tunnel/express/1.0.0`, by which keystrokes overtake the bulk data of other channels. Pure.
+//! The protocol `/warren/tunnel/express/1.0.0`, by which keystrokes overtake the bulk data of other channels.
+//! This module does no I/O.
 //!
-//! In one ordered stream, each byte waits for all before it, and for the repair of each lost packet. So the data of a channel
-//! that sends little is also copied to a second stream, which the initiator opens beside each first one. The receiver takes
-//! whichever arrives first. Nothing depends on a copy: it may be left out, and a peer need not know this protocol.
+//! In one ordered stream, each byte waits for all bytes before it, and for the retransmission of each lost
+//! packet. So the data of a *sparse* channel, one that sends little, is also copied to a second stream, which
+//! the initiator opens beside each main stream. The receiver uses whichever arrives first. Nothing depends on
+//! a copy: it may be omitted, and a peer need not know this protocol.
 //!
 //! ```text
 //! copy    tunnel: 4    the last four bytes of both sessions, XORed
@@ -11,38 +13,43 @@
 //!         length: 4    so many follow, at most 2,048
 //! ```
 
-use super::{Channel, Log, Session, find, number};
+use super::{Channel, SendLog, Session, find, number};
 use crate::engine::tunnels::limits;
+
+/// Number of bytes that a channel may send in a burst and still overtake bulk data: a screen of text.
+const TUNNEL_SPARSE_BYTES: usize = 8 * 1024;
 
 const HEADER_BYTES: usize = 16;
 
-/// A channel is sparse while it has less than one in so many of the tunnel's bytes.
+/// A channel is sparse while it sends less than one in this many of the tunnel's bytes.
 const SPARSE_PART: usize = 16;
 
-/// What a channel needs for copies. Counts of bytes wrap.
+/// A channel's counters for copies. Counts of bytes wrap.
 #[derive(Default)]
-pub(super) struct Progress {
+pub(super) struct CopyCounters {
+    /// The number of bytes that the channel has sent.
     sent: u32,
-    /// The end of the log after the channel's latest data.
+    /// The position of the log's end after the channel's latest data.
     position: u32,
-    /// The bytes that it had then sent beyond its part.
+    /// How many bytes the channel had then sent beyond the part that [`SPARSE_PART`] allows.
     excess: usize,
-    /// By either stream.
+    /// The number of bytes received on either stream.
     received: u32,
-    /// How many of those the first stream has yet to bring.
+    /// How many of those bytes have arrived only as copies so far.
     ahead: usize,
 }
 
-impl Progress {
-    fn excess(&self, log: &Log) -> usize {
+impl CopyCounters {
+    /// Returns the current excess, which shrinks as the tunnel sends more bytes.
+    fn excess(&self, log: &SendLog) -> usize {
         self.excess.saturating_sub(log.position().wrapping_sub(self.position) as usize / SPARSE_PART)
     }
 
-    pub(super) fn is_sparse(&self, log: &Log) -> bool {
-        self.excess(log) < limits::TUNNEL_SPARSE_BYTES
+    pub(super) fn is_sparse(&self, log: &SendLog) -> bool {
+        self.excess(log) < TUNNEL_SPARSE_BYTES
     }
 
-    /// Returns those bytes of the first stream that no copy has brought.
+    /// Counts bytes from the main stream, and returns those that have not arrived as a copy already.
     pub(super) fn on_data<'a>(&mut self, bytes: &'a [u8]) -> &'a [u8] {
         let (known, new) = bytes.split_at(self.ahead.min(bytes.len()));
         self.ahead -= known.len();
@@ -52,27 +59,28 @@ impl Progress {
 }
 
 impl Channel {
-    /// The bytes are about to enter the log. They are copied if there may be something to overtake.
-    pub(super) fn copy(&mut self, bytes: &[u8], log: &mut Log) {
-        let progress = &mut self.progress;
-        if progress.is_sparse(log)
+    /// Counts bytes that are about to enter the log, and queues a copy if there may be bulk data to overtake.
+    pub(super) fn copy(&mut self, bytes: &[u8], log: &mut SendLog) {
+        let counters = &mut self.counters;
+        if counters.is_sparse(log)
             && bytes.len() <= limits::TUNNEL_COPY_BYTES
-            && log.len() >= limits::TUNNEL_SPARSE_BYTES
+            && log.len() >= TUNNEL_SPARSE_BYTES
             && log.copies.len() < limits::TUNNEL_WINDOW
         {
-            for number in [log.tunnel, self.id, progress.sent, bytes.len() as u32] {
+            for number in [log.tunnel, self.id, counters.sent, bytes.len() as u32] {
                 log.copies.extend_from_slice(&number.to_be_bytes());
             }
             log.copies.extend_from_slice(bytes);
         }
-        progress.excess = (progress.excess(log) + bytes.len()).min(4 * limits::TUNNEL_SPARSE_BYTES);
-        progress.position = log.position().wrapping_add(bytes.len() as u32);
-        progress.sent = progress.sent.wrapping_add(bytes.len() as u32);
+        counters.excess = (counters.excess(log) + bytes.len()).min(4 * TUNNEL_SPARSE_BYTES);
+        counters.position = log.position().wrapping_add(bytes.len() as u32);
+        counters.sent = counters.sent.wrapping_add(bytes.len() as u32);
     }
 }
 
 impl<E> Session<E> {
-    /// Takes the whole copies from the front of `bytes`. `false`: the stream violates the protocol.
+    /// Handles and removes the complete copies at the front of `bytes`. Returns `false` if the stream
+    /// violates the protocol.
     pub(in crate::engine::tunnels) fn receive_copies(&mut self, bytes: &mut Vec<u8>) -> bool {
         let mut rest = &bytes[..];
         while let Some((header, body)) = rest.split_first_chunk::<HEADER_BYTES>() {
@@ -84,11 +92,11 @@ impl<E> Session<E> {
             rest = others;
             if let Some(channel) = find(&mut self.channels, number(&header[4..]))
                 && channel.is_accepted
-                && channel.progress.received == number(&header[8..])
+                && channel.counters.received == number(&header[8..])
                 && channel.take(data).is_ok()
             {
-                channel.progress.received = channel.progress.received.wrapping_add(length as u32);
-                channel.progress.ahead += length;
+                channel.counters.received = channel.counters.received.wrapping_add(length as u32);
+                channel.counters.ahead += length;
             }
         }
         bytes.drain(..bytes.len() - rest.len());

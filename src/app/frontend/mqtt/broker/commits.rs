@@ -1,14 +1,18 @@
-//! The commits by which sessions outlast a crash, and what waits for them. Pure.
+//! Encodes and decodes the commits of the journal, by which sessions survive a crash, and tracks what waits
+//! for a commit. `journal.rs` writes the commits to disk.
 //!
 //! ```text
 //! commit   = boot, seconds since then, room, cursor, entry*       fields as in `session/record.rs`
 //! entry    = END slot | SESSION slot, changes | ENVELOPE series, number, list(message) | SETTLED series, number
 //! ```
-//! The first commit of a journal has all sessions. In a later cursor, `=` stands for the word that was at that place before.
+//! The first commit of a journal has all sessions, and later commits have their changes. In the cursor of a
+//! later commit, `=` stands for the word at the same position of the previous cursor.
 //!
-//! A commit has the queues as they are at its cursor, so the room's messages need not wait for one: the log gives them again.
-//! A client's message is acknowledged when the queues that have it are committed. At QoS 2, one commit has its packet identifier
-//! and its envelope before the room gets that. Otherwise a crash between the two would lose the message or double it.
+//! A commit has the queues as they are at its cursor. Messages from the room therefore need not wait for a
+//! commit: after a crash they are read from the room's log again. A client's message is acknowledged once the
+//! queues that have it are committed. At QoS 2, one commit stores both its packet identifier and its envelope
+//! before the room gets the envelope. Otherwise a crash between the two would lose the message or duplicate
+//! it.
 
 use std::time::Duration;
 
@@ -20,37 +24,41 @@ use crate::{
             boot::BootTime,
             connection::Connection,
             packet::{Reader, Reason},
-            session::{Session, Written, put, put_value},
+            session::{MessageIndices, Session, put, put_value},
         },
     },
     base::model::{Room, cursor::Cursor},
     engine::rooms::series::Position,
 };
 
+// The tags of a commit's entries.
 const END: u32 = 0;
 const SESSION: u32 = 1;
 const ENVELOPE: u32 = 2;
 const SETTLED: u32 = 3;
 
-/// Commits count from 1.
+/// The progress of the journal's commits, which are numbered from 1.
 #[derive(Default)]
 pub(in crate::app::frontend::mqtt) struct Commits {
-    /// There is a journal.
+    /// Whether a journal is being written.
     pub(in crate::app::frontend::mqtt) is_on: bool,
-    /// The latest one that something waits for, that was made, and that is on the disk.
+    /// The latest commit that something waits for.
     pub(super) wanted: u64,
+    /// The latest commit that was encoded.
     made: u64,
+    /// The latest commit that is on disk.
     pub(super) stored: u64,
-    /// The disk has refused the latest one. Only receipts wait for it then, so that messages still reach their subscribers.
+    /// Whether the write of the latest commit has failed. Only acknowledgements to publishers wait for a
+    /// commit then, so that messages still reach their subscribers.
     is_failing: bool,
     /// For each slot, whether the journal has a session in it.
     slots: Vec<bool>,
-    /// That of the latest one.
+    /// The cursor of the latest commit.
     cursor: String,
 }
 
 impl Commits {
-    /// Asks for a commit of all changes so far, and returns its number.
+    /// Requests a commit of all changes so far, and returns its number.
     pub(super) fn demand(&mut self) -> u64 {
         self.wanted = self.made + u64::from(self.is_on);
         self.wanted
@@ -60,7 +68,7 @@ impl Commits {
         self.wanted > self.made
     }
 
-    /// The write of the latest commit has ended.
+    /// Records the result of writing the latest commit.
     pub(in crate::app::frontend::mqtt) fn on_written(&mut self, is_stored: bool) {
         self.is_failing = !is_stored;
         if is_stored {
@@ -68,7 +76,8 @@ impl Commits {
         }
     }
 
-    /// The latest commit for which neither outputs nor envelopes wait.
+    /// Returns the latest commit that no longer holds back outputs and envelopes. While writes fail, no
+    /// commit does.
     pub(in crate::app::frontend::mqtt) fn passed(&self) -> u64 {
         if self.is_failing { u64::MAX } else { self.stored }
     }
@@ -77,40 +86,42 @@ impl Commits {
         self.slots.contains(&true)
     }
 
-    /// Whether a connection waits for a commit that is made already. More output could make it wait for the next, and so for ever.
+    /// Whether a connection waits for a commit that is already encoded. The connection must get no more
+    /// output then, which could make it wait for the next commit, and so on for ever.
     pub(super) fn stalls(&self, connection: &Connection) -> bool {
         connection.commit.is_some_and(|commit| commit <= self.made)
     }
 }
 
 impl Broker {
-    /// Whether the journal has the session of a slot, or is to have it.
+    /// Whether the session in `slot` is in the journal, or belongs there.
     pub(super) fn is_journaled(&self, slot: usize) -> bool {
         self.commits.is_on
-            && (self.sessions[slot].is_lasting() || self.commits.slots.get(slot) == Some(&true))
+            && (self.sessions[slot].is_persistent() || self.commits.slots.get(slot) == Some(&true))
     }
 
-    /// Holds back the output of a connection until the journal has its session as it is now.
+    /// Holds back a connection's output until the journal has the current state of its session.
     pub(super) fn hold_output(&mut self, slot: usize, of: &mut Connection) {
-        of.commit = self.demand_commit(slot).filter(|_| !self.commits.is_failing);
+        let commit = self.demand_commit(slot);
+        of.commit = if self.commits.is_failing { None } else { commit };
     }
 
-    /// Asks for a commit with a session as it is now, if the journal is to have it.
+    /// Requests a commit with the current state of a session. Returns its number, or `None` if the session is
+    /// not journaled.
     pub(super) fn demand_commit(&mut self, slot: usize) -> Option<u64> {
         self.sessions[slot].queue.is_changed = true;
         self.is_journaled(slot).then(|| self.commits.demand())
     }
 
-    /// Whether a commit would have more than a cursor.
+    /// Whether the next commit would have more than a cursor.
     pub(in crate::app::frontend::mqtt) fn has_changes(&self) -> bool {
-        let is_changed = |(slot, session): (usize, &Session)| match session.is_lasting() {
-            true => session.has_changes(),
-            false => self.is_journaled(slot),
+        let is_changed = |(slot, session): (usize, &Session)| {
+            if session.is_persistent() { session.has_changes() } else { self.is_journaled(slot) }
         };
         !self.outbox.settled.is_empty() || self.sessions.iter().enumerate().any(is_changed)
     }
 
-    /// Makes the next commit. `is_first`: it begins a journal.
+    /// Encodes the next commit. If `is_first`, the commit begins a new journal, and has all sessions in full.
     pub(in crate::app::frontend::mqtt) fn commit(
         &mut self,
         room: &Room,
@@ -119,12 +130,14 @@ impl Broker {
     ) -> Vec<u8> {
         let commits = &mut self.commits;
         if is_first {
-            (commits.slots, commits.cursor, self.outbox.settled) = Default::default();
+            commits.slots = Vec::new();
+            commits.cursor = String::new();
+            self.outbox.settled = Vec::new();
         }
         commits.made += 1;
         commits.slots.resize(self.sessions.len(), false);
         let mut out = Vec::new();
-        let mut written = Written::new();
+        let mut written = MessageIndices::new();
         let time = self.began.at(self.now);
         let before = std::mem::replace(&mut commits.cursor, cursor.to_string());
         let cursor =
@@ -132,12 +145,12 @@ impl Broker {
         put(&mut out, &[], &[time.boot, time.seconds]);
         put(&mut out, &[room.as_str().as_bytes(), cursor.as_bytes()], &[]);
         for (slot, session) in self.sessions.iter_mut().enumerate() {
-            let was_there = std::mem::replace(&mut commits.slots[slot], session.is_lasting());
-            session.saved.is_known &= was_there && session.is_lasting();
+            let was_there = std::mem::replace(&mut commits.slots[slot], session.is_persistent());
+            session.saved.is_known &= was_there && session.is_persistent();
             if was_there && !session.saved.is_known {
                 put(&mut out, &[], &[END, slot as u32]);
             }
-            if session.is_lasting() && session.has_changes() {
+            if session.is_persistent() && session.has_changes() {
                 let published = session.unreleased.iter().filter(|id| !self.uploads.has(slot, **id));
                 let unreleased: Vec<u32> = published.map(|id| (*id).into()).collect();
                 put(&mut out, &[], &[SESSION, slot as u32]);
@@ -147,7 +160,9 @@ impl Broker {
         for data in self.outbox.for_journal(if is_first { 0 } else { commits.made }) {
             let Some(Position { series, number }) = data.position() else { continue };
             put(&mut out, &[], &[ENVELOPE, series, number, data.values().count() as u32]);
-            data.values().for_each(|value| put_value(&mut out, &value, data.is_retained));
+            for value in data.values() {
+                put_value(&mut out, &value, data.is_retained);
+            }
         }
         for Position { series, number } in std::mem::take(&mut self.outbox.settled) {
             put(&mut out, &[], &[SETTLED, series, number]);
@@ -155,13 +170,15 @@ impl Broker {
         out
     }
 
-    /// Takes the sessions of a journal, and returns their cursor. `None`: there are none for this room.
+    /// Restores the sessions from a journal's commits, and returns their cursor. Returns `None` if the
+    /// journal has neither sessions nor envelopes for this room.
     pub(in crate::app::frontend::mqtt) fn recover(
         &mut self,
         room: &Room,
         commits: &[Vec<u8>],
     ) -> Result<Option<Cursor>, Reason> {
-        let time = |from: &mut Reader<'_>| Ok(BootTime { boot: from.word()?, seconds: from.word()? });
+        let time =
+            |from: &mut Reader<'_>| Ok(BootTime { boot: from.number_u32()?, seconds: from.number_u32()? });
         let Some(last) = commits.last() else { return Ok(None) };
         let last = time(&mut Reader(last))?;
         let mut cursor = String::new();
@@ -169,7 +186,7 @@ impl Broker {
         for commit in commits {
             let from = &mut Reader(commit);
             let before_last = Duration::from_secs(last.seconds.saturating_sub(time(from)?.seconds).into());
-            if !self.is_for(room, from.string()?) {
+            if !self.is_same_room(room, from.string()?) {
                 return Ok(None);
             }
             cursor =
@@ -181,10 +198,13 @@ impl Broker {
             session.queue.put_in_order();
             self.adopt(session);
         }
-        let is_needed = !self.sessions.is_empty() || !self.outbox.is_empty();
-        is_needed.then(|| cursor.parse().map_err(|_| Reason::Malformed)).transpose()
+        if self.sessions.is_empty() && self.outbox.is_empty() {
+            return Ok(None);
+        }
+        cursor.parse().map(Some).map_err(|_| Reason::Malformed)
     }
 
+    /// Applies the entries of one commit, which was written `age` ago, to `sessions` and to the outbox.
     fn read_entries(
         &mut self,
         from: &mut Reader<'_>,
@@ -193,7 +213,7 @@ impl Broker {
     ) -> Result<(), Reason> {
         let mut messages = Vec::new();
         while !from.0.is_empty() {
-            match (from.word()?, from.word()?) {
+            match (from.number_u32()?, from.number_u32()?) {
                 (kind @ (END | SESSION), slot) if (slot as usize) < limits::MQTT_SESSIONS => {
                     let slot = slot as usize;
                     sessions.resize_with(sessions.len().max(slot + 1), Session::default);
@@ -203,12 +223,12 @@ impl Broker {
                     }
                 }
                 (ENVELOPE, series) => {
-                    let position = Position { series, number: from.word()? };
+                    let position = Position { series, number: from.number_u32()? };
                     let values: Result<Vec<_>, _> =
-                        (0..from.word()?).map(|_| from.message(age, self.now)).collect();
+                        (0..from.number_u32()?).map(|_| from.message(age, self.now)).collect();
                     self.outbox.restore(position, &values?);
                 }
-                (SETTLED, series) => self.outbox.on_found(Position { series, number: from.word()? }),
+                (SETTLED, series) => self.outbox.on_found(Position { series, number: from.number_u32()? }),
                 _ => return Err(Reason::Malformed),
             }
         }
@@ -216,7 +236,7 @@ impl Broker {
     }
 }
 
-/// Replaces each word of a text, given the word at the same place of an earlier one.
+/// Maps each word of `text` by `replace`, which also gets the word at the same position of `before`.
 fn map_words<'a>(text: &'a str, before: &'a str, replace: fn(&'a str, &'a str) -> &'a str) -> String {
     let mut before = before.split(' ');
     text.split(' ').map(|word| replace(word, before.next().unwrap_or_default())).collect::<Vec<_>>().join(" ")

@@ -1,12 +1,15 @@
-//! The sessions that outlast a restart. Pure.
+//! Encodes and decodes the record in which sessions survive a clean restart. `stored.rs` keeps the record in
+//! a file.
 //!
 //! ```text
 //! sessions = room, cursor, seconds since 1970, session*        fields as in `session/record.rs`
 //! ```
-//! The first session has no name, which 0.3 takes for a free slot. Its expiry and its will delay are the seconds and the boot of
-//! a [`BootTime`]. Only 0.3 reads the seconds since 1970.
+//! The first session is a placeholder without a name, which version 0.3 treats as a free slot. Its expiry and
+//! will delay fields hold the `seconds` and the `boot` of a [`BootTime`]. Only version 0.3 reads the seconds
+//! since 1970.
 //!
-//! Another such session precedes each session with deferred messages, and has the record of `session/deferred.rs` as its user.
+//! Another such placeholder precedes each session that has deferred messages. Its user field holds the record
+//! of `session/deferred.rs`.
 
 use std::time::Duration;
 
@@ -25,15 +28,16 @@ use crate::{
 };
 
 impl Broker {
-    /// All sessions, when no client is connected any more, with at most `most` bytes of messages. `cursor`: how far they have got
-    /// the messages of the room. `None`: there are none.
+    /// Encodes all sessions, after trimming their queues to `max` bytes in all. No client may be connected.
+    /// `cursor` is how far the sessions have got the room's messages. Returns `None` if there are no
+    /// sessions.
     pub(in crate::app::frontend::mqtt) fn sessions_record(
         &mut self,
         room: &Room,
         cursor: &Cursor,
-        most: usize,
+        max: usize,
     ) -> Option<Vec<u8>> {
-        self.trim_to(most);
+        self.trim_to(max);
         let mut out = Vec::new();
         put(&mut out, &[room.as_str().as_bytes(), cursor.to_string().as_bytes()], &[self.wall_seconds()]);
         let BootTime { boot, seconds } = self.began.at(self.now);
@@ -57,21 +61,24 @@ impl Broker {
         self.sessions.iter().map(|session| session.queue.bytes).sum()
     }
 
-    /// The queued messages of all sessions that have a large payload.
+    /// Returns the number of queued messages, in all sessions, that refer to a large payload.
     pub(in crate::app::frontend::mqtt) fn queued_references(&self) -> usize {
         self.sessions.iter().filter(|session| !session.name.is_empty()).map(Session::references).sum()
     }
 
-    /// Takes the sessions of a record, and returns their cursor. `None`: they belong to another room.
+    /// Restores the sessions of a record, and returns their cursor. Returns `None` if they belong to another
+    /// room.
     pub(in crate::app::frontend::mqtt) fn restore(
         &mut self,
         room: &Room,
         record: &[u8],
     ) -> Result<Option<Cursor>, Reason> {
         let from = &mut Reader(record);
-        let (former, cursor, _) = (from.string()?, from.string()?, from.word()?);
+        let former = from.string()?;
+        let cursor = from.string()?;
+        let _wall_seconds = from.number_u32()?;
         let cursor = cursor.parse().map_err(|_| Reason::Malformed)?;
-        if !self.is_for(room, former) {
+        if !self.is_same_room(room, former) {
             return Ok(None);
         }
         let mut age = Duration::ZERO;
@@ -92,17 +99,18 @@ impl Broker {
         Ok(Some(cursor))
     }
 
-    /// Whether sessions that were stored for the room `former` go on. If not, that is logged.
-    pub(super) fn is_for(&mut self, room: &Room, former: &str) -> bool {
+    /// Whether sessions that were stored for the room `former` belong to `room`. Logs that they are dropped
+    /// otherwise.
+    pub(super) fn is_same_room(&mut self, room: &Room, former: &str) -> bool {
         if former != room.as_str() {
             self.report(format_args!("the stored sessions are dropped: they belong to the room '{former}'"));
         }
         former == room.as_str()
     }
 
-    /// Adds a session that was stored.
+    /// Adds a session that was read from disk.
     pub(super) fn adopt(&mut self, mut session: Session) {
-        session.queue.rights = self.users.rights(&session.user, &session.name);
+        session.queue.permissions = self.users.permissions(&session.user, &session.name);
         session.device = Device::new(&session.name, session.will.as_deref(), self.now);
         self.sessions.push(session);
         self.work += 1;

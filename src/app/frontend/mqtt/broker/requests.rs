@@ -1,4 +1,5 @@
-//! The packets of a connected client (3.3 to 3.13).
+//! Handles the packets of a connected client other than PUBLISH: acknowledgements, subscriptions and pings
+//! (3.4 to 3.13 of MQTT 5). It also has the checks that a client's messages and wills must pass.
 
 use std::{sync::Arc, time::Duration};
 
@@ -26,10 +27,11 @@ const FAILURE: u8 = 0x80;
 const INVALID_FILTER: u8 = 0x8f;
 const NOT_SHARED: u8 = 0x9e;
 
-/// A flag in the first byte of a packet.
+/// The DUP flag in the first byte of a packet.
 const DUPLICATE: u8 = 0x08;
 
 impl Broker {
+    /// Handles any packet but CONNECT and PUBLISH. `first` is the packet's first byte.
     pub(super) fn on_packet(
         &mut self,
         first: u8,
@@ -37,7 +39,7 @@ impl Broker {
         slot: usize,
         from: &mut Connection,
     ) -> Result<(), Reason> {
-        // MQTT 3.1 marks each packet that it repeats, not only a PUBLISH.
+        // MQTT 3.1 sets the DUP flag on every packet that it repeats, not only on a PUBLISH.
         let first = if from.is_v31 { first & !DUPLICATE } else { first };
         let session = &mut self.sessions[slot];
         match first {
@@ -65,14 +67,19 @@ impl Broker {
         Ok(())
     }
 
-    /// Validates a message or a will of a client.
-    pub(super) fn check(&self, value: &Value<'_>, is_retained: bool) -> Result<Arc<Publication>, Reason> {
-        // For mosquitto an expiry of 0 is none.
+    /// Validates a client's message or will, and converts it to a [`Publication`].
+    pub(super) fn validate_message(
+        &self,
+        value: &Value<'_>,
+        is_retained: bool,
+    ) -> Result<Arc<Publication>, Reason> {
+        // As in mosquitto, an expiry of 0 means that the message does not expire.
         let mut properties = Vec::new();
         let has_no_expiry = Properties(value.properties).number(packet::MESSAGE_EXPIRY) == Some(0);
         Properties(value.properties)
             .write_without(if has_no_expiry { packet::MESSAGE_EXPIRY } else { 0 }, &mut properties);
-        // Without the delay of a will, a mark that was behind it would be the first property.
+        // Remove the will delay before stripping marks. Otherwise a forged mark behind the delay would become
+        // the first property later.
         Properties(&std::mem::take(&mut properties)).write_without(packet::WILL_DELAY, &mut properties);
         let value = &Value { properties: mark::strip(&properties), ..*value };
         match value.qos {
@@ -84,12 +91,12 @@ impl Broker {
 
     /// Whether a client may publish to a topic. A refusal is logged.
     pub(super) fn may_publish(&mut self, slot: usize, topic: &str) -> bool {
-        if let Some(why) = self.leaf_obstacle(topic) {
+        if let Some(why) = self.leaf_refusal(topic) {
             self.report(format_args!("no client may publish to '{topic}': {why}"));
             return false;
         }
         let session = &self.sessions[slot];
-        let is_allowed = session.queue.rights.may_write(topic) && self.system.admits(topic);
+        let is_allowed = session.queue.permissions.may_write(topic) && self.system.admits(topic);
         if !is_allowed {
             let name = session.name.clone();
             self.report(format_args!(
@@ -112,7 +119,7 @@ impl Broker {
             body.properties(from.is_v5, if subscribes { &[packet::SUBSCRIPTION_ID] } else { &[] })?;
         let id = properties.number(packet::SUBSCRIPTION_ID).unwrap_or(0);
         if from.is_v5 {
-            // It has no properties.
+            // The answer has no properties.
             answer.push(0);
         }
         let mut wildcards = 0;
@@ -120,7 +127,10 @@ impl Broker {
             let filter = body.text()?;
             if subscribes {
                 let mut options = body.byte()?;
-                if options & QOS == 3 || options >= if from.is_v5 { 0x30 } else { 3 } {
+                // Higher values have reserved bits, or a Retain Handling of 3. Before MQTT 5, QoS is the only
+                // option.
+                let first_invalid = if from.is_v5 { 0x30 } else { 3 };
+                if options & QOS == 3 || options >= first_invalid {
                     return Err(Reason::Malformed);
                 }
                 if from.is_bridge {
@@ -130,7 +140,7 @@ impl Broker {
                 let code = match filter.parse() {
                     _ if wildcards > limits::MQTT_WILDCARDS => return Err(Reason::Quota),
                     _ if filter.starts_with("$share/") => NOT_SHARED,
-                    _ if !self.sessions[slot].queue.rights.may_subscribe(filter) => FAILURE,
+                    _ if !self.sessions[slot].queue.permissions.may_subscribe(filter) => FAILURE,
                     Ok(filter) => self.subscribe(Subscription { filter, options, id }, slot)?,
                     Err(_) => INVALID_FILTER,
                 };
@@ -154,16 +164,17 @@ impl Broker {
         }
     }
 
-    /// Adds a subscription, and queues its retained messages. Returns the granted QoS.
+    /// Adds a subscription, and schedules the retained messages that match it. Returns the granted QoS.
     fn subscribe(&mut self, mut new: Subscription, slot: usize) -> Result<u8, Reason> {
         let all: usize = self.sessions.iter().map(|session| session.subscriptions.bytes).sum();
         let share = self.retained.budget / limits::MQTT_SUBSCRIPTION_SHARE;
-        let most = match all < limits::MQTT_SUBSCRIPTION_BYTES_ALL.max(2 * share) {
-            true => limits::MQTT_SUBSCRIPTION_BYTES.max(share),
-            false => limits::MQTT_SUBSCRIPTION_BYTES_ALL / limits::MQTT_SESSIONS,
+        let max = if all < limits::MQTT_SUBSCRIPTION_BYTES_ALL.max(2 * share) {
+            limits::MQTT_SUBSCRIPTION_BYTES.max(share)
+        } else {
+            limits::MQTT_SUBSCRIPTION_BYTES_ALL / limits::MQTT_SESSIONS
         };
-        if new.is_of_figures() {
-            self.update_figures();
+        if new.matches_statistics() {
+            self.update_statistics();
         }
         let elapsed = self.elapsed();
         let session = &mut self.sessions[slot];
@@ -171,16 +182,17 @@ impl Broker {
         session.saved.on_filter(new.filter.as_str());
         let is_new = !session.subscriptions.set(new.filter.as_str(), Some(new.clone()));
         if is_new
-            && (session.subscriptions.bytes > most
+            && (session.subscriptions.bytes > max
                 || session.subscriptions.wildcards() > limits::MQTT_WILDCARDS)
         {
             return Err(Reason::Quota);
         }
         session.queue.deferred.on_subscribe(new.filter.as_str(), is_new, self.log.end());
-        // Retain Handling: always, only for a new subscription, or never.
-        if new.options >> 4 <= u8::from(is_new) {
+        // The option Retain Handling: 0 means always, 1 only for a new subscription, and 2 never.
+        let retain_handling = new.options >> 4;
+        if retain_handling == 0 || retain_handling == 1 && is_new {
             new.options |= RETAIN_AS_PUBLISHED;
-            self.system.offer(&new, &mut |value, terms| session.queue.push(value, terms));
+            self.system.offer(&new, &mut |value, options| session.queue.push(value, options));
             if !is_new {
                 session.queue.replays.cancel(new.filter.as_str());
             }

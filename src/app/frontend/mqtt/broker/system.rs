@@ -1,5 +1,7 @@
-//! The topics under `$SYS`, as mosquitto spells them: figures of this broker, and whether the other ones of the room, its leaves
-//! or its hub are there. They are retained, and never leave this node. Pure.
+//! The topics under `$SYS`, with mosquitto's names.
+//!
+//! They have this broker's statistics, and the connection states of the room's other brokers and of this
+//! node's leaves or hub. Their messages are retained, and never leave this node.
 
 use std::{sync::Arc, time::Duration};
 
@@ -12,7 +14,7 @@ use crate::{
         mqtt::{
             Uptime, packet,
             publication::Publication,
-            session::{Source, Terms},
+            session::{DeliveryOptions, Source},
             subscriptions::{CONNECTIONS, SYSTEM, Subscription},
         },
     },
@@ -20,40 +22,46 @@ use crate::{
     engine::rooms::series::Value,
 };
 
-/// Below `$SYS/broker/`: those of `Counts` in their order, and then those that [`Broker::update_figures`] computes.
-const FIGURES: &str = "messages/received,messages/sent,bytes/received,bytes/sent,publish/messages/received,\
+/// The names of the statistics under `$SYS/broker/`: first those of `Counts` in their order, and then those
+/// that [`Broker::update_statistics`] computes.
+const STATISTICS: &str = "messages/received,messages/sent,bytes/received,bytes/sent,publish/messages/received,\
     publish/messages/sent,publish/messages/dropped,publish/bytes/received,publish/bytes/sent,clients/connected,clients/active,\
     clients/disconnected,clients/inactive,clients/total,subscriptions/count,retained messages/count";
 
+/// The state behind the topics under `$SYS`.
 #[derive(Default)]
-pub(super) struct System {
+pub(super) struct SystemTopics {
+    /// The retained messages under `$SYS`, except those of `links`.
     values: Vec<Arc<Publication>>,
     /// The other brokers of the room, each with the topic of its state.
-    homes: Vec<(PeerId, String)>,
-    /// The links to this node's leaves or to its hub, sorted by name. A hub can have thousands, so they are not among `values`.
+    brokers: Vec<(PeerId, String)>,
+    /// The links to this node's leaves or to its hub, sorted by name. A hub can have thousands, so they are
+    /// not among `values`.
     links: Vec<LinkState>,
-    /// When the figures are computed again, if a connected client has subscribed to them.
+    /// When the statistics are next computed, if a connected client has subscribed to them.
     pub(super) due: Uptime,
 }
 
-impl System {
-    /// Returns the topics of a broker that takes the place of this one. The node reports the links only when they change.
+impl SystemTopics {
+    /// Returns the state for a broker that replaces this one. It keeps the links, since the node reports them
+    /// only when they change.
     pub(super) fn successor(&self) -> Self {
-        System { links: self.links.clone(), ..System::default() }
+        SystemTopics { links: self.links.clone(), ..SystemTopics::default() }
     }
 
-    /// Whether a client may publish to a topic. Under `$SYS` only a bridge may: its own state, as a message and as its will.
+    /// Whether a client may publish to a topic. The only topics allowed under `$SYS` are those on which a
+    /// bridge publishes its own state, as a message and as its will.
     pub(super) fn admits(&self, topic: &str) -> bool {
         let name = topic.strip_prefix(CONNECTIONS).and_then(|rest| rest.strip_suffix("/state"));
         !topic.starts_with(SYSTEM)
             || name.is_some_and(|name| !name.contains('/') && find_link(&self.links, name).is_none())
-                && !self.is_of_home(topic)
+                && !self.is_broker_topic(topic)
                 && (self.values.len() < limits::MQTT_SYSTEM_VALUES
                     || self.values.iter().any(|value| value.topic == topic))
     }
 
-    /// Hands over the values that a new subscription gets.
-    pub(super) fn offer(&self, new: &Subscription, each: &mut dyn FnMut(&Arc<Publication>, Terms)) {
+    /// Calls `each` for every retained message under `$SYS` that matches a new subscription.
+    pub(super) fn offer(&self, new: &Subscription, each: &mut dyn FnMut(&Arc<Publication>, DeliveryOptions)) {
         if !new.filter.as_str().starts_with(SYSTEM) {
             return;
         }
@@ -62,53 +70,62 @@ impl System {
             Some(retained_message(&topic, state_payload(link.is_up), 1, Uptime(0)))
         });
         for value in self.values.iter().filter(|value| new.matches(&value.topic)).cloned().chain(links) {
-            let mut terms = Terms::default();
-            terms.add(new, &value);
-            each(&value, terms);
+            let mut options = DeliveryOptions::default();
+            options.add(new, &value);
+            each(&value, options);
         }
     }
 
-    fn is_of_home(&self, topic: &str) -> bool {
-        self.homes.iter().any(|home| home.1 == topic)
+    fn is_broker_topic(&self, topic: &str) -> bool {
+        self.brokers.iter().any(|other| other.1 == topic)
     }
 
-    /// Returns the topic of a link's state. A leaf chooses its own name, so a member with that name keeps the topic.
+    /// Returns the topic of a link's state, or `None` if it is invalid or belongs to another broker. A leaf
+    /// chooses its own name, so a member with that name keeps the topic.
     fn link_topic(&self, name: &Nick) -> Option<String> {
-        Some(state_topic(name)).filter(|topic| packet::is_topic(topic) && !self.is_of_home(topic))
+        Some(state_topic(name)).filter(|topic| packet::is_topic(topic) && !self.is_broker_topic(topic))
     }
 }
 
 impl Broker {
-    /// A member of the room is a broker. Unless it `is_there`, this only adds one that is not known yet.
-    pub(in crate::app::frontend::mqtt) fn on_home(&mut self, peer: PeerId, nick: &Nick, is_there: bool) {
-        if self.local == Some(peer) || !is_there && self.system.homes.iter().any(|home| home.0 == peer) {
+    /// Notes that a member of the room is a broker, and publishes its state. If `is_online` is false, this
+    /// only adds a broker that is not known yet.
+    pub(in crate::app::frontend::mqtt) fn on_other_broker(
+        &mut self,
+        peer: PeerId,
+        nick: &Nick,
+        is_online: bool,
+    ) {
+        if self.local == Some(peer) || !is_online && self.system.brokers.iter().any(|other| other.0 == peer) {
             return;
         }
         let topic = state_topic(nick);
-        // It has another name now, or a home that was set up anew has another peer ID.
-        while let Some(at) = self.system.homes.iter().position(|home| home.0 == peer || home.1 == topic) {
-            if !is_there {
+        // The broker was renamed, or it was set up anew and has another peer ID.
+        while let Some(at) = self.system.brokers.iter().position(|other| other.0 == peer || other.1 == topic)
+        {
+            if !is_online {
                 return;
             }
-            let (_, former) = self.system.homes.remove(at);
+            let (_, former) = self.system.brokers.remove(at);
             if former != topic {
                 self.set_system(&former, b"", 1);
             }
         }
-        if self.system.homes.len() < limits::MQTT_HOMES && packet::is_topic(&topic) {
-            self.system.homes.push((peer, topic));
-            self.on_presence(&peer, is_there);
+        if self.system.brokers.len() < limits::MQTT_HOMES && packet::is_topic(&topic) {
+            self.system.brokers.push((peer, topic));
+            self.on_presence(&peer, is_online);
         }
     }
 
-    /// A peer, which may be a broker, has come or gone.
-    pub(in crate::app::frontend::mqtt) fn on_presence(&mut self, peer: &PeerId, is_there: bool) {
-        if let Some((_, topic)) = self.system.homes.iter().find(|home| home.0 == *peer) {
-            self.set_system(&topic.clone(), state_payload(is_there), 1);
+    /// Publishes the state of a peer that has come or gone, if the peer is a known broker.
+    pub(in crate::app::frontend::mqtt) fn on_presence(&mut self, peer: &PeerId, is_online: bool) {
+        if let Some((_, topic)) = self.system.brokers.iter().find(|other| other.0 == *peer) {
+            self.set_system(&topic.clone(), state_payload(is_online), 1);
         }
     }
 
-    /// Publishes what has changed in the states of all links. A name that is gone turns 0, and is then deleted.
+    /// Publishes the changes in the states of the links. The topic of a link that is gone turns 0, and is
+    /// then deleted.
     pub(in crate::app::frontend::mqtt) fn on_links(&mut self, mut links: Vec<LinkState>) {
         links.sort_unstable_by(|one, other| one.name.as_str().cmp(other.name.as_str()));
         links.shrink_to_fit();
@@ -129,19 +146,23 @@ impl Broker {
 
     fn publish_link(&mut self, name: &Nick, payload: &[u8]) {
         let Some(topic) = self.system.link_topic(name) else { return };
-        // A bridge of mosquitto may have had the name.
+        // A mosquitto bridge may have used the same name.
         self.system.values.retain(|value| value.topic != topic);
         self.distribute(&retained_message(&topic, payload, 1, self.now), None, Source::Unlogged);
     }
 
-    /// Publishes the figures that have changed.
-    pub(super) fn update_figures(&mut self) {
+    /// Publishes the statistics that have changed.
+    pub(super) fn update_statistics(&mut self) {
         self.system.due = self.now.after(limits::MQTT_FIGURES);
         let mut connected = 0;
         let mut away = 0;
         let mut subscriptions = 0;
         for session in self.sessions.iter().filter(|session| !session.name.is_empty()) {
-            *(if session.offline.is_none() { &mut connected } else { &mut away }) += 1;
+            if session.offline.is_none() {
+                connected += 1;
+            } else {
+                away += 1;
+            }
             subscriptions += session.subscriptions.iter().count();
         }
         let retained = self.retained.count();
@@ -152,15 +173,17 @@ impl Broker {
             |name: &str, text: &str| self.set_system(&[SYSTEM, "broker/", name].concat(), text.as_bytes(), 0);
         set("version", concat!("warren version ", env!("CARGO_PKG_VERSION")));
         set("uptime", &format!("{} seconds", now.0 / 1000));
-        for (at, name) in FIGURES.split(',').enumerate() {
-            set(
-                name,
-                &counts.get(at).map_or_else(|| present[at - counts.len()] as u64, |count| *count).to_string(),
-            );
+        for (at, name) in STATISTICS.split(',').enumerate() {
+            let value = match counts.get(at) {
+                Some(count) => *count,
+                None => present[at - counts.len()] as u64,
+            };
+            set(name, &value.to_string());
         }
     }
 
-    /// Retains and publishes a value, unless it is the same as before. An empty one deletes it.
+    /// Retains and publishes a message under `$SYS`, unless its payload is unchanged. An empty payload
+    /// deletes the retained message.
     pub(super) fn set_system(&mut self, subject: &str, bytes: &[u8], qos: u8) {
         let values = &mut self.system.values;
         self.work += values.len();
@@ -190,7 +213,7 @@ fn state_payload(is_up: bool) -> &'static [u8] {
     if is_up { b"1" } else { b"0" }
 }
 
-/// Finds a name among links that are sorted by name.
+/// Finds a link by its name. `links` must be sorted by name.
 fn find_link<'a>(links: &'a [LinkState], name: &str) -> Option<&'a LinkState> {
     links.binary_search_by(|link| link.name.as_str().cmp(name)).ok().map(|at| &links[at])
 }

@@ -1,4 +1,5 @@
-//! Keeps the queues of all sessions within their limit, and within the memory budget.
+//! Keeps the queues of all sessions within their common limit, and within the node's memory budget, by
+//! dropping the latest messages of the longest queue.
 
 use super::Broker;
 use crate::{
@@ -6,26 +7,28 @@ use crate::{
     base::memory::{Pressure, Share, Usage, limits::SESSIONS},
 };
 
-/// What the memory budget allows the broker.
+/// The broker's part of the node's memory budget.
 #[derive(Default)]
-pub(super) struct Allowance {
+pub(super) struct MemoryAllowance {
     share: Share,
-    /// For the sum of all [`backlog`]s.
+    /// Limit on the sum of all [`backlog`]s. `None` if the queues' fixed limit is lower.
     backlog_bytes: Option<usize>,
-    /// The part of that which the queues keep under pressure.
+    /// The size that the queues may keep under memory pressure.
     floor_bytes: Option<usize>,
-    /// Large payloads are read one at a time.
+    /// Whether memory is short. Large payloads are then read one at a time.
     pub(super) is_tight: bool,
 }
 
-impl Allowance {
-    /// Returns the bytes of all queues up to which none is shortened.
+impl MemoryAllowance {
+    /// Returns the total size of all queues up to which none is shortened.
     pub(super) fn assured_bytes(&self) -> usize {
         self.floor_bytes.unwrap_or(usize::MAX).min(limits::MQTT_QUEUE_BYTES_ALL)
     }
 }
 
 impl Broker {
+    /// Adapts the limits to a new measurement of the memory usage. Under pressure, also sheds retained
+    /// payloads.
     pub(in crate::app::frontend::mqtt) fn on_memory(&mut self, usage: &Usage) {
         let held = || self.sessions.iter().map(backlog).sum();
         if let Some(bytes) = self.allowance.share.follow(usage, SESSIONS, &held) {
@@ -39,29 +42,34 @@ impl Broker {
         }
     }
 
+    /// Drops messages until the queues are within their fixed limit and the memory budget.
     pub(super) fn trim(&mut self) {
         self.trim_to(limits::MQTT_QUEUE_BYTES_ALL);
-        if let Some(most) = self.allowance.backlog_bytes {
-            self.trim_by(backlog, most);
+        if let Some(max) = self.allowance.backlog_bytes {
+            self.trim_by(backlog, max);
         }
     }
 
-    pub(super) fn trim_to(&mut self, most: usize) {
-        self.trim_by(|session| session.queue.bytes, most);
+    pub(super) fn trim_to(&mut self, max: usize) {
+        self.trim_by(|session| session.queue.bytes, max);
     }
 
-    /// The session with the most loses its latest messages.
-    fn trim_by(&mut self, measure: fn(&Session) -> usize, most: usize) {
+    /// Drops the latest messages of the session that is largest by `measure`, until the sum of all is at most
+    /// `max`.
+    fn trim_by(&mut self, measure: fn(&Session) -> usize, max: usize) {
         let mut bytes: usize = self.sessions.iter().map(measure).sum();
-        while bytes > most
+        while bytes > max
             && let Some(longest) = self.sessions.iter_mut().max_by_key(|session| measure(session))
         {
-            bytes -= measure(longest).min(longest.queue.drop_latest());
+            let measured = measure(longest);
+            let freed = longest.queue.drop_latest();
+            bytes -= measured.min(freed);
         }
     }
 }
 
-/// Bytes of a queue that the memory budget may take. A client that is connected and reads never has any: publishers wait for it.
+/// Returns the bytes of a queue that may be dropped for the memory budget. A connected client that keeps
+/// reading never has any, because publishers wait for it.
 fn backlog(session: &Session) -> usize {
     let spared = limits::MQTT_CONGESTED_BYTES + 2 * limits::MQTT_TURN_BYTES;
     session.queue.bytes.saturating_sub(if session.offline.is_none() { spared } else { 0 })

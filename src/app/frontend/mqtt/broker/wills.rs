@@ -1,7 +1,10 @@
-//! Wills (3.1.2.5), also those of devices that move to another broker of the room. Pure.
+//! Publishes wills (3.1.2.5 of MQTT 5), and suppresses the will of a device that has moved to another broker
+//! of the room.
 //!
-//! The former broker drops the will if the device has spoken elsewhere since its last packet. If that broker cannot know, as
-//! when the homes are apart, the present one answers the will with the device's state.
+//! Brokers recognise a device by a *mark* on its messages (see `mark.rs`). The former broker drops the will
+//! if the device has published elsewhere since its last packet. If that broker cannot know this, as when the
+//! two brokers cannot reach each other, it publishes the will. The device's current broker then publishes the
+//! device's *state* again, which is its latest message on the will's topic.
 
 use std::{sync::Arc, time::Duration};
 
@@ -12,7 +15,7 @@ use crate::{
         mqtt::{
             Uptime,
             device::Device,
-            mark::{self, DeviceId, Sign},
+            mark::{self, DeviceId, MarkKind},
             publication::Publication,
         },
     },
@@ -20,7 +23,8 @@ use crate::{
 };
 
 impl Broker {
-    /// Returns whether the session had one.
+    /// Takes a session's will, and publishes it unless the device has moved. Returns whether the session had
+    /// a will.
     pub(super) fn publish_will(&mut self, slot: usize) -> bool {
         let has_moved = self.has_moved(slot);
         let session = &mut self.sessions[slot];
@@ -28,40 +32,45 @@ impl Broker {
         session.saved.is_head_changed = true;
         let Device { id, heard, elsewhere, .. } = std::mem::take(&mut session.device);
         if !has_moved && self.may_publish(slot, &will.topic) {
-            let id = id.filter(|_| elsewhere.is_none_or(|elsewhere| elsewhere >= heard));
-            // Its expiry counts from now on.
+            // If two devices have this ID, a mark would make the other broker dispute the will.
+            let is_id_shared = elsewhere.is_some_and(|elsewhere| elsewhere < heard);
+            let id = if is_id_shared { None } else { id };
+            // The will's expiry counts from now on.
             let plain = || Publication::new(&will.value(), will.is_retained, Duration::ZERO, self.now);
-            let will = id.and_then(|id| self.marked(&will, Sign::Gone, &id)).unwrap_or_else(plain);
+            let will = id.and_then(|id| self.marked(&will, MarkKind::Gone, &id)).unwrap_or_else(plain);
             self.publish(will, slot, &mut 0);
         }
         true
     }
 
-    /// Drops a will that waits for its delay if the device has moved, since a restart forgets that it has.
+    /// Drops a will that is waiting for its delay if the device has moved, since a restart would forget the
+    /// move.
     pub(super) fn review_will(&mut self, slot: usize) {
         if self.sessions[slot].offline.is_some() && self.has_moved(slot) {
             self.publish_will(slot);
         }
     }
 
-    /// A packet of a client has arrived.
+    /// Notes that a packet of a session's client has arrived.
     pub(super) fn on_heard(&mut self, slot: usize) {
         self.sessions[slot].device.heard = self.now;
-        self.restate(slot);
+        self.republish_state(slot);
     }
 
-    /// A client's message as the room gets it. The first one has a mark, and so have those on the topic of its will.
+    /// Returns a client's message as the room is to get it. If the client has a will, its first message gets
+    /// a mark, and so does every message on the will's topic.
     pub(super) fn announce(&mut self, message: &Arc<Publication>, slot: usize) -> Arc<Publication> {
         let session = &self.sessions[slot];
-        let (Some(will), Some(id)) = (&session.will, &session.device.id) else { return message.clone() };
+        let Some(will) = &session.will else { return message.clone() };
+        let Some(id) = &session.device.id else { return message.clone() };
         let is_state = will.topic == message.topic;
         if !is_state && session.device.is_announced
-            || self.leaf_obstacle(&will.topic).is_some()
-            || !session.queue.rights.may_write(&will.topic)
+            || self.leaf_refusal(&will.topic).is_some()
+            || !session.queue.permissions.may_write(&will.topic)
         {
             return message.clone();
         }
-        let marked = self.marked(message, Sign::Alive, id);
+        let marked = self.marked(message, MarkKind::Alive, id);
         let device = &mut self.sessions[slot].device;
         device.is_announced |= marked.is_some();
         let message = marked.unwrap_or_else(|| message.clone());
@@ -71,16 +80,19 @@ impl Broker {
         message
     }
 
-    /// Heeds the mark of another broker's message. `is_beaten`: a later value is retained. Returns whether the message is the
-    /// will of a device that is here, which subscribers do not get.
-    pub(super) fn on_mark(&mut self, message: &Publication, age: Duration, is_beaten: bool) -> bool {
-        let Some((sign, id, _)) = mark::split(&message.properties) else { return false };
+    /// Handles the mark on another broker's message. `is_superseded` is true if a later message is retained on
+    /// the topic.
+    ///
+    /// Returns whether the message is the will of a device that is connected here. Subscribers do not get
+    /// such a will.
+    pub(super) fn on_mark(&mut self, message: &Publication, age: Duration, is_superseded: bool) -> bool {
+        let Some((kind, id, _)) = mark::split(&message.properties) else { return false };
         let Some(slot) = self.sessions.iter().position(|session| session.device.id == Some(*id)) else {
             return false;
         };
         let session = &mut self.sessions[slot];
         let device = &mut session.device;
-        if sign == Sign::Alive {
+        if kind == MarkKind::Alive {
             let said = self.now.0.checked_sub(age.as_millis() as u64).map(Uptime);
             device.elsewhere = device.elsewhere.max(said.filter(|said| *said >= device.connected));
             self.review_will(slot);
@@ -89,16 +101,20 @@ impl Broker {
         if session.offline.is_some() || device.state.as_ref().is_none_or(|state| state.is_expired(self.now)) {
             return false;
         }
-        device.is_overwritten |= !is_beaten;
-        // Otherwise the will may be right, and only the device's next packet shows that it is still here.
+        device.is_overwritten |= !is_superseded;
+        // If the device has also published elsewhere, the will may be right, and only the device's next
+        // packet shows that it is still here.
         let is_late = device.elsewhere.is_none() && !self.outbox.is_full();
         if is_late {
-            self.restate(slot);
+            self.republish_state(slot);
         }
         is_late
     }
 
-    /// Two brokers whose marks have crossed would both believe it, so the one whose state is retained does not.
+    /// Whether a device has published at another broker since its last packet here.
+    ///
+    /// Two brokers whose marks have crossed would both believe that. So the answer is no if the state that
+    /// the device published here is the retained message.
     fn has_moved(&self, slot: usize) -> bool {
         let Device { heard, elsewhere, state, .. } = &self.sessions[slot].device;
         let is_retained = |state: &Arc<Publication>| {
@@ -108,7 +124,7 @@ impl Broker {
     }
 
     /// Publishes a device's state again, if a will has overwritten it.
-    fn restate(&mut self, slot: usize) {
+    fn republish_state(&mut self, slot: usize) {
         let device = &mut self.sessions[slot].device;
         if std::mem::take(&mut device.is_overwritten)
             && let Some(state) = device.state.clone().filter(|state| !state.is_expired(self.now))
@@ -118,9 +134,9 @@ impl Broker {
         }
     }
 
-    /// `None`: an envelope has no room for the mark.
-    fn marked(&self, message: &Publication, sign: Sign, id: &DeviceId) -> Option<Arc<Publication>> {
-        let value = Value { properties: &mark::add(sign, id, &message.properties), ..message.value() };
+    /// Returns a copy of a message with a mark, or `None` if the copy would not fit into an envelope.
+    fn marked(&self, message: &Publication, kind: MarkKind, id: &DeviceId) -> Option<Arc<Publication>> {
+        let value = Value { properties: &mark::add(kind, id, &message.properties), ..message.value() };
         (value.size() <= limits::MQTT_PACKET_BYTES && self.fits_room(&value))
             .then(|| Publication::new(&value, message.is_retained, Duration::ZERO, self.now))
     }

@@ -1,4 +1,5 @@
-//! A session as it is stored. Pure.
+//! The format in which a whole session is stored at a clean stop (see `broker/lasting.rs`). The journal
+//! encodes its fields and messages in the same way.
 //!
 //! ```text
 //! session  = name, user, expiry, will delay, latest packet identifier, list(unreleased identifier), list(will: message),
@@ -6,11 +7,12 @@
 //! delivery = message, subscription identifiers as properties, QoS, retain flag, packet identifier, whether it is released
 //! message  = topic, properties, payload, QoS, flags: 1 retain, 2 the payload is the reference to a large one
 //! ```
-//! A number has four bytes, big-endian. Other fields are behind their length, and lists behind their count.
+//! A number has four bytes, big-endian. Other fields are prefixed with their length, and lists with their
+//! count.
 
 use std::{sync::Arc, time::Duration};
 
-use super::{Delivery, Session, Terms};
+use super::{Delivery, DeliveryOptions, Session};
 use crate::{
     app::frontend::mqtt::{
         Uptime,
@@ -22,22 +24,25 @@ use crate::{
     engine::rooms::series::Value,
 };
 
-/// Appends fields, and then numbers.
+/// Appends each of `fields` with its length, and then each of `numbers`.
 pub(in crate::app::frontend::mqtt) fn put(out: &mut Vec<u8>, fields: &[&[u8]], numbers: &[u32]) {
     for field in fields {
         put(out, &[], &[field.len() as u32]);
         out.extend_from_slice(field);
     }
-    numbers.iter().for_each(|number| out.extend_from_slice(&number.to_be_bytes()));
+    for number in numbers {
+        out.extend_from_slice(&number.to_be_bytes());
+    }
 }
 
 impl<'a> Reader<'a> {
-    pub(in crate::app::frontend::mqtt) fn word(&mut self) -> Result<u32, Reason> {
+    /// Reads a number of four bytes.
+    pub(in crate::app::frontend::mqtt) fn number_u32(&mut self) -> Result<u32, Reason> {
         self.number(4)
     }
 
     fn field(&mut self) -> Result<&'a [u8], Reason> {
-        let length = self.word()?;
+        let length = self.number_u32()?;
         self.take(length as usize)
     }
 
@@ -45,12 +50,18 @@ impl<'a> Reader<'a> {
         str::from_utf8(self.field()?).map_err(|_| Reason::Malformed)
     }
 
-    pub(super) fn terms(&mut self) -> Result<Terms, Reason> {
+    pub(super) fn delivery_options(&mut self) -> Result<DeliveryOptions, Reason> {
         let properties = self.field()?.to_vec();
-        let qos = self.word()?.min(2) as u8;
-        Ok(Terms { properties, qos, is_retained: self.word()? != 0, ..Terms::default() })
+        let qos = self.number_u32()?.min(2) as u8;
+        Ok(DeliveryOptions {
+            properties,
+            qos,
+            is_retained: self.number_u32()? != 0,
+            ..DeliveryOptions::default()
+        })
     }
 
+    /// Reads and validates a message that was stored `age` ago.
     pub(in crate::app::frontend::mqtt) fn message(
         &mut self,
         age: Duration,
@@ -59,9 +70,9 @@ impl<'a> Reader<'a> {
         let subject = self.string()?;
         let properties = self.field()?;
         let bytes = self.field()?;
-        let qos = self.word()?.min(2) as u8;
-        let flags = self.word()?;
-        let large = Large::decode(bytes).filter(|_| flags & 2 != 0).map(|large| large.to_bytes());
+        let qos = self.number_u32()?.min(2) as u8;
+        let flags = self.number_u32()?;
+        let large = if flags & 2 != 0 { Large::decode(bytes).map(|large| large.to_bytes()) } else { None };
         let value = Value { subject, properties, bytes: large.as_deref().unwrap_or(bytes), qos };
         Properties::new(properties, packet::OF_PUBLISH)?;
         let message = Publication::new(&value, flags & 1 != 0, age, now);
@@ -70,27 +81,31 @@ impl<'a> Reader<'a> {
 }
 
 impl Session {
-    /// The queued messages whose payloads a record does not hold.
+    /// Returns the number of queued messages with a large payload, of which a record holds only the
+    /// reference.
     pub(in crate::app::frontend::mqtt) fn references(&self) -> usize {
         self.queue.waiting.iter().filter(|next| reference_in(next.message.value().bytes).is_some()).count()
     }
 
-    /// Of its expiry, and of its will's delay.
+    /// Returns the seconds that are left of the session's expiry, and of its will's delay.
     pub(super) fn seconds_left(&self, now: Uptime) -> [u32; 2] {
         let away = ((now.0 - self.offline.unwrap_or(now).0) / 1000) as u32;
         [self.expiry, self.will_delay].map(|seconds| seconds.saturating_sub(away))
     }
 
-    /// Appends its record, with the times that are left. It has no connection, so nothing is in flight.
+    /// Appends the session's record, with the times that are left. The session must be offline, so that
+    /// nothing is in flight.
     pub(in crate::app::frontend::mqtt) fn write(&self, out: &mut Vec<u8>, now: Uptime) {
         let Session { name, user, queue, subscriptions, .. } = self;
         let [expiry, delay] = self.seconds_left(now);
         put(out, &[name.as_bytes(), user.as_bytes()], &[expiry, delay, queue.latest_id.into()]);
         put(out, &[], &[self.unreleased.len() as u32]);
-        self.unreleased.iter().for_each(|id| put(out, &[], &[(*id).into()]));
+        for id in &self.unreleased {
+            put(out, &[], &[(*id).into()]);
+        }
         put(out, &[], &[self.will.is_some().into()]);
         if let Some(will) = &self.will {
-            // Its expiry has not begun.
+            // A will's expiry counts only from its publication.
             put_value(out, &will.value(), will.is_retained);
         }
         put(out, &[], &[subscriptions.iter().count() as u32]);
@@ -98,10 +113,11 @@ impl Session {
             put(out, &[filter.as_str().as_bytes()], &[(*options).into(), *id]);
         }
         put(out, &[], &[queue.waiting.len() as u32]);
-        for Delivery { message, terms, id, is_released, .. } in &queue.waiting {
+        for Delivery { message, options, id, is_released, .. } in &queue.waiting {
             put_queued(out, message, now);
-            let numbers = [terms.qos.into(), terms.is_retained.into(), (*id).into(), (*is_released).into()];
-            put(out, &[&terms.properties], &numbers);
+            let numbers =
+                [options.qos.into(), options.is_retained.into(), (*id).into(), (*is_released).into()];
+            put(out, &[&options.properties], &numbers);
         }
     }
 
@@ -112,26 +128,29 @@ impl Session {
         now: Uptime,
     ) -> Result<Self, Reason> {
         let mut session = Session { offline: Some(now), is_restored: true, ..Session::default() };
-        (session.name, session.user) = (from.string()?.into(), from.string()?.into());
+        session.name = from.string()?.into();
+        session.user = from.string()?.into();
         let seconds = age.as_secs().min(u32::MAX.into()) as u32;
-        session.expiry = from.word()?.saturating_sub(seconds);
-        session.will_delay = from.word()?.saturating_sub(seconds);
-        session.queue.latest_id = from.word()? as u16;
-        for _ in 0..from.word()? {
-            session.unreleased.push(from.word()? as u16);
+        session.expiry = from.number_u32()?.saturating_sub(seconds);
+        session.will_delay = from.number_u32()?.saturating_sub(seconds);
+        session.queue.latest_id = from.number_u32()? as u16;
+        for _ in 0..from.number_u32()? {
+            session.unreleased.push(from.number_u32()? as u16);
         }
-        for _ in 0..from.word()? {
+        for _ in 0..from.number_u32()? {
             session.will = Some(from.message(age, now)?);
         }
-        for _ in 0..from.word()? {
+        for _ in 0..from.number_u32()? {
             let text = from.string()?;
             let filter = text.parse().map_err(|_| Reason::Malformed)?;
-            let subscription = Subscription { filter, options: from.word()? as u8, id: from.word()? };
+            let subscription =
+                Subscription { filter, options: from.number_u32()? as u8, id: from.number_u32()? };
             session.subscriptions.set(text, Some(subscription));
         }
-        for _ in 0..from.word()? {
-            let mut delivery = Delivery::new(from.message(age, now)?, from.terms()?);
-            (delivery.id, delivery.is_released) = (from.word()? as u16, from.word()? != 0);
+        for _ in 0..from.number_u32()? {
+            let mut delivery = Delivery::new(from.message(age, now)?, from.delivery_options()?);
+            delivery.id = from.number_u32()? as u16;
+            delivery.is_released = from.number_u32()? != 0;
             session.queue.bytes += delivery.size();
             session.queue.waiting.push_back(delivery);
         }
@@ -139,7 +158,7 @@ impl Session {
     }
 }
 
-/// Appends a message, with the time that it has left.
+/// Appends a queued message, with its expiry reduced to the time that is left.
 pub(super) fn put_queued(out: &mut Vec<u8>, message: &Publication, now: Uptime) {
     let mut properties = Vec::new();
     message.write_properties(&mut properties, now);

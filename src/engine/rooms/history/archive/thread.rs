@@ -1,9 +1,10 @@
-//! The loop's end of the database's thread. A disk that hangs holds that thread, and nothing here waits for it without a limit.
+//! The handle through which the archive sends jobs to the database's thread, and receives the answers. A disk
+//! that hangs blocks that thread, so every wait here has a time limit.
 
 use std::{
     io,
     thread::{JoinHandle, sleep},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use async_channel::{Receiver, Sender};
@@ -15,35 +16,44 @@ use crate::{
     engine::rooms::history::limits,
 };
 
+/// Interval between checks whether the database's thread has answered. Counting checks instead of time
+/// ignores the time for which the process was paused.
+const ANSWER_CHECK_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Interval at which a stopping node checks whether the database is closed. Closing takes a few syncs.
+const CLOSE_CHECK_INTERVAL: Duration = Duration::from_millis(1);
+
 pub(super) struct Thread {
     jobs: Sender<Box<Job>>,
     done: Receiver<Box<Done>>,
     handle: io::Result<JoinHandle<()>>,
-    /// Jobs that the thread has not answered.
+    /// The number of jobs that the thread has not answered.
     running: usize,
-    /// The next look for an answer, and the number of looks since the latest answer.
-    look: Option<Delay>,
-    looks: u32,
-    /// The thread was given up, and gets no job until it has answered all.
+    /// The timer for the next check whether the thread has answered.
+    check_timer: Option<Delay>,
+    /// The number of checks since the latest answer.
+    missed_checks: u32,
+    /// Whether the thread has timed out. It then gets no new job until it has answered all earlier ones.
     is_silent: bool,
 }
 
 impl Thread {
+    /// Starts a thread that calls `work` for each job, in order.
     pub(super) fn start(mut work: impl FnMut(Job) -> Done + Send + 'static) -> Self {
-        let ((jobs, to_do), (sender, done)) =
-            (async_channel::unbounded::<Box<Job>>(), async_channel::unbounded());
+        let (jobs, to_do) = async_channel::unbounded::<Box<Job>>();
+        let (sender, done) = async_channel::unbounded();
         let run = move || {
             while let Ok(job) = to_do.recv_blocking() {
-                // The node may have ended.
+                // The node may have stopped.
                 let _ = sender.try_send(work(*job).into());
             }
         };
         let handle = on_thread::start(Box::new(run), limits::DATABASE_STACK_BYTES);
-        Thread { jobs, done, handle, running: 0, look: None, looks: 0, is_silent: false }
+        Thread { jobs, done, handle, running: 0, check_timer: None, missed_checks: 0, is_silent: false }
     }
 
-    /// Why the system has refused the thread.
-    pub(super) fn refusal(&self) -> Option<&io::Error> {
+    /// Returns the error if the system has refused to start the thread.
+    pub(super) fn spawn_error(&self) -> Option<&io::Error> {
         self.handle.as_ref().err()
     }
 
@@ -51,7 +61,7 @@ impl Thread {
         self.is_silent
     }
 
-    pub(super) fn takes_jobs(&self) -> bool {
+    pub(super) fn accepts_jobs(&self) -> bool {
         !self.is_silent && !self.jobs.is_closed()
     }
 
@@ -59,14 +69,16 @@ impl Thread {
         self.running > 0
     }
 
-    /// Returns whether the thread has taken the job.
+    /// Sends a job. Returns `false` if the thread has timed out or is not running.
     pub(super) fn send(&mut self, job: Job) -> bool {
-        let is_sent = !self.is_silent && self.jobs.try_send(job.into()).is_ok();
-        self.running += usize::from(is_sent);
-        is_sent
+        if self.is_silent || self.jobs.try_send(job.into()).is_err() {
+            return false;
+        }
+        self.running += 1;
+        true
     }
 
-    /// The next answer, if it is there.
+    /// Returns the next answer if it is ready, without waiting.
     pub(super) fn ready(&mut self) -> Option<Done> {
         let done = self.done.try_recv().ok()?;
         self.on_answer();
@@ -74,13 +86,16 @@ impl Thread {
     }
 
     fn on_answer(&mut self) {
-        self.running = self.running - 1;
-        self.looks = 0;
-        self.is_silent &= self.running > 0;
+        self.running -= 1;
+        self.missed_checks = 0;
+        if self.running == 0 {
+            self.is_silent = false;
+        }
     }
 
-    /// Waits for the next answer. `None`: the thread is given up, since it has not answered for so many looks.
-    pub(super) async fn next(&mut self, most_looks: u32) -> Option<Done> {
+    /// Waits for the next answer. Returns `None` if the thread has timed out, which is when the number of
+    /// checks without an answer exceeds the argument.
+    pub(super) async fn next(&mut self, max_checks: u32) -> Option<Done> {
         loop {
             let done = async {
                 match self.done.recv().await {
@@ -88,21 +103,22 @@ impl Thread {
                     Err(_) => future::pending().await,
                 }
             };
-            let look = async {
+            let check = async {
                 if self.running == 0 || self.is_silent {
                     return future::pending().await;
                 }
-                self.look.get_or_insert_with(|| Delay::new(limits::DISK_LOOK)).await;
+                self.check_timer.get_or_insert_with(|| Delay::new(ANSWER_CHECK_INTERVAL)).await;
                 None
             };
-            if let Some(done) = future::or(done, look).await {
+            if let Some(done) = future::or(done, check).await {
                 self.on_answer();
                 return Some(done);
             }
-            // The first look may have been set for an earlier job.
-            self.look = None;
-            self.looks = self.looks + 1;
-            if self.looks > most_looks {
+            // The timer of the first check may have been started for an earlier job, so that check is not
+            // counted.
+            self.check_timer = None;
+            self.missed_checks += 1;
+            if self.missed_checks > max_checks {
                 self.is_silent = true;
                 return None;
             }
@@ -110,16 +126,17 @@ impl Thread {
     }
 }
 
-/// Another node can open the database afterwards, unless the disk hangs. What is not committed is lost.
+/// Waits for the thread to close the database, so that another node can open it, unless the disk hangs.
+/// Uncommitted writes are lost.
 impl Drop for Thread {
     fn drop(&mut self) {
         self.jobs.close();
-        let give_up = Instant::now() + limits::DISK_LOOK * limits::LAST_LOOKS;
+        let give_up = Instant::now() + ANSWER_CHECK_INTERVAL * limits::MAX_MISSED_CHECKS_AT_STOP;
         while !self.is_silent
             && self.handle.as_ref().is_ok_and(|handle| !handle.is_finished())
             && Instant::now() < give_up
         {
-            sleep(limits::CLOSE_LOOK);
+            sleep(CLOSE_CHECK_INTERVAL);
         }
     }
 }

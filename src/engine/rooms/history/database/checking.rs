@@ -1,7 +1,8 @@
-//! Looks for damage in a history's database, which a running node may have open.
+//! Checks a history's database for damage. A running node may have the database open meanwhile.
 //!
-//! The packages' SQLite has no `integrity_check`, which would not notice changed bytes of a message either. So this reads every
-//! table and index, and verifies the checksums that `schema.sql` describes.
+//! The SQLite in warren's packages has no `integrity_check`, which would not notice changed bytes of a
+//! message either. So this module reads every table and index, and verifies the checksums that `schema.sql`
+//! describes.
 
 use std::path::Path;
 
@@ -10,9 +11,16 @@ use rusqlite::Row;
 use super::{failure::Result, file, rows::unsealed};
 use crate::base::{hash::sha256, logs};
 
-/// Writes nothing, and takes no lock. The caller keeps the node from changing the main file.
+/// Whether the database is free of damage. It writes nothing and takes no lock, so the caller has to keep the
+/// node from changing the main file.
 pub(crate) fn is_sound(path: &Path) -> bool {
-    scan(path).map_err(|failure| logs::debug!("{}", failure.explain(path))).unwrap_or(false)
+    match scan(path) {
+        Ok(is_sound) => is_sound,
+        Err(failure) => {
+            logs::debug!("{}", failure.explain(path));
+            false
+        }
+    }
 }
 
 fn scan(path: &Path) -> Result<bool> {
@@ -22,14 +30,16 @@ fn scan(path: &Path) -> Result<bool> {
     while let Some(tree) = trees.next()? {
         let (name, table, sql): (String, String, String) = tree.try_into()?;
         let condition = sql.find(" WHERE ").map_or("", |at| &sql[at..]);
-        let mut rows = database.prepare(&match name == table {
-            true => format!("SELECT * FROM {table} NOT INDEXED"),
-            false => format!("SELECT 1 FROM {table} INDEXED BY {name}{condition}"),
-        })?;
+        let text = if name == table {
+            format!("SELECT * FROM {table} NOT INDEXED")
+        } else {
+            format!("SELECT 1 FROM {table} INDEXED BY {name}{condition}")
+        };
+        let mut rows = database.prepare(&text)?;
         let columns = ["id", "data", "record"].map(|name| rows.column_index(name).ok());
         let mut rows = rows.query([])?;
         while let Some(row) = rows.next()? {
-            if !is_whole(row, columns) {
+            if !has_valid_checksums(row, columns) {
                 return Ok(false);
             }
         }
@@ -37,7 +47,9 @@ fn scan(path: &Path) -> Result<bool> {
     Ok(true)
 }
 
-fn is_whole(row: &Row<'_>, columns: [Option<usize>; 3]) -> bool {
+/// Whether the checksums of a row are valid. `columns` has the indices of `id`, `data` and `record`, if the
+/// table has them.
+fn has_valid_checksums(row: &Row<'_>, columns: [Option<usize>; 3]) -> bool {
     let [id, data, record] = columns.map(|column| row.get_ref(column?).ok()?.as_blob().ok());
 
     data.is_none_or(|data| id == Some(&sha256(data)))

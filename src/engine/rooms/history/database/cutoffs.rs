@@ -1,16 +1,18 @@
-//! Which messages do not fit into the budget of another member.
+//! Determines which stored messages do not fit into the budget of another member, so that an exchange can
+//! leave them out. They are the oldest messages of the largest *shares*. A share is the messages of one class
+//! of one author.
 //!
-//! The result is that of `log/shares.rs`, which goes through the messages that do not fit. This goes through those that do, the
-//! latest first, so that its cost depends on the budget and not on the length of the history.
+//! The result is that of `log/shares.rs`, which iterates over the messages that do not fit. This module
+//! iterates over those that do, the latest first, so that its cost depends on the budget and not on the
+//! length of the history.
 
 use super::{
     View,
     books::Share,
     failure::Result,
-    limits,
     rows::{RoomId, cost_of, signed},
     sql::numbers_of,
-    walk::{Direction, Mark, walk},
+    walk::{Direction, IndexKey, walk},
 };
 use crate::engine::{
     limits::HISTORY_BYTES_MOST,
@@ -20,12 +22,21 @@ use crate::engine::{
     },
 };
 
-/// The `time` up to which messages do not fit.
+/// Maximum number of shares that are fitted to a budget one by one. With more, the budget gets the latest
+/// messages of any author. At this number, each share would get one message of a budget of 4 MB.
+const COMPARED_SHARES: u64 = 8192;
+
+/// Cutoffs that took more rows than this to compute are reused although the room has changed a little. So
+/// many rows take some 20 ms.
+const CUTOFF_ROWS: u64 = 32 * 1024;
+
+/// The value of the column `time` up to which messages do not fit.
 #[derive(Clone)]
 pub(super) enum Cut {
+    /// One time for all shares.
     Common(i64),
-    /// One mark for each share of the room.
-    ByShare(Vec<Mark>),
+    /// One key for each share of the room.
+    ByShare(Vec<IndexKey>),
 }
 
 /// Computes cuts and caches the latest one, since the next window of a sweep needs the same cut.
@@ -41,7 +52,7 @@ struct Cached {
     /// The room's counts when the cut was computed.
     added: i64,
     total: Share,
-    /// How many messages fit.
+    /// The number of rows that the computation has counted, which is about the number of messages that fit.
     rows: u64,
 }
 
@@ -49,8 +60,9 @@ struct Cached {
 struct Budget {
     room: RoomId,
     most: i64,
-    /// The budget counts messages, as 0.2 does, and not bytes.
+    /// Whether the budget counts messages, as 0.2 does, and not bytes.
     is_count: bool,
+    /// Whether each share gets a cutoff of its own.
     has_shares: bool,
 }
 
@@ -63,7 +75,7 @@ impl Cutoffs {
         self.latest = None;
     }
 
-    /// The cut for a member with these terms. A member with 0.2 sends no terms.
+    /// Returns the cut for a member with these terms. A member with 0.2 sends no terms.
     pub(super) fn cut(&mut self, view: &View<'_, '_>, room: RoomId, terms: Option<Terms>) -> Result<Cut> {
         let tally = view.books.tally(room);
         let added = tally.added;
@@ -72,7 +84,7 @@ impl Cutoffs {
             room,
             most: signed(terms.map_or(HISTORY_ENTRIES, |terms| terms.budget) as u64),
             is_count: terms.is_none(),
-            has_shares: terms.is_none_or(|terms| !terms.is_keeper) && tally.shares <= limits::COMPARED_SHARES,
+            has_shares: terms.is_none_or(|terms| !terms.is_keeper) && tally.shares <= COMPARED_SHARES,
         };
         if budget.of_share(&total) <= budget.most {
             return Ok(Cut::Common(i64::MIN));
@@ -80,7 +92,7 @@ impl Cutoffs {
         budget.most = budget.most.min(signed(HISTORY_BYTES_MOST));
         if let Some(known) = self.latest.as_ref().filter(|known| known.budget == budget) {
             let drift = added.abs_diff(known.added) + total.count.abs_diff(known.total.count);
-            let is_near = known.rows > limits::CUTOFF_ROWS && drift < known.rows / HISTORY_EVICTED as u64;
+            let is_near = known.rows > CUTOFF_ROWS && drift < known.rows / HISTORY_EVICTED as u64;
             if is_near || (added, total) == (known.added, known.total) {
                 return Ok(known.cut.clone());
             }
@@ -101,25 +113,27 @@ impl Budget {
         if self.is_count { 1 } else { cost_of(size) }
     }
 
+    /// Returns the cut that keeps the latest messages of any author, and [`Cached::rows`].
     fn cut_in_common(self, view: &View<'_, '_>) -> Result<(Cut, u64)> {
         let mut left = self.most;
         let mut cutoff = i64::MIN;
         let mut rows = 0;
-        view.walk_kinds(self.room, 0, i64::MAX, Direction::Back, &mut |mark| {
-            left = left - self.of_message(mark.size);
-            rows = rows + 1;
+        view.walk_kinds(self.room, 0, i64::MAX, Direction::Back, &mut |key| {
+            left -= self.of_message(key.size);
+            rows += 1;
             if left < 0 {
-                cutoff = mark.time;
+                cutoff = key.time;
             }
             Ok(left >= 0)
         })?;
         Ok((Cut::Common(cutoff), rows))
     }
 
+    /// Returns the cut that limits the largest shares, and [`Cached::rows`].
     fn cut_by_share(self, view: &View<'_, '_>) -> Result<(Cut, u64)> {
         let Budget { room, most, .. } = self;
-        let shares = view.books.largest_shares(view.sql, room, limits::COMPARED_SHARES as usize)?;
-        // The largest share with which all would fit.
+        let shares = view.books.largest_shares(view.sql, room, COMPARED_SHARES as usize)?;
+        // A binary search for the largest size to which the shares can be capped so that all fit.
         let mut level = 0;
         for bit in (0..=most.max(1).ilog2()).rev() {
             let tried = level | 1 << bit;
@@ -127,7 +141,7 @@ impl Budget {
                 level = tried;
             }
         }
-        let mut marks = Vec::new();
+        let mut keys = Vec::new();
         let mut starts = Vec::new();
         let mut left = most;
         let mut rows = 0;
@@ -142,34 +156,36 @@ impl Budget {
                     let [time, size] = numbers_of(row)?;
                     let fits = kept + self.of_message(size) <= level;
                     if fits {
-                        kept = kept + self.of_message(size);
-                        rows = rows + 1;
+                        kept += self.of_message(size);
+                        rows += 1;
                     } else {
                         cutoff = time;
                     }
                     Ok(fits)
                 })?;
-                starts.push(Mark::before(cutoff.saturating_add(1), share.id));
+                starts.push(IndexKey::before(cutoff.saturating_add(1), share.id));
             }
             left -= kept;
-            marks.push(Mark::before(cutoff, share.id));
+            keys.push(IndexKey::before(cutoff, share.id));
         }
-        // What the shares leave unused goes to the latest of the other messages.
-        let mut last = Mark::before(i64::MIN, 0);
-        let step = |mark: &Mark| view.next_of_share(room, mark, Direction::Back);
+        // The budget that the shares leave unused goes to the latest of the remaining messages.
+        let mut last = IndexKey::before(i64::MIN, 0);
+        let step = |key: &IndexKey| view.next_of_share(room, key, Direction::Back);
         let mut fitted = Vec::new();
-        walk(starts, Direction::Back, &step, &mut |mark| {
-            left -= self.of_message(mark.size);
-            if mark.time != last.time {
+        walk(starts, Direction::Back, &step, &mut |key| {
+            left -= self.of_message(key.size);
+            if key.time != last.time {
                 fitted.clear();
             }
-            last = *mark;
-            fitted.extend((left >= 0).then_some(mark.stretch));
+            last = *key;
+            if left >= 0 {
+                fitted.push(key.stretch);
+            }
             Ok(left >= 0)
         })?;
-        for mark in &mut marks {
-            mark.time = mark.time.min(last.time.saturating_sub(fitted.contains(&mark.stretch).into()));
+        for key in &mut keys {
+            key.time = key.time.min(last.time.saturating_sub(fitted.contains(&key.stretch).into()));
         }
-        Ok((Cut::ByShare(marks), rows))
+        Ok((Cut::ByShare(keys), rows))
     }
 }

@@ -1,11 +1,12 @@
-//! Removes what is too old, forgotten or denied. It goes in steps, since whatever a transaction removes passes through the
-//! write-ahead log.
+//! Removes expired messages, forgotten rooms, and the envelopes of denied authors. The work is done in small
+//! steps, since everything that a transaction removes passes through the write-ahead log.
+
+use std::time::Duration;
 
 use super::{
     Work,
     books::{Denial, Share},
     failure::{Failure, Result},
-    limits,
     rows::{LANES, NOT_CHAT, RoomId, cost_of, lane_start, signed},
     sql::numbers_of,
 };
@@ -14,7 +15,11 @@ use crate::{
     engine::rooms::history::record::Tidy,
 };
 
-/// What has arrived before one of these times is too old.
+/// How long the record of a run outlives its messages: three times as long as 0.3 can keep them.
+const EMPTY_RUN_AGE: Duration = Duration::from_secs(90 * 24 * 60 * 60);
+
+/// The limit of expiry, by the steady clock and by the wall clock. A message that arrived before either time
+/// has expired.
 #[derive(Clone, Copy)]
 struct Horizon {
     steady: Steady,
@@ -22,13 +27,13 @@ struct Horizon {
 }
 
 impl Work<'_> {
-    /// Takes one step. Returns `false` if there was nothing to do.
+    /// Performs one step. Returns `false` if there was nothing to do.
     pub(super) fn tidy(&mut self, now: &Tidy) -> Result<bool> {
         self.books.advance(now.steady);
         let age = millis(self.books.age());
         let wall_ms = now.confirmed_ms.map_or(i64::MIN, |ms| signed(ms) - age);
         let horizon = Horizon { steady: now.steady.saturating_sub(age), wall_ms };
-        let long_ago = now.steady.saturating_sub(millis(limits::EMPTY_RUN_AGE));
+        let long_ago = now.steady.saturating_sub(millis(EMPTY_RUN_AGE));
         if self.remove_unwanted()? {
             return Ok(true);
         }
@@ -36,14 +41,17 @@ impl Work<'_> {
             self.books.named().map(|(id, room, _)| (id, now.joined.contains(&room))).collect();
         for (room, is_joined) in rooms {
             let tally = self.books.edit(room);
-            // A message that was dated ahead has been said by now.
+            // An evicted message may have had a timestamp in the future, but it was written no later than
+            // now.
             tally.evicted_ms = tally.evicted_ms.map(|ms| ms.min(now.confirmed_ms.unwrap_or(u64::MAX)));
-            tally.left = (!is_joined).then(|| tally.left.unwrap_or(now.steady));
-            // One start without the room must not cost it the values that it has retained for years.
+            tally.left = if is_joined { None } else { Some(tally.left.unwrap_or(now.steady)) };
+            // Retained values expire only after the node has run without the room for the whole age limit.
+            // One start without the room must not delete values that are years old.
             let left = tally.left.unwrap_or(Steady::MAX);
-            if self.expire_messages(room, horizon)?
-                || left < horizon.steady && self.expire_retained(room, horizon)?
-            {
+            if self.expire_messages(room, horizon)? {
+                return Ok(true);
+            }
+            if left < horizon.steady && self.expire_retained(room, horizon)? {
                 return Ok(true);
             }
             if left < horizon.steady.max(long_ago) && self.is_empty(room)? {
@@ -51,11 +59,13 @@ impl Work<'_> {
             }
         }
         let is_beyond = self.space.measure(&self.sql)?.1 > self.space.bound;
-        Ok(self.prune_runs(long_ago)?
-            || self.space.shrink(&self.sql)?
-            || is_beyond && self.evict(self.space.step_rows())?)
+        if self.prune_runs(long_ago)? || self.space.shrink(&self.sql)? {
+            return Ok(true);
+        }
+        if is_beyond { self.evict(self.space.step_rows()) } else { Ok(false) }
     }
 
+    /// Removes some expired messages of a room. Returns whether there were any.
     fn expire_messages(&mut self, room: RoomId, horizon: Horizon) -> Result<bool> {
         let keeps_chat = self.books.tally(room).keeps_conversation && !self.books.is_age_given;
         let tally = self.books.edit(room);
@@ -70,15 +80,19 @@ impl Work<'_> {
             let start = lane_start(room, lane);
             let end = lane_start(room, lane + 1);
             self.sql.each(text, &[&horizon.steady, &horizon.wall_ms, &start, &end], &mut |row| {
-                let goes = old.len() < most && row.get(1)?;
-                old.extend(goes.then_some([row.get(0)?]));
-                Ok(goes)
+                let is_selected = old.len() < most && row.get(1)?;
+                let seq = row.get(0)?;
+                if is_selected {
+                    old.push([seq]);
+                }
+                Ok(is_selected)
             })?;
         }
         self.remove(room, &old, None)?;
         Ok(!old.is_empty())
     }
 
+    /// Removes some expired retained values of a room. Returns whether there were any.
     fn expire_retained(&mut self, room: RoomId, horizon: Horizon) -> Result<bool> {
         let text =
             "SELECT subject, ifnull(size, 0) FROM retained WHERE room = ? AND (arrived < ? OR wall < ?)";
@@ -104,17 +118,22 @@ impl Work<'_> {
             || self.sql.number("SELECT 1 FROM runs WHERE room = ?", &[&room])?.is_some())
     }
 
-    /// Goes on with a forgotten room or a denied author. Returns `false` if there is none.
+    /// Continues the removal of a forgotten room, or of a denied author's envelopes. Returns `false` if there
+    /// is neither.
     pub(super) fn remove_unwanted(&mut self) -> Result<bool> {
         let denying = self.books.all().find(|(_, tally)| !tally.denials.is_empty()).map(|(room, _)| room);
-        match (self.books.find(""), denying) {
-            (Some(room), _) => self.purge(room).map(|()| true),
-            (None, Some(room)) => self.strip(room).map(|()| true),
-            (None, None) => Ok(false),
+        // A forgotten room has an empty name.
+        if let Some(room) = self.books.find("") {
+            self.purge(room)?;
+        } else if let Some(room) = denying {
+            self.remove_denied_data(room)?;
+        } else {
+            return Ok(false);
         }
+        Ok(true)
     }
 
-    /// Removes some rows of a room, and with the last ones its tally.
+    /// Removes some rows of a room. After the last ones, it also removes the room's tally.
     pub(super) fn purge(&mut self, room: RoomId) -> Result<()> {
         let start = lane_start(room, 0);
         let end = lane_start(room, LANES.end);
@@ -136,8 +155,8 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// Removes some data of the share that was denied last.
-    pub(super) fn strip(&mut self, room: RoomId) -> Result<()> {
+    /// Removes some envelopes of the share that was denied last.
+    pub(super) fn remove_denied_data(&mut self, room: RoomId) -> Result<()> {
         let Some(Denial { share, from }) = self.books.edit(room).denials.pop() else { return Ok(()) };
         let text = "SELECT seq, time, size, run FROM messages INDEXED BY by_share \
                     WHERE room = ? AND share = ? AND time >= ? AND size IS NOT NULL ORDER BY time";
@@ -162,8 +181,9 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// Removes the first of these messages, and as many others as fit into a step. An eviction gives `said_by`, the latest
-    /// time at which they can have been said. The history then counts as whole only after them.
+    /// Removes the messages with these `seq` until a step is full, but at least one. An eviction passes
+    /// `said_by`, the latest shown time at which they can have been written. The history then counts as
+    /// complete only after them.
     pub(super) fn remove(&mut self, room: RoomId, messages: &[[i64; 1]], said_by: Option<i64>) -> Result<()> {
         let mut left = self.space.step_bytes();
         let mut runs = Vec::new();
@@ -174,7 +194,8 @@ impl Work<'_> {
             self.sql.change("DELETE FROM messages WHERE seq = ?", &[seq])?;
             self.books.count(&self.sql, room, Share { id, count: -1, cost: -cost_of(size) })?;
             runs.push([room, id & !0b11, run]);
-            if let Some(shown) = said_by.min(Some(shown)) {
+            if let Some(said_by) = said_by {
+                let shown = shown.min(said_by);
                 let tally = self.books.edit(room);
                 let floors = tally.unnumbered.get_or_insert(tally.shared_floor());
                 if run == 0 {
@@ -191,10 +212,14 @@ impl Work<'_> {
             self.books.edit(room).oldest_ms = self.view().oldest_ms(room)?;
         }
         runs.dedup();
-        runs.into_iter().try_for_each(|run| self.note_emptiness(run).map(drop))
+        for run in runs {
+            self.note_emptiness(run)?;
+        }
+        Ok(())
     }
 
-    /// Takes removed data from the bytes that are left of a step. Returns whether the step goes on.
+    /// Subtracts the size of removed data from the bytes that are `left` of a step. Returns whether the step
+    /// may continue.
     fn spend(&mut self, left: &mut u64, size: i64) -> bool {
         self.space.touch(size as u64);
         *left = left.saturating_sub(size as u64);

@@ -1,17 +1,18 @@
-//! Moves the files of 0.2 and 0.3 into the database.
+//! Imports the history files of 0.2 and 0.3 into the database when it is opened. `disk.rs` reads the files.
 //!
-//! The files have their messages in the order of arrival, and those releases gave them to readers in the order of time. So the
-//! import reads ahead, and always stores the oldest message that it has read.
+//! The files have their messages in the order of arrival, but those releases delivered them in the order of
+//! their timestamps. So the import reads ahead, and always stores the oldest message that it has read.
 //!
-//! A file is removed only after its messages are committed, and a message that the database has is passed over. So the import may
-//! be cut at any point. Of a file that has to stay, the database notes which messages are done: they must not come back after
-//! they have expired.
+//! A file is removed only after its messages are committed, and a message that the database has already is
+//! skipped. So the import may be interrupted at any point. A file stays if some of its messages cannot be
+//! decrypted yet. The database then records which of its messages are done, so that those are not imported
+//! again after they have expired.
 
 use std::{cmp::Reverse, fs, io, path::Path};
 
 use libp2p::PeerId;
 
-use super::{Database, Work, failure::Result, limits, rows::time_column, space::Space};
+use super::{Database, Work, failure::Result, rows::time_column, space::Space};
 use crate::{
     base::{
         faults::{Kind, faults},
@@ -28,10 +29,19 @@ use crate::{
     engine::rooms::history::{Entry, disk, record::Import, runs::Run},
 };
 
+/// The default size limit of an imported history, as a multiple of `--keep-bytes`. 0.3 gave its large values
+/// as much, and its messages half as much.
+const IMPORTED_TIMES: u64 = 8;
+
+/// Maximum memory for the messages that an import reads ahead, unless `--keep-bytes` is less. They are sorted
+/// again after each file.
+const IMPORT_AHEAD_BYTES: u64 = 4 << 20;
+
+/// Decides what to do with an envelope from a file.
 type Describe<'a> = &'a mut dyn FnMut(&Room, &[u8]) -> Import;
 
-/// A message of a file.
-struct Old {
+/// A message that was read from a file.
+struct OldMessage {
     /// The [`Source::number`] of its file.
     source: usize,
     room: Room,
@@ -45,44 +55,50 @@ struct Source<'a> {
     number: usize,
     path: &'a Path,
     hash: [u8; 32],
-    /// A bit for each message that only a later start can import.
+    /// A bit for each message, which is set if only a later start can import that message.
     open: Vec<u8>,
-    /// The database has these bits already.
+    /// Whether the database has the bits of `open` already.
     is_noted: bool,
     is_damaged: bool,
 }
 
-/// What was read, and is not in the database yet.
+/// The files and messages that were read, but are not in the database yet.
 #[derive(Default)]
 struct ReadAhead<'a> {
     sources: Vec<Source<'a>>,
-    /// The oldest last.
-    messages: Vec<Old>,
+    /// Sorted by timestamp, the oldest last.
+    messages: Vec<OldMessage>,
     /// The memory that the messages take.
     bytes: u64,
 }
 
-impl Old {
+impl OldMessage {
     fn bytes(&self) -> u64 {
-        (size_of::<Old>() + self.entry.size()) as u64
+        (size_of::<OldMessage>() + self.entry.size()) as u64
     }
 }
 
 impl<'a> ReadAhead<'a> {
-    /// Takes the oldest message, if the messages take more than `most` bytes.
-    fn take_beyond(&mut self, most: u64) -> Option<Old> {
-        self.messages.pop_if(|_| self.bytes > most).inspect(|old| self.bytes -= old.bytes())
+    /// Removes and returns the oldest message, if the messages take more than `most` bytes.
+    fn take_beyond(&mut self, most: u64) -> Option<OldMessage> {
+        if self.bytes <= most {
+            return None;
+        }
+        let old = self.messages.pop()?;
+        self.bytes -= old.bytes();
+        Some(old)
     }
 
-    /// Takes a file of which all messages are taken.
+    /// Removes and returns a file that has no message left here.
     fn take_done(&mut self) -> Option<Source<'a>> {
         let is_done = |source: &Source<'_>| self.messages.iter().rev().all(|old| old.source != source.number);
-        self.sources.iter().position(is_done).map(|at| self.sources.remove(at))
+        let at = self.sources.iter().position(is_done)?;
+        Some(self.sources.remove(at))
     }
 }
 
 impl Database {
-    /// Returns whether there was a file.
+    /// Imports the files in a directory. Returns whether there were any.
     pub(super) fn import(
         &mut self,
         dir: &Path,
@@ -93,7 +109,8 @@ impl Database {
         let numbers =
             disk::own_files(dir, &self.file.faults).map_err(|e| super::Failure::from(e).explain(dir))?;
         let paths: Vec<_> = numbers.into_iter().map(|number| disk::path(dir, number)).collect();
-        // If the latest file shows that the clock is behind, the newest message stands in for it.
+        // Ages are counted back from `newest`. If the latest file shows that the clock is behind, that is the
+        // time of the newest message.
         let mut newest = now;
         for bytes in paths.iter().rev().filter_map(|path| disk::read(path, &self.file.faults)) {
             disk::decode(&bytes, &mut |room, data| {
@@ -106,16 +123,16 @@ impl Database {
             }
         }
         let may_grow = self.books.head.bytes.is_none();
-        // A database that an earlier start has written keeps its bound.
+        // A new database derives its size limit from `--keep-bytes`. One that an earlier start has written
+        // keeps its limit.
         let inherits = may_grow && self.books.head.start == 1 && !paths.is_empty();
         if inherits {
-            self.books.set_bytes(self.books.bytes().min(keep.memory_bytes * limits::IMPORTED_TIMES));
+            self.books.set_bytes(self.books.bytes().min(keep.memory_bytes * IMPORTED_TIMES));
             self.space = Space::new(&self.file, self.books.bytes()).map_err(|e| e.explain(dir))?;
         }
         let mut ahead = ReadAhead::default();
         for (number, path) in paths.iter().enumerate() {
-            let most =
-                if number + 1 < paths.len() { keep.memory_bytes.min(limits::IMPORT_AHEAD_BYTES) } else { 0 };
+            let most = if number + 1 < paths.len() { keep.memory_bytes.min(IMPORT_AHEAD_BYTES) } else { 0 };
             let read = self.read_source((number, path), newest, describe, &mut ahead);
             match read.and_then(|()| self.import_beyond(most, may_grow, &mut ahead)) {
                 Ok(()) => {}
@@ -139,6 +156,7 @@ impl Database {
         Ok(!paths.is_empty())
     }
 
+    /// Reads the messages of a file into `ahead`, except those that an earlier start has dealt with.
     fn read_source<'a>(
         &mut self,
         (number, path): (usize, &'a Path),
@@ -166,7 +184,7 @@ impl Database {
                     let at = steady - newest.ms().saturating_sub(entry.time.ms()) as Steady;
                     entry.said = Dating { at, is_exact: false, is_dated: true };
                     entry.arrived = steady;
-                    let old = Old { source: number, room, entry, author, nick };
+                    let old = OldMessage { source: number, room, entry, author, nick };
                     ahead.bytes += old.bytes();
                     ahead.messages.push(old);
                 }
@@ -184,7 +202,8 @@ impl Database {
         Ok(())
     }
 
-    /// Imports messages until `most` bytes of them are left. Each file goes as soon as it can, since the disk may be small.
+    /// Imports messages until only `most` bytes of them are left. Each file is removed as early as possible,
+    /// since the disk may be small.
     fn import_beyond(&mut self, most: u64, may_grow: bool, ahead: &mut ReadAhead<'_>) -> io::Result<()> {
         loop {
             while let Some(source) = ahead.take_done() {
@@ -211,7 +230,7 @@ impl Database {
             let removed = if is_damaged { store::set_aside(path) } else { fs::remove_file(path) };
             match removed.and_then(|()| durable::sync_path(durable::dir_of(path))) {
                 Ok(()) => {
-                    _ = self.change(|work| work.sql.change("DELETE FROM imports WHERE hash = ?", &[&hash]))?
+                    self.change(|work| work.sql.change("DELETE FROM imports WHERE hash = ?", &[&hash]))?;
                 }
                 Err(e) => logs::warn!("cannot remove '{}', which is imported: {e}", path.display()),
             }
@@ -221,8 +240,9 @@ impl Database {
 }
 
 impl Work<'_> {
-    /// Imports what fits into a transaction, and evicts nothing. `may_grow`: the user has set no bound.
-    fn import_some(&mut self, next: &mut dyn FnMut() -> Option<Old>, may_grow: bool) -> Result<()> {
+    /// Imports as many messages as fit into a transaction, and evicts nothing. `may_grow`: the user has set
+    /// no size limit, so the limit is raised if necessary.
+    fn import_some(&mut self, next: &mut dyn FnMut() -> Option<OldMessage>, may_grow: bool) -> Result<()> {
         while !self.space.is_due()
             && let Some(old) = next()
         {
@@ -235,7 +255,9 @@ impl Work<'_> {
         Ok(())
     }
 
-    fn import(&mut self, Old { room, mut entry, author, nick, .. }: Old) -> Result<()> {
+    /// Appends a message to its room's log, and updates the retained value of its subject and the record of
+    /// its run.
+    fn import(&mut self, OldMessage { room, mut entry, author, nick, .. }: OldMessage) -> Result<()> {
         let room = self.books.find_or_add(&room);
 
         if self.find(room, entry.time, &entry.id)?.is_some() || self.replace(room, &entry)? {

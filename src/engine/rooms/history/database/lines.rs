@@ -1,4 +1,5 @@
-//! Finds the lines that a member wants by their numbers.
+//! Answers `Query::Lines`: finds the messages that a member has asked for by run and number. Each wanted
+//! range is a stretch of the index `by_number`, and `walk.rs` merges the stretches by timestamp.
 
 use super::{
     View,
@@ -6,7 +7,7 @@ use super::{
     limits,
     rows::{RoomId, ShareId, shares_of, time_column, time_of},
     sql::numbers_of,
-    walk::{Direction, Mark, walk},
+    walk::{Direction, IndexKey, walk},
 };
 use crate::{
     base::model::Timestamp,
@@ -26,17 +27,17 @@ impl View<'_, '_> {
                 if !self.books.tally(room).is_denied(share)
                     && let Some(first) = self.first_wanted(room, share, want, after)?
                 {
-                    starts.push(Mark {
+                    starts.push(IndexKey {
                         number: first - 1,
                         stretch: stretches.len() as i64,
-                        ..Mark::default()
+                        ..IndexKey::default()
                     });
                     stretches.push((share, want));
                 }
             }
         }
-        let step = |mark: &Mark| {
-            let (share, want) = stretches[mark.stretch as usize];
+        let step = |key: &IndexKey| {
+            let (share, want) = stretches[key.stretch as usize];
             let text = "SELECT 0, time, seq, size, number, id FROM messages INDEXED BY by_number \
                         WHERE room = ? AND share = ? AND run = ? AND run != 0 AND size IS NOT NULL \
                         AND number > ? AND number < ? AND time > ? AND said >= ? ORDER BY number";
@@ -44,37 +45,38 @@ impl View<'_, '_> {
                 room,
                 share,
                 want.run.1 as i64,
-                mark.number,
+                key.number,
                 want.numbers.end,
                 after,
                 want.since
             ];
-            self.sql.first(text, values, |row| mark.read(row))
+            self.sql.first(text, values, |row| key.read(row))
         };
         let mut found = Found::default();
         let mut left = most.min(limits::ANSWER_BYTES) as i64;
-        walk(starts, Direction::Forward, &step, &mut |mark| {
+        walk(starts, Direction::Forward, &step, &mut |key| {
             // Two wants may name lines of one message.
-            if found.entries.last().is_some_and(|last| last.id == mark.id) {
+            if found.entries.last().is_some_and(|last| last.id == key.id) {
                 return Ok(true);
             }
-            left = left.saturating_sub(mark.size);
+            left = left.saturating_sub(key.size);
             if left < 0 && !found.entries.is_empty() || found.entries.len() >= HISTORY_WINDOW {
-                found.next = Some(time_of(mark.time));
+                found.next = Some(time_of(key.time));
                 return Ok(false);
             }
-            found.entries.extend(self.message(room, mark.seq, true)?);
+            found.entries.extend(self.message(room, key.seq, true)?);
             Ok(true)
         })?;
-        // Messages of one time stay together, unless they are all.
+        // Messages with equal timestamps stay together in one answer, unless it has no others.
         if let Some(last) = found.entries.iter().rposition(|entry| Some(entry.time) != found.next) {
             found.entries.truncate(last + 1);
         }
         Ok(found)
     }
 
-    /// The number before which a share has nothing for a want. Within a run the stamps rise with the numbers, and no line was
-    /// said later than the next one. So a bisection finds it.
+    /// Returns the first number from which a share's messages satisfy a want, or `None` if none does. Within
+    /// a run, neither the timestamps nor the times of writing fall as the numbers rise, so a binary search
+    /// finds it.
     fn first_wanted(&self, room: RoomId, share: ShareId, want: &Want, after: i64) -> Result<Option<i64>> {
         const BEFORE: &str = "SELECT number, lines FROM messages INDEXED BY by_number WHERE room = ? AND share = ? \
                               AND run = ? AND run != 0 AND size IS NOT NULL AND number <= ? ORDER BY number DESC";
@@ -89,19 +91,20 @@ impl View<'_, '_> {
         {
             low = number;
         }
-        // Most often the first line is wanted.
+        // The search begins at the first line, which is the most common result.
         let mut probe = low;
         let mut is_found = false;
         while low < high {
-            match self
-                .sql
-                .first(FROM, &[&room, &share, &run, &probe], numbers_of)?
-                .filter(|[number, _, _]| *number < high)
-            {
+            let row = self.sql.first(FROM, &[&room, &share, &run, &probe], numbers_of)?;
+            match row.filter(|[number, _, _]| *number < high) {
                 Some([number, time, said]) if time <= after || said < want.since => {
                     low = number.max(probe) + 1
                 }
-                row => (high, is_found) = (probe, is_found || row.is_some()),
+                Some(_) => {
+                    high = probe;
+                    is_found = true;
+                }
+                None => high = probe,
             }
             probe = low.midpoint(high);
         }

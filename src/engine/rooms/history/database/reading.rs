@@ -1,4 +1,5 @@
-//! What a start reads, and the pages that readers ask for.
+//! Reads the database: the contents that a node loads at its start, and the results of queries. The queries
+//! for pages of messages are answered here, and the others in `runs.rs`, `lines.rs` and `windows.rs`.
 
 use super::{
     View,
@@ -6,7 +7,7 @@ use super::{
     failure::Result,
     limits,
     rows::{AHEAD, NOT_CHAT, RoomId, signed, time_column, time_of},
-    walk::{Direction, Mark, walk},
+    walk::{Direction, IndexKey, walk},
 };
 use crate::{
     base::model::{MessageId, Room, Timestamp},
@@ -18,15 +19,20 @@ use crate::{
     },
 };
 
-/// An answer that is being filled.
+/// Maximum number of waiting messages, and of messages with large values, that a start reads of a room. A
+/// node knows at most as many bodies of large values.
+const OPENED_ENTRIES: usize = 4096;
+
+/// The result of a query while it is being filled.
 struct Page {
     found: Found,
-    /// The entries and bytes that the page can still take.
+    /// The number of entries and bytes that still fit into the page.
     entries: usize,
     bytes: usize,
 }
 
 impl View<'_, '_> {
+    /// Reads the part of each room that the node loads into memory.
     pub(super) fn opened(&self) -> Result<Opened> {
         const WAITING: &str = "SELECT * FROM messages INDEXED BY waiting \
                                WHERE room = ? AND turn IS NULL AND size IS NOT NULL ORDER BY time, id";
@@ -41,7 +47,7 @@ impl View<'_, '_> {
             };
             let mut retained = read("SELECT * FROM retained WHERE room = ?", usize::MAX, usize::MAX)?;
             Entry::sort(&mut retained);
-            let mut large = read(LARGE, limits::OPENED_ENTRIES, limits::ANSWER_BYTES)?;
+            let mut large = read(LARGE, OPENED_ENTRIES, limits::ANSWER_BYTES)?;
             large.reverse();
             rooms.push(StoredRoom {
                 room,
@@ -53,7 +59,7 @@ impl View<'_, '_> {
                 runs: self.latest_runs(id)?,
                 floors: tally.floors.clone(),
                 retained,
-                waiting: read(WAITING, limits::OPENED_ENTRIES, limits::ANSWER_BYTES)?,
+                waiting: read(WAITING, OPENED_ENTRIES, limits::ANSWER_BYTES)?,
                 large,
             });
         }
@@ -76,6 +82,7 @@ impl View<'_, '_> {
         }
     }
 
+    /// Answers [`Query::FromOffset`].
     fn page_at_offset(&self, room: RoomId, from: u64) -> Result<Found> {
         let from = signed(from);
         let text = "SELECT CASE WHEN turn + lines > ?2 THEN turn ELSE ?2 END FROM messages INDEXED BY by_turn \
@@ -87,42 +94,47 @@ impl View<'_, '_> {
         Ok(page.found)
     }
 
+    /// Answers [`Query::Page`].
     fn page(
         &self,
         room: RoomId,
         (shown, time, id): (u64, Timestamp, MessageId),
         is_chat: bool,
     ) -> Result<Found> {
-        let before = Mark { shown: signed(shown), time: time_column(time), id, ..Mark::default() };
-        // The same place among the messages that show their timestamps.
-        let by_time = match time_column(Timestamp::from_ms(shown)) {
-            _ if shown > Timestamp::END.ms() => Mark::behind(i64::MAX, 0),
-            first if shown > time.ms() => Mark::before(first, 0),
-            first if shown < time.ms() => Mark::behind(first | i64::from(u16::MAX), 0),
-            _ => before,
+        let before = IndexKey { shown: signed(shown), time: time_column(time), id, ..IndexKey::default() };
+        // The same position for the messages whose shown time is their timestamp. Those are read from the
+        // index by time.
+        let first = time_column(Timestamp::from_ms(shown));
+        let by_time = if shown > Timestamp::END.ms() {
+            IndexKey::after(i64::MAX, 0)
+        } else if shown > time.ms() {
+            IndexKey::before(first, 0)
+        } else if shown < time.ms() {
+            IndexKey::after(first | i64::from(u16::MAX), 0)
+        } else {
+            before
         };
         let kinds = self.books.tally(room).kinds().filter(|kind| !is_chat || kind & NOT_CHAT == 0);
         let starts =
-            kinds.map(|kind| Mark { stretch: kind, ..if kind & AHEAD == 0 { by_time } else { before } });
-        let step = |mark: &Mark| {
-            if mark.stretch & AHEAD == 0 {
-                let next = self.next_of_kind(room, mark, Direction::Back)?;
-                return Ok(next.map(|next| Mark { shown: signed(time_of(next.time).ms()), ..next }));
+            kinds.map(|kind| IndexKey { stretch: kind, ..if kind & AHEAD == 0 { by_time } else { before } });
+        let step = |key: &IndexKey| {
+            if key.stretch & AHEAD == 0 {
+                let next = self.next_of_kind(room, key, Direction::Back)?;
+                return Ok(next.map(|next| IndexKey { shown: signed(time_of(next.time).ms()), ..next }));
             }
             let text = "SELECT shown, time, seq, 0, 0, id FROM messages INDEXED BY by_shown \
                         WHERE room = ? AND kind = ? AND lead != 0 AND (shown, time, id) < (?, ?, ?) \
                         ORDER BY shown DESC, time DESC, id DESC";
-            self.sql
-                .first(text, &[&room, &mark.stretch, &mark.shown, &mark.time, &mark.id], |row| mark.read(row))
+            self.sql.first(text, &[&room, &key.stretch, &key.shown, &key.time, &key.id], |row| key.read(row))
         };
         let mut page = Page::new(QUERY_ENTRIES, QUERY_BYTES);
-        walk(starts.collect(), Direction::Back, &step, &mut |mark| {
-            Ok(page.push(self.message(room, mark.seq, true)?))
+        walk(starts.collect(), Direction::Back, &step, &mut |key| {
+            Ok(page.push(self.message(room, key.seq, true)?))
         })?;
         Ok(page.found)
     }
 
-    /// The earliest time that a message of the room shows.
+    /// Returns the earliest shown time of a message in the room.
     pub(super) fn oldest_ms(&self, room: RoomId) -> Result<Option<u64>> {
         let mut oldest = None;
         for kind in self.books.tally(room).kinds() {
@@ -145,13 +157,14 @@ impl Page {
         Page { found: Found::default(), entries, bytes }
     }
 
-    /// Returns `false` if the page was full. `None` is a damaged entry.
+    /// Adds an entry, or returns `false` if the page is full. `None` stands for a damaged entry, which is
+    /// skipped.
     fn push(&mut self, entry: Option<Entry>) -> bool {
         match entry {
             None => {}
             Some(entry) if self.entries == 0 || self.bytes == 0 => self.found.next = Some(entry.time),
             Some(entry) => {
-                self.entries = self.entries - 1;
+                self.entries -= 1;
                 self.bytes = self.bytes.saturating_sub(entry.size());
                 self.found.entries.push(entry);
             }

@@ -1,4 +1,8 @@
-//! The runs of authors, which outlive their messages.
+//! Reads and writes the table `runs`. A *run* is the series of lines that an author numbers from 0 after a
+//! start.
+//!
+//! The record of a run outlives its messages, so that they are not fetched again. Records of runs that have
+//! long been empty, or are too many, are pruned and leave only a floor (see `floors.rs`).
 
 use std::collections::BinaryHeap;
 
@@ -7,7 +11,6 @@ use libp2p::PeerId;
 use super::{
     View, Work,
     failure::{Failure, Result},
-    limits,
     rows::{RoomId, seal, shares_of, signed, unseal},
     sql::numbers_of,
 };
@@ -20,7 +23,15 @@ use crate::{
     },
 };
 
-/// A [`Run`] in the file.
+/// The length of a period in milliseconds. A run's entry in the index `by_period` is written once in this
+/// time, and not with each message.
+const RUN_PERIOD_MS: i64 = 15 * 60 * 1000;
+
+/// One run without messages is kept for so many bytes of the size limit. Together such runs take a sixteenth
+/// of it.
+const EMPTY_RUN_BYTES: u64 = 4096;
+
+/// The stored form of a [`Run`].
 #[derive(Clone, PartialEq, prost::Message)]
 struct Record {
     #[prost(bytes = "vec", tag = "1")]
@@ -67,19 +78,20 @@ impl View<'_, '_> {
         Ok(found?.flatten())
     }
 
-    /// Those of these runs that the room has.
+    /// Returns the runs with these IDs, and skips the unknown ones.
     pub(super) fn runs(&self, room: RoomId, ids: &mut dyn Iterator<Item = RunId>) -> Result<Vec<Run>> {
         ids.filter_map(|id| self.run(room, id).transpose()).collect()
     }
 
-    /// The runs that have changed last, in the order of their changes.
+    /// Returns the most recently changed runs, in the order of their changes.
     pub(super) fn latest_runs(&self, room: RoomId) -> Result<Vec<Run>> {
         let text = "SELECT author, run FROM runs INDEXED BY by_change WHERE room = ? ORDER BY changed DESC";
         let ids = self.sql.numbers(text, &[&room], RUNS)?;
         self.runs(room, &mut ids.into_iter().rev().map(|[author, run]| (author as u64, run as u64)))
     }
 
-    /// Either condition may exclude nearly all runs. So the index of each is tried in turn, with more and more patience.
+    /// Answers `Query::Changed`. Either of its two conditions may exclude nearly all runs. So the indexes for
+    /// the two are tried in turn, and the number of rows that an attempt may read doubles each time.
     pub(super) fn changed_runs(&self, room: RoomId, after: u64, since: Steady) -> Result<Found> {
         const BY_CHANGE: &str = "SELECT changed, said, author, run FROM runs INDEXED BY by_change \
                                  WHERE room = ? AND changed > ? ORDER BY changed";
@@ -87,11 +99,11 @@ impl View<'_, '_> {
             "SELECT changed, said, author, run FROM runs INDEXED BY by_period WHERE room = ? AND period >= ?";
         let after = signed(after);
         let mut page = BinaryHeap::new();
-        let mut patience = 2 * QUERY_RUNS as u64;
+        let mut row_limit = 2 * QUERY_RUNS as u64;
         let mut is_sorted = true;
         loop {
             let (text, from) = if is_sorted { (BY_CHANGE, after) } else { (BY_PERIOD, period_of(since)) };
-            let mut left = patience;
+            let mut left = row_limit;
             page.clear();
             self.sql.each(text, &[&room, &from], &mut |row| {
                 let [changed, said, author, run] = numbers_of(row)?;
@@ -107,7 +119,7 @@ impl View<'_, '_> {
             if left > 0 {
                 break;
             }
-            patience = 2 * patience;
+            row_limit *= 2;
             is_sorted = !is_sorted;
         }
         let next = (page.len() > QUERY_RUNS).then(Timestamp::default);
@@ -118,7 +130,7 @@ impl View<'_, '_> {
 }
 
 impl Work<'_> {
-    /// Writes a run. `stored` is the record that the room has of that run already.
+    /// Writes a run, merged with `stored`, the record that the room has of that run already.
     pub(super) fn merge_run(&mut self, room: RoomId, mut new: Run, stored: Option<&Run>) -> Result<()> {
         if let Some(stored) = stored {
             new.merge(stored);
@@ -144,13 +156,16 @@ impl Work<'_> {
         self.note_emptiness([room, author, run]).map(drop)
     }
 
-    /// Notes whether a run is without a message, and returns that.
+    /// Updates the column `emptied` of a run, and returns whether the run has no message left.
     pub(super) fn note_emptiness(&mut self, [room, author, run]: [i64; 3]) -> Result<bool> {
         let text = "SELECT 1 FROM messages INDEXED BY by_number \
                     WHERE room = ? AND share = ? AND run = ? AND run != 0 AND size IS NOT NULL";
         let mut is_empty = true;
         for share in shares_of(author as u64) {
-            is_empty = is_empty && self.sql.number(text, &[&room, &share, &run])?.is_none();
+            if self.sql.number(text, &[&room, &share, &run])?.is_some() {
+                is_empty = false;
+                break;
+            }
         }
         let text = "UPDATE runs SET emptied = ?4 \
                     WHERE room = ?1 AND author = ?2 AND run = ?3 AND (emptied IS NULL) != (?4 IS NULL)";
@@ -161,9 +176,10 @@ impl Work<'_> {
         Ok(is_empty)
     }
 
-    /// Removes some runs that have been empty since before a time, or are too many. Returns whether it has met any.
+    /// Removes some runs that have been empty since before a time, or the longest empty ones if there are too
+    /// many. Returns whether it has found any.
     pub(super) fn prune_runs(&mut self, before: Steady) -> Result<bool> {
-        let surplus = self.books.head.empty_runs.saturating_sub(self.space.ceiling / limits::EMPTY_RUN_BYTES);
+        let surplus = self.books.head.empty_runs.saturating_sub(self.space.ceiling / EMPTY_RUN_BYTES);
         let (before, most) = if surplus > 0 { (Steady::MAX, surplus) } else { (before, u64::MAX) };
         let text =
             "SELECT room, author, run, said FROM runs INDEXED BY emptied WHERE emptied < ? ORDER BY emptied";
@@ -176,7 +192,7 @@ impl Work<'_> {
         Ok(!runs.is_empty())
     }
 
-    /// Returns whether the run was empty.
+    /// Removes a run if it has no message left, and returns whether it had none.
     pub(super) fn remove_run_if_empty(&mut self, [room, author, run]: [i64; 3]) -> Result<bool> {
         let is_empty = self.note_emptiness([room, author, run])?;
         if is_empty {
@@ -192,7 +208,7 @@ impl Work<'_> {
 }
 
 fn period_of(said: Steady) -> i64 {
-    said.div_euclid(limits::RUN_PERIOD_MS)
+    said.div_euclid(RUN_PERIOD_MS)
 }
 
 fn encode(run: &Run) -> Record {

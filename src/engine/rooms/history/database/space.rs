@@ -1,6 +1,8 @@
-//! How large the files may get, by `--keep-disk` and by what is free on the disk.
+//! Decides how large the database's files may get, by `--keep-disk` and by the free space on the disk. It
+//! also estimates the size of the open transaction, so that the write-ahead log stays within its part.
 //!
-//! A disk that others fill stops the database from growing, and does not shrink it: one large download would erase the history.
+//! When other programs fill the disk, the database stops growing but does not shrink. Otherwise one large
+//! download would erase the history.
 
 use super::{failure::Result, file::File, limits, sql::Sql};
 use crate::base::{
@@ -8,86 +10,131 @@ use crate::base::{
     store::Disk,
 };
 
-/// All sizes are bytes.
+/// Maximum bytes that the database leaves free on its disk as headroom. Beyond [`limits::DISK_BYTES_LEAST`],
+/// it leaves as many bytes free as it takes, up to this. A tenth of a router's flash is less than one large
+/// transaction, and jffs2 gets very slow when it is nearly full.
+pub(super) const HEADROOM_BYTES: u64 = 4 * 1024 * 1024;
+
+/// The database may always take the size of its file system divided by this, since a large one that is nearly
+/// full still has gigabytes free.
+const GRANTED_PART: u64 = 1000;
+
+/// While the database has the only copy of some lines, it leaves only the size of a large disk divided by
+/// this free, plus the headroom.
+const QUEUE_FREE_PART: u64 = 100;
+
+/// Maximum pages that one row adds beside its data, if its table and each index have to split.
+const ROW_PAGES: u64 = 8;
+
+/// The write-ahead log gets the size limit divided by this.
+const WAL_PART: u64 = 8;
+
+/// Maximum bytes of the write-ahead log. A start after a crash reads all of it.
+const WAL_BYTES: u64 = 16 * 1024 * 1024;
+
+/// Maximum bytes of the write-ahead log on FAT, where the first start fills it with zeros.
+const FAT_WAL_BYTES: u64 = 2 * 1024 * 1024;
+
+/// Minimum pages that the write-ahead log and the main file each need for tables and indexes.
+const LEAST_PAGES: u64 = 40;
+
+/// Minimum bytes that each of the two files needs in addition, for a few of the largest messages.
+pub(super) const LEAST_DATA_BYTES: u64 = 96 * 1024;
+
+const _: () = assert!(limits::DISK_BYTES_LEAST >= 2 * (LEAST_PAGES * limits::PAGE_BYTES + LEAST_DATA_BYTES));
+
+/// Free pages are returned to the file system when they exceed the size of the file divided by this. Fewer
+/// are soon used again.
+const UNUSED_PART: u64 = 8;
+
+/// The size limits of the files, and the space that the open transaction uses. All sizes are in bytes.
 #[derive(Default)]
 pub(super) struct Space {
     page: u64,
-    /// What each file needs to be of use.
+    /// The minimum size that each file needs to be of use.
     pub(super) least: u64,
-    /// Set aside for the write-ahead log.
+    /// The part of the limit that is set aside for the write-ahead log.
     wal: u64,
     is_on_fat: bool,
-    /// Of the main file, by `--keep-disk`.
+    /// The size limit of the main file, by `--keep-disk`.
     pub(super) bound: u64,
-    /// What its pages in use may take during this transaction. After the bound was lowered it is above that, so that no single
-    /// write has to evict all the difference.
+    /// The limit for the used pages of the main file during this transaction. After `bound` was lowered, the
+    /// ceiling stays above it, so that no single write has to evict the whole difference.
     pub(super) ceiling: u64,
-    /// The ceiling for retained values, which cannot be evicted. They may take half of the headroom.
-    utmost: u64,
-    /// The ceiling while lines are queued.
+    /// The ceiling when only retained values are left, which cannot be evicted. They may take half of the
+    /// headroom.
+    for_retained: u64,
+    /// The ceiling while the database has lines of this node that no other member has yet.
     for_queue: u64,
-    /// The disk sets the ceiling.
+    /// Whether the disk's free space determines the ceiling, and not `--keep-disk`.
     pub(super) is_disk_short: bool,
-    /// At least so much is left below the ceiling.
+    /// A lower bound of the space that is left below the ceiling.
     spare: u64,
-    /// An estimate of what the transaction has changed.
+    /// An estimate of how much the transaction has changed.
     touched: u64,
-    /// The transaction has dropped messages before their age.
+    /// Whether the transaction has evicted messages that had not expired.
     pub(super) has_evicted: bool,
-    /// The transaction has removed what should not stay in the write-ahead log, or has shrunk the main file.
+    /// Whether the transaction has removed data that should not stay in the write-ahead log, or has shrunk
+    /// the main file.
     pub(super) wants_checkpoint: bool,
 }
 
 impl Space {
     pub(super) fn new(file: &File, bytes: u64) -> Result<Self> {
         let page = Sql::new(&file.connection).pragma("page_size")?;
-        let least = limits::LEAST_PAGES * page + limits::LEAST_DATA_BYTES;
-        let most = if file.is_on_fat { limits::FAT_WAL_BYTES } else { limits::WAL_BYTES };
+        let least = LEAST_PAGES * page + LEAST_DATA_BYTES;
+        let most = if file.is_on_fat { FAT_WAL_BYTES } else { WAL_BYTES };
         let usual = allowed(Disk::of(&file.path), file.bytes()).usual;
-        let wal = (bytes.min(usual) / limits::WAL_PART).min(most).max(least);
+        let wal = (bytes.min(usual) / WAL_PART).min(most).max(least);
         file.limit_wal(wal, page)?;
         Ok(Space { page, least, wal, is_on_fat: file.is_on_fat, ..Space::default() })
     }
 
+    /// Computes the limits for a transaction that has just begun. `bytes` is the limit of both files.
     pub(super) fn on_begun(&mut self, file: &File, bytes: u64) -> Result<()> {
         let (size, used) = self.measure(&Sql::new(&file.connection))?;
         let disk = Disk::of(&file.path);
         let taken = file.bytes();
-        let Allowed { usual, utmost } = allowed(disk, taken);
-        let [by_disk, utmost] = [usual, utmost].map(|bytes| bytes.saturating_sub(self.wal).max(size));
+        let Allowed { usual, for_retained } = allowed(disk, taken);
+        let [by_disk, for_retained] =
+            [usual, for_retained].map(|bytes| bytes.saturating_sub(self.wal).max(size));
         self.bound = bytes.saturating_sub(self.wal);
         let for_queue = disk.map_or(0, |disk| allowed_for_queue(disk, taken));
         self.for_queue = self.bound.min(for_queue.saturating_sub(self.wal));
         self.is_disk_short = by_disk < self.bound;
         self.ceiling = self.bound.min(by_disk).max(used);
         self.spare = self.ceiling - used;
-        self.utmost = self.bound.min(utmost).max(used);
+        self.for_retained = self.bound.min(for_retained).max(used);
         Ok(())
     }
 
-    /// Nothing can be evicted. Returns whether the ceiling has risen.
-    pub(super) fn stretch(&mut self) -> bool {
-        std::mem::replace(&mut self.ceiling, self.utmost) < self.utmost
+    /// Raises the ceiling to its maximum, because nothing can be evicted. Returns whether it has risen.
+    pub(super) fn stretch_for_retained(&mut self) -> bool {
+        let rises = self.ceiling < self.for_retained;
+        self.ceiling = self.for_retained;
+        rises
     }
 
-    /// An eviction may cost the only copy of a line. Returns whether the ceiling has risen.
+    /// Raises the ceiling because an eviction might remove the only copy of a line. Returns whether it has
+    /// risen.
     pub(super) fn stretch_for_queue(&mut self) -> bool {
         let rises = self.ceiling < self.for_queue;
         self.ceiling = self.ceiling.max(self.for_queue);
-        self.utmost = self.utmost.max(self.for_queue);
+        self.for_retained = self.for_retained.max(self.for_queue);
         self.is_disk_short &= self.for_queue < self.bound;
         rises
     }
 
     pub(super) fn on_committed(&mut self, file: &File) {
-        if self.wants_checkpoint || file.owes_checkpoint() || self.is_due() && file.wal_bytes() > self.wal {
+        if self.wants_checkpoint || file.owes_checkpoint() || (self.is_due() && file.wal_bytes() > self.wal) {
             file.checkpoint(true);
         }
         if self.has_evicted {
             let name = file.path.display();
-            let remedy = match self.is_disk_short {
-                true => "make room on its disk, a part of which stays free",
-                false => "raise --keep-disk",
+            let remedy = if self.is_disk_short {
+                "make room on its disk, a part of which stays free"
+            } else {
+                "raise --keep-disk"
             };
             let message =
                 format!("the history '{name}' is full, and drops old messages before their age; {remedy}");
@@ -96,7 +143,8 @@ impl Space {
         self.on_ended();
     }
 
-    /// A transaction that was too large for the disk must not keep it full.
+    /// Empties an oversized log, so that a transaction that was too large for the disk does not keep the disk
+    /// full.
     pub(super) fn on_rolled_back(&mut self, file: &File) {
         if file.wal_bytes() > self.wal {
             file.checkpoint(true);
@@ -110,45 +158,54 @@ impl Space {
         self.wants_checkpoint = false;
     }
 
-    /// The size of the main file, and that of its pages in use.
+    /// Returns the size of the main file, and the size of its used pages.
     pub(super) fn measure(&self, sql: &Sql<'_>) -> Result<(u64, u64)> {
         let pages = sql.pragma("page_count")?;
         Ok((pages * self.page, pages.saturating_sub(sql.pragma("freelist_count")?) * self.page))
     }
 
-    /// Sets space aside for a row with so much data. Returns `false` if there is none.
+    /// Reserves space for a row with `data` bytes. Returns `false` if there is not enough.
     pub(super) fn reserve(&mut self, sql: &Sql<'_>, data: usize) -> Result<bool> {
-        let needed = data as u64 + limits::ROW_PAGES * self.page;
+        let needed = data as u64 + ROW_PAGES * self.page;
         if self.spare < needed {
             self.spare = self.ceiling.saturating_sub(self.measure(sql)?.1);
         }
-        Ok(self.spare.checked_sub(needed).map(|left| self.spare = left).is_some())
+        if self.spare < needed {
+            return Ok(false);
+        }
+        self.spare -= needed;
+        Ok(true)
     }
 
-    /// A row with so much data was added, changed or removed. Most of its index pages are those of its neighbours.
+    /// Records that a row with `data` bytes was added, changed or removed. The estimate adds only half a
+    /// page, since a row shares most index pages with its neighbours.
     pub(super) fn touch(&mut self, data: u64) {
         self.touched = self.touched.saturating_add(data).saturating_add(self.page / 2);
     }
 
+    /// Whether the transaction is so large that it should be committed.
     pub(super) fn is_due(&self) -> bool {
         self.touched >= self.step_bytes()
     }
 
-    /// Data that one step of tidying or eviction removes.
+    /// Returns the bytes of data that one step of expiry or eviction removes.
     pub(super) fn step_bytes(&self) -> u64 {
-        self.wal / limits::WAL_PART
+        self.wal / WAL_PART
     }
 
-    /// Rows that such a step removes. The log has room even if no two of them share a page.
+    /// Returns the number of rows that such a step removes. They fit into the log even if no two of them
+    /// share a page.
     pub(super) fn step_rows(&self) -> usize {
         (self.step_bytes() / self.page).max(1) as usize
     }
 
-    /// Gives some free pages back to the file system, if they are many. Returns whether it has.
+    /// Returns some free pages to the file system, if there are many or the file exceeds its bound. The
+    /// result is whether the file has shrunk.
     pub(super) fn shrink(&mut self, sql: &Sql<'_>) -> Result<bool> {
         let (size, used) = self.measure(sql)?;
-        let are_many = size - used > (size / limits::UNUSED_PART).max(self.least);
-        if size == used || size <= self.bound && (!are_many || self.is_on_fat && used > size / 2) {
+        let has_many_free_pages = size - used > (size / UNUSED_PART).max(self.least);
+        let is_worthwhile = has_many_free_pages && (!self.is_on_fat || used <= size / 2);
+        if size == used || (size <= self.bound && !is_worthwhile) {
             return Ok(false);
         }
         sql.pragma(&format!("incremental_vacuum({})", self.step_rows()))?;
@@ -158,21 +215,21 @@ impl Space {
     }
 }
 
-/// What the disk allows for both files.
+/// The bytes that the disk allows for both files together.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Allowed {
     pub(super) usual: u64,
-    /// When only retained values are left.
-    pub(super) utmost: u64,
+    /// The limit when only retained values are left.
+    pub(super) for_retained: u64,
 }
 
 fn allowed(disk: Option<Disk>, taken: u64) -> Allowed {
-    disk.map_or(Allowed { usual: u64::MAX, utmost: u64::MAX }, |disk| allowed_of(disk, taken))
+    disk.map_or(Allowed { usual: u64::MAX, for_retained: u64::MAX }, |disk| allowed_of(disk, taken))
 }
 
-/// A router's flash has nothing to spare.
+/// Returns the bytes that the disk allows while lines are queued. A router's flash has nothing to spare.
 fn allowed_for_queue(disk: Disk, taken: u64) -> u64 {
-    let free = disk.size / limits::QUEUE_FREE_PART + limits::HEADROOM_BYTES;
+    let free = disk.size / QUEUE_FREE_PART + HEADROOM_BYTES;
     if disk.size < limits::SMALL_DISK_BYTES {
         0
     } else {
@@ -180,12 +237,13 @@ fn allowed_for_queue(disk: Disk, taken: u64) -> u64 {
     }
 }
 
+/// Returns what a disk allows for files that take `taken` bytes of it already.
 pub(super) fn allowed_of(disk: Disk, taken: u64) -> Allowed {
     let usable = disk.free.saturating_add(taken);
-    let granted = (disk.size / limits::GRANTED_PART).min(usable / 2);
-    let headroom = limits::HEADROOM_BYTES.min(usable.saturating_sub(limits::DISK_BYTES_LEAST) / 2);
+    let granted = (disk.size / GRANTED_PART).min(usable / 2);
+    let headroom = HEADROOM_BYTES.min(usable.saturating_sub(limits::DISK_BYTES_LEAST) / 2);
     let leaving = |free: u64| disk.allows(taken).min(usable - free).max(granted);
-    Allowed { usual: leaving(headroom), utmost: leaving(headroom / 2) }
+    Allowed { usual: leaving(headroom), for_retained: leaving(headroom / 2) }
 }
 
 #[cfg(test)]
@@ -194,8 +252,8 @@ mod tests {
 
     #[test]
     fn the_ceiling_stretches_once_in_a_transaction() {
-        let mut space = Space { ceiling: 100, utmost: 150, ..Space::default() };
-        assert_eq!([space.stretch(), space.stretch()], [true, false]);
+        let mut space = Space { ceiling: 100, for_retained: 150, ..Space::default() };
+        assert_eq!([space.stretch_for_retained(), space.stretch_for_retained()], [true, false]);
         assert_eq!(space.ceiling, 150);
     }
 }

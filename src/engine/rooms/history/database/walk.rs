@@ -1,4 +1,5 @@
-//! Walks several stretches of an index as one sorted sequence. It holds one key of each, and seeks once for each step.
+//! Merges several *stretches* (ranges) of an index into one sorted sequence of messages, so that no statement
+//! has to sort. A walk holds one key of each stretch in memory, and seeks once for each step.
 
 use std::{cmp::Reverse, collections::BinaryHeap};
 
@@ -12,16 +13,16 @@ use super::{
 };
 use crate::base::model::MessageId;
 
-/// Where a message stands. The fields are columns, and those that a walk does not need are 0.
+/// The position of a message in an index. The fields are columns, and those that a walk does not need are 0.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Mark {
+pub(super) struct IndexKey {
     pub(super) shown: i64,
     pub(super) time: i64,
     pub(super) id: MessageId,
     pub(super) seq: i64,
     pub(super) size: i64,
     pub(super) number: i64,
-    /// Which stretch it is from: a kind, a share, or a position in a list.
+    /// The stretch that the message is from: a kind, a share, or an index into the caller's list.
     pub(super) stretch: i64,
 }
 
@@ -31,24 +32,29 @@ pub(super) enum Direction {
     Back,
 }
 
-/// The next message of a stretch. The greatest one is visited first.
+/// The next message of a stretch. It is ordered so that the greatest head is the one to visit first.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Head {
-    Forward(Reverse<Mark>),
-    Back(Mark),
+    Forward(Reverse<IndexKey>),
+    Back(IndexKey),
 }
 
-/// Finds the message that follows a mark in its stretch.
-pub(super) type Step<'a> = &'a dyn Fn(&Mark) -> Result<Option<Mark>>;
+/// Finds the message that follows a key in its stretch.
+pub(super) type Step<'a> = &'a dyn Fn(&IndexKey) -> Result<Option<IndexKey>>;
 
-/// Takes a message, and returns whether it wants another one.
-pub(super) type Visit<'a> = &'a mut dyn FnMut(&Mark) -> Result<bool>;
+/// Handles a message, and returns whether the walk should continue.
+pub(super) type Visit<'a> = &'a mut dyn FnMut(&IndexKey) -> Result<bool>;
 
-/// Visits what follows the `starts`, of which each stretch has one.
-pub(super) fn walk(starts: Vec<Mark>, direction: Direction, step: Step<'_>, visit: Visit<'_>) -> Result<()> {
-    let head_of = |mark| match direction {
-        Direction::Forward => Head::Forward(Reverse(mark)),
-        Direction::Back => Head::Back(mark),
+/// Visits the messages after the `starts`, in order. Each stretch has one start.
+pub(super) fn walk(
+    starts: Vec<IndexKey>,
+    direction: Direction,
+    step: Step<'_>,
+    visit: Visit<'_>,
+) -> Result<()> {
+    let head_of = |key| match direction {
+        Direction::Forward => Head::Forward(Reverse(key)),
+        Direction::Back => Head::Back(key),
     };
     let mut heads = BinaryHeap::new();
     for start in starts {
@@ -61,10 +67,10 @@ pub(super) fn walk(starts: Vec<Mark>, direction: Direction, step: Step<'_>, visi
     {
         let Some(next) = step(&head)? else { continue };
         // In a damaged index a walk could go round for ever.
-        let key = |mark: &Mark| (mark.number, mark.shown, mark.time, mark.id);
+        let order = |key: &IndexKey| (key.number, key.shown, key.time, key.id);
         let is_stuck = match direction {
-            Direction::Forward => key(&next) <= key(&head),
-            Direction::Back => key(&next) >= key(&head),
+            Direction::Forward => order(&next) <= order(&head),
+            Direction::Back => order(&next) >= order(&head),
         };
         if is_stuck {
             return Err(Failure::Damaged);
@@ -74,26 +80,26 @@ pub(super) fn walk(starts: Vec<Mark>, direction: Direction, step: Step<'_>, visi
     Ok(())
 }
 
-impl Mark {
-    /// Before all messages of a time. No data has a hash of zeros.
+impl IndexKey {
+    /// Returns a position before all messages with this `time`. No envelope has a hash of zeros.
     pub(super) fn before(time: i64, stretch: i64) -> Self {
-        Mark { time, stretch, ..Mark::default() }
+        IndexKey { time, stretch, ..IndexKey::default() }
     }
 
-    /// Behind all messages of a time.
-    pub(super) fn behind(time: i64, stretch: i64) -> Self {
-        Mark { id: [u8::MAX; 32], ..Mark::before(time, stretch) }
+    /// Returns a position after all messages with this `time`.
+    pub(super) fn after(time: i64, stretch: i64) -> Self {
+        IndexKey { id: [u8::MAX; 32], ..IndexKey::before(time, stretch) }
     }
 
-    /// Another mark of the same stretch, from the columns `shown, time, seq, size, number, id`.
-    pub(super) fn read(&self, row: &Row<'_>) -> Result<Mark> {
+    /// Reads another position in the same stretch from the columns `shown, time, seq, size, number, id`.
+    pub(super) fn read(&self, row: &Row<'_>) -> Result<IndexKey> {
         let [shown, time, seq, size, number] = numbers_of(row)?;
-        Ok(Mark { shown, time, id: row.get(5)?, seq, size, number, stretch: self.stretch })
+        Ok(IndexKey { shown, time, id: row.get(5)?, seq, size, number, stretch: self.stretch })
     }
 }
 
 impl View<'_, '_> {
-    /// Visits the messages of the kinds that have all bits of `mask`, by time and ID, from a time on.
+    /// Visits the messages whose kind has all bits of `mask`, by time and ID, beginning at the time `from`.
     pub(super) fn walk_kinds(
         &self,
         room: RoomId,
@@ -102,18 +108,19 @@ impl View<'_, '_> {
         direction: Direction,
         visit: Visit<'_>,
     ) -> Result<()> {
-        let start = if direction == Direction::Forward { Mark::before } else { Mark::behind };
+        let start = if direction == Direction::Forward { IndexKey::before } else { IndexKey::after };
         let kinds = self.books.tally(room).kinds().filter(|kind| kind & mask == mask);
         let starts = kinds.map(|kind| start(from, kind)).collect();
-        walk(starts, direction, &|mark| self.next_of_kind(room, mark, direction), visit)
+        walk(starts, direction, &|key| self.next_of_kind(room, key, direction), visit)
     }
 
+    /// Returns the next message of the kind `key.stretch`.
     pub(super) fn next_of_kind(
         &self,
         room: RoomId,
-        mark: &Mark,
+        key: &IndexKey,
         direction: Direction,
-    ) -> Result<Option<Mark>> {
+    ) -> Result<Option<IndexKey>> {
         let text = match direction {
             Direction::Forward => {
                 "SELECT 0, time, seq, ifnull(size, 0), 0, id FROM messages INDEXED BY by_time \
@@ -124,16 +131,17 @@ impl View<'_, '_> {
                  WHERE room = ? AND kind = ? AND (time, id) < (?, ?) ORDER BY time DESC, id DESC"
             }
         };
-        self.sql.first(text, &[&room, &mark.stretch, &mark.time, &mark.id], |row| mark.read(row))
+        self.sql.first(text, &[&room, &key.stretch, &key.time, &key.id], |row| key.read(row))
     }
 
-    /// An author gives no two messages the same stamp. Of one that does, this finds only one for each stamp.
+    /// Returns the next message of the share `key.stretch`. An honest author gives no two messages the same
+    /// timestamp. If an author does, this finds only one message for each timestamp.
     pub(super) fn next_of_share(
         &self,
         room: RoomId,
-        mark: &Mark,
+        key: &IndexKey,
         direction: Direction,
-    ) -> Result<Option<Mark>> {
+    ) -> Result<Option<IndexKey>> {
         let text = match direction {
             Direction::Forward => {
                 "SELECT 0, time, seq, ifnull(size, 0), 0, id FROM messages INDEXED BY by_share \
@@ -144,7 +152,7 @@ impl View<'_, '_> {
                  WHERE room = ? AND share = ? AND time < ? ORDER BY time DESC"
             }
         };
-        let share: ShareId = mark.stretch;
-        self.sql.first(text, &[&room, &share, &mark.time], |row| mark.read(row))
+        let share: ShareId = key.stretch;
+        self.sql.first(text, &[&room, &share, &key.time], |row| key.read(row))
     }
 }

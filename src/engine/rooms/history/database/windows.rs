@@ -1,4 +1,6 @@
-//! The messages of a window by time, for members that do not compare numbers.
+//! Answers `Query::Window`: selects the messages in a span of timestamps, for an exchange that compares by
+//! time. It follows the rules of `log/comparing.rs`, and `cutoffs.rs` determines which messages exceed the
+//! peer's budget.
 
 use super::{
     View,
@@ -6,7 +8,7 @@ use super::{
     failure::Result,
     limits,
     rows::{RoomId, UNNUMBERED, time_column, time_of},
-    walk::{Direction::Forward, Mark, walk},
+    walk::{Direction::Forward, IndexKey, walk},
 };
 use crate::engine::rooms::history::{
     limits::{HISTORY_ENTRIES, HISTORY_WINDOW},
@@ -29,40 +31,44 @@ impl View<'_, '_> {
             Some(_) => (HISTORY_WINDOW, most.min(limits::ANSWER_BYTES) as i64),
             None => (HISTORY_ENTRIES, i64::MAX),
         };
-        let mut marks = Vec::new();
+        let mut keys = Vec::new();
         let mut next = None;
-        let mut take = |mark: &Mark| {
-            if mark.time >= until {
+        let mut take = |key: &IndexKey| {
+            if key.time >= until {
                 return Ok(false);
             }
-            left = left.saturating_sub(mark.size);
-            if left < 0 || marks.len() >= count {
-                // Messages of one time stay together, unless they are all.
-                next = Some(mark.time.max(from.saturating_add(1)));
+            left = left.saturating_sub(key.size);
+            if left < 0 || keys.len() >= count {
+                // The window ends before this timestamp, so that messages with equal timestamps stay
+                // together. It covers at least one timestamp, though.
+                next = Some(key.time.max(from.saturating_add(1)));
                 return Ok(false);
             }
-            marks.push(*mark);
+            keys.push(*key);
             Ok(true)
         };
-        // The time of the first message that is left out.
+        // The timestamp of the first message that is left out because of the budget.
         let mut thinned = i64::MAX;
-        match if is_rest { None } else { Some(cutoffs.cut(self, room, window.terms)?) } {
+        let cut = if is_rest { None } else { Some(cutoffs.cut(self, room, window.terms)?) };
+        match cut {
             None => self.walk_kinds(room, UNNUMBERED, since, Forward, &mut take)?,
             Some(Cut::Common(cutoff)) => {
                 let first = cutoff.min(needed).saturating_add(1).max(since);
                 self.walk_kinds(room, 0, first, Forward, &mut take)?;
-                self.walk_kinds(room, 0, since, Forward, &mut |mark| {
-                    thinned = if mark.time < first { mark.time } else { thinned };
+                self.walk_kinds(room, 0, since, Forward, &mut |key| {
+                    if key.time < first {
+                        thinned = key.time;
+                    }
                     Ok(false)
                 })?;
             }
             Some(Cut::ByShare(mut starts)) => {
-                let step = |mark: &Mark| self.next_of_share(room, mark, Forward);
+                let step = |key: &IndexKey| self.next_of_share(room, key, Forward);
                 let before = since.saturating_sub(1);
                 for start in &mut starts {
                     start.time = start.time.min(needed).max(before);
                     if start.time > before
-                        && let Some(first) = step(&Mark { time: before, ..*start })?
+                        && let Some(first) = step(&IndexKey { time: before, ..*start })?
                         && first.time <= start.time
                     {
                         thinned = thinned.min(first.time);
@@ -72,12 +78,13 @@ impl View<'_, '_> {
             }
         }
         let until = next.unwrap_or(until);
-        // The one window of 0.2 may have more than an answer holds. Its latest messages get their data.
-        let mut entries = Vec::with_capacity(marks.len());
+        // The single window of 0.2 may have more data than an answer holds. Only its latest messages get
+        // their envelopes then.
+        let mut entries = Vec::with_capacity(keys.len());
         let mut left = limits::ANSWER_BYTES as i64;
-        for mark in marks.iter().rev().filter(|mark| mark.time < until) {
-            left = left.saturating_sub(mark.size);
-            entries.extend(self.message(room, mark.seq, left >= 0)?);
+        for key in keys.iter().rev().filter(|key| key.time < until) {
+            left = left.saturating_sub(key.size);
+            entries.extend(self.message(room, key.seq, left >= 0)?);
         }
         entries.reverse();
         Ok(Found { entries, next: next.map(time_of), is_thinned: thinned < until, ..Found::default() })

@@ -1,4 +1,5 @@
-//! Applies the changes that a node hands over.
+//! Applies each [`Write`] from the node to the tables, within the open transaction. The counters of
+//! `books.rs` are updated with the rows, and `evicting.rs` frees space first where that is needed.
 
 use std::collections::HashMap;
 
@@ -46,7 +47,7 @@ impl<'sql> Work<'sql> {
                 Write::Offset(time, id, offset) => self.set_offset(room, time, &id, offset)?,
                 Write::Retain(entry) => {
                     let text = "SELECT ifnull(size, 0) FROM retained WHERE room = ? AND subject = ?";
-                    // A full history still takes a value in place of one that is as large.
+                    // A full history still accepts a value that is no larger than the one that it replaces.
                     if self.sql.number(text, &[&room, &(entry.subject as i64)])? < Some(entry.size() as i64) {
                         self.make_room(entry.size())?;
                     }
@@ -71,7 +72,8 @@ impl<'sql> Work<'sql> {
                 Write::KeepConversation => self.books.edit(room).keeps_conversation = true,
                 Write::Forget => {
                     let tally = self.books.edit(room);
-                    (tally.name, tally.state) = Default::default();
+                    tally.name = String::new();
+                    tally.state = Vec::new();
                     self.purge(room)?;
                 }
             }
@@ -79,13 +81,13 @@ impl<'sql> Work<'sql> {
         Ok(())
     }
 
-    /// The `seq` and the subject of a message. Its kind depends on whether the node could read it.
+    /// Returns the `seq` and the subject of a stored message. All kinds are searched, because a message's
+    /// kind depends on whether the node could read it.
     pub(super) fn find(&self, room: RoomId, time: Timestamp, id: &MessageId) -> Result<Option<[i64; 2]>> {
         let text = "SELECT seq, subject FROM messages INDEXED BY by_time WHERE room = ? AND kind = ? AND time = ? AND id = ?";
         for kind in self.books.tally(room).kinds() {
-            if let found @ Some(_) =
-                self.sql.first(text, &[&room, &kind, &time_column(time), id], numbers_of)?
-            {
+            let found = self.sql.first(text, &[&room, &kind, &time_column(time), id], numbers_of)?;
+            if found.is_some() {
                 return Ok(found);
             }
         }
@@ -99,7 +101,7 @@ impl<'sql> Work<'sql> {
         tally.added += 1;
         tally.kinds |= 1 << kind_of(entry);
         tally.oldest_ms = Some(tally.oldest_ms.unwrap_or(u64::MAX).min(entry.shown_ms()));
-        // With data, its author is wanted again.
+        // A message with an envelope shows that its author is no longer denied.
         tally.denials.retain(|denial| denial.share != id || entry.data.is_none());
         let seq = lane_start(room, lane_of(entry)) + tally.added;
         self.insert(
@@ -108,13 +110,14 @@ impl<'sql> Work<'sql> {
             room,
             entry,
         )?;
-        // Known cutoffs would hide a new share.
+        // The cached cutoffs do not list a new share, and so would hide its messages.
         if self.cutoffs.is_cached() && self.books.share(&self.sql, room, id)?.count == 0 {
             self.cutoffs.clear();
         }
         self.books.count(&self.sql, room, Share { id, count: 1, cost: cost_of(entry.size() as i64) })
     }
 
+    /// Stores the retained value of a subject.
     pub(super) fn retain(&mut self, room: RoomId, entry: &Entry, is_imported: bool) -> Result<()> {
         let text = "REPLACE INTO retained VALUES(?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)";
         self.insert(text, is_imported.into(), room, entry)
@@ -157,20 +160,24 @@ impl<'sql> Work<'sql> {
         Ok(())
     }
 
+    /// Removes the retained value of a subject.
     pub(super) fn release(&mut self, room: RoomId, subject: i64) -> Result<()> {
         self.space.touch(0);
         self.sql.change("DELETE FROM retained WHERE room = ? AND subject = ?", &[&room, &subject]).map(drop)
     }
 
+    /// Sets the offset of a message and of its copy as a retained value, unless they have one.
     fn set_offset(
         &mut self,
         room: RoomId,
         time: Timestamp,
         id: &MessageId,
-        offset: (u64, Origin),
+        (offset, origin): (u64, Origin),
     ) -> Result<()> {
         let Some([seq, subject]) = self.find(room, time, id)? else { return Ok(()) };
-        let (offset, origin, start) = (signed(offset.0), origin_column(offset.1), self.books.head.start);
+        let offset = signed(offset);
+        let origin = origin_column(origin);
+        let start = self.books.head.start;
         let text = "SELECT ifnull(size, 0) FROM messages WHERE seq = ? AND turn IS NULL";
         if let Some(size) = self.sql.number(text, &[&seq])? {
             self.space.touch(size as u64);
@@ -185,21 +192,25 @@ impl<'sql> Work<'sql> {
         Ok(())
     }
 
+    /// Removes the envelopes of an author's retained values, and begins to remove those of its messages.
     fn deny(&mut self, room: RoomId, author: Author) -> Result<()> {
         for share in shares_of(author) {
             let text = "UPDATE retained SET data = NULL, size = NULL WHERE room = ? AND share = ? AND size IS NOT NULL";
-            self.space.wants_checkpoint |= self.sql.change(text, &[&room, &share])?;
+            if self.sql.change(text, &[&room, &share])? {
+                self.space.wants_checkpoint = true;
+            }
             let Share { count, cost, .. } = self.books.share(&self.sql, room, share)?;
             if cost > count.saturating_mul(cost_of(0)) && !self.books.tally(room).is_denied(share) {
                 self.books.edit(room).denials.push(Denial { share, from: i64::MIN });
-                self.strip(room)?;
+                self.remove_denied_data(room)?;
             }
         }
         Ok(())
     }
 }
 
-/// Gives messages the offsets that follow in the same batch, so that their rows are written once.
+/// Copies the offset from each [`Write::Offset`] into the earlier writes of the same message, so that its row
+/// is written only once.
 fn anticipate_offsets(writes: &mut [Write]) {
     let mut offsets = HashMap::new();
     for write in writes.iter_mut().rev() {

@@ -1,43 +1,56 @@
-//! The first part of an exchange between members of 0.4: see [`numbers`].
+//! The I/O of the first part of an exchange, in which members with 0.4 or later compare the numbers of their
+//! lines. Both sides run [`compare`]. [`numbers`] describes the protocol.
 
 use std::io;
 
 use futures::{AsyncRead, AsyncWrite};
 
-use super::{Ended, read_soon, write};
+use super::{Ended, read_with_timeout, write};
 use crate::{
     base::{
         model::MessageId,
         protobuf::{varints, write_varints},
     },
-    engine::rooms::history::{
-        ledger::Checkpoint,
-        limits,
-        link::{Link, Need, Supply},
-        numbers,
-        sync::{self, Step, Violation},
-        window::Window,
+    engine::rooms::{
+        history::{
+            ledger::Checkpoint,
+            limits,
+            link::{Link, Need, Supply},
+            numbers,
+            sync::{self, Step, Violation},
+            window::Window,
+        },
+        limits::HISTORY_SYNC_BYTES,
     },
 };
 
-/// What `handled` says in a step with lines.
+/// Bytes of lines after which a step ends. Such a step passes in time at 64 kbit/s, and is not lost if the
+/// exchange fails later.
+const LINES_STEP_BYTES: usize = 32 * 1024;
+
+const _: () = assert!(HISTORY_SYNC_BYTES / LINES_STEP_BYTES < limits::HISTORY_STEPS);
+
+/// The value of `handled` in a step with lines if another such step follows.
 const ANOTHER_STEP: u32 = 1;
+/// The value of `handled` in the last step with lines if more lines are left for the next exchange.
 const ANOTHER_EXCHANGE: u32 = 2;
 
-/// How far that part has come.
+/// The outcome of a comparison by numbers.
 #[derive(Default)]
 pub(crate) struct ByNumbers {
-    /// Of the first envelopes of the exchange, as [`numbers::decode_dating`] takes them.
+    /// The encoded age of each envelope that was received by numbers, for [`numbers::decode_dating`]. Those
+    /// envelopes come first in [`Ended::envelopes`].
     pub(crate) datings: Vec<u64>,
-    /// Behind the peer's runs, if it has sent all that is wanted of them.
+    /// The checkpoint after the runs that the peer has listed, if it has sent all their wanted lines.
     pub(crate) checkpoint: Option<Checkpoint>,
-    /// The peer has more runs or lines.
+    /// Whether the peer has more runs or lines.
     pub(crate) has_more: bool,
-    /// The peer was sent all that it wants.
+    /// Whether the peer was sent all that it wants.
     pub(crate) has_served: bool,
 }
 
-/// Exchanges runs, wants and lines. `window`: that of the initiator. Returns the IDs of the retained values that were sent.
+/// Exchanges runs, wants and lines. `request` is the peer's, and `window` is the initiator's. Returns the IDs
+/// of the retained values that were sent.
 pub(super) async fn compare(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     link: &Link,
@@ -55,6 +68,7 @@ pub(super) async fn compare(
     let wanted = swap(stream, link.get(room, peer, Need::Wants(offered)).await?.bytes).await?;
     let most = |is_pushed| if is_pushed { limits::HISTORY_PUSH_BYTES } else { window.step() };
     let lines = link.get(room, peer, Need::Lines(wanted, most(is_initiator))).await?;
+    // The responder sends first.
     for sends in [!is_initiator, is_initiator] {
         if sends {
             send(stream, &lines).await?;
@@ -62,31 +76,37 @@ pub(super) async fn compare(
         }
         let is_cut = receive(stream, most(!is_initiator), &mut ended.envelopes, &mut outcome.datings).await?;
         outcome.has_more = is_cut || end.is_some_and(|(_, has_more)| has_more);
-        outcome.checkpoint = end.filter(|_| !is_cut).map(|(checkpoint, _)| checkpoint);
+        outcome.checkpoint = if is_cut { None } else { end.map(|(checkpoint, _)| checkpoint) };
     }
     ended.has_pushed = runs.found.next.or(lines.found.next).is_some();
     outcome.has_served = offers && !ended.has_pushed;
     Ok(lines.found.entries.iter().filter(|entry| entry.subject != 0).map(|entry| entry.id).collect())
 }
 
-/// Sends a part, and returns the same part of the peer.
+/// Sends this node's runs or wants, and returns those of the peer.
 async fn swap(stream: &mut (impl AsyncRead + AsyncWrite + Unpin), ranges: Vec<u8>) -> io::Result<Vec<u8>> {
     write(stream, Step { ranges, ..Step::default() }).await?;
-    Ok(read_soon::<Step>(stream).await?.ranges)
+    Ok(read_with_timeout::<Step>(stream).await?.ranges)
 }
 
+/// Sends the wanted lines, in as many steps as they need.
 async fn send(stream: &mut (impl AsyncWrite + Unpin), lines: &Supply) -> io::Result<()> {
     let mut entries = lines.found.entries.iter();
     loop {
         let mut step = Step::default();
-        while step.envelopes.len() < limits::LINES_STEP_BYTES
+        while step.envelopes.len() < LINES_STEP_BYTES
             && let Some(entry) = entries.next()
         {
             sync::append(&mut step.envelopes, entry.data.as_deref().unwrap_or_default());
             write_varints(&mut step.ranges, &[numbers::encode_dating(entry.said, lines.now)]);
         }
-        step.handled =
-            if entries.len() > 0 { ANOTHER_STEP } else { lines.found.next.map_or(0, |_| ANOTHER_EXCHANGE) };
+        step.handled = if entries.len() > 0 {
+            ANOTHER_STEP
+        } else if lines.found.next.is_some() {
+            ANOTHER_EXCHANGE
+        } else {
+            0
+        };
         write(stream, step).await?;
         if entries.len() == 0 {
             return Ok(());
@@ -94,7 +114,7 @@ async fn send(stream: &mut (impl AsyncWrite + Unpin), lines: &Supply) -> io::Res
     }
 }
 
-/// Takes up to `most` bytes of messages. Returns whether the peer has left some for the next exchange.
+/// Receives up to `most` bytes of lines. Returns whether the peer has left some for the next exchange.
 async fn receive(
     stream: &mut (impl AsyncRead + Unpin),
     mut most: usize,
@@ -102,7 +122,7 @@ async fn receive(
     datings: &mut Vec<u64>,
 ) -> io::Result<bool> {
     for _ in 0..limits::HISTORY_STEPS {
-        let step: Step = read_soon(stream).await?;
+        let step: Step = read_with_timeout(stream).await?;
         let mut ages = &step.ranges[..];
         for envelope in step.messages(limits::HISTORY_ENTRIES - envelopes.len())? {
             most = most.checked_sub(envelope.len()).ok_or(Violation("it sends too much"))?;

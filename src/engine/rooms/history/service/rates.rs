@@ -1,6 +1,10 @@
-//! How many exchanges peers may begin: each costs this node some milliseconds, and a slot for a while. Pure.
+//! Rate limits for the exchanges that peers begin. Each exchange costs this node some milliseconds, and a
+//! slot for a while.
+//!
+//! There are token buckets for each peer, for each network (the *owner* of a range of addresses), and for all
+//! peers together.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use libp2p::PeerId;
 
@@ -17,50 +21,71 @@ use crate::{
     net::{protocols::Caller, relay::limits::CONNECTIONS, scope::Prefix},
 };
 
-/// Of the exchanges that one peer begins.
+/// The burst of exchanges that a network may begin beyond its usual share, out of a second pool of the same
+/// size as the first.
+const HISTORY_RESERVE: u32 = 12;
+
+/// Interval at which [`HISTORY_RESERVE`] refills by one exchange. It is so long that the networks of all
+/// connections together cannot drain the second pool.
+const HISTORY_PACE_RESERVE: Duration = limits::HISTORY_PACE_ALL.saturating_mul(CONNECTIONS + 20);
+
+/// Maximum number of peers whose next exchange is exempt from the limits of networks, because it continues
+/// after a full window.
+const HISTORY_SWEEPS: usize = 16;
+
+/// The rate of exchanges that one peer may begin.
 const PEER: Rate = Rate { burst: limits::HISTORY_BURST, interval: HISTORY_PACE };
 
-/// Of those that the peers of one network begin, and all peers.
+/// The rate of exchanges that the peers of one network may begin.
 const OWNER: Rate = Rate { burst: limits::HISTORY_BURST_ALL, interval: limits::HISTORY_PACE_PER_OWNER };
+/// The rate of exchanges that all peers together may begin.
 const ALL: Rate = Rate { burst: limits::HISTORY_BURST_ALL, interval: limits::HISTORY_PACE_ALL };
 
-/// More than five networks that keep asking take each token of [`ALL`] as it comes, since their shares fill again faster. This
-/// fills so slowly that it is left to networks that have not asked for long.
-const RESERVE: Rate = Rate { burst: limits::HISTORY_RESERVE, interval: limits::HISTORY_PACE_RESERVE };
+/// A network's rate in the reserve pool. More than five networks that keep asking take each token of [`ALL`]
+/// as it comes, since their own buckets refill faster. This rate is so slow that the reserve is left to
+/// networks that have not asked for a long time.
+const RESERVE: Rate = Rate { burst: HISTORY_RESERVE, interval: HISTORY_PACE_RESERVE };
 
+/// The state of all rate limits.
 #[derive(Default)]
 pub(super) struct SyncRates {
     peers: FlatMap<PeerId, Bucket>,
     usual: Pool,
+    /// The pool for networks that get no token from `usual`.
     reserve: Pool,
-    /// The latest last.
+    /// The peers that are in the middle of a sweep, the most recently served one last.
     sweeps: Vec<Served>,
 }
 
-/// Tokens that come at the rate [`ALL`], and that networks share.
+/// Tokens that refill at the rate [`ALL`], and that networks share.
 #[derive(Default)]
 struct Pool {
     owners: FlatMap<Prefix, Bucket>,
     all: Option<Bucket>,
 }
 
-/// A peer that was served a full window. A sweep counts once in the shares of networks, or a siege would leave a newcomer one
-/// window in [`limits::HISTORY_PACE_PER_OWNER`].
+/// A peer that was served a full window, and is expected to ask for the next one. Such a series of windows, a
+/// *sweep*, counts only once against the limits of networks. Otherwise a newcomer would get only one window
+/// per [`limits::HISTORY_PACE_PER_OWNER`] while the node is flooded with requests.
 struct Served {
     peer: PeerId,
+    /// The end of the window.
     until: Timestamp,
-    /// It has begun its next exchange.
+    /// Whether the peer has begun its next exchange.
     is_back: bool,
 }
 
 impl SyncRates {
-    /// Whether a peer may begin an exchange.
+    /// Returns whether a peer may begin an exchange, and takes the tokens for it.
     pub(super) fn admit(&mut self, caller: Caller, now: Instant) -> bool {
         if !PEER.admit_key(&mut self.peers, CONNECTIONS as usize, caller.peer, now) {
             return false;
         }
         let served = self.sweeps.iter_mut().find(|served| served.peer == caller.peer);
-        if served.is_some_and(|served| !std::mem::replace(&mut served.is_back, true)) {
+        if let Some(served) = served
+            && !served.is_back
+        {
+            served.is_back = true;
             return true;
         }
         // Peers in this machine's own networks are exempt.
@@ -68,13 +93,14 @@ impl SyncRates {
         self.usual.take(owner, &OWNER, now) || self.reserve.take(owner, &RESERVE, now)
     }
 
-    /// A peer is answered with this window. It may go on only forwards, so a sweep ends with the history.
+    /// Records that a peer is served this window. A sweep may only move forwards, so its exemption ends with
+    /// the history.
     pub(super) fn on_served(&mut self, peer: PeerId, window: &Window) {
         let before =
             self.sweeps.iter().position(|served| served.peer == peer).map(|at| self.sweeps.remove(at));
         let is_full = window.until < Timestamp::END && window.bytes >= limits::HISTORY_PUSH_BYTES;
         if is_full && before.is_none_or(|before| before.until <= window.from) {
-            if self.sweeps.len() >= limits::HISTORY_SWEEPS {
+            if self.sweeps.len() >= HISTORY_SWEEPS {
                 self.sweeps.remove(0);
             }
             self.sweeps.push(Served { peer, until: window.until, is_back: false });
@@ -83,15 +109,14 @@ impl SyncRates {
 }
 
 impl Pool {
-    /// Whether a network, whose own rate is `rate`, gets a token.
+    /// Takes a token for a network whose own rate is `rate`. Returns `false` if it gets none.
     fn take(&mut self, owner: Prefix, rate: &Rate, now: Instant) -> bool {
         let of_owner = self.owners.get(&owner).copied();
         if !rate_limit::has_share((rate, of_owner), (&ALL, self.all), now) {
             return false;
         }
-        let (Some(used), Some(all)) = (rate.take(of_owner, now), ALL.take(self.all, now)) else {
-            return false;
-        };
+        let Some(used) = rate.take(of_owner, now) else { return false };
+        let Some(all) = ALL.take(self.all, now) else { return false };
         self.all = Some(all);
         rate_limit::store(&mut self.owners, CONNECTIONS as usize, owner, used);
         true
@@ -100,8 +125,6 @@ impl Pool {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     fn caller(network: u8) -> Caller {
@@ -118,7 +141,7 @@ mod tests {
             served += hostile.iter().filter(|caller| rates.admit(**caller, now)).count();
             if second % 300 == 299 {
                 let newcomer = caller(100 + (second / 300) as u8);
-                assert!((0..limits::HISTORY_RESERVE).all(|_| rates.admit(newcomer, now)), "at {second} s");
+                assert!((0..HISTORY_RESERVE).all(|_| rates.admit(newcomer, now)), "at {second} s");
             }
         }
         assert!(served < 2400, "{served} exchanges of hostile peers");

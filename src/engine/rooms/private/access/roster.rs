@@ -1,4 +1,5 @@
-//! Answers questions about the members of a private room from its notice, and builds the roster that `warren members` prints.
+//! Builds the roster that `warren members` prints from a private room's notice, which is its state as an
+//! owner has signed it. Also looks up the names, owners and keepers in that notice.
 
 use libp2p::PeerId;
 
@@ -12,7 +13,7 @@ use crate::{
         api::roster::{Device, OpenInvitation, RecoveryKey, Roster},
         rooms::private::{
             lineage::is_signed,
-            notice::{Invited, Member, State},
+            notice::{InvitationEntry, Member, State},
             ownership::Ownership,
             sightings::Sightings,
         },
@@ -33,18 +34,21 @@ impl Access {
         match self.name_of(peer) {
             _ if is_removed => Validity::Ended,
             Some(name) if naming.fits(name) && self.grants(peer) => Validity::Holds,
-            // Only another device name ends the naming. An owner with 0.2 or 0.3 drops names, and a newcomer may have only the
-            // name of its person.
+            // Only a different device name invalidates the record. An owner with 0.2 or 0.3 drops names, and
+            // a newcomer may have only the name of its person.
             Some(name) if !naming.fits(name) && name.device().is_some() => Validity::Ended,
             _ => Validity::Unknown,
         }
     }
 
-    /// Builds the room's roster, in which no device is marked as online yet. Returns `None` if this node is a keeper.
+    /// Builds the room's roster, in which no device is marked as online yet. Returns `None` if this node is a
+    /// keeper.
     pub(in crate::engine::rooms::private) fn roster(&self, room: &Room, seen: &Sightings) -> Option<Roster> {
         let keys = self.member()?;
         let mut roster = self.roster_of(room, keys.roster(), &keys.newcomers, seen);
-        roster.devices.iter_mut().for_each(|device| device.name = self.name_of(&device.peer).cloned());
+        for device in &mut roster.devices {
+            device.name = self.name_of(&device.peer).cloned();
+        }
         Some(roster)
     }
 
@@ -73,8 +77,9 @@ impl Access {
         let keepers = self.keepers().flat_map(|invited| seen.keepers(invited.number()));
         devices.extend(keepers.map(|peer| seen.device(peer, Role::Keeper)));
         // An owner lists an expired invitation until it has closed it, so that it can be revoked.
-        let is_shown =
-            |invited: &&Invited| self.is_owner() || self.expiries.has_expired(invited.number()) != Some(true);
+        let is_shown = |invited: &&InvitationEntry| {
+            self.is_owner() || self.expiries.has_expired(invited.number()) != Some(true)
+        };
         let invitations = state.open_invitations().filter(is_shown).map(|invited| OpenInvitation {
             id: InvitationId(invited.number()),
             is_once: invited.is_once,
@@ -94,7 +99,7 @@ impl Access {
         }
     }
 
-    /// The recovery code's key, as the present notice states it.
+    /// Returns the recovery code's key, as the current notice states it.
     pub(crate) fn recovery_key(&self) -> Option<RecoveryKey> {
         let keys = self.member().filter(|keys| !keys.state.code.is_empty())?;
         Some(RecoveryKey { key: keys.state.code.clone(), is_verified: keys.state.code == keys.code_seal })
@@ -108,27 +113,28 @@ impl Access {
         self.lineage.code().is_some() && is_doubtful
     }
 
-    /// Who controls the room by the present notice. `None`: this node is a keeper.
+    /// Returns who controls the room according to the current notice, or `None` if this node is a keeper.
     pub(in crate::engine::rooms::private) fn ownership(&self) -> Option<Ownership> {
         Some(Ownership::new(&self.member()?.state, &self.lineage, &self.owner))
     }
 
-    /// Whether the roster has a peer, also as a newcomer or as removed.
+    /// Whether the roster has a peer, even as a newcomer or as removed.
     pub(crate) fn knows(&self, peer: &PeerId) -> bool {
         self.member()
             .is_some_and(|keys| keys.newcomers.contains_key(peer) || keys.roster().member(peer).is_some())
     }
 
-    /// Finds the keeper invitation whose key has signed a peer's [pass](Self::pass), and returns the invitation's number.
+    /// Finds the keeper invitation whose key has signed a peer's [pass](Self::pass), and returns the
+    /// invitation's number.
     pub(in crate::engine::rooms::private) fn keeper_by(
         &self,
         own: &PeerId,
         peer: &PeerId,
         proof: &[u8],
     ) -> Option<u32> {
-        let passed = self.passed(peer, own);
+        let pass_message = self.pass_message(peer, own);
         self.keepers()
-            .find(|invited| is_signed(&invited.sign, &passed, proof))
+            .find(|invited| is_signed(&invited.sign, &pass_message, proof))
             .map(|invited| invited.number())
     }
 }

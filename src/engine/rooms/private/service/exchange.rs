@@ -1,6 +1,8 @@
-//! The protocol by which two peers compare their notices of one private room, so that both end up with the newer one.
+//! The protocol by which two peers compare their notices of one private room, so that both end up with the
+//! newer one.
 //!
-//! - A *notice* is the room's signed state: its members, and its key sealed to each of them. *Revisions* order notices.
+//! - A *notice* is the room's signed state: its members, and its key sealed to each of them. *Revisions*
+//!   order notices.
 //! - The *lineage* is the chain of keys with which the owners have signed notices.
 //! - A *fork* is a notice that has lost against a concurrent one, and that an owner has yet to merge.
 //!
@@ -14,10 +16,11 @@
 //!
 //! The digest covers lineage and forks. If the digests differ, each side sends its notice, lineage and forks.
 //!
-//! A responder that does not know the room learns nothing, and ends the stream. Any peer that knows the room's ID gets the
-//! notice, which only its recipients can open.
+//! A responder that does not know the room learns nothing, and closes the stream. Any peer that knows the
+//! room's ID gets the notice, which only its recipients can open.
 //!
-//! [`Exchanges`] does the I/O, [`Question`] and [`Reply`] build the messages, and `notices.rs` acts on those that arrive.
+//! [`Exchanges`] does the I/O, [`Question`] and [`Reply`] build the messages, and `notices.rs` acts on those
+//! that arrive.
 
 use std::{io, sync::Arc, time::Instant};
 
@@ -33,7 +36,8 @@ use crate::{
         timeout::io_timeout,
     },
     engine::rooms::private::{
-        Access, access::News, keys::random, known::Known, limits, notice::Revision, sightings::Release,
+        Access, access::NoticeBundle, keys::random, known::KnownRoom, limits, notice::Revision,
+        sightings::Release,
     },
     net::{
         protocols::{Caller, Protocol, StreamEvent, Streams, frame},
@@ -43,7 +47,7 @@ use crate::{
 
 pub const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/notice/1.0.0");
 
-/// Bytes of a message with two notices and a lineage.
+/// Maximum bytes of an answer or a push: enough for two notices and a lineage.
 const ANSWER_BYTES: usize = 2 * limits::NOTICE_BYTES + limits::LINEAGE_BYTES + 512;
 
 /// Rate at which one peer may send requests.
@@ -106,7 +110,7 @@ pub struct Message {
     /// Random bytes of a request, so that strangers cannot link the hashes of one room.
     #[prost(bytes = "vec", tag = "1")]
     salt: Vec<u8>,
-    /// The room, as [`hash`] names it.
+    /// The salted [`hash`] of the room's ID.
     #[prost(bytes = "vec", tag = "2")]
     room_hash: Vec<u8>,
     /// This field and the next two are the [`Revision`] of the sender's notice.
@@ -119,10 +123,11 @@ pub struct Message {
     /// The sender's notice, if the receiver needs it.
     #[prost(bytes = "vec", tag = "6")]
     notice: Vec<u8>,
-    /// A signature that shows that the sender has the room's present key, or is a keeper. See [`Access::pass`].
+    /// A signature that shows that the sender has the room's present key, or is a keeper. See
+    /// [`Access::pass`].
     #[prost(bytes = "vec", tag = "7")]
     pub(super) proof: Vec<u8>,
-    /// The caller has a fork. An owner with 0.2 or 0.3 then asks back, and gets the fork in `lost`.
+    /// Whether the caller has a fork. An owner with 0.2 or 0.3 then asks back, and gets the fork in `lost`.
     #[prost(bool, tag = "8")]
     has_lost: bool,
     /// One fork, in an answer to an owner with 0.2 or 0.3.
@@ -137,7 +142,7 @@ pub struct Message {
     /// Some of the sender's forks, if the digests differ and the receiver is a member.
     #[prost(bytes = "vec", repeated, tag = "12")]
     forks: Vec<Vec<u8>>,
-    /// As an owner, the sender honours the terms of invitations. Nodes before 0.5 do not.
+    /// Whether the sender, as an owner, honours the terms of invitations. Nodes before 0.5 do not.
     #[prost(bool, tag = "13")]
     knows_terms: bool,
 }
@@ -147,10 +152,10 @@ impl Message {
         Message { room_hash, epoch, time, sender, proof, knows_terms: true, ..Message::default() }
     }
 
-    /// The notice in this message with its lineage and forks, or `None` if the message has no notice.
-    pub(super) fn news<'a>(&'a self, from: &'a PeerId) -> Option<News<'a>> {
+    /// Returns the notice in this message with its lineage and forks, or `None` if the message has no notice.
+    pub(super) fn news<'a>(&'a self, from: &'a PeerId) -> Option<NoticeBundle<'a>> {
         let Message { notice, lineage, forks, .. } = self;
-        (!notice.is_empty()).then_some(News { notice, lineage, forks, from: Some(from), settled: 0 })
+        (!notice.is_empty()).then_some(NoticeBundle { notice, lineage, forks, from: Some(from), settled: 0 })
     }
 
     /// Whether both senders know of lineages, and differ in theirs or in their forks.
@@ -182,12 +187,14 @@ impl Message {
     }
 }
 
-/// Names a room to peers that know its ID. Requests and answers differ in `role`, so that a stranger cannot echo the hash.
+/// Hashes a room's ID, so that only peers that know the ID recognise it. Requests and answers differ in
+/// `role`, so that a stranger cannot echo the hash.
 fn hash(role: &[u8], salt: &[u8], room: &RoomId) -> Vec<u8> {
     Sha256::new_with_prefix(role).chain_update(salt).chain_update(room).finalize().to_vec()
 }
 
-/// A random choice of forks for a member, together no larger than a notice may be. Later exchanges carry the others.
+/// Picks random forks to send to a member, together no larger than a notice may be. Later exchanges carry the
+/// others.
 fn forks_for(access: &Access, peer: &PeerId) -> Vec<Vec<u8>> {
     let mut forks = if access.lists(peer) { access.encode_forks() } else { Vec::new() };
     let mut bytes = 0;
@@ -200,7 +207,7 @@ fn forks_for(access: &Access, peer: &PeerId) -> Vec<Vec<u8>> {
 }
 
 impl Exchanges {
-    /// With `is_offered`, peers may open streams to this node.
+    /// Creates the protocol handler. Peers may open streams to this node only if `is_offered`.
     pub(super) fn new(streams: &Streams, is_offered: bool) -> Self {
         Exchanges {
             protocol: Protocol::new(streams, PROTOCOL, limits::NOTICE_EXCHANGES, is_offered),
@@ -232,7 +239,8 @@ impl Exchanges {
         });
     }
 
-    /// Reads the request on a new stream, which leads to [`Exchanged::Asked`]. Drops the stream if the caller asks too often.
+    /// Reads the request on a new stream, which leads to [`Exchanged::Asked`]. Drops the stream if the caller
+    /// asks too often.
     pub(super) fn accept(&mut self, caller: Caller, mut stream: Box<Stream>, now: Instant) {
         if !self.admit(caller.peer, now) {
             return;
@@ -252,16 +260,18 @@ impl Exchanges {
         PACE.admit_key(&mut self.paces, CONNECTIONS as usize, peer, now)
     }
 
-    /// Writes the answer. If this node needs the caller's notice, it then reads the push, which leads to [`Exchanged::Pushed`].
+    /// Writes the answer. If this node needs the caller's notice, it then reads the push, which leads to
+    /// [`Exchanged::Pushed`].
     pub(super) fn answer(&mut self, caller: Caller, request: &Message, reply: Reply, mut stream: Stream) {
         let Reply { room, answer } = reply;
         let expects_push = answer.needs_notice_of(request);
         let respond = async move {
             let exchange = async {
                 frame::write(&mut stream, &answer).await?;
-                match expects_push {
-                    true => frame::read(&mut stream, ANSWER_BYTES).await.map(Some),
-                    false => stream.close().await.map(|()| None),
+                if expects_push {
+                    frame::read(&mut stream, ANSWER_BYTES).await.map(Some)
+                } else {
+                    stream.close().await.map(|()| None)
                 }
             };
             match io_timeout(limits::NOTICE_TIMEOUT, exchange).await {
@@ -272,7 +282,7 @@ impl Exchanges {
         self.protocol.serve(caller, respond, Exchanged::Nothing);
     }
 
-    /// Has [`Self::ask`] queue its questions from now on, and open no streams.
+    /// Makes [`Self::ask`] queue its questions from now on, instead of opening streams.
     #[cfg(test)]
     pub(super) fn hold_questions(&mut self) {
         self.held = Some(Vec::new());
@@ -313,7 +323,7 @@ impl Reply {
 
 impl Question {
     /// Prepares a question about a room. Returns `None` if the system has no random numbers.
-    pub(super) fn new(own: &PeerId, peer: PeerId, name: &Room, known: &Known) -> Option<Self> {
+    pub(super) fn new(own: &PeerId, peer: PeerId, name: &Room, known: &KnownRoom) -> Option<Self> {
         debug_assert!(known.is_joined, "peers are not asked about a room that this node has left");
         let salt = random::<16>().ok()?;
         let access = known.access();
@@ -336,7 +346,8 @@ impl Question {
     /// Checks an answer. Returns the push, if the responder needs this node's notice.
     ///
     /// # Errors
-    /// [`io::ErrorKind::UnexpectedEof`] if the hash is wrong. Like a closed stream, that means that the peer does not know the room.
+    /// [`io::ErrorKind::UnexpectedEof`] if the hash is wrong. Like a closed stream, that means that the peer
+    /// does not know the room.
     pub(super) fn push_after(&self, answer: &Message) -> io::Result<Option<Message>> {
         if answer.room_hash != self.answer_hash {
             return Err(io::ErrorKind::UnexpectedEof.into());
@@ -359,7 +370,8 @@ impl Question {
         let answer: Message = frame::read(&mut stream, ANSWER_BYTES).await?;
         if let Some(push) = self.push_after(&answer)? {
             frame::write(&mut stream, &push).await?;
-            // Wait until the peer has read the push and ends the stream. An earlier next question would displace this exchange.
+            // Wait until the peer has read the push and closes the stream. A next question before that would
+            // displace this exchange.
             let _ = stream.read(&mut [0]).await;
         } else {
             stream.close().await?;
@@ -375,7 +387,7 @@ mod tests {
     use super::*;
     use crate::{
         base::model::Timestamp,
-        engine::rooms::private::{Identity, known::Entrance},
+        engine::rooms::private::{Identity, known::RoomStatus},
     };
 
     /// A question, and the answer of a peer that has the same notice.
@@ -383,7 +395,7 @@ mod tests {
         let (key, name) = (Keypair::generate_ed25519(), "den".parse().expect("a room"));
         let (own, peer) = (Identity { peer: key.public().to_peer_id(), key }, PeerId::random());
         let access = Access::found(&name, &own, Timestamp::from_ms(1_800_000_000_000)).expect("a new room");
-        let known = Known { is_joined: true, ..Known::new(Entrance::Open(Box::new(access))) };
+        let known = KnownRoom { is_joined: true, ..KnownRoom::new(RoomStatus::Open(Box::new(access))) };
         let question = Question::new(&own.peer, peer, &name, &known).expect("a salt");
         let reply = Reply::new(&peer, &own.peer, &question.request, known.access().expect("open"));
         (question, reply.answer)

@@ -1,20 +1,20 @@
-//! Exchanges of notices without streams, for tests in virtual time.
+//! Runs the exchanges of notices between two [`PrivateRooms`] without streams, for tests in virtual time.
 
 use std::{io, time::Instant};
 
 use super::PrivateRooms;
 
 impl PrivateRooms {
-    /// From now on [`Self::poll`] opens no streams: its questions wait for [`Self::exchange_with`].
+    /// Keeps [`Self::poll`] from opening streams. Its questions wait for [`Self::exchange_with`] instead.
     pub(super) fn stay_in_memory(&mut self) {
         self.exchanges.hold_questions();
     }
 
-    /// Does what the streams between two nodes would do, in both directions, for the questions that [`Self::poll`] has begun.
-    /// Returns whether there were any; then both nodes have to be polled again.
+    /// Does what the streams between two nodes would do, in both directions, for the questions that
+    /// [`Self::poll`] has begun. Returns whether there were any; then both nodes have to be polled again.
     ///
-    /// Both need [`Self::stay_in_memory`], and [`Self::on_peer`] for the other one. A question does not time out: it waits
-    /// for the next call, and [`Self::on_disconnected`] drops it.
+    /// Both need [`Self::stay_in_memory`], and [`Self::on_peer`] for the other one. A question does not time
+    /// out: it waits for the next call, and [`Self::on_disconnected`] drops it.
     pub(super) fn exchange_with(&mut self, other: &mut PrivateRooms, now: Instant) -> bool {
         self.put_questions(other, now) | other.put_questions(self, now)
     }

@@ -1,5 +1,6 @@
-//! The methods that make invitations and end the expired ones. The *terms* of an invitation are its lifetime and whether it
-//! works only once.
+//! The methods of [`PrivateRooms`] that create invitations and close the expired ones. The *terms* of an
+//! invitation are its lifetime, whether it works only once, and whether it is *ephemeral*, which means that
+//! its holders are members only until it expires.
 
 use std::time::Instant;
 
@@ -17,22 +18,22 @@ use crate::{
         api::{Refusal, roster::Device},
         rooms::private::{
             Change, ClockReading,
-            access::{News, seconds},
+            access::{NoticeBundle, seconds},
             invitation_id,
-            known::{Entrance, Known},
+            known::{KnownRoom, RoomStatus},
         },
     },
 };
 use libp2p::PeerId;
 
 impl PrivateRooms {
-    /// Makes an invitation for anybody, on the usual terms.
+    /// Creates an invitation for anybody, with the default terms.
     pub(crate) fn invite_to(&mut self, name: &Room, role: Role, time: Timestamp) -> Result<Secret, Refusal> {
         self.invite_on(name, role, None, Terms::default(), time)
     }
 
-    /// Makes an invitation. If this node has no name in the roster and its nickname is the person of `guest`, it also names
-    /// itself as a device of that person.
+    /// Makes an invitation. If this node has no name in the roster and its nickname is the person of `guest`,
+    /// it also names itself as a device of that person.
     pub(crate) fn invite_on(
         &mut self,
         name: &Room,
@@ -57,7 +58,9 @@ impl PrivateRooms {
             if features::MAINLINE.is_built {
                 secret.seed = amendment.invitation_seed().unwrap_or(secret.seed);
             }
-            own_name.iter().for_each(|name| amendment.name(&own, name, None));
+            if let Some(name) = &own_name {
+                amendment.name(&own, name, None);
+            }
             amendment.apply(&Change::Invite(secret.clone()), guest)?;
             amendment.set_terms(invitation_id(&secret)?, terms);
             Ok(())
@@ -65,17 +68,19 @@ impl PrivateRooms {
         Ok(secret)
     }
 
-    /// Frees the places of a room's ephemeral members that are not online.
+    /// Forgets a room's ephemeral members that are not online.
     pub(crate) fn release(&mut self, name: &Room, is_online: &dyn Fn(&PeerId) -> bool) {
-        if features::PRIVATE.is_built
-            && let Some(Known { entrance: Entrance::Open(access), sightings, .. }) = self.rooms.get_mut(name)
+        if let Some(KnownRoom { status: RoomStatus::Open(access), sightings, .. }) = self.rooms.get_mut(name)
         {
-            access.release(is_online).iter().for_each(|peer| sightings.forget(peer));
+            for peer in &access.release(is_online) {
+                sightings.forget(peer);
+            }
         }
     }
 
-    /// Ends the membership of those whose ephemeral invitation has expired. Returns the rooms in which a corrected clock has
-    /// made such an invitation valid again. `read_clock` is called only for rooms that have ephemeral invitations.
+    /// Ends the membership of those whose ephemeral invitation has expired. Returns the rooms in which a
+    /// corrected clock has made such an invitation valid again. `read_clock` is called only for rooms that
+    /// have ephemeral invitations.
     pub(crate) fn review_expiries(
         &mut self,
         read_clock: &dyn Fn() -> ClockReading,
@@ -83,8 +88,8 @@ impl PrivateRooms {
     ) -> Vec<Room> {
         let mut resumed = Vec::new();
         self.next_expiry = None;
-        for (name, Known { entrance, sightings, .. }) in self.rooms.iter_mut() {
-            let Entrance::Open(access) = entrance else { continue };
+        for (name, KnownRoom { status, sightings, .. }) in self.rooms.iter_mut() {
+            let RoomStatus::Open(access) = status else { continue };
             if !access.has_expiries() {
                 continue;
             }
@@ -104,7 +109,8 @@ impl PrivateRooms {
         resumed
     }
 
-    /// The other owners that this node has not seen with a release that honours the terms of invitations.
+    /// Returns the other owners that this node has not seen with a release that honours the terms of
+    /// invitations.
     pub(crate) fn owners_without_terms(&self, name: &Room) -> Vec<Device> {
         let (Some(known), Some(mut roster)) = (self.known(name), self.roster(name)) else {
             return Vec::new();
@@ -118,36 +124,40 @@ impl PrivateRooms {
         roster.devices
     }
 
-    /// Shortens the invitations that an owner has made under a fast clock, which could otherwise stay open for years. `time`
-    /// must come from a confirmed clock.
+    /// Shortens the invitations that an owner has made under a fast clock, which could otherwise stay open
+    /// for years. `time` must come from a confirmed clock.
     pub(crate) fn shorten_invitations(&mut self, time: Timestamp) {
         for name in self.rooms.names_of(&|known| known.is_joined && known.is_confirmed) {
             if let Some(notice) = self.get(&name).and_then(|access| access.shorten_invitations(time))
-                && let Some(event) = self.update(&name, News { notice: &notice, ..News::default() })
+                && let Some(event) =
+                    self.update(&name, NoticeBundle { notice: &notice, ..NoticeBundle::default() })
             {
                 self.on_update(&name, event, None);
             }
         }
     }
 
-    /// Keeps an invitation open until it is used, or until [`Self::shorten_invitations`] gives it a proper end.
+    /// Keeps an invitation open until it is used, or until [`Self::shorten_invitations`] gives it a proper
+    /// end.
     pub(crate) fn prolong_invitation(&mut self, name: &Room, id: InvitationId, time: Timestamp) {
         if let Some(notice) = self.get(name).and_then(|access| access.prolong_invitation(id, time))
-            && let Some(event) = self.update(name, News { notice: &notice, ..News::default() })
+            && let Some(event) =
+                self.update(name, NoticeBundle { notice: &notice, ..NoticeBundle::default() })
         {
             self.on_update(name, event, None);
         }
     }
 
-    /// Closes the invitations whose chosen lifetime has ended since the last poll. A lifetime may be a few seconds, so that
-    /// does not wait for [`Self::tidy`]. A sole owner has the latest notice, and does not wait for a member either.
+    /// Closes the invitations whose chosen lifetime has ended since the last poll. A lifetime may be a few
+    /// seconds, so this does not wait for [`Self::tidy`]. A sole owner has the latest notice, so it does not
+    /// wait for a member to confirm its key either.
     pub(super) fn end_lifetimes(&mut self, time: Timestamp) {
         let before = self.seconds;
         let now = seconds(time);
         if before == now {
             return;
         }
-        let is_due = |known: &Known| {
+        let is_due = |known: &KnownRoom| {
             let Some(access) = known.access().filter(|access| access.has_lifetime_ended(before, now)) else {
                 return false;
             };

@@ -1,6 +1,10 @@
-//! The file with the keys of the private rooms: when it is written, and whether it was damaged. `stored.rs` has its format.
+//! Loads the file with the keys of the private rooms, decides when to write it, and tracks whether it was
+//! damaged. `stored.rs` has its format.
 
-use std::{fmt::Display, time::Instant};
+use std::{
+    fmt::Display,
+    time::{Duration, Instant},
+};
 
 use smol::future;
 
@@ -12,23 +16,28 @@ use crate::{
     },
     engine::rooms::{
         Settings,
-        private::{Identity, known_rooms::KnownRooms, limits, stored},
+        private::{Identity, known_rooms::KnownRooms, stored},
     },
 };
 
+/// Minimum interval between writes to flash that only update last-seen times. A clean stop writes them, too.
+const SIGHTINGS_PACE: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// The file of private rooms, and its pending writes.
 #[derive(Default)]
 pub(super) struct KeyFile {
     file: StateFile,
-    /// The rooms have a change that has to be written at once.
+    /// Whether the rooms have a change that has to be written at once.
     is_unsaved: bool,
-    /// Devices were seen since the last write. Their last-seen times can wait.
+    /// Whether devices were seen since the last write. Their last-seen times can wait.
     has_activity: bool,
     /// Time from which that activity alone causes a write.
     activity_due: Option<Instant>,
     /// The result of the write for which a client waits.
     awaited: Option<Written>,
-    /// Why the file cannot be read, and what to do about its damage. See [`Self::doubt`].
+    /// Why the file cannot be read, for the user. See [`Self::doubt`].
     obstacle: Option<String>,
+    /// Advice for the user, if the file is damaged.
     damage: Option<String>,
     /// The room within whose record the file was truncated.
     truncated: Option<Room>,
@@ -37,16 +46,18 @@ pub(super) struct KeyFile {
 impl KeyFile {
     /// Reads the file. A damaged file is rewritten with the rooms that could be read.
     pub(super) fn open(settings: &Settings<'_>, own: &Identity) -> (Self, KnownRooms) {
-        // A node with another identity cannot open the rooms of this user, but must not take them for public ones.
-        let Some(path) = settings.private_file.filter(|_| features::PRIVATE.is_built && !settings.plain)
-        else {
+        if !features::PRIVATE.is_built || settings.plain {
             return Default::default();
-        };
+        }
+        let Some(path) = settings.private_file else { return Default::default() };
+        // Even a node with another identity reads the file. It cannot open this user's rooms, but must not
+        // mistake them for public ones.
         let (mut file, bytes) = StateFile::open(Some(path), stored::FILE_BYTES, &settings.faults);
         let obstacle = file.obstacle();
         if !settings.owns_files {
             file = match settings.state_key {
-                // The identity is temporary only because its key file cannot be opened, so writes fail with that reason.
+                // The identity is temporary only because its key file cannot be opened, so writes fail with
+                // that reason.
                 Some(key) if files::open(key).is_err() => {
                     StateFile::refusing(format!("this node cannot keep its key in '{}'", key.display()))
                 }
@@ -64,7 +75,8 @@ impl KeyFile {
         (KeyFile { file, obstacle, damage, truncated, ..KeyFile::default() }, rooms)
     }
 
-    /// Returns whether the file has just become readable. Its rooms then replace those with the same names or IDs.
+    /// Loads the file if it has just become readable, and returns whether it has. Its rooms replace those
+    /// with the same names or IDs.
     pub(super) fn take_returned(&mut self, all: &mut KnownRooms, own: &Identity) -> bool {
         let Some(bytes) = self.file.take_returned() else { return false };
         let (rooms, is_whole, truncated) =
@@ -85,7 +97,7 @@ impl KeyFile {
         &self.file
     }
 
-    /// A sentence for the user, if the file may have had rooms that could not be read.
+    /// Returns a warning for the user, if the file may have had rooms that could not be read.
     pub(super) fn doubt(&self) -> Option<&str> {
         self.obstacle.as_deref().or(self.damage.as_deref())
     }
@@ -98,23 +110,25 @@ impl KeyFile {
         self.is_unsaved
     }
 
-    /// Has the next [`Self::store`] write the file.
+    /// Makes the next [`Self::store`] write the file.
     pub(super) fn on_change(&mut self) {
         self.is_unsaved = true;
     }
 
-    /// Notes that a device was seen. That alone is written once in [`limits::SIGHTINGS_PACE`] at most.
+    /// Records that a device was seen. That alone causes at most one write per [`SIGHTINGS_PACE`].
     pub(super) fn on_activity(&mut self) {
         self.has_activity = true;
     }
 
     pub(super) fn poll(&mut self, now: Instant) {
         debug_assert!(self.has_activity || self.activity_due.is_none(), "a write clears the deadline");
-        self.is_unsaved |=
-            self.has_activity && *self.activity_due.get_or_insert(now + limits::SIGHTINGS_PACE) <= now;
+        if self.has_activity {
+            let due = *self.activity_due.get_or_insert(now + SIGHTINGS_PACE);
+            self.is_unsaved |= due <= now;
+        }
     }
 
-    /// Begins a write if the rooms have changed.
+    /// Starts a write if the rooms have changed.
     pub(super) fn store(&mut self, rooms: &KnownRooms) {
         if features::PRIVATE.is_built && std::mem::take(&mut self.is_unsaved) {
             self.has_activity = false;
@@ -130,7 +144,7 @@ impl KeyFile {
         self.file.flush().await;
     }
 
-    /// Notes that a client waits for the writes that have begun.
+    /// Records that a client waits for the pending writes.
     pub(super) fn await_write(&mut self) {
         self.awaited = Some(self.file.written());
     }
@@ -160,7 +174,7 @@ mod tests {
 
     #[test]
     fn further_activity_does_not_postpone_the_write() {
-        let (mut file, start, pace) = (KeyFile::default(), Instant::now(), limits::SIGHTINGS_PACE);
+        let (mut file, start, pace) = (KeyFile::default(), Instant::now(), SIGHTINGS_PACE);
         for (now, is_due) in [(start, false), (start + pace / 2, false), (start + pace, true)] {
             file.on_activity();
             file.poll(now);

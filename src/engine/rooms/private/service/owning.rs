@@ -1,4 +1,5 @@
-//! What owners do to a room, and the holder of its recovery code.
+//! The methods of [`PrivateRooms`] for owners, who change a room by issuing a new signed notice, and for the
+//! holder of the room's *recovery code*, a secret that makes any node an owner.
 
 use libp2p::PeerId;
 
@@ -15,14 +16,18 @@ use crate::{
         api::{Refusal, roster::Roster},
         rooms::private::{
             Access, Amendment, Change, Denied,
-            access::News,
+            access::NoticeBundle,
             keys::{CodeKeys, random},
-            known::{Known, Lock},
+            known::{ClosedRoom, KnownRoom},
             limits,
         },
     },
 };
 
+/// Number of successions that owners leave unused, so that they can still end a dispute.
+const SPARE_SUCCESSIONS: usize = 4;
+
+/// A function that applies changes to the next notice.
 type Edit<'a> = &'a mut dyn FnMut(&mut Amendment<'_>) -> Result<(), Denied>;
 
 impl PrivateRooms {
@@ -31,12 +36,13 @@ impl PrivateRooms {
         self.edit(name, time, &mut |amendment| amendment.apply(change, None))
     }
 
-    /// The same for several changes in one notice.
+    /// Like [`Self::amend`], for several changes in one notice.
     pub(crate) fn edit(&mut self, name: &Room, time: Timestamp, edit: Edit<'_>) -> Result<(), Refusal> {
         self.owned(name)?;
         self.issue(name, time, edit)
     }
 
+    /// Creates a room's first recovery code.
     pub(crate) fn make_code(&mut self, name: &Room, time: Timestamp) -> Result<RecoveryCode, Refusal> {
         let access = self.owned(name)?;
         if access.lineage.code().is_some() || access.recovery_key().is_some() {
@@ -49,7 +55,7 @@ impl PrivateRooms {
         Ok(code)
     }
 
-    /// How the recovery codes of the known rooms begin.
+    /// Returns how the recovery codes of the known rooms begin.
     pub(crate) fn code_heads(&self) -> Vec<Head> {
         self.rooms
             .iter()
@@ -58,7 +64,8 @@ impl PrivateRooms {
             .collect()
     }
 
-    /// Checks a code, or asks peers for its room if this node never could read that.
+    /// Checks a recovery code. If this node has never been able to read the code's room, it asks peers for
+    /// the room.
     pub(crate) fn open_by_code(&mut self, name: &Room, code: &RecoveryCode) -> Result<(), Refusal> {
         if let Some(other) =
             self.rooms.names_of(&|known| *known.id() == code.room).pop().filter(|other| other != name)
@@ -68,16 +75,20 @@ impl PrivateRooms {
             )));
         }
         let known = self.known(name);
-        if known.and_then(Known::last_access).is_some_and(|access| !access.is_keeper()) {
+        if known.and_then(KnownRoom::last_access).is_some_and(|access| !access.is_keeper()) {
             return self.check_code(name, code).map(drop);
         }
         if known.is_some_and(|known| *known.id() != code.room && !known.is_lost()) {
             return Err(Refusal::Private(format!("that code is of another room than '{name}'")));
         }
-        self.lock(name, Lock::of_code(code.room, &CodeKeys::new(code).map_err(|e| refusal(e.into()))?))
+        self.add_closed(
+            name,
+            ClosedRoom::of_code(code.room, &CodeKeys::new(code).map_err(|e| refusal(e.into()))?),
+        )
     }
 
-    /// Makes this node an owner. `devices`: those to remove, and those to pardon. Returns the next code, if it `renews_code`.
+    /// Makes this node an owner with the recovery code. `devices` has the devices to remove, and the removed
+    /// devices to admit again. If `renews_code`, it also replaces the code, and returns the new one.
     pub(crate) fn recover(
         &mut self,
         name: &Room,
@@ -98,15 +109,15 @@ impl PrivateRooms {
         Ok(next.map(|(code, _)| code))
     }
 
-    /// Whether a code is bound to the first key of its room. A code of 0.4 is not.
+    /// Whether a code is bound to the first key of its room. A code that 0.4 has made is not.
     pub(crate) fn is_code_bound(&self, name: &Room, code: &RecoveryCode) -> bool {
-        let access = self.known(name).and_then(Known::last_access);
+        let access = self.known(name).and_then(KnownRoom::last_access);
         access
             .zip(CodeKeys::new(code).ok())
             .is_some_and(|(access, keys)| access.lineage.bound_root(&keys.reader).is_some())
     }
 
-    /// The roster that [`Self::recover`] would make.
+    /// Returns the roster that [`Self::recover`] would produce.
     pub(crate) fn roster_after_recovery(
         &self,
         name: &Room,
@@ -114,13 +125,13 @@ impl PrivateRooms {
         devices: [&[PeerId]; 2],
         time: Timestamp,
     ) -> Result<Roster, Refusal> {
-        let ((_, keys), (known, mut amendment)) =
-            (self.check_code(name, code)?, self.begin_amendment(name, time)?);
+        let (_, keys) = self.check_code(name, code)?;
+        let (known, mut amendment) = self.begin_amendment(name, time)?;
         amendment.recover(&keys, devices).map_err(refusal)?;
         Ok(self.with_presence(amendment.roster(name, &known.sightings)))
     }
 
-    /// A room that this node can change.
+    /// Returns the access to a room, if this node may change the room as an owner.
     pub(crate) fn owned(&self, name: &Room) -> Result<&Access, Refusal> {
         if !features::PRIVATE.is_built {
             return Err(Refusal::NotPrivate(name.clone()));
@@ -136,13 +147,14 @@ impl PrivateRooms {
 
     /// Whether an owner can be removed without the recovery code.
     pub(crate) fn may_succeed(&self, name: &Room) -> bool {
-        self.get(name).is_some_and(|access| access.lineage.free_successions() > limits::SPARE_SUCCESSIONS)
+        self.get(name).is_some_and(|access| access.lineage.free_successions() > SPARE_SUCCESSIONS)
     }
 
-    /// The keys of the room's present code. They are derived anew, so a recovery repairs a link with a wrong X25519 key.
+    /// Checks that `code` is the room's current code, and returns its keys. They are derived anew, so a
+    /// recovery repairs a link with a wrong X25519 key.
     fn check_code(&self, name: &Room, code: &RecoveryCode) -> Result<(&Access, CodeKeys), Refusal> {
         let access =
-            self.known(name).and_then(Known::last_access).ok_or_else(|| Refusal::Closed(name.clone()))?;
+            self.known(name).and_then(KnownRoom::last_access).ok_or_else(|| Refusal::Closed(name.clone()))?;
         let is_present =
             |keys: &CodeKeys| access.lineage.code().is_some_and(|present| present.to == keys.key);
         let keys = CodeKeys::new(code).ok().filter(is_present).ok_or_else(|| {
@@ -158,12 +170,13 @@ impl PrivateRooms {
         Ok((access, keys.bind(root).map_err(|e| refusal(e.into()))?))
     }
 
-    fn begin_amendment(&self, name: &Room, time: Timestamp) -> Result<(&Known, Amendment<'_>), Refusal> {
+    fn begin_amendment(&self, name: &Room, time: Timestamp) -> Result<(&KnownRoom, Amendment<'_>), Refusal> {
         let known = self.known(name).ok_or_else(|| Refusal::NotPrivate(name.clone()))?;
         let access = known.last_access().ok_or_else(|| Refusal::Closed(name.clone()))?;
         Ok((known, access.amend(&self.own, time, &|peer| known.sightings.nick(peer)).map_err(refusal)?))
     }
 
+    /// Issues a notice with the changes of `edit`, applies it to the room, and offers it to the peers.
     fn issue(&mut self, name: &Room, time: Timestamp, edit: Edit<'_>) -> Result<(), Refusal> {
         let (_, mut amendment) = self.begin_amendment(name, time)?;
         edit(&mut amendment).map_err(refusal)?;
@@ -176,7 +189,9 @@ impl PrivateRooms {
         let notice = &issued.notice;
         let lineage = &issued.lineage;
         let settled = issued.settled;
-        if let Some(event) = self.update(name, News { notice, lineage, settled, ..News::default() }) {
+        if let Some(event) =
+            self.update(name, NoticeBundle { notice, lineage, settled, ..NoticeBundle::default() })
+        {
             self.on_update(name, event, None);
         }
         Ok(())
