@@ -109,7 +109,8 @@ define Build/Prepare
 	mkdir -p $(PKG_BUILD_DIR)
 	$(CP) $(CURDIR)/../../Cargo.toml $(CURDIR)/../../Cargo.lock $(CURDIR)/../../src $(CURDIR)/../../tests \
 		$(CURDIR)/../../bench $(CURDIR)/../../cross $(CURDIR)/../../browser $(CURDIR)/../../build.rs \
-		$(CURDIR)/../../examples $(CURDIR)/../../LICENSE-MIT $(CURDIR)/../../LICENSE-APACHE $(PKG_BUILD_DIR)/
+		$(CURDIR)/../../crates $(CURDIR)/../../examples $(CURDIR)/../../LICENSE-MIT $(CURDIR)/../../LICENSE-APACHE \
+		$(PKG_BUILD_DIR)/
 endef
 
 # Making the member page takes npm and the network, so it is packed only if the source folder has it.

@@ -12,13 +12,13 @@ use crate::tidy::{blank, read};
 /// The folders of `src/`, from the top. A module imports from its own folder, without a circle, and from those below.
 const LAYERS: [&str; 6] = ["compat", "app", "embed", "engine", "net", "base"];
 
-/// The parts of `base::model` that say nothing of rooms, so that `net` may use them.
-const PLAIN_MODEL: [&str; 3] = ["limits", "spans", "spelling"];
+/// The folders of `crates/`. Cargo keeps their dependencies pointing down, so only circles within each are looked for.
+const CRATES: [&str; 3] = ["base", "gossip", "net"];
 
 /// The parts of `engine` that may see the whole `Config`. Subsystems get their own settings.
 const CONFIGURED: [&str; 3] = ["node", "settings", "state_dir"];
 
-/// The names in a path from the crate's root.
+/// The names in a path from the crate's root. For another crate than the main one, the first is that crate's name.
 type Path = Vec<String>;
 
 struct Import {
@@ -43,6 +43,7 @@ struct File {
 static FILES: LazyLock<Vec<File>> = LazyLock::new(|| {
     let mut files = Vec::new();
     let mut unread = vec![(Path::new(), "src/lib.rs".to_owned())];
+    unread.extend(CRATES.map(|name| (vec![format!("warren_{name}")], format!("crates/{name}/src/lib.rs"))));
     while let Some((module, path)) = unread.pop() {
         let file = File::parse(&path, module, &read(&path));
         for (name, child) in &file.children {
@@ -94,21 +95,27 @@ fn an_import_from_a_higher_layer_is_named() {
 
 #[test]
 fn a_released_path_is_no_way_around_the_layers() {
-    let fault = first_fault("src/net/nat.rs", "use crate::rooms::Rooms;");
+    let fault = first_fault("src/engine/peering.rs", "use crate::rooms::Rooms;");
     assert!(fault.contains("by a path of lib.rs"), "{fault}");
 }
 
 #[test]
 fn networking_knows_no_rooms() {
-    let fault = first_fault("src/net/gossip.rs", "use crate::base::model::Room;");
-    assert!(fault.contains("knows nothing of rooms"), "{fault}");
+    for (name, allowed) in [("base", &[][..]), ("gossip", &["warren-base"]), ("net", &["warren-base"])] {
+        let manifest = read(&format!("crates/{name}/Cargo.toml"));
+        let dependencies = manifest.split("\n[dependencies]\n").nth(1).expect("a table");
+        let lines = dependencies.lines().take_while(|line| !line.starts_with('['));
+        let names = lines.filter_map(|line| line.split(['.', ' ']).next());
+        let own: Vec<&str> = names.filter(|name| name.starts_with("warren")).collect();
+        assert_eq!(own, allowed, "{name}");
+    }
 }
 
 #[test]
 fn a_circle_is_named_with_its_imports() {
     for (file, line, import) in [
-        ("src/base/delay.rs", "use super::timeout;", "base::timeout"),
-        ("src/net/nat/stun/rate.rs", "use crate::net::nat::hole_punch::udp;", "net::nat::hole_punch::udp"),
+        ("crates/base/src/delay.rs", "use super::timeout;", "warren_base::timeout"),
+        ("crates/net/src/nat/stun/rate.rs", "use crate::nat::hole_punch::udp;", "warren_net::nat::hole_punch::udp"),
         // By way of the folder that has both.
         (
             "src/engine/rooms/history/log.rs",
@@ -207,7 +214,7 @@ impl<'a> Library<'a> {
     }
 
     fn faults(&self) -> Vec<String> {
-        let unplaced = self.modules.iter().filter(|module| module.len() == 1 && layer(module).is_none());
+        let unplaced = self.modules.iter().filter(|module| module.len() == 1 && layer(module).is_none() && !is_in_crates(module));
         let mut faults: Vec<String> =
             unplaced.map(|module| format!("move the module {} into one of {LAYERS:?}", module[0])).collect();
         // Between two modules of one folder, with the first import that makes each.
@@ -234,19 +241,20 @@ fn layer(path: &[String]) -> Option<usize> {
     LAYERS.iter().position(|name| path.first().is_some_and(|top| top == name))
 }
 
+fn is_in_crates(path: &[String]) -> bool {
+    path.first().is_some_and(|top| top.starts_with("warren_"))
+}
+
 /// Why a module may not import something.
 fn objection(from: &[String], target: &[String]) -> Option<&'static str> {
     let is_among =
         |name: Option<&String>, names: [&str; 3]| name.is_some_and(|name| names.contains(&&**name));
-    if layer(target).is_none() {
+    if is_in_crates(from) {
+        None
+    } else if layer(target).is_none() {
         Some(" by a path of lib.rs; name its folder")
     } else if layer(target) < layer(from) {
         Some(" from a folder above its own")
-    } else if from[0] == "net"
-        && target.get(..2)? == ["base", "model"]
-        && !is_among(target.get(2), PLAIN_MODEL)
-    {
-        Some(", but networking knows nothing of rooms")
     } else if from[0] == "engine"
         && target == ["engine", "settings", "Config"]
         && !is_among(from.get(1), CONFIGURED)
@@ -280,7 +288,7 @@ fn circle(arrows: &Arrows<'_>, start: &[String]) -> Option<String> {
 /// The modules that a file declares in any build, with their files.
 fn children(file: &str, source: &str, code: &str) -> Vec<(String, String)> {
     let (lines, dir) = (source.lines().collect::<Vec<_>>(), file.rsplit_once('/').expect("in src").0);
-    let own_dir = if file == "src/lib.rs" { dir } else { file.trim_end_matches(".rs") };
+    let own_dir = if file.ends_with("src/lib.rs") { dir } else { file.trim_end_matches(".rs") };
     let mut children = Vec::new();
     for (at, line) in code.lines().enumerate() {
         let words: Vec<&str> = line.split_whitespace().collect();
@@ -350,7 +358,7 @@ fn absolute(module: &Path, path: &[&str]) -> Path {
     let mut target = module.clone();
     for name in path {
         match *name {
-            "crate" => target.clear(),
+            "crate" => target.truncate(usize::from(is_in_crates(module))),
             "super" => _ = target.pop(),
             name => target.push(name.into()),
         }

@@ -11,7 +11,10 @@ use std::{
 /// Lines of a function, its signature and braces included: a screen.
 const FUNCTION_LINES: usize = 80;
 
-/// Lines of `src/` that ask for a Cargo feature.
+/// The folders with the code of the product.
+const PRODUCT: [&str; 2] = ["src", "crates"];
+
+/// Lines of the product that ask for a Cargo feature.
 const FEATURE_GATES: usize = 200;
 
 /// The options that the help of each subcommand must list, read from the source.
@@ -84,7 +87,7 @@ fn the_readme_names_all_of_the_json_schema() {
 
 #[test]
 fn no_source_has_unfinished_code() {
-    for (path, code) in sources(&["src", "tests", "bench"]) {
+    for (path, code) in sources(&["src", "crates", "tests", "bench"]) {
         for word in ["dbg!", "todo!", "unimplemented!", "FIXME", "XXX"] {
             assert!(!code.contains(word), "{path} contains {word}");
         }
@@ -93,9 +96,9 @@ fn no_source_has_unfinished_code() {
 
 #[test]
 fn nothing_unwraps_outside_of_tests() {
-    for (path, code) in sources(&["src"]) {
+    for (path, code) in sources(&PRODUCT) {
         let code = code.split("#[cfg(test)]\nmod tests {").next().expect("what comes before the tests");
-        if !path.ends_with("/tests.rs") && !path.contains("/tests/") {
+        if !is_for_tests(&path) && !path.contains("/examples/") {
             for word in [".unwrap()", ".expect(", ".unwrap_unchecked("] {
                 assert!(!code.contains(word), "{path} contains {word}");
             }
@@ -106,7 +109,7 @@ fn nothing_unwraps_outside_of_tests() {
 /// The macros of the crate `log` would take the module's path as the target, which is not the released one.
 #[test]
 fn log_lines_have_their_released_targets() {
-    for (path, code) in sources(&["src"]) {
+    for (path, code) in sources(&PRODUCT) {
         for word in ["log::error!", "log::warn!", "log::info!", "log::debug!", "log::trace!"] {
             assert!(!code.contains(word), "{path} contains {word}; use the macros of base/logs.rs");
         }
@@ -116,7 +119,7 @@ fn log_lines_have_their_released_targets() {
 /// MIPS has no atomics of 64 bits, and only `.ci/nightly` and a release build for it.
 #[test]
 fn no_source_needs_atomics_of_64_bits() {
-    for (path, code) in sources(&["src"]) {
+    for (path, code) in sources(&PRODUCT) {
         for word in ["AtomicU64", "AtomicI64"] {
             assert!(!code.contains(word), "{path} contains {word}");
         }
@@ -126,9 +129,9 @@ fn no_source_needs_atomics_of_64_bits() {
 /// These panic when a write fails, or when the system refuses a thread.
 #[test]
 fn nothing_prints_or_starts_threads_without_a_result() {
-    for (path, code) in sources(&["src"]) {
+    for (path, code) in sources(&PRODUCT) {
         let code = code.split("#[cfg(test)]\nmod tests {").next().expect("what comes before the tests");
-        if !path.ends_with("/tests.rs") && !path.contains("/tests/") {
+        if !is_for_tests(&path) && !path.contains("/examples/") {
             for word in ["print!(", "println!(", "thread::spawn("] {
                 assert!(!code.contains(word), "{path} contains {word}");
             }
@@ -151,7 +154,7 @@ fn the_program_does_not_use_the_interface_of_0_2() {
 
 #[test]
 fn functions_stay_short() {
-    for (path, code) in sources(&["src", "tests", "bench"]) {
+    for (path, code) in sources(&["src", "crates", "tests", "bench"]) {
         // The items of a release are a list that a program wrote, one a line.
         if path.starts_with("tests/released/rust/") && read(&path).starts_with("//! @generated") {
             continue;
@@ -162,21 +165,30 @@ fn functions_stay_short() {
     }
 }
 
+/// A limit is a constant in a `limits.rs`, or a number or duration at the top level of another file.
 #[test]
 fn every_limit_has_a_reason_and_is_used() {
-    let files = sources(&["src"]).into_iter().map(|(path, _)| path);
-    let is_live = |path: &String| path.ends_with("/limits.rs") && !path.starts_with("src/compat");
-    let limits: String = files.filter(is_live).map(|path| read(&path)).collect();
-    let lines: Vec<&str> = limits.lines().map(str::trim).filter(|line| !line.starts_with("#[")).collect();
-    let code: String = sources(&["src"]).into_iter().map(|(_, code)| code).collect();
+    let code: String = sources(&PRODUCT).into_iter().map(|(_, code)| code).collect();
     let mut uses: BTreeMap<&str, usize> = BTreeMap::new();
     words(&code).for_each(|word| *uses.entry(word).or_default() += 1);
     let mut bounds = 0;
-    for (i, line) in lines.iter().enumerate() {
-        let Some(name) = constant_in(line) else { continue };
-        assert!(i > 0 && lines[i - 1].starts_with("///"), "limits.rs: {name} has no doc comment");
-        assert!(uses.get(name).is_some_and(|uses| *uses > 1), "limits.rs: {name} bounds nothing");
-        bounds += 1;
+    for (path, _) in sources(&PRODUCT) {
+        if path.starts_with("src/compat") || is_for_tests(&path) {
+            continue;
+        }
+        let source = read(&path);
+        let lines: Vec<&str> = source.lines().filter(|line| !line.trim().starts_with("#[")).collect();
+        let is_list = path.ends_with("/limits.rs");
+        for (i, line) in lines.iter().enumerate() {
+            let Some(name) = constant_in(if is_list { line.trim() } else { line }) else { continue };
+            let has_reason = i > 0 && lines[i - 1].trim().starts_with("///");
+            let is_amount = [": Duration =", ": usize =", ": Rate ="].iter().any(|kind| line.contains(kind));
+            if is_list || is_amount {
+                assert!(has_reason, "{path}: {name} has no doc comment");
+                assert!(uses.get(name).is_some_and(|uses| *uses > 1), "{path}: {name} bounds nothing");
+                bounds += 1;
+            }
+        }
     }
     assert!(bounds > 1300, "this test sees only {bounds} limits");
 }
@@ -193,6 +205,14 @@ fn a_constant_is_seen_whatever_its_visibility() {
 
 #[test]
 fn every_feature_is_documented() {
+    for name in ["base", "gossip", "net"] {
+        let manifest = read(&format!("crates/{name}/Cargo.toml"));
+        let lines = manifest.lines().skip_while(|line| *line != "[features]");
+        let lines: Vec<&str> = lines.take_while(|line| !line.is_empty()).collect();
+        for pair in lines.windows(2).filter(|pair| !pair[1].starts_with('#') && !pair[1].starts_with("default")) {
+            assert!(pair[0].starts_with("# "), "warren-{name} says nothing of the feature {}", pair[1]);
+        }
+    }
     let manifest = read("Cargo.toml");
     let features = manifest.split("\n[features]\n").nth(1).expect("features");
     let features: Vec<&str> = features.split("\n[").next().expect("their end").lines().collect();
@@ -214,9 +234,8 @@ fn every_feature_is_documented() {
 fn features_are_gated_at_the_edges_of_modules() {
     // The constants; the fields of a derived behaviour and their events; the allocator; a file that `build.rs` makes.
     let exceptions = ["/features.rs", "/node/behaviour.rs", "/node/events.rs", "/heap.rs", "/peer_page.rs"];
-    let (features, mut count) = (cargo_features(), 0);
-    let brings_crate = |name: &&str| features[*name].iter().any(|part| part.contains([':', '/']));
-    for (path, _) in sources(&["src"]) {
+    let mut count = 0;
+    for (path, _) in sources(&PRODUCT) {
         let source = read(&path);
         let lines: Vec<&str> = source.lines().map(str::trim).collect();
         let mut is_exempt =
@@ -225,22 +244,22 @@ fn features_are_gated_at_the_edges_of_modules() {
             let names = gated_by(line);
             count += usize::from(!names.is_empty());
             is_exempt |= path.contains("/tests/") || *line == "mod tests {";
-            if is_exempt || names.is_empty() || names.contains(&"fuzzing") || !line.starts_with("#[") {
+            if is_exempt || names.is_empty() || names.iter().any(|name| ["fuzzing", "testing"].contains(name)) || !line.starts_with("#[") {
                 continue;
             }
             let item = lines[at..].iter().find(|line| !line.starts_with("#[")).expect("an item");
             let is_edge = words(item).any(|word| word == "mod" || word == "use");
-            let is_needed = item.starts_with("mod tests") || names.iter().all(brings_crate);
+            let is_needed = item.starts_with("mod tests") || names.iter().all(|name| brings_crate(&manifest_of(&path), name));
             assert!(is_edge && is_needed, "{path}:{}: use an `if` on a constant of `features`", at + 1);
         }
     }
-    assert!((50..=FEATURE_GATES).contains(&count), "src/ has {count} lines that ask for a feature");
+    assert!((50..=FEATURE_GATES).contains(&count), "the product has {count} lines that ask for a feature");
 }
 
 /// The default features include no alias, so code or a test behind one would never be built.
 #[test]
 fn nothing_asks_for_an_alias() {
-    let mut known = cargo_features().remove("default").expect("a list");
+    let mut known = cargo_features("Cargo.toml").remove("default").expect("a list");
     known.extend(["default", "fuzzing", "libp2p-log", "member-page"].map(String::from));
     for (path, _) in sources(&["src", "tests/it", "tests/library", "tests/nat", "tests/transport"]) {
         for name in read(&path).lines().flat_map(gated_by) {
@@ -258,7 +277,7 @@ fn each_released_feature_gives_what_it_gave() {
         relay-server; requests control; stun quic; transfers; web; websocket web; webtransport web quic";
     let others = "fuzzing quic stun; libp2p-log; member-page; minimal; \
         router autonat control dns mainline mdns pairing private quic stun";
-    let features = cargo_features();
+    let features = cargo_features("Cargo.toml");
     for row in released.split("; ").chain(others.split("; ")) {
         let (mut on, mut rest) = (BTreeSet::new(), Vec::from_iter(row.split(' ').next()));
         while let Some(name) = rest.pop() {
@@ -292,7 +311,7 @@ fn no_file_contains_a_path_of_one_machine() {
 /// A test that lacks something has `#[ignore = "needs ..."]`, and fails if it is run without it.
 #[test]
 fn no_test_passes_because_it_cannot_run() {
-    for (path, _) in sources(&["src", "tests", "bench"]) {
+    for (path, _) in sources(&["src", "crates", "tests", "bench"]) {
         let source = read(&path);
         let is_all_tests = path.ends_with("/tests.rs") || path.split('/').any(|name| name == "tests");
         let tests = source.split_once("#[cfg(test)]\nmod tests {").map_or("", |(_, tests)| tests);
@@ -359,7 +378,7 @@ struct Test {
 
 fn tests() -> Vec<Test> {
     let mut tests = Vec::new();
-    for (path, _) in sources(&["src", "tests", "bench", "cross"]) {
+    for (path, _) in sources(&["src", "crates", "tests", "bench", "cross"]) {
         let source = read(&path);
         for (at, _) in source.match_indices("#[test]\n") {
             let indent = source[..at].len() - source[..at].trim_end_matches(' ').len();
@@ -379,9 +398,33 @@ fn tests() -> Vec<Test> {
     tests
 }
 
-/// The features in `Cargo.toml`, each with what it turns on.
-fn cargo_features() -> BTreeMap<String, Vec<String>> {
-    let manifest = read("Cargo.toml");
+/// Whether a file has only tests and their helpers.
+fn is_for_tests(path: &str) -> bool {
+    path.ends_with("/tests.rs") || path.ends_with("/testing.rs") || path.contains("/tests/")
+}
+
+/// The manifest of the crate that a source file belongs to.
+fn manifest_of(path: &str) -> String {
+    match path.strip_prefix("crates/").and_then(|rest| rest.split_once('/')) {
+        Some((name, _)) => format!("crates/{name}/Cargo.toml"),
+        None => "Cargo.toml".into(),
+    }
+}
+
+/// Whether a feature adds another project's code, in its own crate or in one of `crates/`.
+fn brings_crate(manifest: &str, feature: &str) -> bool {
+    cargo_features(manifest)[feature].iter().any(|part| match part.split_once('/') {
+        Some((package, feature)) => match package.strip_prefix("warren-") {
+            Some(name) => brings_crate(&format!("crates/{name}/Cargo.toml"), feature),
+            None => true,
+        },
+        None => part.starts_with("dep:"),
+    })
+}
+
+/// The features in a manifest, each with what it turns on.
+fn cargo_features(manifest: &str) -> BTreeMap<String, Vec<String>> {
+    let manifest = read(manifest);
     let lines = manifest.lines().skip_while(|line| *line != "[features]").skip(1);
     let rows = lines.take_while(|line| !line.starts_with('[')).filter_map(|line| line.split_once(" = ["));
     rows.map(|(name, list)| (name.into(), list.split('"').skip(1).step_by(2).map(String::from).collect()))
@@ -424,7 +467,7 @@ fn sources(dirs: &[&str]) -> Vec<(String, String)> {
 
 fn read_sources() -> Vec<(String, String)> {
     let mut files = Vec::new();
-    let mut dirs = Vec::from(["src", "tests", "bench", "cross"].map(|dir| root().join(dir)));
+    let mut dirs = Vec::from(["src", "crates", "tests", "bench", "cross"].map(|dir| root().join(dir)));
     while let Some(dir) = dirs.pop() {
         for entry in fs::read_dir(&dir).unwrap_or_else(|e| panic!("{}: {e}", dir.display())) {
             let path = entry.expect("an entry").path();

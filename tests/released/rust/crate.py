@@ -43,6 +43,10 @@ FOREIGN_MODULES = {
 }
 PRELUDE = {"Box", "Clone", "Copy", "Default", "Eq", "From", "Future", "Iterator", "Option", "Ord", "PartialEq"}
 PRELUDE |= {"PartialOrd", "Send", "String", "Sync", "Unpin", "Vec"}
+# The fields of rustdoc's JSON that hold IDs of items.
+KEYS_OF_IDS = {"fields", "id", "implementations", "impls", "items", "tuple", "variants"}
+# More than a crate's document has.
+IDS_PER_CRATE = 10_000_000
 
 
 class Unnameable(Exception):
@@ -50,17 +54,56 @@ class Unnameable(Exception):
 
 
 def document(checkout: Path) -> Json:
-    """Runs rustdoc with the default features, for hidden items too."""
+    """Runs rustdoc with the default features, for hidden items too. The items of `crates/` are added to the library's."""
     cargo = os.environ.get("CARGO", "cargo")
-    options = ["-Zunstable-options", "--output-format=json", "--document-hidden-items"]
+    packages = ["warren", *(f"warren-{folder.name}" for folder in sorted(checkout.glob("crates/*")))]
+    environment = {
+        "RUSTDOC": str(Path(__file__).resolve().with_name("rustdoc")),
+        "RUSTDOCFLAGS": "-Zunstable-options --output-format=json --document-hidden-items",
+    }
     subprocess.run(
-        [cargo, "rustdoc", "--quiet", "--locked", "--lib", "--", *options],
+        [cargo, "doc", "--quiet", "--locked", "--lib", "--no-deps", *(f"--package={name}" for name in packages)],
         cwd=checkout,
-        env={**os.environ, "RUSTDOC": str(Path(__file__).resolve().with_name("rustdoc"))},
+        env={**os.environ, **environment},
         check=True,
     )
     metadata = subprocess.check_output([cargo, "metadata", "--no-deps", "--format-version=1"], cwd=checkout)
-    return json.loads(Path(json.loads(metadata)["target_directory"], "doc/warren.json").read_text())
+    folder = Path(json.loads(metadata)["target_directory"], "doc")
+    return merged([json.loads((folder / f"{name.replace('-', '_')}.json").read_text()) for name in packages])
+
+
+def merged(documents: list[Json]) -> Json:
+    """One document with the root of the first. Each numbers its items from 0, and refers to the others' by their paths."""
+    defined = {
+        (*entry["path"], entry["kind"]): at * IDS_PER_CRATE + int(number)
+        for at, one in enumerate(documents)
+        for number, entry in one["paths"].items()
+        if entry["crate_id"] == 0
+    }
+    whole: Json = {"root": documents[0]["root"], "index": {}, "paths": {}}
+    for at, one in enumerate(documents):
+        first = at * IDS_PER_CRATE
+        known = {int(number): defined.get((*entry["path"], entry["kind"])) for number, entry in one["paths"].items()}
+        foreign = {
+            number: target
+            for number, target in known.items()
+            if target is not None and one["paths"][str(number)]["crate_id"] != 0
+        }
+        for table in ("index", "paths"):
+            for number, entry in one[table].items():
+                whole[table][str(first + int(number))] = renumbered(entry, first, foreign)
+    return whole
+
+
+def renumbered(value: Json, first: int, foreign: dict[int, int], key: str = "") -> Json:
+    """A part of a document, with its IDs counted from `first`, or replaced if they are `foreign`."""
+    if isinstance(value, dict):
+        return {name: renumbered(inner, first, foreign, name) for name, inner in value.items()}
+    if isinstance(value, list):
+        return [renumbered(inner, first, foreign, key) for inner in value]
+    if key in KEYS_OF_IDS and isinstance(value, int):
+        return foreign.get(value, first + value)
+    return value
 
 
 def tagged(value: Json) -> tuple[str, Json]:
