@@ -80,6 +80,7 @@ use super::{
     limits,
     order::Order,
     private::Incoming,
+    replay::Echoes,
 };
 use crate::{
     base::{
@@ -162,7 +163,8 @@ impl Rooms {
         let membership = Membership::new(settings, key, nick, streams, event_bus, now);
         let (log, steady) = RoomLog::open(settings, &membership, clock.time(), now);
         let exchanges = Exchanges::new(streams, log.history().is_on());
-        let shared = Shared { clocks: Clocks::new(clock, steady, now), membership, log, exchanges };
+        let clocks = Clocks::new(clock, steady, now);
+        let shared = Shared { clocks, membership, log, exchanges, echoes: Echoes::default() };
         Rooms {
             sending: Sending::new(settings, key, streams, &shared),
             shared,

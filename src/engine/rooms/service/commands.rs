@@ -41,7 +41,7 @@ impl Rooms {
     }
 
     pub(crate) fn edit_rosters(&mut self) -> RosterEditor<'_> {
-        self.shared.membership.edit_rosters(&mut self.shared.clocks)
+        RosterEditor::new(&mut self.shared.membership, &mut self.shared.clocks)
     }
 
     /// `None`: this build has no leaves.
@@ -91,12 +91,14 @@ impl Rooms {
 
     /// A pairing has just given a peer an invitation to a room of this node.
     pub(crate) fn on_guest_paired(&mut self, room: &Room, guest: PeerId) {
-        self.shared.membership.on_guest_paired(room, guest, &self.shared.clocks);
+        if let Some(access) = self.membership().private().get(room) {
+            self.on_paired(*access.id(), guest);
+        }
     }
 
     /// A pairing has just given `guest` an invitation.
     pub(crate) fn on_paired(&mut self, room: RoomId, guest: PeerId) {
-        self.shared.membership.on_paired(room, guest, &self.shared.clocks);
+        self.shared.membership.admissions_mut().on_paired(room, guest, self.shared.clocks.now());
     }
 
     /// Applies new settings for whose messages this node accepts, and forgets the stored messages of denied authors.

@@ -82,7 +82,7 @@ impl Confirmations {
                 let first = place.number.saturating_sub(lines);
                 let give_up = shared.clocks.now() + DELIVERY;
                 let confirmation = Confirmation { room, first, answer, give_up };
-                if shared.membership.joined().sends_only(&confirmation.room) && !shared.membership.is_plain()
+                if shared.membership.visits().sends_only(&confirmation.room) && !shared.membership.is_plain()
                 {
                     let span = Span { first: place.before(lines), lines: place.number - first };
                     self.handovers.push(Handover::new(confirmation, span, shared.clocks.now()));
@@ -98,7 +98,7 @@ impl Confirmations {
     /// gossipsub has dropped the queue of a peer.
     pub(super) fn on_stalled(&mut self, peer: PeerId, shared: &Shared) {
         for (room, state) in shared.membership.joined().iter() {
-            if !state.members.is_neighbour(&peer) || state.senders.contains(&peer) {
+            if !state.members().is_neighbour(&peer) || state.is_sender(&peer) {
                 continue;
             }
             let open =

@@ -195,27 +195,33 @@ impl Intake {
         let Envelope { author, room, time, .. } = envelope;
         let mut freshness = self.replay.check(*author, *time, arrival);
         if freshness == Freshness::Stale
-            && shared.membership.echoes().is_answer(author, &header.echoes, shared.clocks.now())
+            && shared.echoes.is_answer(author, &header.echoes, shared.clocks.now())
         {
             freshness = self.replay.restart(*author, *time, arrival);
         }
         // A request for an echo is answered even in a stale message, since two members may each find the other stale.
-        if shared.membership.echoes_mut().on_tokens(room, &local, &header.echoes, id, shared.clocks.now())
+        if shared.echoes.on_tokens(room, &local, &header.echoes, id, shared.clocks.now())
             && let Some(announcer) = shared.membership.announcer(room)
         {
             announcer.hurry(shared.clocks.now(), limits::MISSING_ANSWER);
         }
         match freshness {
             Freshness::Fresh => {
-                shared.membership.echoes_mut().settle(room, author);
+                shared.echoes.settle(room, author);
                 shared.clocks.hybrid_mut().follow(envelope.time);
                 // The clock was far behind, and peers took this node's announcement for old: repeat it.
                 if shared.clocks.hybrid().now().back(limits::STALE_AFTER) > before {
                     shared.membership.announce_soon(shared.clocks.now());
                 }
             }
-            // Either clock may be wrong. An announcement asks the author for an echo, and gives it the time if it has none.
-            Freshness::Stale => shared.membership.ask_for_echo(room, author, shared.clocks.now()),
+            Freshness::Stale => {
+                // Either clock may be wrong. An announcement asks the author for an echo, and gives it the time if it
+                // has none. The announcement is not hurried, since two members may each find the other stale for long.
+                shared.echoes.ask(room, author, shared.clocks.now());
+                if let Some(presence) = shared.membership.presence_mut(room) {
+                    presence.answer_by_chance(shared.clocks.now());
+                }
+            }
             Freshness::Duplicate => {}
         }
         freshness
@@ -239,7 +245,7 @@ impl Intake {
             }
             Ok((author, number)) => match std::str::from_utf8(raw.data) {
                 Ok(text) if self.plain_seen.insert(author, number) => {
-                    if !shared.membership.take_rate(&author, 1, &shared.clocks) {
+                    if !shared.membership.moderation_mut().take_rate(&author, 1, shared.clocks.now()) {
                         stats.ignored = stats.ignored.wrapping_add(1);
                         return Err(Validation::Ignored);
                     }
@@ -282,7 +288,11 @@ fn accept_within_rate(
     let room = &envelope.room.clone();
     // Even above its rate, an author can take back a line.
     accept_replacements(room, header, shared, cx);
-    if !shared.membership.take_rate(&envelope.author, envelope.body.lines(), &shared.clocks) {
+    if !shared.membership.moderation_mut().take_rate(
+        &envelope.author,
+        envelope.body.lines(),
+        shared.clocks.now(),
+    ) {
         shared.ignore(shared.clocks.live_post(envelope, header, id, Origin::Gossip), room, cx);
         return Err(Validation::Ignored);
     }
@@ -304,8 +314,11 @@ fn accept_live(
     let place = header.place;
     // A new run shows that the member has restarted, perhaps without seeming to leave. It has to learn the names again.
     let run = shared.log.logged(room).map(|state| state.order.progress(&envelope.author).next.run);
-    if matches!(envelope.body, Body::Here(..)) && run.is_some_and(|run| run != 0 && run != place.run) {
-        shared.membership.answer_newcomer(room, shared.clocks.now());
+    if matches!(envelope.body, Body::Here(..))
+        && run.is_some_and(|run| run != 0 && run != place.run)
+        && let Some(presence) = shared.membership.presence_mut(room)
+    {
+        presence.answer_newcomer(shared.clocks.now());
     }
     if !shared.membership.on_envelope(&envelope, header, from, &shared.clocks, cx) {
         return;

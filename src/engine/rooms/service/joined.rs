@@ -1,17 +1,24 @@
-//! The rooms that a node is in, and what it knows of each.
+//! The table of the rooms that a node is in, which `Membership` owns. The state of each room is divided among
+//! three owners: [`Subscription`] has its gossip topics, [`Presence`] its online members, and [`OwnStatus`]
+//! this node's status in a private room.
 
-use std::time::{Duration, Instant};
+mod own_status;
+mod presence;
+mod subscription;
+
+use std::time::Instant;
 
 use heapless::LinearMap;
 use libp2p::PeerId;
 
+use self::{own_status::OwnStatus, subscription::Subscription};
+pub(super) use self::{
+    presence::{MissingMark, Neighbour, Presence},
+    subscription::Codecs,
+};
 use crate::{
     base::model::{OfflineAfter, Room, limits::ROOMS, spans::Span},
-    engine::rooms::{
-        limits,
-        members::{self, Announcer, Members},
-        private::Source,
-    },
+    engine::rooms::{limits, members::Members, private::Source},
     net::gossip::{Router, TopicId},
 };
 
@@ -20,51 +27,28 @@ pub(super) struct JoinedRooms {
     rooms: Box<LinearMap<Room, Box<JoinedRoom>, { ROOMS }>>,
     /// In the order of joining. A message without a room goes to the first.
     order: Vec<Room>,
-    /// Rooms that this node leaves when the last of these clients disconnects.
-    visits: Vec<Visit>,
     /// When to look for members that have been silent for long.
     expire_due: Instant,
     /// This node's own option.
-    pub(super) offline_after: Option<OfflineAfter>,
+    offline_after: Option<OfflineAfter>,
 }
 
-/// A client for whose sake this node is in a room.
-#[derive(PartialEq, Eq)]
-struct Visit {
-    room: Room,
-    client: u32,
-    /// The client reads nothing there.
-    sends_only: bool,
-}
-
-/// One room.
+/// The state of one joined room.
 pub(super) struct JoinedRoom {
-    /// `None`: a private room that no peer has opened yet for this node.
-    pub(super) topic: Option<TopicId>,
-    /// The topic of a private room before it got another key, and when to leave it.
-    pub(super) former: Option<(TopicId, Instant)>,
-    pub(super) members: Members,
-    pub(super) announcer: Announcer,
-    /// When this node last sent a typing mark.
-    pub(super) typed: Option<Instant>,
-    /// Since when this node holds the private room.
-    pub(super) held: Option<Instant>,
-    /// The number of the invitation by which this node has spoken in the private room so far.
-    pub(super) own_invitation: Option<u32>,
-    /// The neighbours that only send, and some that have left since the latest one came.
-    pub(super) senders: Vec<PeerId>,
+    pub(super) subscription: Subscription,
+    pub(super) presence: Presence,
+    pub(super) own_status: OwnStatus,
 }
 
 impl JoinedRooms {
     pub(super) fn new(offline_after: Option<OfflineAfter>, now: Instant) -> Self {
         let expire_due = now + limits::PRESENCE_REPEAT;
-        JoinedRooms {
-            rooms: Box::default(),
-            order: Vec::new(),
-            visits: Vec::new(),
-            expire_due,
-            offline_after,
-        }
+        JoinedRooms { rooms: Box::default(), order: Vec::new(), expire_due, offline_after }
+    }
+
+    /// Returns this node's `--offline-after`.
+    pub(super) fn offline_after(&self) -> Option<OfflineAfter> {
+        self.offline_after
     }
 
     pub(super) fn order(&self) -> &[Room] {
@@ -111,7 +95,6 @@ impl JoinedRooms {
     }
 
     pub(super) fn remove(&mut self, room: &Room) -> Option<Box<JoinedRoom>> {
-        self.stay(room);
         self.order.retain(|other| other != room);
         self.rooms.remove(room)
     }
@@ -122,7 +105,7 @@ impl JoinedRooms {
     }
 
     pub(super) fn room_of(&self, topic: TopicId) -> Option<Room> {
-        self.iter().find(|(_, state)| state.topic == Some(topic)).map(|(room, _)| room.clone())
+        self.iter().find(|(_, state)| state.topic() == Some(topic)).map(|(room, _)| room.clone())
     }
 
     /// The room of a topic, also of a former one.
@@ -130,59 +113,8 @@ impl JoinedRooms {
         if let Some(room) = self.room_of(topic) {
             return Some((room, Source::Topic));
         }
-        let is_former =
-            |former: Option<(TopicId, Instant)>| former.is_some_and(|(former, _)| former == topic);
-        let (room, _) = self.iter().find(|(_, state)| is_former(state.former))?;
+        let (room, _) = self.iter().find(|(_, state)| state.subscription.is_former(topic))?;
         Some((room.clone(), Source::FormerTopic))
-    }
-
-    /// In a small room every member answers a newcomer, in a large one a few do. Members with a pulse have to know each other,
-    /// so all of them answer, one after the other.
-    pub(super) fn answer_newcomer(&mut self, room: &Room, now: Instant) {
-        let has_pulse = self.offline_after.is_some();
-        let Some(state) = self.get_mut(room) else { return };
-        let count = state.members.len();
-        if has_pulse && count <= limits::FEW_MEMBERS {
-            // The newcomer has no watcher until it knows a member.
-            state.announcer.hurry(now, state.members.answer_pause());
-        } else if has_pulse && count <= limits::WATCHED_MEMBERS {
-            state.announce_in_turn(now);
-        } else {
-            state.answer_by_chance(now);
-        }
-    }
-
-    /// Whether this node is in a room only for as long as its clients are there.
-    pub(super) fn is_visited(&self, room: &Room) -> bool {
-        self.visits.iter().any(|visit| visit.room == *room)
-    }
-
-    /// Whether this node neither stays in a room, nor has a visitor that reads there.
-    pub(super) fn sends_only(&self, room: &Room) -> bool {
-        self.is_visited(room) && self.visits.iter().all(|visit| visit.room != *room || visit.sends_only)
-    }
-
-    pub(super) fn add_visit(&mut self, room: Room, client: u32, sends_only: bool) {
-        let visit = Visit { room, client, sends_only };
-        if !self.visits.contains(&visit) {
-            self.visits.push(visit);
-        }
-    }
-
-    /// Being in a room no longer depends on its visitors.
-    pub(super) fn stay(&mut self, room: &Room) {
-        self.visits.retain(|visit| visit.room != *room);
-    }
-
-    /// Ends one visit of a client, and returns its room.
-    pub(super) fn end_visit(&mut self, client: u32) -> Option<Room> {
-        let at = self.visits.iter().position(|visit| visit.client == client)?;
-        Some(self.visits.remove(at).room)
-    }
-
-    /// Announces this node again in all rooms, as soon as the interval between announcements allows it.
-    pub(super) fn announce_soon(&mut self, now: Instant) {
-        self.values_mut().for_each(|state| state.announcer.answer(now, Duration::ZERO));
     }
 
     /// Removes the members that have been silent for long, if that is due. Returns whether it was.
@@ -192,7 +124,7 @@ impl JoinedRooms {
         }
         self.expire_due = now + limits::PRESENCE_REPEAT / 5;
         for (room, state) in self.iter_mut() {
-            for peer in state.members.expire(now) {
+            for peer in state.presence.expire(now) {
                 on_left(room, peer);
             }
         }
@@ -201,54 +133,44 @@ impl JoinedRooms {
 
     /// When members may expire, a doubt is due, or a former topic is to be left.
     pub(super) fn next_timeout(&self) -> Instant {
-        let times = |state: &JoinedRoom| [state.former.map(|(_, until)| until), state.members.next_doubt()];
+        let times = |state: &JoinedRoom| [state.subscription.next_timeout(), state.members().next_doubt()];
         self.values().flat_map(times).flatten().fold(self.expire_due, Instant::min)
     }
 }
 
 impl JoinedRoom {
-    pub(super) fn new(topic: Option<TopicId>, now: Instant) -> Self {
+    pub(super) fn new(topic: Option<TopicId>, offline_after: Option<OfflineAfter>, now: Instant) -> Self {
         JoinedRoom {
-            topic,
-            former: None,
-            members: Members::default(),
-            announcer: Announcer::new(now),
-            typed: None,
-            held: None,
-            own_invitation: None,
-            senders: Vec::new(),
+            subscription: Subscription::new(topic),
+            presence: Presence::new(offline_after, now),
+            own_status: OwnStatus::default(),
         }
     }
 
-    /// Schedules an announcement, in a large room only at a few members.
-    pub(super) fn answer_by_chance(&mut self, now: Instant) {
-        if fastrand::f64() < members::answer_chance(self.members.len()) {
-            self.announcer.answer(now, limits::PRESENCE_DELAY.mul_f64(fastrand::f64()));
-        }
+    /// Returns the room's current gossip topic, or `None` if the room is private and closed to this node.
+    pub(super) fn topic(&self) -> Option<TopicId> {
+        self.subscription.topic()
     }
 
-    /// Schedules an announcement that all other members make, too. One that is due within that time already stays as it is: after many
-    /// calls, the earliest of their random times would be the same for all.
-    pub(super) fn announce_in_turn(&mut self, now: Instant) {
-        let count = self.members.len() as u32 + 1;
-        if self.announcer.due() > now + limits::LATER_ANSWERS * count {
-            self.announcer.answer(now, limits::LATER_ANSWERS * fastrand::u32(..count));
-        }
+    pub(super) fn members(&self) -> &Members {
+        self.presence.members()
     }
 
+    /// Whether a neighbour is in the room only to send.
+    pub(super) fn is_sender(&self, peer: &PeerId) -> bool {
+        self.presence.senders().contains(peer)
+    }
+
+    /// Returns the number of neighbours that stay or read.
     pub(super) fn receiving_neighbours(&self) -> usize {
-        self.members.neighbours() - self.senders.iter().filter(|peer| self.members.is_neighbour(peer)).count()
-    }
-
-    /// Notes whether a neighbour only sends.
-    pub(super) fn note_role(&mut self, peer: PeerId, mesh: &Router) {
-        self.senders.retain(|other| *other != peer && self.members.is_neighbour(other));
-        self.senders.extend(self.topic.is_some_and(|topic| mesh.is_sender(&peer, topic)).then_some(peer));
+        let members = self.members();
+        members.neighbours()
+            - self.presence.senders().iter().filter(|peer| members.is_neighbour(peer)).count()
     }
 
     /// A receiver has these lines of this node.
     pub(super) fn note_received(&self, span: Span, mesh: &mut Router) {
-        if let Some(spans) = self.topic.and_then(|topic| mesh.acknowledged(topic)) {
+        if let Some(spans) = self.topic().and_then(|topic| mesh.acknowledged(topic)) {
             spans.insert(span);
         }
     }

@@ -19,7 +19,7 @@ impl Rooms {
     }
 
     pub(crate) fn join_room(&mut self, room: Room, cx: &mut Context<'_>) -> Result<(), Refusal> {
-        self.shared.membership.stay(&room);
+        self.shared.membership.visits_mut().clear(&room);
         match self.shared.membership.joined().contains_key(&room) {
             true => _ = self.shared.want_history(&room),
             false => self.enter(&room, false, cx)?,
@@ -42,8 +42,8 @@ impl Rooms {
             self.enter(&room, false, cx)?;
             self.shared.log.forgo_history(&room);
         }
-        if !is_joined || self.shared.membership.joined().is_visited(&room) {
-            self.shared.membership.add_visit(room, client, sends_only);
+        if !is_joined || self.shared.membership.is_visited(&room) {
+            self.shared.membership.visits_mut().add(room, client, sends_only);
         }
         Ok(())
     }
@@ -105,8 +105,8 @@ impl Rooms {
 
     /// Leaves the rooms that only this client visited.
     pub fn end_visits(&mut self, client: u32, cx: &mut Context<'_>) {
-        while let Some(room) = self.shared.membership.end_visit(client) {
-            if !self.shared.membership.joined().is_visited(&room) {
+        while let Some(room) = self.shared.membership.visits_mut().end_one(client) {
+            if !self.shared.membership.is_visited(&room) {
                 // The room may have been left already.
                 let _ = self.part(&room, cx);
             }
@@ -172,7 +172,7 @@ impl Rooms {
         }
         self.shared.membership.check_private(name)?;
         let was_keyless = self.shared.membership.is_keyless(name);
-        let time = self.shared.membership.time_as_guest(&secret.room, &self.shared.clocks);
+        let time = self.shared.membership.admissions_mut().time_as_guest(&secret.room, &self.shared.clocks);
         let here = self.shared.membership.privacy_mut().keys.redeem(name, secret, time)?;
         self.join_private(&here, was_keyless && here == *name, cx)?;
         Ok(here)
@@ -212,8 +212,10 @@ impl Rooms {
             };
         }
         self.found(name, cx)?;
+        if let Some(guest) = guest {
+            self.edit_rosters().check_name(name, guest, None)?;
+        }
         let Shared { membership, clocks, .. } = &mut self.shared;
-        guest.map_or(Ok(()), |guest| membership.check_name(name, guest, None))?;
         membership.introduce_self(name);
         let role = role.unwrap_or(Role::Member);
         membership.privacy_mut().keys.invite_on(name, role, guest, terms, clocks.tick()).map(Some)

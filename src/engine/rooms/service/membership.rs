@@ -1,23 +1,39 @@
-//! `Membership` owns the list of joined rooms, with each room's gossip topic, keys and online members. This file enters and
-//! leaves rooms, and answers the other parts' questions about them.
+//! `Membership` knows the joined rooms, who is in them, and who may speak there. This file enters and leaves
+//! rooms, and answers the other parts' questions about them.
+//!
+//! The state belongs to these owners, which get what else they need as arguments:
+//!
+//! - [`JoinedRooms`]: each room's gossip topics and online members.
+//! - [`Visits`]: the rooms that this node is in only for a client.
+//! - [`Privacy`]: which rooms are private, and their keys and rosters.
+//! - [`Admissions`]: the invitations that must not expire by a wrong clock.
+//! - [`Names`]: the names of this node and its contacts, and which names are imitations.
+//! - [`Moderation`]: the muted and denied peers, and the authors' rate limits.
+//! - [`Codecs`]: how connections shorten the messages of each topic.
+//! - [`Outlet`]: the events for the frontends and the rest of the node.
+//!
+//! The methods of `Membership` pass each event to the owners that it concerns, and report what has changed.
 
+mod admissions;
 mod exclusion;
-mod expiry;
 mod names;
+mod peers;
 mod presence;
+mod roster_editor;
 mod rosters;
 mod topics;
+mod visits;
 
 use std::{collections::VecDeque, time::Instant};
 
 use libp2p::{PeerId, identity::Keypair};
 
-use self::expiry::Expiry;
-pub(crate) use self::rosters::RosterEditor;
+pub(crate) use self::roster_editor::RosterEditor;
+use self::{admissions::Admissions, names::Names, visits::Visits};
 use super::{
     Context, RoomEvent,
     clocks::Clocks,
-    joined::{JoinedRoom, JoinedRooms},
+    joined::{Codecs, JoinedRoom, JoinedRooms},
     moderation::Moderation,
     outlet::Outlet,
     privacy::Privacy,
@@ -28,31 +44,25 @@ use crate::{
         model::{
             Nick, Room,
             leaf::{LeafRoom, LinkState},
-            recovery_code::CodeGuard,
             spelling,
         },
     },
     engine::{
         api::{Event, EventBus, Refusal},
-        rooms::{Settings, history::Pass, members::Members, private::PrivateRooms, replay::Echoes},
+        rooms::{Settings, history::Pass, members::Members, private::PrivateRooms},
     },
-    net::{
-        gossip::{TopicId, link::Abridgers},
-        protocols::Streams,
-    },
+    net::{gossip::TopicId, protocols::Streams},
 };
 
 pub(crate) struct Membership {
     local: PeerId,
-    nick: Nick,
     joined: JoinedRooms,
+    visits: Visits,
     privacy: Privacy,
-    expiry: Expiry,
+    admissions: Admissions,
+    names: Names,
     moderation: Moderation,
-    /// For each topic, the codec with which a connection leaves out the parts of a message that the other end knows.
-    abridgers: Abridgers,
-    /// The open challenges by which the author of a stale message proves that the message is no replay.
-    echoes: Echoes,
+    codecs: Codecs,
     outlet: Outlet,
     /// Events for the other parts, which [`Rooms`](super::Rooms) passes on after each step.
     events: VecDeque<MemberEvent>,
@@ -94,12 +104,12 @@ impl Membership {
         Membership {
             local,
             joined: JoinedRooms::new(settings.offline_after, now),
+            visits: Visits::default(),
             privacy: Privacy::new(settings, key, streams),
-            expiry: Expiry::default(),
-            moderation: Moderation::new(settings, local, &nick),
-            nick,
-            abridgers: Abridgers::default(),
-            echoes: Echoes::default(),
+            admissions: Admissions::new(local),
+            names: Names::new(local, nick),
+            moderation: Moderation::new(settings),
+            codecs: Codecs::new(settings.plain),
             outlet: Outlet::new(event_bus, settings.logs_problems),
             events: VecDeque::new(),
             is_plain: settings.plain,
@@ -129,18 +139,17 @@ impl Membership {
             }
             _ => None,
         };
-        self.offer_abridging(room, topic, cx.mesh);
-        let mut state = JoinedRoom::new(topic, now);
+        self.codecs.register(topic, self.privacy.keys.get(room), cx.mesh);
+        let mut state = JoinedRoom::new(topic, self.joined.offline_after(), now);
         let mut neighbours = Vec::<PeerId>::new();
         // In a private room a neighbour has to prove first that it is a member.
         if let Some(topic) = topic
             && !self.privacy.is_confidential(room)
         {
-            neighbours.extend(cx.mesh.subscribers(topic));
-        }
-        for peer in &neighbours {
-            state.members.subscribed(*peer, now);
-            state.note_role(*peer, cx.mesh);
+            for peer in cx.mesh.subscribers(topic) {
+                state.presence.add_neighbour(*peer, cx.mesh.is_sender(peer, topic), now);
+                neighbours.push(*peer);
+            }
         }
         self.joined.insert(room.clone(), state);
         self.privacy.on_joined(room, is_private, now);
@@ -172,26 +181,15 @@ impl Membership {
     }
 
     pub(super) fn leave(&mut self, room: &Room, clocks: &Clocks, cx: &mut Context<'_>) {
-        self.leave_topics(room, clocks.now(), cx.mesh);
+        if let Some(state) = self.joined.get_mut(room) {
+            state.subscription.leave(&self.codecs, cx.mesh, clocks.now());
+        }
+        self.visits.clear(room);
         self.joined.remove(room);
         self.privacy.on_left(room);
         cx.metrics.left(room);
         self.show_rooms();
         self.outlet.push(RoomEvent::Left(room.clone()));
-    }
-
-    /// Makes this node stay in a room even after the visiting clients have gone.
-    pub(super) fn stay(&mut self, room: &Room) {
-        self.joined.stay(room);
-    }
-
-    pub(super) fn add_visit(&mut self, room: Room, client: u32, sends_only: bool) {
-        self.joined.add_visit(room, client, sends_only);
-    }
-
-    /// Ends one visit of a client, and returns its room.
-    pub(super) fn end_visit(&mut self, client: u32) -> Option<Room> {
-        self.joined.end_visit(client)
     }
 
     /// Sorts the rooms: those that are in `first` go first, in that order.
@@ -207,7 +205,7 @@ impl Membership {
 
     /// Notes whether an option or a `join` has named the lobby.
     pub(crate) fn set_lobby_named(&mut self, is_named: bool) {
-        self.privacy.is_lobby_named = is_named;
+        self.privacy.set_lobby_named(is_named);
         self.show_rooms();
     }
 
@@ -251,7 +249,7 @@ impl Membership {
 
     pub(super) fn next_timeout(&self, now: Instant) -> Option<Instant> {
         let announcements =
-            self.joined.values().filter(|_| !self.is_plain).map(|state| state.announcer.due());
+            self.joined.values().filter(|_| !self.is_plain).map(|state| state.presence.announcer().due());
         announcements.chain(self.privacy.keys.next_timeout(now)).chain([self.joined.next_timeout()]).min()
     }
 
@@ -279,17 +277,17 @@ impl Membership {
 
     /// The members of a room that this node is in.
     pub(crate) fn members(&self, room: &Room) -> Option<&Members> {
-        self.joined.get(room).map(|state| &state.members)
+        self.joined.get(room).map(JoinedRoom::members)
     }
 
     /// The members of all rooms.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&Room, &Members)> {
-        self.joined.iter().map(|(room, state)| (room, &state.members))
+        self.joined.iter().map(|(room, state)| (room, state.members()))
     }
 
     /// The gossip topic of a room, or `None` if the room is not joined or is closed.
     pub(crate) fn subscription(&self, room: &Room) -> Option<TopicId> {
-        self.joined.get(room)?.topic
+        self.joined.get(room)?.topic()
     }
 
     /// The name of a room on the wire. `None`: this node is not in it, or has no key for it.
@@ -299,7 +297,7 @@ impl Membership {
 
     /// Whether this node is in a room only for as long as some clients are connected.
     pub(crate) fn is_visited(&self, room: &Room) -> bool {
-        self.joined.is_visited(room)
+        self.visits.is_visited(room)
     }
 
     /// Whether this node fetches the bodies of a room's large values even if no client asks for them.
@@ -366,11 +364,6 @@ impl Membership {
             .map_or_else(Pass::default, |access| access.pass_for_content(&self.local, peer))
     }
 
-    /// Whether a text has a recovery code.
-    pub(super) fn has_code(&self, text: &str) -> bool {
-        features::PRIVATE.is_built && CodeGuard::has_code(text.as_bytes(), &self.privacy.keys.code_heads())
-    }
-
     /// What this node is in a room, if it is a leaf there.
     #[inline]
     pub(crate) fn leaf(&self, room: &Room) -> Option<&LeafRoom> {
@@ -416,6 +409,18 @@ impl Membership {
         &self.joined
     }
 
+    pub(super) fn visits(&self) -> &Visits {
+        &self.visits
+    }
+
+    pub(super) fn visits_mut(&mut self) -> &mut Visits {
+        &mut self.visits
+    }
+
+    pub(super) fn admissions_mut(&mut self) -> &mut Admissions {
+        &mut self.admissions
+    }
+
     pub(super) fn privacy(&self) -> &Privacy {
         &self.privacy
     }
@@ -432,5 +437,9 @@ impl Membership {
 
     pub(super) fn moderation(&self) -> &Moderation {
         &self.moderation
+    }
+
+    pub(super) fn moderation_mut(&mut self) -> &mut Moderation {
+        &mut self.moderation
     }
 }

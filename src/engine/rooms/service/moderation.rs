@@ -1,5 +1,8 @@
-//! Whose messages are not shown, and whose names are marked. A frontend mutes a peer, and until one of them ends that, no frontend shows
-//! its messages. The operator denies a peer, and this node ignores its messages.
+//! Decides whose messages are accepted and shown, for `Membership`.
+//!
+//! The user *mutes* a peer in a frontend. Until it is unmuted, no frontend shows its messages, but the node
+//! still stores and forwards them. The operator *denies* a peer or limits the authors' rate, and the node
+//! then ignores the messages concerned.
 
 use std::time::Instant;
 
@@ -8,10 +11,7 @@ use libp2p::PeerId;
 use crate::{
     base::{
         features, logs,
-        model::{
-            MuteError, Nick, Room, Timestamp,
-            names::{Look, look_of},
-        },
+        model::{MuteError, Nick, Room, Timestamp, leaf},
         store::StateFile,
     },
     engine::rooms::{
@@ -22,38 +22,18 @@ use crate::{
 };
 
 pub(super) struct Moderation {
-    local: PeerId,
-    /// Of this node's nickname.
-    own_look: Look,
     authors: Authors,
     muted: Muted,
     /// The rooms and names of this hub's muted leaves, whose messages the hub publishes as its own.
-    pub(super) muted_leaves: Vec<(Room, Nick)>,
-    /// The names that the user gave to contacts, which are taken for all other peers.
-    pub(super) contacts: Vec<(PeerId, Nick, Look)>,
-    /// The names in the rosters, which are taken for members without one.
-    pub(super) people: Vec<(Room, Vec<Look>)>,
+    muted_leaves: Vec<(Room, Nick)>,
 }
 
 impl Moderation {
-    pub(super) fn new(settings: &Settings<'_>, local: PeerId, nick: &Nick) -> Self {
-        let authors = Authors::new(settings.deny, settings.author_rate);
-        let mut moderation = Moderation {
-            local,
-            own_look: 0,
-            authors,
+    pub(super) fn new(settings: &Settings<'_>) -> Self {
+        Moderation {
+            authors: Authors::new(settings.deny, settings.author_rate),
             muted: Muted::open(settings.muted_file, &settings.faults),
             muted_leaves: Vec::new(),
-            contacts: Vec::new(),
-            people: Vec::new(),
-        };
-        moderation.set_nick(nick);
-        moderation
-    }
-
-    pub(super) fn set_nick(&mut self, nick: &Nick) {
-        if features::MODERATION.is_built {
-            self.own_look = look_of(nick);
         }
     }
 
@@ -72,7 +52,7 @@ impl Moderation {
     }
 
     /// Whether the author of a new message may send it now.
-    pub(super) fn take(&mut self, author: &PeerId, lines: u32, now: Instant) -> bool {
+    pub(super) fn take_rate(&mut self, author: &PeerId, lines: u32, now: Instant) -> bool {
         let is_taken = self.authors.take(author, lines, now);
         if !is_taken && let Some(count) = self.authors.report(lines, now) {
             logs::warn!("ignored {count} messages above --author-rate, the last one of {author}");
@@ -118,32 +98,51 @@ impl Moderation {
         &self.muted.file
     }
 
-    pub(super) fn contacts(&self) -> &[(PeerId, Nick, Look)] {
-        if features::PAIRING.is_built { &self.contacts } else { &[] }
+    pub(super) fn set_muted_leaves(&mut self, leaves: Vec<(Room, Nick)>) {
+        self.muted_leaves = leaves;
     }
 
-    /// The contact whose name looks so.
-    pub(super) fn contact(&self, look: Look) -> Option<PeerId> {
-        self.contacts().iter().find(|(.., other)| *other == look).map(|(peer, ..)| *peer)
+    /// Whether a subject is under the name of a muted leaf of this hub.
+    pub(super) fn is_of_muted_leaf(&self, room: &Room, subject: &str) -> bool {
+        let is_match = |(other, name): &(Room, Nick)| other == room && name.as_str() == leaf::scope(subject);
+        features::LEAVES.is_built && self.muted_leaves.iter().any(is_match)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_muted_peer_is_not_denied_and_can_be_unmuted_once() {
+        let mut moderation = Moderation::new(&Settings::in_memory(0));
+        let peer = PeerId::random();
+        assert_eq!(moderation.mute(peer), Ok(()));
+        assert!(moderation.is_muted(&peer) && !moderation.denies(&peer));
+        assert_eq!(moderation.unmute(&peer), Ok(()));
+        assert_eq!(moderation.unmute(&peer), Err(MuteError::NotMuted(peer.to_base58())));
     }
 
-    /// A nickname of a peer for frontends: they show whether it was another member's before, or is that of this node or of
-    /// a contact.
-    pub(super) fn mark_taken(
-        &self,
-        peer: &PeerId,
-        nick: Nick,
-        is_namesake: &dyn Fn(&Nick, Look) -> bool,
-    ) -> Nick {
-        if !features::MODERATION.is_built {
-            return nick;
-        }
-        let look = look_of(&nick);
+    #[test]
+    fn new_settings_replace_the_denied_peers_and_keep_the_muted_ones() {
+        let [first, second] = [[PeerId::random()], [PeerId::random()]];
+        let mut moderation = Moderation::new(&Settings { deny: &first, ..Settings::in_memory(0) });
+        moderation.mute(first[0]).expect("the list is empty");
+        moderation.set_authors(&Settings { deny: &second, ..Settings::in_memory(0) });
+        assert!(!moderation.denies(&first[0]) && moderation.denies(&second[0]));
+        assert!(moderation.is_muted(&first[0]));
+    }
 
-        let is_taken = *peer != self.local
-            && self
-                .contact(look)
-                .map_or_else(|| look == self.own_look || is_namesake(&nick, look), |other| other != *peer);
-        nick.marked(is_taken)
+    #[test]
+    fn a_muted_leaf_covers_only_its_own_subjects_in_its_own_room() {
+        let [den, attic]: [Room; 2] = ["den", "attic"].map(|name| name.parse().expect("a name"));
+        let mut moderation = Moderation::new(&Settings::in_memory(0));
+        moderation.set_muted_leaves(vec![(den.clone(), "pump".parse().expect("a nickname"))]);
+        let subjects = ["pump", "pump/level", "pump2/level", "to/pump/off"];
+        assert_eq!(
+            subjects.map(|subject| moderation.is_of_muted_leaf(&den, subject)),
+            [true, true, false, false]
+        );
+        assert!(!moderation.is_of_muted_leaf(&attic, "pump/level"));
     }
 }

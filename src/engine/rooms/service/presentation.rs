@@ -49,7 +49,7 @@ fn is_of_muted_leaves(room: &Room, message: &Message, shared: &Shared) -> bool {
     features::LEAVES.is_built
         && message.taken_ms.is_some()
         && message.author == Some(membership.local())
-        && data.values().all(|value| membership.is_of_muted_leaf(room, value.subject))
+        && data.values().all(|value| membership.moderation().is_of_muted_leaf(room, value.subject))
 }
 
 /// Clears the retained flag of a value from the history, unless the value is still the last of its subject.

@@ -5,6 +5,7 @@ use std::time::Instant;
 
 use libp2p::{PeerId, identity::Keypair};
 
+use super::clocks::Clocks;
 use crate::{
     base::{
         features,
@@ -12,6 +13,8 @@ use crate::{
             Room, Timestamp,
             names::look,
             post::{Origin, Post},
+            recovery_code::CodeGuard,
+            roster_name::RosterName,
         },
     },
     engine::{
@@ -22,7 +25,7 @@ use crate::{
             history::Entry,
             known_names::KnownNames,
             noted_names::NotedNames,
-            private::{Access, Admission, PrivateRooms, Source},
+            private::{Access, Admission, FrameError, PrivateEvent, PrivateRooms, Source},
         },
         settings::is_lobby,
     },
@@ -32,9 +35,9 @@ use crate::{
 pub(crate) struct Privacy {
     pub(super) keys: PrivateRooms,
     /// A private room has reported an event that the node has not heard of.
-    pub(super) has_changed: bool,
+    has_changed: bool,
     /// The standing faults of the rooms may have changed.
-    pub(super) is_unreviewed: bool,
+    is_unreviewed: bool,
     names: KnownNames,
     noted: NotedNames,
     /// Joined rooms that were private when this node joined them.
@@ -44,7 +47,7 @@ pub(crate) struct Privacy {
     /// No public room at all is joined.
     forbids_public: bool,
     /// An option or a `join` has named the lobby, so the user means to speak there.
-    pub(super) is_lobby_named: bool,
+    is_lobby_named: bool,
 }
 
 impl Privacy {
@@ -98,6 +101,11 @@ impl Privacy {
         Err(Refusal::WhichRoom(list.join(", ")))
     }
 
+    /// Records whether an option or a `join` has named the lobby.
+    pub(super) fn set_lobby_named(&mut self, is_named: bool) {
+        self.is_lobby_named = is_named;
+    }
+
     pub(super) fn on_joined(&mut self, room: &Room, is_private: bool, now: Instant) {
         if is_private {
             self.joined.push(room.clone());
@@ -110,6 +118,33 @@ impl Privacy {
         self.joined.retain(|other| other != room);
         self.keys.on_left(room);
         self.is_unreviewed = true;
+    }
+
+    /// Takes the next event of a private room. After an event, the room's members and faults may have changed.
+    #[inline]
+    pub(super) fn next_event(&mut self) -> Option<(Room, PrivateEvent)> {
+        let event = self.keys.next_event()?;
+        self.has_changed = true;
+        self.is_unreviewed = true;
+        Some(event)
+    }
+
+    /// Returns whether a private room has had an event since the last call.
+    pub(super) fn take_list_change(&mut self) -> bool {
+        std::mem::take(&mut self.has_changed)
+    }
+
+    /// Returns whether a room was joined or left, or has had an event, since the last call.
+    pub(super) fn take_unreviewed(&mut self) -> bool {
+        std::mem::take(&mut self.is_unreviewed)
+    }
+
+    /// Lists newcomers, and closes or shortens invitations, in the rooms that this node owns.
+    pub(super) fn tidy(&mut self, clocks: &Clocks) {
+        self.keys.tidy(clocks.time());
+        if features::PRIVATE.is_built && clocks.hybrid().is_confirmed() {
+            self.keys.shorten_invitations(clocks.time());
+        }
     }
 
     /// Whether this node is in a room that was private when it joined.
@@ -187,6 +222,17 @@ impl Privacy {
         })
     }
 
+    /// Returns the refusal for a command that needs the roster of a room which has none.
+    pub(super) fn why_no_roster(&self, room: &Room) -> Refusal {
+        if !self.is_private(room) {
+            Refusal::NotPrivate(room.clone())
+        } else if self.is_kept(room) {
+            Refusal::NotAdmitted(FrameError::Keeper.to_string())
+        } else {
+            self.why_closed(room)
+        }
+    }
+
     /// A warning if a public room has a name that looks like that of a private one. `new` is one of the two.
     pub(super) fn twin_warning(&self, new: &Room, joined: &[Room]) -> Option<String> {
         let new_look = look(new.as_str());
@@ -223,6 +269,30 @@ impl Privacy {
     /// Whether this node keeps a room that it cannot read.
     pub(super) fn is_kept(&self, room: &Room) -> bool {
         self.keys.get(room).is_some_and(Access::is_keeper)
+    }
+
+    /// Returns the name that a room's roster gives a device.
+    pub(super) fn roster_name(&self, room: &Room, peer: &PeerId) -> Option<&RosterName> {
+        self.keys.get(room)?.name_of(peer)
+    }
+
+    /// Returns the roster name of a device in the first of the `joined` rooms that has one for it.
+    #[inline]
+    pub(super) fn device_name(&self, peer: &PeerId, joined: &[Room]) -> Option<&RosterName> {
+        if !features::PRIVATE.is_built {
+            return None;
+        }
+        joined.iter().find_map(|room| self.roster_name(room, peer))
+    }
+
+    /// Whether one of the `joined` rooms is private, and lists a peer or has it as an ephemeral member.
+    pub(super) fn lists(&self, peer: &PeerId, joined: &[Room]) -> bool {
+        joined.iter().any(|room| self.keys.get(room).is_some_and(|access| access.includes(peer)))
+    }
+
+    /// Whether a text contains a recovery code.
+    pub(super) fn has_code(&self, text: &str) -> bool {
+        features::PRIVATE.is_built && CodeGuard::has_code(text.as_bytes(), &self.keys.code_heads())
     }
 
     pub(super) fn read(

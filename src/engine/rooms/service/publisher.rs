@@ -34,6 +34,7 @@ use crate::{
             limits,
             plain::Signer,
             private::Access,
+            replay::Echoes,
         },
     },
     net::gossip::{PublishError, RawMessage, Router, TopicId},
@@ -79,6 +80,7 @@ pub(super) struct Target<'a> {
     pub(super) room: &'a Room,
     pub(super) state: &'a JoinedRoom,
     pub(super) membership: &'a Membership,
+    pub(super) echoes: &'a Echoes,
     pub(super) run: &'a mut OwnRun,
     /// The version that a retained value has to exceed.
     pub(super) seen: Version,
@@ -284,7 +286,7 @@ impl Publisher {
             && !is_linked
             && (!first.is_chat() || !self.is_plain() && self.batch_texts.contains(target.room))
             // Readers at 0.2 lose what they cannot take at once. Only a signature for each line keeps their node slow enough.
-            && !target.state.members.has_older(target.now);
+            && !target.state.members().has_older(target.now);
         let batch =
             is_batched.then(|| Content::batch_of(&mut lines.iter().map(|line| &line.0), limits::BATCH_LINES));
         let (content, count) = batch.flatten().unwrap_or_else(|| (first.clone(), 1));
@@ -323,8 +325,8 @@ impl Publisher {
         let mut header = Header { is_broker: membership.is_broker(room), place: run.place, ..dated };
         write_varints(&mut header.taken, taken_ms);
         if matches!(body, Body::Here(..)) {
-            header.echoes = membership.echoes().encode(room, *now);
-            header.offline_after = membership.joined().offline_after;
+            header.echoes = target.echoes.encode(room, *now);
+            header.offline_after = membership.joined().offline_after();
             if membership.is_private(room) {
                 header.release = env!("CARGO_PKG_VERSION").into();
                 header.backlog = *backlog;
@@ -462,7 +464,7 @@ impl Target<'_> {
     /// The topic of a message and its name, if it may be published now.
     fn may_publish(&self, body: &Body, mesh: &Router) -> Result<(TopicId, Room), SendError> {
         let (Target { room, state, .. }, privacy) = (self, self.privacy());
-        let topic = state.topic.zip(privacy.topic(room)).ok_or(SendError::NoPeers)?;
+        let topic = state.topic().zip(privacy.topic(room)).ok_or(SendError::NoPeers)?;
         if !privacy.is_confidential(room) {
             return Ok(topic);
         }

@@ -112,7 +112,8 @@ pub(super) fn accept_version(
         }
     }
     if !was_here
-        && (author == shared.membership.local() || shared.membership.take_rate(&author, 1, &shared.clocks))
+        && (author == shared.membership.local()
+            || shared.membership.moderation_mut().take_rate(&author, 1, shared.clocks.now()))
     {
         post_recovered(room, post, entry, Fetch::default(), shared, cx);
     }

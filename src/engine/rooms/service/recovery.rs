@@ -196,8 +196,8 @@ impl Recovery {
         {
             let is_there = shared.membership.joined().get(&room).is_some_and(|state| {
                 // A mere subscriber counts too: in a private room, the exchange may be its proof of membership.
-                let mut subscribers = state.topic.into_iter().flat_map(|topic| cx.mesh.subscribers(topic));
-                state.members.is_neighbour(&peer) || subscribers.any(|other| *other == peer)
+                let mut subscribers = state.topic().into_iter().flat_map(|topic| cx.mesh.subscribers(topic));
+                state.members().is_neighbour(&peer) || subscribers.any(|other| *other == peer)
             });
             if is_there && is_withheld(&room, shared) {
                 shared.exchanges.schedule.put_off(&room, peer, shared.clocks.now() + WITHHELD_RETRY);
@@ -405,7 +405,7 @@ fn requested_room(peer: &PeerId, hello: &Hello, shared: &Shared) -> Option<(Room
     let membership = &shared.membership;
     // A private room without a key has no topic, and must not be taken for the public one of its name.
     let mut open =
-        membership.joined().iter().filter(|(_, state)| state.topic.is_some()).map(|(room, _)| room);
+        membership.joined().iter().filter(|(_, state)| state.topic().is_some()).map(|(room, _)| room);
     let room = open.find(|room| membership.privacy().keys.topic(room).is_some_and(|name| name == topic))?;
     let pass = membership.pass(room, peer);
     pass.accepts(&hello.proof).then(|| (room.clone(), pass))

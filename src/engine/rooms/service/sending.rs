@@ -364,7 +364,7 @@ impl Sending {
         let post = shared.clocks.live_post(envelope, &sealed.header, id, origin);
         shared.log.store_post(room, &post, entry, &shared.clocks);
         // A node that only sends need not record that its run has begun, since a receiver confirms each of its lines.
-        if post.place.number == 0 && !shared.membership.joined().sends_only(room) {
+        if post.place.number == 0 && !shared.membership.visits().sends_only(room) {
             self.endings.begin(room, &post, shared.log.is_synced());
         }
         if post.place.number == 0 {
@@ -399,11 +399,12 @@ impl Sending {
         room: &'a Room,
         shared: &'a mut Shared,
     ) -> Option<(&'a mut Publisher, Target<'a>)> {
-        let Shared { clocks, membership, log, .. } = shared;
+        let Shared { clocks, membership, log, echoes, .. } = shared;
         let target = Target {
             room,
             state: membership.joined().get(room)?,
             membership,
+            echoes,
             run: self.runs.get_mut(room)?,
             endings: &mut self.endings,
             seen: self.writers.seen(room),
@@ -522,7 +523,7 @@ fn queue(
 
 /// Whether a message needs no peer: another client or a leaf of this node reads it, or the node stays and retains it.
 fn is_wanted_here(client: u32, room: &Room, body: &Body, shared: &Shared) -> bool {
-    let is_visited = shared.membership.joined().is_visited(room);
+    let is_visited = shared.membership.is_visited(room);
     shared.membership.faces().has_other_listener(client, room, is_visited)
         || body.retained() != 0 && !is_visited
         || is_for_leaves(room, body, shared)
@@ -564,7 +565,7 @@ fn expect_acknowledgement(room: &Room, post: &Post, shared: &Shared, cx: &mut Co
         return;
     };
     spans.set_run(post.place.run);
-    if !shared.membership.joined().sends_only(room) {
+    if !shared.membership.visits().sends_only(room) {
         spans.insert(Span { first: post.place, lines: post.lines });
     }
 }

@@ -14,7 +14,10 @@ use crate::{
         logs,
         model::{Room, post::Post},
     },
-    engine::rooms::history::{Class, Entry, Exchanges, Key, service::delay},
+    engine::rooms::{
+        history::{Class, Entry, Exchanges, Key, service::delay},
+        replay::Echoes,
+    },
     net::gossip::Router,
 };
 
@@ -24,6 +27,9 @@ pub(crate) struct Shared {
     pub(super) log: RoomLog,
     /// The schedule and the streams of history exchanges. Any part may request an exchange, and `Recovery` carries it out.
     pub(super) exchanges: Exchanges,
+    /// The open challenges by which the author of a stale message proves that the message is no replay. The intake
+    /// opens and checks them, and this node's announcements carry them.
+    pub(super) echoes: Echoes,
 }
 
 impl Shared {
@@ -36,8 +42,8 @@ impl Shared {
 
     /// Tells an author which of its lines this node has, if the author is in the room only to send.
     pub(super) fn acknowledge(&mut self, room: &Room, author: &PeerId, mesh: &mut Router) {
-        let state = self.membership.joined().get(room).filter(|state| state.senders.contains(author));
-        if let Some(topic) = state.and_then(|state| state.topic) {
+        let state = self.membership.joined().get(room).filter(|state| state.is_sender(author));
+        if let Some(topic) = state.and_then(|state| state.topic()) {
             self.log.acknowledge_when_stored(room, (author, topic), mesh, &self.clocks);
         }
     }
@@ -47,7 +53,7 @@ impl Shared {
         if self.log.is_synced() {
             let state = self.membership.joined().get(room);
             let mut may_wait =
-                state.is_some_and(|state| state.members.neighbours() > 1 + state.senders.len());
+                state.is_some_and(|state| state.members().neighbours() > 1 + state.presence.senders().len());
             self.membership.faces().each_feed(room, &mut |feed| may_wait &= !feed.is_follower());
             if !may_wait {
                 self.log.hurry_commit();
@@ -88,7 +94,7 @@ impl Shared {
     /// Schedules an exchange with each neighbour in a room for the time `at`.
     pub(super) fn compare_room(&mut self, room: &Room, at: Instant) {
         for peer in
-            self.membership.joined().get(room).into_iter().flat_map(|state| state.members.iter_neighbours())
+            self.membership.joined().get(room).into_iter().flat_map(|state| state.members().iter_neighbours())
         {
             self.exchanges.request(room, *peer, at);
         }
@@ -108,7 +114,7 @@ impl Shared {
             Err("plain rooms have no history; start the node without --plain")
         } else if self.log.keep().bytes == 0 {
             Err("the node keeps no history; raise its --keep-bytes")
-        } else if self.membership.joined().is_visited(room) {
+        } else if self.membership.is_visited(room) {
             Err("the node only visits the room; join it first")
         } else {
             Ok(())

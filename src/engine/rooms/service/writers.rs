@@ -100,9 +100,9 @@ impl Writers {
         }
         writer.silent.retain(|(_, until)| now < *until);
         let may_know =
-            |peer: &PeerId| !state.senders.contains(peer) && writer.silent.iter().all(|(one, _)| one != peer);
+            |peer: &PeerId| !state.is_sender(peer) && writer.silent.iter().all(|(one, _)| one != peer);
         let peers: Vec<_> =
-            state.members.iter_neighbours().copied().filter(may_know).take(limits::INQUIRY_PEERS).collect();
+            state.members().iter_neighbours().copied().filter(may_know).take(limits::INQUIRY_PEERS).collect();
         let Some(topic) = shared.membership.privacy().topic(room).filter(|_| !peers.is_empty()) else {
             return;
         };

@@ -72,7 +72,7 @@ impl Confirmations {
                 // The peer has no history, or is too busy to compare. But it has read the request, which was sent after the
                 // lines.
                 Err(ErrorKind::Unsupported | ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset)
-                    if state.members.is_neighbour(&peer) && !cx.mesh.has_own_unsent() =>
+                    if state.members().is_neighbour(&peer) && !cx.mesh.has_own_unsent() =>
                 {
                     false
                 }
@@ -107,17 +107,15 @@ impl Confirmations {
     /// Tells the neighbours in which rooms this node only sends, and ends the handovers that have succeeded or failed.
     pub(super) fn poll_acknowledgements(&mut self, shared: &mut Shared, cx: &mut Context<'_>) {
         for (room, state) in shared.membership.joined().iter() {
-            state
-                .topic
-                .into_iter()
-                .for_each(|topic| cx.mesh.set_sends_only(topic, shared.membership.joined().sends_only(room)));
+            if let Some(topic) = state.topic() {
+                cx.mesh.set_sends_only(topic, shared.membership.visits().sends_only(room));
+            }
         }
         for mut handover in std::mem::take(&mut self.handovers) {
             let has_hope = pursue(&mut handover, shared, cx);
             let Handover { confirmation: Confirmation { room, answer, .. }, span, missing, .. } = &handover;
             if *missing == 0
-                || shared.membership.joined().contains_key(room)
-                    && !shared.membership.joined().is_visited(room)
+                || shared.membership.joined().contains_key(room) && !shared.membership.is_visited(room)
             {
                 self.confirmations.push(handover.confirmation);
             } else if has_hope {
@@ -143,7 +141,7 @@ fn pursue(handover: &mut Handover, shared: &mut Shared, cx: &mut Context<'_>) ->
     };
     let receivers: Vec<PeerId> = cx.mesh.receivers(topic).copied().collect();
     handover.candidates.retain(|one| {
-        receivers.contains(&one.peer) && !(one.is_visitor && state.members.has_spoken(&one.peer))
+        receivers.contains(&one.peer) && !(one.is_visitor && state.members().has_spoken(&one.peer))
     });
     if handover.candidates.iter().any(|candidate| candidate.due <= now) {
         state.note_received(handover.span, cx.mesh);

@@ -1,7 +1,7 @@
 //! Decides whether a private room admits an author, and explains to the user why this node itself may not write in a room. The
 //! intake asks the first question for each message, and sending asks the second.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use libp2p::PeerId;
 
@@ -10,7 +10,7 @@ use crate::{
     base::{
         faults::{FaultList, Kind, faults},
         features,
-        model::{Room, Secret, Timestamp, invitation::secret::RoomId},
+        model::{Room, Secret},
     },
     engine::{
         api::{Event, Refusal},
@@ -19,7 +19,6 @@ use crate::{
             service::clocks::Clocks,
         },
     },
-    net::gossip::limits::PUBLISH_PATIENCE,
 };
 
 /// Why this node does not write in a room that it can read.
@@ -88,7 +87,7 @@ impl Membership {
         if !self.privacy.keys.has(room) {
             return true;
         }
-        let time = self.time_for_guest(room, author, admission, clocks);
+        let time = self.admissions.time_for_guest(self.privacy.keys.get(room), author, admission, clocks);
         self.privacy.keys.admits(room, author, admission, time)
     }
 
@@ -118,7 +117,7 @@ impl Membership {
         }
         let access = self.privacy.keys.get(room).filter(|access| access.awaits_listing())?;
         let (present, removed) = access.entries();
-        if access.has_invitation_expired(self.time_as_guest(access.id(), clocks)) {
+        if access.has_invitation_expired(self.admissions.time_as_guest(access.id(), clocks)) {
             Some(if access.is_ephemeral() { Exclusion::EphemeralExpired } else { Exclusion::Expired })
         } else if access.is_ephemeral() {
             None
@@ -131,23 +130,30 @@ impl Membership {
 
     /// Whether an online owner may end an exclusion in a moment. Only then does a message wait, since it blocks all rooms.
     pub(crate) fn may_end_soon(&self, room: &Room, exclusion: Exclusion, clocks: &Clocks) -> bool {
-        let held = self.joined.get(room).and_then(|state| state.held);
         exclusion == Exclusion::AwaitsOwner
-            || held.is_some_and(|since| clocks.now() < since + PUBLISH_PATIENCE)
+            || self.joined.get(room).is_some_and(|state| state.own_status.has_recent_hold(clocks.now()))
     }
 
-    /// Tells the user when a hold begins: a state in which writing is unsafe, such as a dispute between owners.
-    pub(super) fn review_hold(&mut self, room: &Room, clocks: &Clocks) {
-        let (Some(state), hold) = (self.joined.get_mut(room), self.privacy.keys.hold(room)) else { return };
-        if let Some(hold) = hold.filter(|_| state.held.is_none()) {
+    /// Acts on changes of this node's own status in a private room. The user is notified when a hold begins. If
+    /// the node has moved to another invitation, it announces itself at once, so that members know of the new
+    /// invitation before the old one expires.
+    pub(super) fn review_own_status(&mut self, room: &Room, now: Instant) {
+        let Some(state) = self.joined.get_mut(room) else { return };
+        let hold = self.privacy.keys.hold(room);
+        let has_begun = state.own_status.set_held(hold.is_some(), now);
+        if has_begun && let Some(hold) = hold {
             self.outlet.faces().emit(Event::Problem(Exclusion::Held(hold).why(room)));
         }
-        state.held = hold.map(|_| state.held.unwrap_or(clocks.now()));
+        let invitation = self.privacy.keys.get(room).and_then(|access| access.own_invitation());
+        let has_moved = state.own_status.set_invitation(invitation);
+        if has_moved {
+            state.presence.announcer_mut().hurry(now, Duration::ZERO);
+        }
     }
 
     /// Whether a room was joined or left, or has a new notice, since the last call.
     pub(crate) fn take_unreviewed(&mut self) -> bool {
-        std::mem::take(&mut self.privacy.is_unreviewed)
+        self.privacy.take_unreviewed()
     }
 
     /// Reports the standing faults of the joined rooms, and of the clock.
@@ -191,29 +197,17 @@ impl Membership {
         faults!(faults, Kind::Clock).set(&"system clock", clocks.hybrid().fault().map(advice));
     }
 
-    /// A pairing has just given a peer an invitation to a room of this node.
-    pub(crate) fn on_guest_paired(&mut self, room: &Room, guest: PeerId, clocks: &Clocks) {
-        if let Some(access) = self.privacy.keys.get(room) {
-            self.on_paired(*access.id(), guest, clocks);
-        }
-    }
-
-    /// A pairing has just given `guest` an invitation.
-    pub(crate) fn on_paired(&mut self, room: RoomId, guest: PeerId, clocks: &Clocks) {
-        self.expiry.on_paired(room, guest, clocks.now());
-    }
-
     /// Remembers an invitation that seems expired, so that it is tried again if the clock is set back.
     pub(crate) fn retry_when_clock_is_set(&mut self, room: &Room, secret: &Secret) {
         if features::PRIVATE.is_built {
-            self.expiry.on_refused(room, secret);
+            self.admissions.on_refused(room, secret);
         }
     }
 
     /// The invitations of [`Self::retry_when_clock_is_set`] that are worth another try now.
     pub(crate) fn take_revived_invitations(&mut self, clocks: &Clocks) -> Vec<(Room, Secret)> {
         let is_needed = |room: &Room| self.joined.contains_key(room) && self.privacy.keys.get(room).is_none();
-        self.expiry.take_valid(clocks.time(), &is_needed)
+        self.admissions.take_valid(clocks.time(), &is_needed)
     }
 
     /// Enforces the ends of ephemeral invitations.
@@ -229,56 +223,9 @@ impl Membership {
         };
         for room in self.privacy.keys.review_expiries(&read_clock, clocks.now()) {
             // This node has forgotten the holders, and learns of them only from their next messages.
-            if let Some(state) = self.joined.get_mut(&room) {
-                state.members.set_cut_off();
-                state.announcer.hurry(clocks.now(), Duration::ZERO);
+            if let Some(presence) = self.presence_mut(&room) {
+                presence.ask_all_members(clocks.now());
             }
-        }
-    }
-
-    /// Announces this node at once if it has moved to another invitation, so that members know before the old one expires.
-    pub(super) fn announce_new_invitation(&mut self, room: &Room, clocks: &Clocks) {
-        let own = self.privacy.keys.get(room).and_then(|access| access.own_invitation());
-        let Some(state) = self.joined.get_mut(room) else { return };
-        let before = std::mem::replace(&mut state.own_invitation, own);
-        if before.zip(own).is_some_and(|(before, own)| before != own) {
-            state.announcer.hurry(clocks.now(), Duration::ZERO);
-        }
-    }
-
-    /// In the rooms that this node owns, lists newcomers, and ends or shortens invitations.
-    pub(super) fn tidy_private(&mut self, clocks: &Clocks) {
-        self.privacy.keys.tidy(clocks.time());
-        if features::PRIVATE.is_built && clocks.hybrid().is_confirmed() {
-            self.privacy.keys.shorten_invitations(clocks.time());
-        }
-    }
-
-    /// The time against which this node checks its own invitation. Just after a pairing it is 0, so that nothing has expired.
-    pub(crate) fn time_as_guest(&self, room: &RoomId, clocks: &Clocks) -> Timestamp {
-        if self.expiry.is_paired(room, &self.local, clocks.now()) {
-            Timestamp::default()
-        } else {
-            clocks.time()
-        }
-    }
-
-    /// The time against which a peer's invitation is checked. It comes from the hybrid clock, which does not go back when the
-    /// system clock loses its time.
-    fn time_for_guest(
-        &self,
-        room: &Room,
-        guest: &PeerId,
-        proof: Option<&Admission>,
-        clocks: &Clocks,
-    ) -> Timestamp {
-        match self.privacy.keys.get(room).zip(proof) {
-            Some((access, proof))
-                if self.expiry.is_paired(access.id(), guest, clocks.now()) && !access.is_for_owner(proof) =>
-            {
-                Timestamp::default()
-            }
-            _ => clocks.hybrid().now(),
         }
     }
 }

@@ -1,216 +1,298 @@
-//! Chooses the name that frontends show for a peer, and mutes peers. In a private room, the name in the roster overrides the
-//! nickname that a peer claims. A name is *marked* if it looks like somebody else's, so that frontends can show the difference.
+//! Chooses the name that frontends show for a peer.
+//!
+//! A peer claims a nickname. In a private room, the owners can give it a name in the room's *roster*, such as
+//! `ada/phone`, whose *person* `ada` then overrides the nickname. The user can also name a peer as a contact.
+//! A name is *marked* if it looks like somebody else's, so that frontends can show the difference. Names are
+//! compared by their *look*, a hash that is the same for names which a reader could confuse.
+//!
+//! `Membership` owns [`Names`], and passes it the joined rooms and their rosters.
 
 use libp2p::PeerId;
 
-use super::Membership;
 use crate::{
     base::{
         features,
         model::{
-            Nick, Room, leaf,
+            Nick, Room,
             names::{Look, look_of},
-            roster_name::{RosterName, composed},
+            roster_name::composed,
         },
     },
     engine::{
-        api::{Answer, Departure, Refusal},
-        rooms::{Settings, members::Members, service::clocks::Clocks},
+        rooms::service::{joined::JoinedRooms, privacy::Privacy},
         settings::contacts::Contact,
     },
 };
 
-impl Membership {
-    pub(crate) fn nick(&self) -> &Nick {
+/// The names that other peers must not imitate: this node's, its contacts', and those in the rosters.
+pub(super) struct Names {
+    local: PeerId,
+    /// This node's nickname.
+    nick: Nick,
+    /// The look of `nick`.
+    own_look: Look,
+    contacts: Vec<ContactName>,
+    /// For each room, the looks of the names in its roster. They are taken for members without a roster name.
+    roster_looks: Vec<(Room, Vec<Look>)>,
+}
+
+/// The name that the user has given to a contact. It is taken for all other peers.
+struct ContactName {
+    peer: PeerId,
+    name: Nick,
+    look: Look,
+}
+
+impl Names {
+    pub(super) fn new(local: PeerId, nick: Nick) -> Self {
+        Names { local, own_look: own_look(&nick), nick, contacts: Vec::new(), roster_looks: Vec::new() }
+    }
+
+    /// Returns this node's nickname.
+    pub(super) fn nick(&self) -> &Nick {
         &self.nick
     }
 
-    pub(crate) fn set_nick(&mut self, nick: Nick, clocks: &Clocks) {
-        self.moderation.set_nick(&nick);
+    pub(super) fn set_nick(&mut self, nick: Nick) {
+        self.own_look = own_look(&nick);
         self.nick = nick;
-        self.show_own_names();
-        self.announce_soon(clocks.now());
     }
 
-    /// Lets a private room know the nickname of this node, which may become a part of the device's name.
-    pub(crate) fn introduce_self(&mut self, room: &Room) {
-        self.privacy.keys.on_heard(room, &self.local, &self.nick);
-    }
-
-    /// Lets terminals know which words mention their user.
-    pub(super) fn show_own_names(&self) {
-        if features::EDITOR.is_built {
-            self.faces().set_own_names([Some(self.nick().clone()), self.person_of(&self.local)]);
+    /// Replaces the list of contacts.
+    pub(super) fn set_contacts(&mut self, contacts: &[Contact]) {
+        self.contacts.clear();
+        for Contact { peer, name, .. } in contacts {
+            self.contacts.push(ContactName { peer: *peer, name: name.clone(), look: look_of(name) });
         }
     }
 
-    /// The nickname that a peer uses in any room.
-    pub(crate) fn nick_of(&self, peer: &PeerId) -> Option<Nick> {
-        self.joined.values().find_map(|state| state.members.member(peer)?.nick.clone())
-    }
-
-    /// What the user calls a peer: its contact name, or else its name in a roster, or else its nickname.
+    /// Returns the name that the user has given to a peer, if the peer is a contact.
     #[inline]
-    pub(crate) fn name_of(&self, peer: &PeerId) -> Option<Nick> {
-        let listed = || Some(self.device_name(peer)?.whole().clone());
-        self.contact_name(peer).or_else(listed).or_else(|| self.nick_of(peer))
+    pub(super) fn contact_name(&self, peer: &PeerId) -> Option<Nick> {
+        self.contacts().iter().find(|contact| contact.peer == *peer).map(|contact| contact.name.clone())
     }
 
-    /// The person or else the nickname of a peer, marked if another member of any room used it first.
-    pub(crate) fn marked(&self, peer: &PeerId, nick: Nick) -> Nick {
-        let mark = |nick: Nick, room| {
-            if nick.is_taken() { nick } else { self.name_in(room, peer, nick) }
-        };
-        self.person_of(peer).unwrap_or_else(|| self.order().iter().fold(nick, mark))
-    }
-
-    /// The name to show for a peer in a room. A muted peer gets none, since it could use its nickname as a message.
-    pub(crate) fn shown_name(&self, room: &Room, peer: &PeerId, nick: Option<Nick>) -> Option<Nick> {
-        nick.filter(|_| !self.moderation.is_muted(peer)).map(|nick| self.name_in(room, peer, nick))
-    }
-
-    /// The person that a room's roster gives for a peer, or else `nick`. The name is marked if it belongs to somebody else.
+    /// Returns the contact whose name looks like `name`.
     #[inline]
-    pub(super) fn name_in(&self, room: &Room, peer: &PeerId, nick: Nick) -> Nick {
-        if features::PRIVATE.is_built {
-            if let Some(name) = self.roster_name(room, peer) {
-                let is_other = |contact| {
-                    self.roster_name(room, &contact).is_none_or(|its| !its.is_of(name.person().as_str()))
-                };
-                return name
-                    .person()
-                    .clone()
-                    .marked(self.contact_called(name.person()).is_some_and(is_other));
-            }
-            let is_given = |(other, looks): &(Room, Vec<_>)| {
-                other == room && looks_of(&nick).iter().any(|look| looks.contains(look))
-            };
-            if *peer != self.local && self.moderation.people.iter().any(is_given) {
-                return nick.marked(true);
-            }
-        }
-        self.nick_in(room, peer, nick)
+    pub(super) fn contact_called(&self, name: &Nick) -> Option<PeerId> {
+        if features::PAIRING.is_built { self.contact_by_look(look_of(name)) } else { None }
     }
 
-    /// The same without the names of the roster.
-    pub(super) fn nick_in(&self, room: &Room, peer: &PeerId, nick: Nick) -> Nick {
-        self.moderation.mark_taken(peer, nick, &|nick, look| {
-            let by_presence = self.members(room).is_some_and(|members| members.is_taken(look, peer));
-            self.privacy.keys.is_namesake(room, peer, nick, by_presence)
-        })
-    }
-
-    /// The person of a device, for use outside any room. The name is marked if it belongs to somebody else in any private room,
-    /// or if the device was removed.
-    #[inline]
-    pub(crate) fn person_of(&self, peer: &PeerId) -> Option<Nick> {
-        let person = self.device_name(peer)?.person();
-        let is_taken = |room| self.is_private(room) && self.name_in(room, peer, person.clone()).is_taken();
-        Some(person.clone().marked(self.is_removed_device(peer) || self.order().iter().any(is_taken)))
-    }
-
-    /// Whether a room has removed this device of a person.
-    pub(crate) fn is_removed_device(&self, peer: &PeerId) -> bool {
-        self.device_name(peer).is_some() && !self.lists(peer)
-    }
-
-    /// The name of a device in the first room that has one for it.
-    #[inline]
-    pub(crate) fn device_name(&self, peer: &PeerId) -> Option<&RosterName> {
-        if !features::PRIVATE.is_built {
-            return None;
-        }
-        self.order().iter().find_map(|room| self.roster_name(room, peer))
-    }
-
-    /// Collects the roster names that nicknames must not imitate. To be called when the rooms or a roster may have changed.
-    pub(crate) fn review_names(&mut self) {
-        let mut people = Vec::new();
-        for room in self.order() {
+    /// Collects the names in the rosters of the `joined` rooms.
+    pub(super) fn review_rosters(&mut self, joined: &[Room], privacy: &Privacy) {
+        let mut roster_looks = Vec::new();
+        for room in joined {
+            let Some(access) = privacy.keys.get(room) else { continue };
             let mut looks = Vec::new();
-            for name in self.listed(room).iter().flatten().filter_map(|peer| self.roster_name(room, peer)) {
+            for name in access.listed().iter().filter_map(|peer| access.name_of(peer)) {
                 looks.extend([name.person(), name.whole()].into_iter().flat_map(looks_of));
             }
             if !looks.is_empty() {
-                people.push((room.clone(), looks));
+                roster_looks.push((room.clone(), looks));
             }
         }
-        self.moderation.people = people;
+        self.roster_looks = roster_looks;
     }
 
-    /// Replaces the list of contacts, whose names the user has chosen.
-    pub(crate) fn set_contacts(&mut self, contacts: &[Contact]) {
-        self.moderation.contacts.clear();
-        for contact in contacts {
-            self.moderation.contacts.push((contact.peer, contact.name.clone(), look_of(&contact.name)));
-        }
-    }
-
-    /// The name that the user has given to a peer, if that is a contact.
+    /// Returns the person that a room's roster gives for a peer, or else `nick`. The name is marked if it
+    /// belongs to somebody else.
     #[inline]
-    pub(crate) fn contact_name(&self, peer: &PeerId) -> Option<Nick> {
-        self.moderation.contacts().iter().find(|(other, ..)| other == peer).map(|(_, name, _)| name.clone())
-    }
-
-    /// The contact whose name looks like this one.
-    #[inline]
-    pub(crate) fn contact_called(&self, name: &Nick) -> Option<PeerId> {
-        features::PAIRING.is_built.then(|| self.moderation.contact(look_of(name)))?
-    }
-
-    /// Hides the messages of another peer from now on.
-    pub(crate) fn mute_peer(&mut self, peer: PeerId) -> Result<Answer, Refusal> {
-        self.moderation.mute(peer)?;
-        Ok(Answer::Peer(peer, self.nick_of(&peer)))
-    }
-
-    /// Shows the messages of a muted peer from now on.
-    pub(crate) fn unmute_peer(&mut self, peer: PeerId) -> Result<Answer, Refusal> {
-        self.moderation.unmute(&peer)?;
-        Ok(Answer::Peer(peer, self.nick_of(&peer)))
-    }
-
-    /// The muted peers, with the nicknames of those that are members.
-    pub(crate) fn muted_peers(&self) -> Vec<(PeerId, Option<Nick>)> {
-        self.moderation.muted().map(|peer| (*peer, self.nick_of(peer))).collect()
-    }
-
-    /// Replaces the list of this hub's muted leaves, each with its room.
-    pub(crate) fn set_muted_leaves(&mut self, leaves: Vec<(Room, Nick)>) {
-        self.moderation.muted_leaves = leaves;
-    }
-
-    /// Whether a subject is under the name of a muted leaf of this hub.
-    pub(crate) fn is_of_muted_leaf(&self, room: &Room, subject: &str) -> bool {
-        let is_meant = |(own, name): &(Room, Nick)| own == room && name.as_str() == leaf::scope(subject);
-        features::LEAVES.is_built && self.moderation.muted_leaves.iter().any(is_meant)
-    }
-
-    /// Whether a peer is muted or denied.
-    pub(crate) fn is_silenced(&self, peer: &PeerId) -> bool {
-        self.moderation.is_muted(peer) || self.moderation.denies(peer)
-    }
-
-    /// Whether the author of a new message may send so many lines now.
-    pub(crate) fn take_rate(&mut self, author: &PeerId, lines: u32, clocks: &Clocks) -> bool {
-        self.moderation.take(author, lines, clocks.now())
-    }
-
-    /// The operator may have changed whose messages this node accepts. Denied members leave.
-    pub(crate) fn configure_authors(&mut self, settings: &Settings<'_>, clocks: &Clocks) {
-        self.moderation.set_authors(settings);
-
-        let is_member = |members: &Members, peer: &PeerId| members.member(peer).is_some();
-        let members = self.iter().flat_map(|(room, members)| {
-            settings.deny.iter().filter(|peer| is_member(members, peer)).map(|peer| (room.clone(), *peer))
-        });
-        for (room, peer) in members.collect::<Vec<_>>() {
-            self.on_left(room, peer, Departure::Removed, clocks);
+    pub(super) fn name_in(
+        &self,
+        room: &Room,
+        peer: &PeerId,
+        nick: Nick,
+        joined: &JoinedRooms,
+        privacy: &Privacy,
+    ) -> Nick {
+        if features::PRIVATE.is_built {
+            if let Some(name) = privacy.roster_name(room, peer) {
+                let person = name.person();
+                // A contact of the same name is no impostor if the roster has it as a device of the same person.
+                let is_other_person = |contact| {
+                    privacy.roster_name(room, &contact).is_none_or(|other| !other.is_of(person.as_str()))
+                };
+                return person.clone().marked(self.contact_called(person).is_some_and(is_other_person));
+            }
+            let is_in_roster = |(other, looks): &(Room, Vec<_>)| {
+                other == room && looks_of(&nick).iter().any(|look| looks.contains(look))
+            };
+            if *peer != self.local && self.roster_looks.iter().any(is_in_roster) {
+                return nick.marked(true);
+            }
         }
+        self.nick_in(room, peer, nick, joined, privacy)
+    }
+
+    /// Returns `nick`, marked if it looks like the name of another contact, of this node, or of a member that
+    /// used it first. The names in the roster are disregarded.
+    pub(super) fn nick_in(
+        &self,
+        room: &Room,
+        peer: &PeerId,
+        nick: Nick,
+        joined: &JoinedRooms,
+        privacy: &Privacy,
+    ) -> Nick {
+        if !features::MODERATION.is_built {
+            return nick;
+        }
+        let look = look_of(&nick);
+        let is_taken = if *peer == self.local {
+            false
+        } else if let Some(contact) = self.contact_by_look(look) {
+            contact != *peer
+        } else if look == self.own_look {
+            true
+        } else {
+            let by_presence = joined.get(room).is_some_and(|state| state.members().is_taken(look, peer));
+            privacy.keys.is_namesake(room, peer, &nick, by_presence)
+        };
+        nick.marked(is_taken)
+    }
+
+    /// Returns the person of a device, for use outside any room. The name is marked if it belongs to somebody
+    /// else in any private room, or if the device was removed.
+    #[inline]
+    pub(super) fn person_of(&self, peer: &PeerId, joined: &JoinedRooms, privacy: &Privacy) -> Option<Nick> {
+        let rooms = joined.order();
+        let person = privacy.device_name(peer, rooms)?.person();
+        let is_taken_in = |room| {
+            privacy.is_private(room) && self.name_in(room, peer, person.clone(), joined, privacy).is_taken()
+        };
+        let is_removed = !privacy.lists(peer, rooms);
+        Some(person.clone().marked(is_removed || rooms.iter().any(is_taken_in)))
+    }
+
+    /// Returns the person of a peer, or else `nick`, marked if it belongs to somebody else in any room.
+    pub(super) fn name_in_any_room(
+        &self,
+        peer: &PeerId,
+        mut nick: Nick,
+        joined: &JoinedRooms,
+        privacy: &Privacy,
+    ) -> Nick {
+        if let Some(person) = self.person_of(peer, joined, privacy) {
+            return person;
+        }
+        for room in joined.order() {
+            if !nick.is_taken() {
+                nick = self.name_in(room, peer, nick, joined, privacy);
+            }
+        }
+        nick
+    }
+
+    fn contacts(&self) -> &[ContactName] {
+        if features::PAIRING.is_built { &self.contacts } else { &[] }
+    }
+
+    fn contact_by_look(&self, look: Look) -> Option<PeerId> {
+        self.contacts().iter().find(|contact| contact.look == look).map(|contact| contact.peer)
     }
 }
 
-/// The forms by which lookalike names are compared: one for the name as written, and one with its accents composed.
+/// Returns the look of this node's nickname. A build that marks no names does not compute it.
+fn own_look(nick: &Nick) -> Look {
+    if features::MODERATION.is_built { look_of(nick) } else { 0 }
+}
+
+/// Returns two looks of a name: as it is written, and with its accents composed.
 fn looks_of(name: &Nick) -> [Look; 2] {
     [look_of(name), look_of(composed(name.as_str()).parse().as_ref().unwrap_or(name))]
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{net::Ipv4Addr, sync::Arc, time::Instant};
+
+    use libp2p::identity::Keypair;
+
+    use super::*;
+    use crate::{
+        base::model::Timestamp,
+        engine::rooms::{Settings, members::Sign, service::joined::JoinedRoom},
+        net::protocols::{Streams, streams::Behaviour},
+    };
+
+    /// A node called `ada` in the room `den`.
+    struct Node {
+        local: PeerId,
+        names: Names,
+        joined: JoinedRooms,
+        privacy: Privacy,
+    }
+
+    fn den() -> Room {
+        "den".parse().expect("a name")
+    }
+
+    fn nick(text: &str) -> Nick {
+        text.parse().expect("a nickname")
+    }
+
+    impl Node {
+        fn new() -> Self {
+            let now = Instant::now();
+            let key = Keypair::generate_ed25519();
+            let local = key.public().to_peer_id();
+            let streams = Streams::new(Behaviour::default().control(), Arc::default());
+            let mut joined = JoinedRooms::new(None, now);
+            joined.insert(den(), JoinedRoom::new(None, None, now));
+            let privacy = Privacy::new(&Settings::in_memory(0), &key, &streams);
+            Node { local, names: Names::new(local, nick("ada")), joined, privacy }
+        }
+
+        /// Receives a message from a peer with a nickname. Returns whether the name is shown as marked.
+        fn is_marked(&mut self, peer: PeerId, text: &str) -> bool {
+            let sign = Sign { nick: &nick(text), is_chat: true, from: Ipv4Addr::LOCALHOST.into() };
+            self.joined.get_mut(&den()).expect("the room").presence.on_message(peer, sign, Instant::now());
+            self.names.name_in(&den(), &peer, nick(text), &self.joined, &self.privacy).is_taken()
+        }
+    }
+
+    #[test]
+    fn a_lookalike_of_the_present_own_nickname_is_marked() {
+        let mut node = Node::new();
+        let peer = PeerId::random();
+        assert!(node.is_marked(peer, "A.D.A"));
+        assert!(!node.is_marked(node.local, "ada"));
+        node.names.set_nick(nick("eve"));
+        assert!(!node.is_marked(peer, "A.D.A") && node.is_marked(peer, "eve"));
+    }
+
+    #[test]
+    fn a_name_belongs_to_its_first_user_unless_a_contact_has_it() {
+        let mut node = Node::new();
+        let [first, second] = [PeerId::random(), PeerId::random()];
+        assert_eq!([first, second].map(|peer| node.is_marked(peer, "bob")), [false, true]);
+        node.names.set_contacts(&[Contact {
+            name: nick("Bob"),
+            peer: second,
+            secret: [0; 32],
+            addrs: Vec::new(),
+        }]);
+        assert_eq!([first, second].map(|peer| node.is_marked(peer, "bob")), [true, false]);
+        assert_eq!(node.names.contact_called(&nick("b0b")), Some(second));
+    }
+
+    #[test]
+    fn a_roster_name_overrides_the_nickname_and_is_taken_for_others() {
+        let mut node = Node::new();
+        let Node { local, names, joined, privacy } = &mut node;
+        let name = "grace/phone".parse().expect("a roster name");
+        let time = Timestamp::from_ms(1_790_000_000_000);
+        privacy.keys.found_room(&den(), time).expect("a new room");
+        let renamed = privacy.keys.edit(&den(), Timestamp::from_ms(time.ms() + 1000), &mut |amendment| {
+            assert!(amendment.rename(local, &name, None));
+            Ok(())
+        });
+        renamed.expect("the node owns the room");
+        names.review_rosters(joined.order(), privacy);
+
+        let shown = names.name_in_any_room(local, nick("ada"), joined, privacy);
+        assert!(shown.as_str() == "grace" && !shown.is_taken());
+        assert!(node.is_marked(PeerId::random(), "Grace"));
+        assert!(!node.is_marked(PeerId::random(), "bob"));
+    }
 }

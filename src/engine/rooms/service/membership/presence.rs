@@ -1,5 +1,10 @@
-//! Tracks which members are online, from subscriptions, messages and lost connections, and schedules this node's own
-//! announcements. `members/suspicion.rs` decides when a silent member is gone.
+//! The methods of `Membership` that handle the comings and goings of members. Subscriptions, messages and
+//! lost connections go to the room's [`Presence`], and the resulting changes are reported to the frontends,
+//! the private rooms and the other parts.
+//!
+//! A *neighbour* is a member to which this node is connected. An *announcement* says that its author is
+//! online. A *mark* is a message that is never stored: its author is typing, or asks whether some members are
+//! still online.
 
 use std::{
     net::IpAddr,
@@ -13,7 +18,7 @@ use crate::{
     base::{
         features, logs,
         metrics::Validation,
-        model::{MessageId, Nick, OfflineAfter, Room, cursor::Place},
+        model::{Nick, OfflineAfter, Room, cursor::Place},
     },
     engine::{
         api::{Departure, Event, EventBus, Refusal, RoomInfo},
@@ -22,70 +27,49 @@ use crate::{
                 Body, Envelope, Header,
                 marks::{MISSING, TYPING},
             },
-            limits,
-            members::{self, Announcer, MemberChange, Members, Sign},
-            replay::Echoes,
-            service::{Context, RoomEvent, clocks::Clocks},
+            members::{Announcer, MemberChange, Members, Sign},
+            service::{
+                Context, RoomEvent,
+                clocks::Clocks,
+                joined::{MissingMark, Neighbour, Presence},
+            },
         },
     },
-    net::{
-        connections::limits::ROOM_LINKS,
-        gossip::{Router, TopicId},
-    },
+    net::gossip::{Router, TopicId},
 };
 
 impl Membership {
     /// Announces this node again in all rooms, as soon as the interval between announcements allows it.
     pub(crate) fn announce_soon(&mut self, now: Instant) {
-        self.joined.announce_soon(now);
+        for state in self.joined.values_mut() {
+            state.presence.announcer_mut().answer(now, Duration::ZERO);
+        }
     }
 
     /// Whether this node announces itself at the next poll.
     pub(crate) fn is_announcement_due(&self, now: Instant) -> bool {
-        !self.is_plain() && self.joined.values().any(|state| state.announcer.is_due(now))
+        !self.is_plain() && self.joined.values().any(|state| state.presence.announcer().is_due(now))
     }
 
+    pub(crate) fn presence_mut(&mut self, room: &Room) -> Option<&mut Presence> {
+        self.joined.get_mut(room).map(|state| &mut state.presence)
+    }
+
+    /// Returns the schedule of this node's announcements in a room.
     pub(crate) fn announcer(&mut self, room: &Room) -> Option<&mut Announcer> {
-        self.joined.get_mut(room).map(|state| &mut state.announcer)
-    }
-
-    pub(crate) fn echoes(&self) -> &Echoes {
-        &self.echoes
-    }
-
-    pub(crate) fn echoes_mut(&mut self) -> &mut Echoes {
-        &mut self.echoes
-    }
-
-    /// This node has announced itself. Returns whether it was cut off before, and so has to ask who is there.
-    pub(crate) fn on_announced(&mut self, room: &Room, id: &MessageId, now: Instant) -> bool {
-        let Some(state) = self.joined.get_mut(room) else { return false };
-        state.announcer.done(now);
-        self.echoes.on_announced(room, id, now);
-        state.members.take_cut_off()
-    }
-
-    pub(crate) fn answer_newcomer(&mut self, room: &Room, now: Instant) {
-        self.joined.answer_newcomer(room, now);
-    }
-
-    /// A message of an author was stale. The question is not hurried, since two members may each find the other stale for long.
-    pub(crate) fn ask_for_echo(&mut self, room: &Room, author: &PeerId, now: Instant) {
-        self.echoes.ask(room, author, now);
-        if let Some(state) = self.joined.get_mut(room) {
-            state.answer_by_chance(now);
-        }
+        self.presence_mut(room).map(Presence::announcer_mut)
     }
 
     /// Whether a peer is in a room of this node.
     pub(crate) fn has_member(&self, peer: &PeerId) -> bool {
-        self.joined.values().any(|state| state.members.member(peer).is_some())
+        self.joined.values().any(|state| state.members().member(peer).is_some())
     }
 
     pub(crate) fn infos(&self, mesh: &Router) -> Vec<RoomInfo> {
         let info = |room: &Room| {
             let members = self.members(room).into_iter().flat_map(Members::iter);
-            let nick_of = |peer, nick: &Nick| self.name_in(room, peer, nick.clone());
+            let nick_of =
+                |peer, nick: &Nick| self.names.name_in(room, peer, nick.clone(), &self.joined, &self.privacy);
             RoomInfo {
                 room: room.clone(),
                 is_private: self.is_private(room),
@@ -109,36 +93,24 @@ impl Membership {
         let is_known = self.members(&room).is_some_and(|members| members.member(&peer).is_some());
         if !self.privacy.is_confidential(&room) || is_known {
             self.on_neighbour(room, peer, clocks, cx);
-        } else if let Some(state) = self.joined.get_mut(&room) {
+        } else if let Some(announcer) = self.announcer(&room) {
             // Both peers have to prove that they are members, by an announcement or by an exchange.
-            let now = clocks.now();
-            state.announcer.answer(now, Duration::ZERO);
+            announcer.answer(clocks.now(), Duration::ZERO);
             self.events.push_back(MemberEvent::Neighbour { room, peer, is_spare: false });
         }
     }
 
     /// Records a connected peer as a neighbour in a room, and tells the other parts.
     pub(super) fn on_neighbour(&mut self, room: Room, peer: PeerId, clocks: &Clocks, cx: &mut Context<'_>) {
-        let now = clocks.now();
         if let Some(state) = self.joined.get_mut(&room) {
-            let is_full = state.members.is_full();
-            let is_new = state.members.subscribed(peer, now) == MemberChange::Joined;
-            state.note_role(peer, cx.mesh);
-            if is_new {
-                let evicted = state.members.take_evicted();
+            let is_sender = state.topic().is_some_and(|topic| cx.mesh.is_sender(&peer, topic));
+            let neighbour = state.presence.on_neighbour(peer, is_sender, clocks.now());
+            if neighbour == Neighbour::New {
+                let evicted = state.presence.take_evicted();
                 self.outlet.faces().emit(Event::MemberJoined { room: room.clone(), peer, nick: None });
                 on_evicted(self.outlet.faces(), &room, evicted);
             }
-            // DHT lookups make many short-lived connections. Such a spare neighbour is worth no work unless it lasts.
-            let is_spare = !is_new && state.members.neighbours() > ROOM_LINKS;
-            // A new member gets an announcement at once, since no other peer may be there to send one. A known member probably
-            // knows this node, and is answered only by chance. Answering each would take 38 announcements a second among 1,000
-            // members (`warren-bench sim`).
-            if is_new && !is_full
-                || !is_spare && fastrand::f64() < members::answer_chance(state.members.len())
-            {
-                state.announcer.answer(now, Duration::ZERO);
-            }
+            let is_spare = neighbour == Neighbour::Spare;
             self.outlet.push(RoomEvent::Neighbour(room.clone(), peer));
             self.events.push_back(MemberEvent::Neighbour { room: room.clone(), peer, is_spare });
         }
@@ -148,15 +120,10 @@ impl Membership {
     /// A peer has proven that it is a member of a private room, or is back from a silence.
     /// If it subscribes to the topic, it is a neighbour from now on.
     pub(crate) fn meet(&mut self, room: &Room, peer: PeerId, clocks: &Clocks, cx: &mut Context<'_>) {
-        let Some(state) = self
-            .joined
-            .get(room)
-            .filter(|state| self.privacy.is_confidential(room) || state.members.has_pulse(&peer))
-        else {
-            return;
-        };
-        if !state.members.is_neighbour(&peer)
-            && state.topic.is_some_and(|topic| cx.mesh.subscribers(topic).any(|other| *other == peer))
+        if let Some(state) = self.joined.get(room)
+            && (self.privacy.is_confidential(room) || state.members().has_pulse(&peer))
+            && !state.members().is_neighbour(&peer)
+            && state.topic().is_some_and(|topic| cx.mesh.subscribers(topic).any(|other| *other == peer))
         {
             self.on_neighbour(room.clone(), peer, clocks, cx);
         }
@@ -172,16 +139,11 @@ impl Membership {
         let mut left = Vec::new();
         let mut alone = Vec::new();
         for (room, state) in self.joined.iter_mut() {
-            let had_neighbour = state.members.has_neighbour();
-            if state.members.is_neighbour(peer) {
-                state.members.disconnected(peer);
-                state.members.on_lost(peer, was_in_mesh, clocks.now());
-            }
-            if had_neighbour && !state.members.has_neighbour() {
+            if state.presence.on_disconnected(peer, was_in_mesh, clocks.now()) {
                 alone.push(room.clone());
                 self.privacy.keys.on_alone(room, clocks.now());
             }
-            if !state.members.has_neighbour() && state.members.member(peer).is_some() {
+            if !state.members().has_neighbour() && state.members().member(peer).is_some() {
                 left.push(room.clone());
             }
         }
@@ -209,18 +171,23 @@ impl Membership {
             Body::Said(_) | Body::Here(..) => {
                 self.on_member(room, *author, Sign { nick, is_chat: body.is_said(), from }, clocks);
                 self.privacy.keys.on_heard(room, author, nick);
-                self.note_version(envelope, header, clocks);
+                if let Some(presence) = self.presence_mut(room) {
+                    presence.on_header(envelope, header, clocks.time());
+                }
                 self.meet(room, *author, clocks, cx);
             }
             Body::Gone => {
                 if let Some(state) = self.joined.get(room) {
-                    let was_reader = state.members.is_neighbour(author) && !state.members.has_spoken(author);
+                    let was_reader =
+                        state.members().is_neighbour(author) && !state.members().has_spoken(author);
                     self.events.push_back(MemberEvent::Goodbye {
                         room: room.clone(),
                         peer: *author,
                         was_reader,
                     });
-                    state.topic.into_iter().for_each(|topic| cx.mesh.on_goodbye(author, topic));
+                    if let Some(topic) = state.topic() {
+                        cx.mesh.on_goodbye(author, topic);
+                    }
                 }
                 self.on_left(room.clone(), *author, Departure::Goodbye, clocks);
             }
@@ -243,44 +210,21 @@ impl Membership {
 
     /// A member sent a message.
     fn on_member(&mut self, room: &Room, peer: PeerId, sign: Sign<'_>, clocks: &Clocks) {
-        let now = clocks.now();
         let nick = sign.nick.clone();
-        let Some(state) = self.joined.get_mut(room) else { return };
-        match state.members.heard(peer, sign, now) {
+        let Some(presence) = self.presence_mut(room) else { return };
+        match presence.on_message(peer, sign, clocks.now()) {
             MemberChange::Joined => {
-                let evicted = state.members.take_evicted();
-                self.joined.answer_newcomer(room, now);
+                let evicted = presence.take_evicted();
                 let nick = self.shown_name(room, &peer, Some(nick));
                 self.faces().emit(Event::MemberJoined { room: room.clone(), peer, nick });
                 on_evicted(self.faces(), room, evicted);
             }
             MemberChange::Renamed => {
-                // This may be the first message of a neighbour, which has missed the earlier announcements.
-                if self.joined.offline_after.is_some() {
-                    self.joined.answer_newcomer(room, now);
-                }
                 if let Some(nick) = self.shown_name(room, &peer, Some(nick)) {
                     self.faces().emit(Event::MemberRenamed { room: room.clone(), peer, nick });
                 }
             }
             MemberChange::None => {}
-        }
-    }
-
-    /// Notes whether an author runs 0.1 or 0.2. Those releases number no lines, and do not answer a `MISSING` mark.
-    fn note_version(
-        &mut self,
-        Envelope { author, room, time, body, .. }: &Envelope,
-        header: &Header,
-        clocks: &Clocks,
-    ) {
-        let pulse = self.joined.offline_after.zip(header.offline_after).map(|(own, other)| own.max(other));
-        let Some(state) = self.joined.get_mut(room) else { return };
-        state.members.set_older(author, header.place.run == 0);
-        if matches!(body, Body::Here(..)) {
-            state.members.compare_clock(author, header.shown(*time), clocks.time());
-            let time = state.members.own_time(author, header.shown(*time));
-            state.members.announced(author, (header.place.run != 0).then_some(time), pulse);
         }
     }
 
@@ -296,18 +240,14 @@ impl Membership {
         };
         // A broker goes by its nickname, since one person may have several.
         let name = (is_broker && !self.moderation.is_muted(author))
-            .then(|| self.nick_in(room, author, nick.clone()));
+            .then(|| self.names.nick_in(room, author, nick.clone(), &self.joined, &self.privacy));
         self.faces().emit(Event::Broker(*author, name));
     }
 
     /// Notes that the user is typing. Returns whether a typing mark is due.
     pub(crate) fn on_typing(&mut self, room: &Room, now: Instant) -> Result<bool, Refusal> {
         let state = self.joined.get_mut(room).ok_or_else(|| Refusal::NotInRoom(room.clone()))?;
-        let is_due = self.has_typing && state.typed.is_none_or(|last| now >= last + limits::ROOM_TYPING_SENT);
-        if is_due {
-            state.typed = Some(now);
-        }
-        Ok(is_due)
+        Ok(self.has_typing && state.presence.on_own_typing(now))
     }
 
     /// Handles a mark, which says that its author is typing, or asks whether the `missing` members are still there.
@@ -319,13 +259,14 @@ impl Membership {
         missing: &[PeerId],
         clocks: &Clocks,
     ) -> Result<(), Validation> {
-        let (Envelope { author, room, nick, time, .. }, now) = (mark, clocks.now());
+        let Envelope { author, room, nick, time, .. } = mark;
+        let now = clocks.now();
         let is_muted = self.moderation.is_muted(author);
         let Some(state) = self.joined.get_mut(room) else { return Ok(()) };
         // Typing marks have their own rate limit, and do not count against the member's lines.
         if features::MAIL.is_built
             && kind == TYPING
-            && let Some(is_due) = state.members.on_typing(author, now)
+            && let Some(is_due) = state.presence.on_typing_mark(author, now)
         {
             if is_due && self.has_typing && !is_muted {
                 let nick = self.shown_name(room, author, Some(nick.clone()));
@@ -333,79 +274,65 @@ impl Membership {
             }
             return if is_due { Ok(()) } else { Err(Validation::Ignored) };
         }
-        if !self.moderation.take(author, 1, now) {
+        if !self.moderation.take_rate(author, 1, now) {
             return Err(Validation::Ignored);
         }
-        let time = state.members.own_time(author, header.shown(*time));
-        let is_believed = !is_muted && time.is_near(clocks.time(), limits::MISSING_AGE);
-        for peer in missing {
-            if *peer == self.local {
-                state.announcer.hurry(now, state.members.answer_pause());
-                state.members.on_missed_by(author);
-            } else if is_believed {
-                state.members.on_asked(peer, Some((*author, time)), now);
-            }
-        }
+        let mark = MissingMark { author, time: header.shown(*time), missing, is_muted };
+        state.presence.on_missing_mark(&mark, &self.local, clocks.time(), now);
         // A mark that names nobody asks all members: its author was cut off.
         if kind == MISSING && missing.is_empty() {
-            self.joined.answer_newcomer(room, now);
+            state.presence.answer_newcomer(now);
         }
         Ok(())
     }
 
     /// See [`Members::on_silent`].
     pub(crate) fn on_silent(&mut self, peer: &PeerId, now: Instant) {
-        self.joined.values_mut().for_each(|state| state.members.on_silent(peer, now));
+        for state in self.joined.values_mut() {
+            state.presence.on_silent(peer, now);
+        }
     }
 
     pub(crate) fn on_alive(&mut self, peer: &PeerId) {
-        self.joined.values_mut().for_each(|state| state.members.on_alive(peer));
+        for state in self.joined.values_mut() {
+            state.presence.on_alive(peer);
+        }
     }
 
     pub(crate) fn take_needless_doubts(&mut self) -> u8 {
-        self.joined.values_mut().map(|state| state.members.take_needless_doubts()).max().unwrap_or(0)
+        self.joined.values_mut().map(|state| state.presence.take_needless_doubts()).max().unwrap_or(0)
     }
 
     pub(crate) fn take_doubted_neighbours(&mut self) -> Vec<PeerId> {
         let mut all = Vec::new();
-        self.joined.values_mut().for_each(|state| all.append(&mut state.members.take_doubted_neighbours()));
+        for state in self.joined.values_mut() {
+            all.append(&mut state.presence.take_doubted_neighbours());
+        }
         all
     }
 
     pub(crate) fn announce_in_turn(&mut self, now: Instant) {
-        self.joined.values_mut().for_each(|state| state.announce_in_turn(now));
-    }
-
-    pub(crate) fn set_patience(&mut self, patience: OfflineAfter) {
-        let times = patience.seconds() / self.joined.offline_after.unwrap_or(patience).seconds();
         for state in self.joined.values_mut() {
-            state.members.set_patience(patience);
-            state.announcer.slow_down(times.into());
+            state.presence.announce_in_turn(now);
         }
     }
 
-    /// The members that seem to be gone, and for which this node has to ask the room. Returns `None` if no check is due.
-    pub(crate) fn take_missing(&mut self, room: &Room, now: Instant) -> Option<Vec<PeerId>> {
-        let members = &mut self.joined.get_mut(room)?.members;
-        (members.next_doubt()? <= now).then(|| members.take_missing(now))
+    pub(crate) fn set_patience(&mut self, patience: OfflineAfter) {
+        for state in self.joined.values_mut() {
+            state.presence.set_patience(patience);
+        }
     }
 
     /// This node has asked a room for some members. Those that have not answered an earlier question are removed.
     pub(crate) fn on_asked(&mut self, room: &Room, peers: &[PeerId], clocks: &Clocks) {
         let now = clocks.now();
-        let has_pulse = self.joined.offline_after.is_some();
-        if let Some(state) = self.joined.get_mut(room) {
-            peers.iter().for_each(|peer| state.members.on_asked(peer, None, now));
+        if let Some(presence) = self.presence_mut(room) {
+            presence.on_asked(peers, now);
         }
-        while let Some(peer) = self.joined.get_mut(room).and_then(|state| state.members.next_gone(now)) {
+        while let Some(peer) = self.presence_mut(room).and_then(|presence| presence.next_failed(now)) {
             self.remove_member(room.clone(), peer, Departure::Failure, clocks);
-            // If all have failed, this node may be the one that receives nothing. An announcement would make it seem online
-            // again, so the next one waits until a member is heard.
-            if let Some(state) = self.joined.get_mut(room)
-                && has_pulse
-                && state.members.is_empty()
-            {
-                state.announcer.postpone(now);
+            if let Some(presence) = self.presence_mut(room) {
+                presence.on_failed_removed(now);
             }
         }
     }
@@ -418,9 +345,9 @@ impl Membership {
         };
         if self.joined.expire(now, &mut on_left) {
             for (room, state) in self.joined.iter() {
-                self.privacy.keys.release(room, &|peer| state.members.member(peer).is_some());
+                self.privacy.keys.release(room, &|peer| state.members().member(peer).is_some());
             }
-            self.tidy_private(clocks);
+            self.privacy.tidy(clocks);
         }
     }
 
@@ -433,16 +360,18 @@ impl Membership {
     }
 
     pub(super) fn remove_member(&mut self, room: Room, peer: PeerId, reason: Departure, clocks: &Clocks) {
-        let Some(state) = self.joined.get_mut(&room) else { return };
-        let nick = state.members.member(&peer).and_then(|member| member.nick.clone());
-        let had_neighbour = state.members.has_neighbour();
+        let Some(members) = self.members(&room) else { return };
+        let nick = members.member(&peer).and_then(|member| member.nick.clone());
+        let had_neighbour = members.has_neighbour();
         // A quiet member was online until now.
-        nick.iter().for_each(|nick| self.privacy.keys.on_heard(&room, &peer, nick));
+        if let Some(nick) = &nick {
+            self.privacy.keys.on_heard(&room, &peer, nick);
+        }
         // The name is looked up before the removal, while the member still owns it.
         let nick = self.shown_name(&room, &peer, nick);
-        let Some(state) = self.joined.get_mut(&room) else { return };
-        if state.members.left(&peer) {
-            if had_neighbour && !state.members.has_neighbour() {
+        let Some(presence) = self.presence_mut(&room) else { return };
+        if presence.remove(&peer) {
+            if had_neighbour && !presence.members().has_neighbour() {
                 self.privacy.keys.on_alone(&room, clocks.now());
             }
             self.privacy.keys.release(&room, &|other| *other != peer);

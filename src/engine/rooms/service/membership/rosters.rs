@@ -1,5 +1,6 @@
-//! Serves the commands about a private room's roster. `Membership` answers queries. `RosterEditor` names and removes devices,
-//! revokes invitations, and regains a room by its recovery code.
+//! The methods of `Membership` that read the *roster* of a private room, which is the list of devices that
+//! the room's owners have signed. Commands show rosters, and the node checks permissions against them.
+//! `roster_editor.rs` changes them.
 
 use libp2p::PeerId;
 
@@ -7,19 +8,11 @@ use super::Membership;
 use crate::{
     base::{
         features,
-        model::{
-            Role, Room, invitation::terms::InvitationId, recovery_code::RecoveryCode, roster_name::RosterName,
-        },
+        model::{Role, Room, recovery_code::RecoveryCode},
     },
     engine::{
-        api::{
-            Answer, Refusal,
-            roster::{Device, Roster},
-        },
-        rooms::{
-            private::{Change, FrameError},
-            service::clocks::Clocks,
-        },
+        api::{Refusal, roster::Roster},
+        rooms::service::clocks::Clocks,
         settings::{
             Grantee,
             naming::{Naming, Validity},
@@ -27,16 +20,10 @@ use crate::{
     },
 };
 
-/// Changes the rosters of the rooms that this node owns. Each change takes a timestamp.
-pub(crate) struct RosterEditor<'a> {
-    membership: &'a mut Membership,
-    clocks: &'a mut Clocks,
-}
-
 impl Membership {
     /// The roster of a private room. If the room has shut this node out, this is the last roster that the node could read.
     pub(crate) fn roster(&self, room: &Room, clocks: &Clocks) -> Result<Roster, Refusal> {
-        let mut roster = self.privacy.keys.roster(room).ok_or_else(|| self.why_no_roster(room))?;
+        let mut roster = self.privacy.keys.roster(room).ok_or_else(|| self.privacy.why_no_roster(room))?;
         self.add_presence(&mut roster);
         roster.trouble =
             self.exclusion(room, clocks).map(|why| why.why(room)).or(self.privacy.keys.why_refused(room));
@@ -62,16 +49,9 @@ impl Membership {
         self.order().iter().map(role).collect()
     }
 
-    /// The members that a private room lists, also those that are away.
-    pub(crate) fn listed(&self, room: &Room) -> Option<Vec<PeerId>> {
-        self.privacy.keys.get(room).map(|access| access.listed())
-    }
-
     /// Whether a private room that this node is in lists a peer, or has it as an ephemeral member.
     pub(crate) fn lists(&self, peer: &PeerId) -> bool {
-        self.order()
-            .iter()
-            .any(|room| self.privacy.keys.get(room).is_some_and(|access| access.includes(peer)))
+        self.privacy.lists(peer, self.order())
     }
 
     /// Whether a peer has the rights of a grantee.
@@ -110,37 +90,12 @@ impl Membership {
             .map_or(Validity::Unknown, |access| access.validity(naming))
     }
 
-    pub(super) fn roster_name(&self, room: &Room, peer: &PeerId) -> Option<&RosterName> {
-        self.privacy.keys.get(room)?.name_of(peer)
-    }
-
     pub(crate) fn is_code_bound(&self, room: &Room, code: &RecoveryCode) -> bool {
         self.privacy.keys.is_code_bound(room, code)
     }
 
-    /// Refuses a device name if a member other than `holder` has a name that looks the same.
-    pub(crate) fn check_name(
-        &self,
-        room: &Room,
-        name: &RosterName,
-        holder: Option<&PeerId>,
-    ) -> Result<(), Refusal> {
-        let has_it = |peer: &PeerId| {
-            self.roster_name(room, peer).is_some_and(|other| other.looks_like(name.whole().as_str()))
-        };
-        match self.listed(room).iter().flatten().any(|peer| Some(peer) != holder && has_it(peer)) {
-            true => Err(Refusal::Private(format!(
-                "'{name}' is in '{room}' already; remove that device first, or choose another name"
-            ))),
-            false => Ok(()),
-        }
-    }
-
-    pub(crate) fn edit_rosters<'a>(&'a mut self, clocks: &'a mut Clocks) -> RosterEditor<'a> {
-        RosterEditor { membership: self, clocks }
-    }
-
-    fn add_presence(&self, roster: &mut Roster) {
+    /// Marks the devices of a roster that are online, and adds this node's nickname.
+    pub(super) fn add_presence(&self, roster: &mut Roster) {
         let members = self.members(&roster.room);
         for device in &mut roster.devices {
             device.is_online |= members.is_some_and(|members| members.member(&device.peer).is_some());
@@ -149,180 +104,4 @@ impl Membership {
             }
         }
     }
-
-    fn why_no_roster(&self, room: &Room) -> Refusal {
-        match self.is_private(room) {
-            true if self.privacy.is_kept(room) => Refusal::NotAdmitted(FrameError::Keeper.to_string()),
-            true => self.privacy.why_closed(room),
-            false => Refusal::NotPrivate(room.clone()),
-        }
-    }
-}
-
-impl RosterEditor<'_> {
-    pub(crate) fn rename(&mut self, room: &Room, peer: &PeerId, name: &RosterName) -> Result<(), Refusal> {
-        let roster = self.membership.roster(room, self.clocks)?;
-        let device = present(&roster, peer)?;
-        if device.is_ephemeral {
-            self.membership.privacy.keys.owned(room)?;
-            return Err(Refusal::Private(format!(
-                "{peer} is an ephemeral member, which has no entry in the roster that could hold the name '{name}'; name all \
-                 holders of an invitation with 'warren invite --ephemeral --as NAME', or invite it as a lasting member"
-            )));
-        }
-        self.membership.check_name(room, name, Some(peer))?;
-        let mut is_named = false;
-        self.membership.privacy.keys.edit(room, self.clocks.tick(), &mut |amendment| {
-            is_named = amendment.rename(peer, name, device.nick.clone());
-            Ok(())
-        })?;
-        if is_named {
-            return Ok(());
-        }
-        Err(Refusal::Private(format!(
-            "{peer} was not named '{name}', since another device has just got that name or its place in the room; see \
-             'warren members {room}'"
-        )))
-    }
-
-    /// Removes devices from a room. The answer names the first of `peers`. With `is_forced`, an owner is removed even if
-    /// devices with 0.3 or earlier would stay behind with that owner.
-    pub(crate) fn remove_devices(
-        &mut self,
-        room: &Room,
-        peers: &[PeerId],
-        is_forced: bool,
-    ) -> Result<Answer, Refusal> {
-        let access =
-            self.membership.privacy.keys.get(room).ok_or_else(|| self.membership.why_no_roster(room))?;
-        let (&peer, mut companions) = (peers.first().unwrap_or(&self.membership.local), Vec::new());
-        for removed in peers {
-            let others = access.companions(removed).filter(|_| *removed != self.membership.local);
-            for other in others.ok_or(Refusal::NotAMember(*removed))? {
-                if !peers.contains(&other) && !companions.contains(&other) {
-                    companions.push(other);
-                }
-            }
-        }
-        self.membership.privacy.keys.owned(room)?;
-        if let Some(owner) = peers.iter().find(|peer| access.is_other_owner(peer)) {
-            if !self.membership.privacy.keys.may_succeed(room) {
-                return Err(Refusal::IsOwner(*owner));
-            }
-            check_versions(&self.membership.roster(room, self.clocks)?, peers, is_forced)?;
-        }
-        self.membership.privacy.keys.edit(room, self.clocks.tick(), &mut |amendment| {
-            peers.iter().for_each(|peer| amendment.remove(peer));
-            Ok(())
-        })?;
-        Ok(Answer::Removed { peer, companions })
-    }
-
-    /// Ends the open invitations to a private room: those of its keepers if `keepers` is set, and otherwise all the others.
-    pub(crate) fn revoke_invitations(&mut self, name: &Room, keepers: bool) -> Result<(), Refusal> {
-        if !self.membership.privacy.keys.has(name) {
-            return Err(Refusal::NotPrivate(name.clone()));
-        }
-        let time = self.clocks.tick();
-        self.membership.privacy.keys.amend(name, &Change::Revoke { keepers }, time)
-    }
-
-    /// Ends one invitation, unless it is closed already.
-    pub(crate) fn revoke_invitation(&mut self, name: &Room, id: InvitationId) -> Result<(), Refusal> {
-        self.membership.privacy.keys.edit(name, self.clocks.tick(), &mut |amendment| {
-            amendment.revoke(id);
-            Ok(())
-        })
-    }
-
-    /// Keeps the invitation that a pairing has delivered from expiring by a wrong clock of this node. Both ends disregard its
-    /// date only briefly and in memory, so a power cut before the guest is listed would otherwise lock the guest out.
-    pub(crate) fn secure_paired_invitation(&mut self, name: &Room, id: InvitationId) {
-        if self.clocks.hybrid().fault().is_some() {
-            self.membership.privacy.keys.prolong_invitation(name, id, self.clocks.tick());
-        }
-    }
-
-    pub(crate) fn make_recovery_code(&mut self, room: &Room) -> Result<RecoveryCode, Refusal> {
-        self.membership.roster(room, self.clocks)?;
-        self.membership.privacy.keys.make_code(room, self.clocks.tick())
-    }
-
-    /// The roster that [`Self::recover`] would make. `devices`: those to remove, and those to keep.
-    pub(crate) fn roster_after_recovery(
-        &mut self,
-        room: &Room,
-        code: &RecoveryCode,
-        devices: [&[PeerId]; 2],
-    ) -> Result<Roster, Refusal> {
-        check_kept(&self.membership.roster(room, self.clocks)?, devices[1])?;
-        let mut roster =
-            self.membership.privacy.keys.roster_after_recovery(room, code, devices, self.clocks.tick())?;
-        self.membership.add_presence(&mut roster);
-        Ok(roster)
-    }
-
-    /// Makes this node an owner, and overrules all other owners. With `renews_code`, returns a new recovery code.
-    pub(crate) fn recover(
-        &mut self,
-        room: &Room,
-        code: &RecoveryCode,
-        remove: &[PeerId],
-        keep: &[PeerId],
-        renews_code: bool,
-        is_forced: bool,
-    ) -> Result<Option<RecoveryCode>, Refusal> {
-        let roster = self.membership.roster(room, self.clocks)?;
-        let is_known = |peer: &PeerId| {
-            roster.devices.iter().any(|device| device.peer == *peer && device.role != Role::Keeper)
-        };
-        if let Some(wrong) = remove
-            .iter()
-            .chain(keep)
-            .find(|peer| !is_known(peer))
-            .or(remove.iter().find(|peer| **peer == self.membership.local))
-        {
-            return Err(Refusal::NotAMember(*wrong));
-        }
-        check_kept(&roster, keep)?;
-        check_versions(&roster, remove, is_forced)?;
-        self.membership.privacy.keys.recover(room, code, [remove, keep], renews_code, self.clocks.tick())
-    }
-}
-
-fn present<'a>(roster: &'a Roster, peer: &PeerId) -> Result<&'a Device, Refusal> {
-    let is_it = |device: &&Device| device.peer == *peer && !device.is_removed && device.role != Role::Keeper;
-    roster.devices.iter().find(is_it).ok_or(Refusal::NotAMember(*peer))
-}
-
-/// Fails if a recovery is asked to keep an ephemeral member, whose invitation every recovery closes.
-fn check_kept(roster: &Roster, kept: &[PeerId]) -> Result<(), Refusal> {
-    match roster.devices.iter().find(|device| device.is_ephemeral && kept.contains(&device.peer)) {
-        Some(Device { peer, .. }) => Err(Refusal::Private(format!(
-            "{peer} is an ephemeral member, which a recovery cannot keep; leave it out of --keep, and give it a new invitation \
-             afterwards"
-        ))),
-        None => Ok(()),
-    }
-}
-
-/// Fails if remaining devices are too old to follow a new owners' key, unless the change `is_forced`.
-fn check_versions(roster: &Roster, removed: &[PeerId], is_forced: bool) -> Result<(), Refusal> {
-    let mut old = Vec::new();
-    for device in roster
-        .devices
-        .iter()
-        .filter(|device| device.is_old && !device.is_removed && !removed.contains(&device.peer))
-    {
-        let name = device.name.as_ref().map(RosterName::whole).or(device.nick.as_ref());
-        old.push(name.map_or_else(|| device.peer.to_string(), ToString::to_string));
-    }
-    if is_forced || old.is_empty() {
-        return Ok(());
-    }
-    Err(Refusal::Private(format!(
-        "these devices run warren 0.3 or earlier, and would stay in a room with the removed owner until they are upgraded: {}; \
-         upgrade them first, or give --force",
-        old.join(", ")
-    )))
 }

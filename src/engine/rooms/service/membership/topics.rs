@@ -18,22 +18,17 @@ use crate::{
     },
     engine::{
         api::{
-            Answer, Departure, Event, Refusal,
+            Answer, Departure, Event, EventBus, Refusal,
             roster::{OwnersChanged, RosterChange, if_private},
         },
         rooms::{
-            abridging::Envelopes,
-            members::{Announcer, answer_chance},
-            private::{OwnershipChange, PrivateEvent, limits::EPOCH_OVERLAP},
+            private::{OwnershipChange, PrivateEvent, PrivateRooms},
             service::{Context, Stored, clocks::Clocks},
         },
     },
     net::{
         connections::table::PendingPeer,
-        gossip::{
-            Router, TopicId,
-            link::{self, Abridgers},
-        },
+        gossip::{Router, link::Abridgers},
     },
 };
 
@@ -55,35 +50,30 @@ impl Membership {
 
     /// Whether the member list of a private room may have changed since the last call.
     pub(crate) fn take_list_change(&mut self) -> bool {
-        features::PRIVATE.is_built && std::mem::take(&mut self.privacy.has_changed)
+        features::PRIVATE.is_built && self.privacy.take_list_change()
     }
 
     /// The table of codecs with which the node's connections shorten the messages of each topic.
     pub(crate) fn abridgers(&self) -> Abridgers {
-        self.abridgers.clone()
+        self.codecs.table()
     }
 
     /// Does what is due in the private rooms. [`Self::take_private_event`] handles what follows from that.
     pub(crate) fn poll_private(&mut self, now: Instant, mesh: &mut Router, clocks: &Clocks) {
         self.review_expiries(clocks);
         self.privacy.keys.poll(clocks.time(), now);
-        self.tell_of_owners();
+        report_ownership_changes(&mut self.privacy.keys, self.outlet.faces());
         for state in self.joined.values_mut() {
-            if let Some((topic, _)) = state.former.take_if(|(_, until)| *until <= now) {
-                unsubscribe(topic, &self.abridgers, mesh, now);
-            }
+            state.subscription.poll(&self.codecs, mesh, now);
         }
     }
 
     /// Handles one event of a private room. Returns whether there was one.
     pub(crate) fn take_private_event(&mut self, now: Instant, clocks: &Clocks, cx: &mut Context<'_>) -> bool {
-        let Some((room, event)) = self.privacy.keys.next_event() else { return false };
-        self.privacy.has_changed = true;
-        self.privacy.is_unreviewed = true;
+        let Some((room, event)) = self.privacy.next_event() else { return false };
         self.introduce_self(&room);
         self.events.push_back(MemberEvent::NewNotice(room.clone()));
-        self.review_hold(&room, clocks);
-        self.announce_new_invitation(&room, clocks);
+        self.review_own_status(&room, clocks.now());
         self.show_own_names();
         match event {
             PrivateEvent::Opened => {
@@ -110,103 +100,54 @@ impl Membership {
         true
     }
 
-    /// Tells the user of each change of owners.
-    fn tell_of_owners(&mut self) {
-        while let Some((room, change)) = self.privacy.keys.next_ownership_change() {
-            let Some(roster) = self.privacy.keys.roster(&room) else { continue };
-            self.faces().emit(match change {
-                OwnershipChange::Owners { added, removed, is_recovery } => {
-                    let changed = OwnersChanged::new(&roster, added, removed, is_recovery);
-                    logs::info!("{}", changed.message);
-                    Event::OwnersChanged(if_private(changed))
-                }
-                OwnershipChange::DisputeEnded => Event::Problem(format!("the dispute over '{room}' has ended at this node; check its members")),
-                OwnershipChange::RivalRefused => Event::Problem(format!(
-                    "somebody has used a replaced recovery code of '{room}'; this node ignores that, but members \
-                     that report a dispute need a new invitation"
-                )),
-            });
-        }
-    }
-
     /// This node is no longer a member. The room stays listed as closed, so that typed lines do not go to a public room.
     fn on_closed(&mut self, room: &Room, now: Instant, clocks: &Clocks, cx: &mut Context<'_>) {
-        self.leave_topics(room, now, cx.mesh);
-        let Some(state) = self.joined.get(room) else { return };
-        let members: Vec<PeerId> = state.members.iter().map(|(peer, _)| *peer).collect();
-        members
-            .into_iter()
-            .for_each(|peer| self.remove_member(room.clone(), peer, Departure::Removed, clocks));
-    }
-
-    pub(super) fn leave_topics(&mut self, room: &Room, now: Instant, mesh: &mut Router) {
         let Some(state) = self.joined.get_mut(room) else { return };
-        for topic in state.topic.take().into_iter().chain(state.former.take().map(|(topic, _)| topic)) {
-            unsubscribe(topic, &self.abridgers, mesh, now);
+        state.subscription.leave(&self.codecs, cx.mesh, now);
+        let members: Vec<PeerId> = state.members().iter().map(|(peer, _)| *peer).collect();
+        for peer in members {
+            self.remove_member(room.clone(), peer, Departure::Removed, clocks);
         }
     }
 
     /// Subscribes to the present topic of a private room that has just opened or has a new key.
     fn on_key(&mut self, room: &Room, now: Instant, clocks: &Clocks, cx: &mut Context<'_>) {
-        let (Some(name), Some(state)) = (self.privacy.keys.topic(room), self.joined.get_mut(room)) else {
+        let Some(name) = self.privacy.keys.topic(room) else { return };
+        let Some(state) = self.joined.get_mut(room) else { return };
+        let has_moved = state.subscription.move_to(name.as_str(), &self.codecs, cx.mesh, now);
+        let topic = state.topic();
+        if has_moved {
+            state.presence.on_new_key(now);
+        }
+        // Even if the topic is unchanged, a keeper may have become a member, which abridges differently.
+        self.codecs.register(topic, self.privacy.keys.get(room), cx.mesh);
+        if !has_moved {
             return;
-        };
-        let mut topic = cx.mesh.subscribe(name.as_str(), now);
-        if topic.is_some() && topic == state.topic {
-            // The topic is unchanged, but a keeper may have become a member, which abridges differently.
-            return self.offer_abridging(room, topic, cx.mesh);
         }
-        // One former topic stays subscribed for a while, for the members that lack the new key.
-        if let Some((former, _)) = state.former.take().filter(|(former, _)| Some(*former) != topic) {
-            unsubscribe(former, &self.abridgers, cx.mesh, now);
-        }
-        if let Some(former) = state.topic.take() {
-            if topic.is_some() {
-                state.former = Some((former, now + EPOCH_OVERLAP));
-            } else {
-                unsubscribe(former, &self.abridgers, cx.mesh, now);
-                topic = cx.mesh.subscribe(name.as_str(), now);
-            }
-        }
-        state.topic = topic;
-        state.announcer = Announcer::new(now);
-        // The key changes just after a device has used up its invitation, and that device may be the last to get it.
-        if state.members.has_newcomer(now) && fastrand::f64() < answer_chance(state.members.len()) {
-            state.announcer.repeat_once();
-        }
-        self.offer_abridging(room, topic, cx.mesh);
         logs::info!("the private room '{room}' has a new key");
         self.events.push_back(MemberEvent::NewKey(room.clone()));
         self.drop_removed(room, clocks);
         // Members have no need to prove anything to a keeper.
-        let subscribers = topic.filter(|_| self.privacy.is_kept(room)).into_iter();
-        let subscribers: Vec<PeerId> =
-            subscribers.flat_map(|topic| cx.mesh.subscribers(topic).copied()).collect();
-        subscribers.into_iter().for_each(|peer| self.on_neighbour(room.clone(), peer, clocks, cx));
-    }
-
-    fn drop_removed(&mut self, room: &Room, clocks: &Clocks) {
-        let members = self.members(room).filter(|_| !self.privacy.is_kept(room)).into_iter();
-        let members: Vec<PeerId> =
-            members.flat_map(|members| members.iter()).map(|(peer, _)| *peer).collect();
-        for peer in members {
-            if !self.admits(room, &peer, None, clocks) {
-                self.remove_member(room.clone(), peer, Departure::Removed, clocks);
+        if let Some(topic) = topic
+            && self.privacy.is_kept(room)
+        {
+            let subscribers: Vec<PeerId> = cx.mesh.subscribers(topic).copied().collect();
+            for peer in subscribers {
+                self.on_neighbour(room.clone(), peer, clocks, cx);
             }
         }
     }
 
-    /// Registers the codec with which connections shorten the messages of a topic that was just subscribed to.
-    pub(super) fn offer_abridging(&self, room: &Room, topic: Option<TopicId>, mesh: &Router) {
-        if link::IS_BUILT
-            && !self.is_plain()
-            && let Some(name) = topic.and_then(|topic| mesh.name(topic))
-        {
-            let abridger = match self.privacy.keys.get(room) {
-                Some(access) => access.abridger(),
-                None => Some(Arc::new(Envelopes) as _),
-            };
-            self.abridgers.set(name, abridger);
+    fn drop_removed(&mut self, room: &Room, clocks: &Clocks) {
+        let Some(members) = self.members(room) else { return };
+        if self.privacy.is_kept(room) {
+            return;
+        }
+        let members: Vec<PeerId> = members.iter().map(|(peer, _)| *peer).collect();
+        for peer in members {
+            if !self.admits(room, &peer, None, clocks) {
+                self.remove_member(room.clone(), peer, Departure::Removed, clocks);
+            }
         }
     }
 
@@ -248,12 +189,26 @@ impl Membership {
     }
 }
 
-/// Leaves a topic, and removes its codec, which may hold the room's key.
-fn unsubscribe(topic: TopicId, abridgers: &Abridgers, mesh: &mut Router, now: Instant) {
-    if let Some(name) = mesh.name(topic).filter(|_| link::IS_BUILT) {
-        abridgers.set(name, None);
+/// Notifies the user of each change of a private room's owners.
+fn report_ownership_changes(keys: &mut PrivateRooms, event_bus: &EventBus) {
+    while let Some((room, change)) = keys.next_ownership_change() {
+        let Some(roster) = keys.roster(&room) else { continue };
+        let event = match change {
+            OwnershipChange::Owners { added, removed, is_recovery } => {
+                let changed = OwnersChanged::new(&roster, added, removed, is_recovery);
+                logs::info!("{}", changed.message);
+                Event::OwnersChanged(if_private(changed))
+            }
+            OwnershipChange::DisputeEnded => {
+                Event::Problem(format!("the dispute over '{room}' has ended at this node; check its members"))
+            }
+            OwnershipChange::RivalRefused => Event::Problem(format!(
+                "somebody has used a replaced recovery code of '{room}'; this node ignores that, but members \
+                 that report a dispute need a new invitation"
+            )),
+        };
+        event_bus.emit(event);
     }
-    mesh.unsubscribe(topic, now);
 }
 
 /// The answer to a command whose change is not on the disk. A recovery code is shown all the same.

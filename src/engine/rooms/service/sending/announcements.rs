@@ -57,8 +57,8 @@ impl Sending {
             .membership
             .joined()
             .get(room)
-            .filter(|state| !shared.membership.is_plain() && state.announcer.is_due(now))?;
-        if state.topic.is_none_or(|topic| cx.mesh.subscribers(topic).next().is_none()) {
+            .filter(|state| !shared.membership.is_plain() && state.presence.announcer().is_due(now))?;
+        if state.topic().is_none_or(|topic| cx.mesh.subscribers(topic).next().is_none()) {
             // Nobody would hear the announcement. The next newcomer makes it due again.
             shared.membership.announcer(room)?.postpone(now);
         } else if let Some(until) = shared.clocks.hybrid_mut().wait_for_time(now) {
@@ -66,7 +66,9 @@ impl Sending {
         } else {
             match self.publish(room, &self.publisher.announcement(addrs), shared, cx) {
                 Ok((sealed, id)) => {
-                    if shared.membership.on_announced(room, &id, now) {
+                    let was_cut_off = shared.membership.presence_mut(room)?.on_announced(now);
+                    shared.echoes.on_announced(room, &id, now);
+                    if was_cut_off {
                         self.publish_mark(room, marks::MISSING, &[], shared, cx);
                     }
                     if sealed.header.backlog > 0 {
@@ -97,7 +99,7 @@ impl Sending {
             && shared.membership.exclusion(room, &shared.clocks).is_none()
         {
             let texts = self.publisher.take_first_texts();
-            if !texts.is_empty() && shared.membership.has_code(&texts.join("\n")) {
+            if !texts.is_empty() && shared.membership.privacy().has_code(&texts.join("\n")) {
                 return shared.membership.report(format!("--publish failed: {}", Refusal::RecoveryCode));
             }
             for text in texts {
@@ -137,7 +139,9 @@ impl Sending {
 
     /// Asks a room for lost members, and removes those that have not answered.
     pub(crate) fn poll_doubts(&mut self, room: &Room, shared: &mut Shared, cx: &mut Context<'_>) {
-        if let Some(peers) = shared.membership.take_missing(room, shared.clocks.now()) {
+        if let Some(presence) = shared.membership.presence_mut(room)
+            && let Some(peers) = presence.take_missing(shared.clocks.now())
+        {
             let has_asked = !peers.is_empty() && self.publish_mark(room, marks::MISSING, &peers, shared, cx);
             shared.membership.on_asked(room, if has_asked { &peers } else { &[] }, &shared.clocks);
         }

@@ -363,7 +363,7 @@ fn obstacle(to: &Destination, mesh: &Router, shared: &Shared) -> Option<&'static
     if !to.allows(&destination(room, shared)) {
         return Some("it is for another room of this name");
     }
-    let Some(topic) = state.topic else { return Some("the room is not open yet") };
+    let Some(topic) = state.topic() else { return Some("the room is not open yet") };
     let has_member = state.receiving_neighbours() > 0 || keys.get(room).is_some_and(Access::has_keeper);
     (!has_member || !keys.is_confirmed(room) || mesh.receivers(topic).next().is_none()).then_some(ALONE)
 }

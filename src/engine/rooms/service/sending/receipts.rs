@@ -48,7 +48,7 @@ impl Sending {
         }
         tray.asked += 1;
         tray.question = Some(now + limits::FIRST_QUESTION * (1 << tray.asked.min(limits::DOUBLINGS)));
-        let topic = shared.membership.joined().get(&tray.to.room)?.topic?;
+        let topic = shared.membership.joined().get(&tray.to.room)?.topic()?;
         let peer = mesh.receivers(topic).nth(fastrand::usize(..mesh.receivers(topic).count().max(1)))?;
         shared.exchanges.sweep(
             &tray.to.room,
@@ -70,7 +70,7 @@ impl Sending {
         let own = author_of(&shared.membership.local());
         let steady = shared.clocks.steady();
         let outbox = self.outbox.get_mut().filter(|outbox| !outbox.trays.is_empty())?;
-        shared.membership.joined().get(room).filter(|state| !state.senders.contains(peer))?;
+        shared.membership.joined().get(room).filter(|state| !state.is_sender(peer))?;
         let runs = numbers::decode_receipts(runs, own, steady);
         review(outbox, room, shared.membership.faces(), &|sent, _| {
             let span = Span { first: sent.place, lines: 1 };
@@ -97,10 +97,10 @@ impl Sending {
             .membership
             .joined()
             .get(room)
-            .filter(|state| ended.sweep.is_some() && !state.senders.contains(&ended.peer))?;
+            .filter(|state| ended.sweep.is_some() && !state.is_sender(&ended.peer))?;
         // A neighbour without a history refuses the exchange. But it has then read the request, which was sent after the line.
         let has_no_history = ended.result.as_ref().is_err_and(|e| e.kind() == ErrorKind::Unsupported)
-            && state.members.is_neighbour(&ended.peer);
+            && state.members().is_neighbour(&ended.peer);
         let stays = ended.wants_last || terms.is_none_or(|terms| terms.is_keeper);
         if !(has_no_history || ended.result.is_ok() && is_level && stays) {
             return None;

@@ -238,7 +238,7 @@ fn pack(lines: &[Arrival]) -> Option<(Data, usize)> {
 
 /// Returns the first lines, as long as all or none of them are of muted leaves. Frontends hide only whole envelopes.
 fn alike_muted<'a>(room: &Room, lines: &'a [Arrival], shared: &Shared) -> &'a [Arrival] {
-    let is_muted = |(line, _): &Arrival| shared.membership.is_of_muted_leaf(room, &line.subject);
+    let is_muted = |(line, _): &Arrival| shared.membership.moderation().is_of_muted_leaf(room, &line.subject);
     lines.chunk_by(|one, next| is_muted(one) == is_muted(next)).next().unwrap_or_default()
 }
 
