@@ -22,14 +22,15 @@ use crate::{
     net::gossip::{Router, TopicId},
 };
 
+/// The joined rooms, by name and in order.
 pub(super) struct JoinedRooms {
-    /// Boxed, so that rooms that are not joined take little.
+    /// The states are boxed, so that the unused entries of the table take little memory.
     rooms: Box<LinearMap<Room, Box<JoinedRoom>, { ROOMS }>>,
-    /// In the order of joining. A message without a room goes to the first.
+    /// The names in the order of joining. A message that names no room goes to the first.
     order: Vec<Room>,
     /// When to look for members that have been silent for long.
     expire_due: Instant,
-    /// This node's own option.
+    /// This node's `--offline-after`.
     offline_after: Option<OfflineAfter>,
 }
 
@@ -99,16 +100,17 @@ impl JoinedRooms {
         self.rooms.remove(room)
     }
 
-    /// Those that are in `first` go first, in that order.
+    /// Moves the rooms that are in `first` to the front, in that order.
     pub(super) fn sort(&mut self, first: &[Room]) {
         self.order.sort_by_key(|room| first.iter().position(|other| other == room).unwrap_or(first.len()));
     }
 
+    /// Returns the room whose current topic is `topic`.
     pub(super) fn room_of(&self, topic: TopicId) -> Option<Room> {
         self.iter().find(|(_, state)| state.topic() == Some(topic)).map(|(room, _)| room.clone())
     }
 
-    /// The room of a topic, also of a former one.
+    /// Returns the room of a topic, and whether that is its current or its former topic.
     pub(super) fn source_of(&self, topic: TopicId) -> Option<(Room, Source)> {
         if let Some(room) = self.room_of(topic) {
             return Some((room, Source::Topic));
@@ -117,7 +119,8 @@ impl JoinedRooms {
         Some((room.clone(), Source::FormerTopic))
     }
 
-    /// Removes the members that have been silent for long, if that is due. Returns whether it was.
+    /// Removes the members that have been silent for long, and calls `on_left` for each. Returns `false` if
+    /// that check is not due yet.
     pub(super) fn expire(&mut self, now: Instant, on_left: &mut dyn FnMut(&Room, PeerId)) -> bool {
         if now < self.expire_due {
             return false;
@@ -131,7 +134,7 @@ impl JoinedRooms {
         true
     }
 
-    /// When members may expire, a doubt is due, or a former topic is to be left.
+    /// Returns when members may expire, a missing member needs attention, or a former topic has to be left.
     pub(super) fn next_timeout(&self) -> Instant {
         let times = |state: &JoinedRoom| [state.subscription.next_timeout(), state.members().next_doubt()];
         self.values().flat_map(times).flatten().fold(self.expire_due, Instant::min)
@@ -168,7 +171,7 @@ impl JoinedRoom {
             - self.presence.senders().iter().filter(|peer| members.is_neighbour(peer)).count()
     }
 
-    /// A receiver has these lines of this node.
+    /// Records that a member which stays or reads has these lines of this node.
     pub(super) fn note_received(&self, span: Span, mesh: &mut Router) {
         if let Some(spans) = self.topic().and_then(|topic| mesh.acknowledged(topic)) {
             spans.insert(span);

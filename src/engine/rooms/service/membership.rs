@@ -54,6 +54,7 @@ use crate::{
     net::{gossip::TopicId, protocols::Streams},
 };
 
+/// The rooms that this node is in, their members, and the rules for who may speak there.
 pub(crate) struct Membership {
     local: PeerId,
     joined: JoinedRooms,
@@ -66,28 +67,29 @@ pub(crate) struct Membership {
     outlet: Outlet,
     /// Events for the other parts, which [`Rooms`](super::Rooms) passes on after each step.
     events: VecDeque<MemberEvent>,
-    /// Rooms have bare text instead of envelopes.
+    /// Whether rooms carry bare text instead of envelopes (`--plain`).
     is_plain: bool,
-    /// Typing marks are sent and shown.
+    /// Whether typing marks are sent and shown.
     has_typing: bool,
-    /// This node has said goodbye, and closes its connections itself.
+    /// Whether this node has said goodbye, and so closes its connections itself.
     is_ending: bool,
     /// The room whose MQTT broker this node is.
     mqtt_room: Option<Room>,
+    /// The room in which this node is a leaf: a device that reaches the room only through a hub.
     leaf: Option<LeafRoom>,
 }
 
 /// A change in a room that concerns another part.
 pub(super) enum MemberEvent {
-    /// A peer is worth comparing histories with. `is_spare`: this node has enough other neighbours.
+    /// A peer is worth comparing histories with. `is_spare` is set if this node has enough other neighbours.
     Neighbour { room: Room, peer: PeerId, is_spare: bool },
-    /// A message that has waited for a member, or for this node's admission, may be able to leave.
+    /// A message that has waited for a member, or for this node's admission, may now be sent.
     MayPublish(Room),
-    /// The room has a new key, so an envelope that waits has to be sealed again.
+    /// The room has a new key, so a waiting envelope has to be sealed again.
     NewKey(Room),
-    /// A new notice may have unlocked messages that this node could not read.
+    /// The owners' notice, which lists members and keys, may have changed and unlocked unreadable messages.
     NewNotice(Room),
-    /// A member has said goodbye. `was_reader`: the member was a neighbour, and has written no line.
+    /// A member has said goodbye. `was_reader` is set if the member was a neighbour and has written no line.
     Goodbye { room: Room, peer: PeerId, was_reader: bool },
 }
 
@@ -120,7 +122,8 @@ impl Membership {
         }
     }
 
-    /// Joins a room if that is allowed, and subscribes to its topic unless it `is_closed`. Returns whether the room is private.
+    /// Joins a room if that is allowed, and subscribes to its topic unless the room `is_closed`. Returns
+    /// whether the room is private.
     pub(super) fn enter(
         &mut self,
         room: &Room,
@@ -167,7 +170,7 @@ impl Membership {
         Ok(is_private)
     }
 
-    /// Tells the user if a room that was just joined may not be what was meant.
+    /// Warns the user if a room that was just joined may not be the intended one.
     fn warn_of(&mut self, room: &Room, is_private: bool) {
         if self.is_keyless(room) {
             self.outlet.tell(self.privacy.why_closed(room).to_string());
@@ -180,6 +183,7 @@ impl Membership {
         }
     }
 
+    /// Unsubscribes from a room, and forgets its members and visits.
     pub(super) fn leave(&mut self, room: &Room, clocks: &Clocks, cx: &mut Context<'_>) {
         if let Some(state) = self.joined.get_mut(room) {
             state.subscription.leave(&self.codecs, cx.mesh, clocks.now());
@@ -192,18 +196,19 @@ impl Membership {
         self.outlet.push(RoomEvent::Left(room.clone()));
     }
 
-    /// Sorts the rooms: those that are in `first` go first, in that order.
+    /// Moves the rooms that are in `first` to the front, in that order.
     pub(crate) fn sort(&mut self, first: &[Room]) {
         self.joined.sort(first);
         self.show_rooms();
     }
 
-    /// The user has joined a room, and not only visits it.
+    /// Remembers that a room is public, unless it is private. Call it when the user has joined the room, and
+    /// not for a visit.
     pub(crate) fn note_public(&mut self, room: &Room) {
         self.privacy.note_public(room);
     }
 
-    /// Notes whether an option or a `join` has named the lobby.
+    /// Records whether an option or a `join` has named the lobby.
     pub(crate) fn set_lobby_named(&mut self, is_named: bool) {
         self.privacy.set_lobby_named(is_named);
         self.show_rooms();
@@ -214,7 +219,7 @@ impl Membership {
         self.outlet.report(problem);
     }
 
-    /// Tells the user why a room of the configuration cannot be joined.
+    /// Reports to the user why a room of the configuration cannot be joined.
     pub(super) fn report_refusal(&mut self, why: Refusal) {
         match why {
             Refusal::NotAdmitted(why) => self.outlet.tell(why),
@@ -222,7 +227,7 @@ impl Membership {
         }
     }
 
-    /// Lets the frontends know which rooms this node is in, and which of them are private.
+    /// Gives the frontends the list of joined rooms, and which of them are private.
     pub(super) fn show_rooms(&self) {
         let mut rooms = Vec::new();
         for room in self.joined.order() {
@@ -232,38 +237,40 @@ impl Membership {
         self.show_own_names();
     }
 
-    /// Stores the names of rooms that have changed, and gives the frontends the warnings that have waited.
+    /// Begins to store the names of rooms if they have changed, and sends the frontends the queued warnings.
     pub(super) fn flush(&mut self) {
         self.privacy.save_names();
         self.outlet.poll();
     }
 
+    /// Takes the next event for the other parts of the rooms.
     pub(super) fn next_member_event(&mut self) -> Option<MemberEvent> {
         self.events.pop_front()
     }
 
-    /// The next event for the connection manager and the DHT.
+    /// Takes the next event for the connection manager and the DHT.
     pub(crate) fn next_event(&mut self) -> Option<RoomEvent> {
         self.outlet.next_event()
     }
 
+    /// Returns when an announcement or another timer of a room is due.
     pub(super) fn next_timeout(&self, now: Instant) -> Option<Instant> {
         let announcements =
             self.joined.values().filter(|_| !self.is_plain).map(|state| state.presence.announcer().due());
         announcements.chain(self.privacy.keys.next_timeout(now)).chain([self.joined.next_timeout()]).min()
     }
 
-    /// The peer ID of this node.
+    /// Returns the peer ID of this node.
     pub(crate) fn local(&self) -> PeerId {
         self.local
     }
 
-    /// The joined rooms, in the order of joining. The first is the default room.
+    /// Returns the joined rooms, in the order of joining. The first is the default room.
     pub(crate) fn order(&self) -> &[Room] {
         self.joined.order()
     }
 
-    /// The room that a command names, or else the first one.
+    /// Resolves the room of a command: the joined room that the command names, or else the default room.
     pub(crate) fn named(&self, room: Option<Room>) -> Result<Room, Refusal> {
         match room {
             Some(room) if self.joined.contains_key(&room) => Ok(room),
@@ -275,22 +282,23 @@ impl Membership {
         }
     }
 
-    /// The members of a room that this node is in.
+    /// Returns the online members of a joined room.
     pub(crate) fn members(&self, room: &Room) -> Option<&Members> {
         self.joined.get(room).map(JoinedRoom::members)
     }
 
-    /// The members of all rooms.
+    /// Iterates over the joined rooms and their online members.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&Room, &Members)> {
         self.joined.iter().map(|(room, state)| (room, state.members()))
     }
 
-    /// The gossip topic of a room, or `None` if the room is not joined or is closed.
+    /// Returns the gossip topic of a room, or `None` if the room is not joined or is closed.
     pub(crate) fn subscription(&self, room: &Room) -> Option<TopicId> {
         self.joined.get(room)?.topic()
     }
 
-    /// The name of a room on the wire. `None`: this node is not in it, or has no key for it.
+    /// Returns the name of a room on the wire, or `None` if this node is not in the room or has no key for
+    /// it.
     pub(crate) fn wire_name(&self, room: &Room) -> Option<Room> {
         self.subscription(room).and_then(|_| self.privacy.topic(room))
     }
@@ -305,17 +313,17 @@ impl Membership {
         self.joined.contains_key(room) && !self.is_visited(room)
     }
 
-    /// The number of neighbours in a room that stay or read.
+    /// Returns the number of neighbours in a room that stay or read, as opposed to only sending.
     pub(crate) fn receiving_neighbours(&self, room: &Room) -> usize {
         self.joined.get(room).map_or(0, JoinedRoom::receiving_neighbours)
     }
 
-    /// Whether only invited peers read a room.
+    /// Whether a room is private, so that only invited peers read it.
     pub(crate) fn is_private(&self, room: &Room) -> bool {
         self.privacy.is_private(room)
     }
 
-    /// The private rooms whose keys this node has, and that it is not in.
+    /// Returns the private rooms whose keys this node has, but which it has not joined.
     pub(crate) fn unjoined(&self) -> Vec<Room> {
         self.privacy.keys.names().filter(|room| !self.joined.contains_key(room)).cloned().collect()
     }
@@ -330,12 +338,12 @@ impl Membership {
         self.privacy.keys.has(room)
     }
 
-    /// Whether a room counts as private although this node has nothing that could open it.
+    /// Whether a room counts as private although this node has neither a key nor an invitation for it.
     pub(crate) fn is_keyless(&self, room: &Room) -> bool {
         self.privacy.is_keyless(room)
     }
 
-    /// Whether this node is a keeper of a room.
+    /// Whether this node is a *keeper* of a room: it stores the room's messages, but cannot read them.
     pub(crate) fn is_kept(&self, room: &Room) -> bool {
         self.privacy.is_kept(room)
     }
@@ -345,18 +353,20 @@ impl Membership {
         self.privacy.keys.get(room).is_some_and(|access| access.has_keeper())
     }
 
-    /// The name under which members of a room find each other in the DHT. It stays when the key changes.
+    /// Returns the name under which members of a room find each other in the DHT. The name does not change
+    /// with the key.
     pub(crate) fn meeting_point(&self, room: &Room) -> Room {
         self.privacy.keys.meeting_point(room).unwrap_or_else(|| room.clone())
     }
 
-    /// The name under which a keeper lists a room. It does not reveal what the members call the room.
+    /// Returns the name under which a keeper lists a room. It does not reveal what the members call the room.
     pub(crate) fn kept_name(&self, room: &Room) -> Room {
         let short: String = self.meeting_point(room).as_str().chars().take(8).collect();
         format!("kept-{short}").parse().unwrap_or_else(|_| room.clone())
     }
 
-    /// This node's proof for a peer that it may share a room's messages, and the test for the peer's proof.
+    /// Returns this node's proof for a peer that it may share a room's messages, with the check for the
+    /// peer's proof.
     pub(crate) fn pass(&self, room: &Room, peer: &PeerId) -> Pass {
         self.privacy
             .keys
@@ -364,12 +374,13 @@ impl Membership {
             .map_or_else(Pass::default, |access| access.pass_for_content(&self.local, peer))
     }
 
-    /// What this node is in a room, if it is a leaf there.
+    /// Returns this node's state as a leaf, if it is a leaf in `room`.
     #[inline]
     pub(crate) fn leaf(&self, room: &Room) -> Option<&LeafRoom> {
         self.leaf.as_ref().filter(|leaf| features::LEAVES.is_built && leaf.room == *room)
     }
 
+    /// Sets this node's state as a leaf, and passes a change on to the frontends.
     pub(crate) fn set_leaf(&mut self, leaf: Option<LeafRoom>) {
         if self.leaf != leaf {
             self.faces().set_leaf(leaf.clone());
@@ -377,11 +388,12 @@ impl Membership {
         }
     }
 
-    /// The private rooms.
+    /// Returns the keys and rosters of the private rooms.
     pub(crate) fn private(&self) -> &PrivateRooms {
         &self.privacy.keys
     }
 
+    /// Whether rooms carry bare text instead of envelopes.
     pub(super) fn is_plain(&self) -> bool {
         self.is_plain
     }
@@ -401,6 +413,7 @@ impl Membership {
         self.faces().set_links(links);
     }
 
+    /// Returns the bus on which the frontends get their events.
     pub(super) fn faces(&self) -> &EventBus {
         self.outlet.faces()
     }
@@ -429,7 +442,8 @@ impl Membership {
         &mut self.privacy
     }
 
-    /// Takes the muted peers and the names of rooms from files that could not be read at the start.
+    /// Loads the muted peers and the names of rooms from files that could not be read at the start, but can
+    /// be now.
     pub(super) fn take_returned(&mut self) {
         self.moderation.take_returned();
         self.privacy.take_returned_names();

@@ -21,6 +21,7 @@ use crate::{
     },
 };
 
+/// The peers whose messages are hidden or ignored.
 pub(super) struct Moderation {
     authors: Authors,
     muted: Muted,
@@ -37,21 +38,25 @@ impl Moderation {
         }
     }
 
+    /// Loads the file of muted peers if it could not be read at the start, but can be now.
     pub(super) fn take_returned(&mut self) {
         if features::MODERATION.is_built {
             self.muted.take_returned();
         }
     }
 
+    /// Replaces the denied peers and the authors' rate limit.
     pub(super) fn set_authors(&mut self, settings: &Settings<'_>) {
         self.authors = Authors::new(settings.deny, settings.author_rate);
     }
 
+    /// Whether the operator has denied an author, so that all its messages are ignored.
     pub(super) fn denies(&self, author: &PeerId) -> bool {
         self.authors.denies(author)
     }
 
-    /// Whether the author of a new message may send it now.
+    /// Counts the lines of a new message against its author's rate limit. Returns whether they are within the
+    /// limit.
     pub(super) fn take_rate(&mut self, author: &PeerId, lines: u32, now: Instant) -> bool {
         let is_taken = self.authors.take(author, lines, now);
         if !is_taken && let Some(count) = self.authors.report(lines, now) {
@@ -60,7 +65,7 @@ impl Moderation {
         is_taken
     }
 
-    /// The same for a message from a neighbour's history: see [`Authors::take_old`].
+    /// Like [`Self::take_rate`], for a message from a neighbour's history. See [`Authors::take_old`].
     pub(super) fn take_old(
         &self,
         author: &PeerId,
@@ -93,7 +98,7 @@ impl Moderation {
         Ok(())
     }
 
-    /// The file of the muted peers.
+    /// Returns the file of the muted peers.
     pub(super) fn file(&self) -> &StateFile {
         &self.muted.file
     }

@@ -1,4 +1,5 @@
-//! What the rooms tell the frontends, and the rest of the node.
+//! Queues what `Membership` reports to the outside: warnings for the frontends, and events for the connection
+//! manager and the DHT.
 
 use std::collections::VecDeque;
 
@@ -10,11 +11,11 @@ use crate::{
 
 pub(super) struct Outlet {
     event_bus: EventBus,
-    /// For the connection manager and the DHT.
+    /// Events for the connection manager and the DHT.
     events: VecDeque<RoomEvent>,
-    /// Warnings for the frontends.
+    /// Warnings that the frontends get at the next poll.
     problems: Vec<String>,
-    /// No person reads the events, so warnings go to the log, too.
+    /// Whether warnings also go to the log, because no person reads the events.
     logs_problems: bool,
 }
 
@@ -35,11 +36,12 @@ impl Outlet {
         self.events.pop_front()
     }
 
+    /// Whether a person reads the frontends' events.
     pub(super) fn is_read_by_person(&self) -> bool {
         !self.logs_problems
     }
 
-    /// Tells the frontends, and the log if no person reads them.
+    /// Queues a warning for the frontends, and logs it if no person reads them.
     pub(super) fn report(&mut self, problem: String) {
         if self.logs_problems && !self.problems.contains(&problem) {
             logs::warn!("{problem}");
@@ -47,13 +49,15 @@ impl Outlet {
         self.tell(problem);
     }
 
-    /// Tells only the frontends, as for a standing fault. They may not have subscribed yet, so the event waits for the next poll.
+    /// Queues a warning for the frontends without logging it, as for an active fault. The frontends may not
+    /// have subscribed yet, so the event waits for the next poll.
     pub(super) fn tell(&mut self, problem: String) {
         if !self.problems.contains(&problem) {
             self.problems.push(problem);
         }
     }
 
+    /// Sends the queued warnings to the frontends.
     pub(super) fn poll(&mut self) {
         for problem in std::mem::take(&mut self.problems) {
             self.event_bus.emit(Event::Problem(problem));

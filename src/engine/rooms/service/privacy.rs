@@ -1,5 +1,9 @@
-//! Which rooms are private, and their keys. A name that was private never becomes a public room by accident: not when its key
-//! is lost, and not by a slip of the finger.
+//! Knows which rooms are private, and holds their keys, for `Membership`. It also decodes messages, which in
+//! a private room need the key.
+//!
+//! A name that was private never becomes a public room by accident: not when its key is lost, and not by a
+//! typing error. A private room is *closed* while this node cannot read it, and *keyless* if the node has not
+//! even an invitation.
 
 use std::time::Instant;
 
@@ -32,21 +36,24 @@ use crate::{
     net::protocols::Streams,
 };
 
+/// The private rooms, and the names that are known to be private or public.
 pub(crate) struct Privacy {
     pub(super) keys: PrivateRooms,
-    /// A private room has reported an event that the node has not heard of.
+    /// Whether a private room has had an event since the last [`Self::take_list_change`].
     has_changed: bool,
-    /// The standing faults of the rooms may have changed.
+    /// Whether the faults of the rooms may have changed since the last [`Self::take_unreviewed`].
     is_unreviewed: bool,
+    /// The stored list of which names are private and which are public.
     names: KnownNames,
+    /// The names of the private rooms as they are noted for commands. They can outlast the keys.
     noted: NotedNames,
     /// Joined rooms that were private when this node joined them.
     joined: Vec<Room>,
     /// The room of the MQTT server, unless it may be public. No public room of that name is ever joined.
     never_public: Option<Room>,
-    /// No public room at all is joined.
+    /// Whether this node refuses to join any public room.
     forbids_public: bool,
-    /// An option or a `join` has named the lobby, so the user means to speak there.
+    /// Whether an option or a `join` has named the lobby, so that the user means to write there.
     is_lobby_named: bool,
 }
 
@@ -72,7 +79,7 @@ impl Privacy {
         }
     }
 
-    /// Returns whether a room is private, if it may be joined.
+    /// Checks that a room may be joined, and returns whether it is private.
     pub(super) fn check_join(&self, room: &Room) -> Result<bool, Refusal> {
         if self.is_private(room) {
             return Ok(true);
@@ -84,8 +91,8 @@ impl Privacy {
         if self.forbids_public { Err(Refusal::NoPublicRooms(room.clone())) } else { Ok(false) }
     }
 
-    /// Whether a command that names no room may use the first of the `joined` ones. A user who has a private room, and has
-    /// never asked for the lobby, does not mean the strangers there.
+    /// Checks that a command which names no room may use the first of the `joined` rooms. A user who has a
+    /// private room, and has never asked for the lobby, does not mean to write to the strangers there.
     pub(super) fn check_default(&self, joined: &[Room]) -> Result<(), Refusal> {
         let is_in_lobby = joined.first().is_some_and(|room| is_lobby(room) && !self.is_private(room));
         if !is_in_lobby || self.is_lobby_named || !self.has_any() {
@@ -171,12 +178,13 @@ impl Privacy {
         self.names.private().chain(&self.noted.lost).next().is_some() || self.keys.doubt().is_some()
     }
 
+    /// Remembers that a room is private, after this node has got a key or an invitation for it.
     pub(super) fn note_private(&mut self, room: &Room) {
         self.noted.forget(room);
         self.names.note(room, true);
     }
 
-    /// The user leaves a room. Returns whether a private one is forgotten with that.
+    /// Handles the user's command to leave a room. Returns whether a private room is forgotten as a result.
     pub(super) fn forget(&mut self, room: &Room, was_joined: bool) -> bool {
         if self.noted.forget(room) {
             // Otherwise the next start would inherit the name again.
@@ -187,7 +195,7 @@ impl Privacy {
         (self.keys.forget(room, was_joined) || self.is_keyless(room)) && self.names.forget(room)
     }
 
-    /// Whether only invited peers read a room.
+    /// Whether a room is private, so that only invited peers read it.
     pub(super) fn is_private(&self, room: &Room) -> bool {
         self.keys.has(room)
             || self.names.is_private(room) == Some(true)
@@ -195,12 +203,13 @@ impl Privacy {
             || self.noted.lost.contains(room)
     }
 
-    /// Whether a room counts as private although this node has nothing that could open it.
+    /// Whether a room counts as private although this node has neither a key nor an invitation for it.
     pub(super) fn is_keyless(&self, room: &Room) -> bool {
         self.is_private(room) && !self.keys.has(room)
     }
 
-    /// Why a name that is not known to be private must not be taken for a public room either.
+    /// Fails if a name of unknown privacy may be private, because this node may have private rooms that it
+    /// does not know.
     fn check_public(&self, room: &Room) -> Result<(), Refusal> {
         match self.keys.doubt().filter(|_| self.names.is_private(room).is_none()) {
             Some(why) => {
@@ -210,7 +219,7 @@ impl Privacy {
         }
     }
 
-    /// Why nothing can be said in a private room.
+    /// Returns the refusal for writing in a closed room.
     pub(super) fn why_closed(&self, room: &Room) -> Refusal {
         if !self.is_keyless(room) {
             return self.keys.why_refused(room).map_or(Refusal::Closed(room.clone()), Refusal::NotAdmitted);
@@ -233,7 +242,8 @@ impl Privacy {
         }
     }
 
-    /// A warning if a public room has a name that looks like that of a private one. `new` is one of the two.
+    /// Returns a warning if the name of a public room looks like the name of a private room. `new` is one of
+    /// the two.
     pub(super) fn twin_warning(&self, new: &Room, joined: &[Room]) -> Option<String> {
         let new_look = look(new.as_str());
         let mut warning = None;
@@ -248,25 +258,27 @@ impl Privacy {
         warning
     }
 
-    /// The user has joined a room, and not only visits it.
+    /// Remembers that a room is public, unless it is private. Call it when the user has joined the room, and
+    /// not for a visit.
     pub(super) fn note_public(&mut self, room: &Room) {
         if !self.is_private(room) {
             self.names.note(room, false);
         }
     }
 
-    /// The name of a room on the wire. `None`: it is private, and closed.
+    /// Returns the name of a room on the wire, or `None` if the room is private and closed.
     pub(super) fn topic(&self, room: &Room) -> Option<Room> {
         // A room whose key is gone does not become a public one.
         if self.is_keyless(room) { None } else { self.keys.topic(room) }
     }
 
-    /// Whether neighbours have to prove that they are members.
+    /// Whether neighbours in a room have to prove that they are members. That is so in a private room, except
+    /// at a keeper.
     pub(super) fn is_confidential(&self, room: &Room) -> bool {
         self.keys.has(room) && !self.is_kept(room)
     }
 
-    /// Whether this node keeps a room that it cannot read.
+    /// Whether this node is a *keeper* of a room: it stores the room's messages, but cannot read them.
     pub(super) fn is_kept(&self, room: &Room) -> bool {
         self.keys.get(room).is_some_and(Access::is_keeper)
     }
@@ -295,6 +307,8 @@ impl Privacy {
         features::PRIVATE.is_built && CodeGuard::has_code(text.as_bytes(), &self.keys.code_heads())
     }
 
+    /// Decodes a message of a room, without checking its signature. Also returns its author's proof of an
+    /// invitation, if it has one.
     pub(super) fn read(
         &self,
         room: &Room,
@@ -304,12 +318,13 @@ impl Privacy {
         read(&self.keys, room, data, source)
     }
 
-    /// What is wrong with a signature. In a private room the keeper that forwards a message cannot see it.
+    /// Returns the error to report for a bad signature. In a private room the message counts as merely
+    /// unreadable, since a keeper that forwards it cannot see the signature.
     pub(super) fn signature_error(&self, room: &Room, error: OpenError) -> OpenError {
         if self.keys.has(room) { OpenError::Unreadable } else { error }
     }
 
-    /// Whether an author could speak in a room when it sent a message.
+    /// Whether an author was allowed to write in a room at `time`.
     pub(super) fn admitted(
         &self,
         room: &Room,
@@ -321,6 +336,7 @@ impl Privacy {
         !self.keys.has(room) || access.is_some_and(|access| access.admitted(author, admission, time))
     }
 
+    /// Loads the file of room names if it could not be read at the start, but can be now.
     pub(super) fn take_returned_names(&mut self) {
         self.names.take_returned();
     }
@@ -331,6 +347,7 @@ impl Privacy {
         self.noted.save(self.names.private(), self.keys.doubt().is_none());
     }
 
+    /// Writes the names if they have changed, and waits for the disk.
     pub(super) async fn flush_names(&mut self) {
         self.save_names();
         self.names.file.flush().await;
@@ -349,17 +366,18 @@ fn read(
     }
     let opened = private.read(room, data, source)?;
     let message = envelope::read(&opened.envelope).and_then(|message| message.of_room(&opened.topic, room));
-    // Keepers, which may have forwarded it, see neither.
+    // A mismatch counts as unreadable and not as invalid, since a keeper that forwards the message sees
+    // neither the inner room nor the inner time.
     let message = message.ok().filter(|message| message.time() == opened.time);
     Ok((message.ok_or(OpenError::Unreadable)?, opened.admission))
 }
 
-/// A message that this node remembers: it was valid.
+/// Decodes a stored message. Its signature is not checked, since it was valid when it was stored.
 pub(super) fn recall(private: &PrivateRooms, room: &Room, data: &[u8]) -> Option<Envelope> {
     read(private, room, data, Source::Memory).ok().map(|(message, _)| message.trust())
 }
 
-/// The same for readers.
+/// Decodes a stored message into a post for readers.
 pub(super) fn recall_post(
     private: &PrivateRooms,
     room: &Room,
@@ -369,6 +387,7 @@ pub(super) fn recall_post(
     recall_with_header(private, room, entry, origin).map(|(post, _)| post)
 }
 
+/// Like [`recall_post`], and also returns the message's header.
 pub(super) fn recall_with_header(
     private: &PrivateRooms,
     room: &Room,

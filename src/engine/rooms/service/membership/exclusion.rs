@@ -1,5 +1,6 @@
-//! Decides whether a private room admits an author, and explains to the user why this node itself may not write in a room. The
-//! intake asks the first question for each message, and sending asks the second.
+//! The methods of `Membership` that decide who may write in a private room. The intake asks for each message
+//! whether the room admits its author. Sending asks whether this node itself is excluded, and the reasons for
+//! that are also reported as faults.
 
 use std::time::{Duration, Instant};
 
@@ -24,17 +25,20 @@ use crate::{
 /// Why this node does not write in a room that it can read.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Exclusion {
+    /// This node's invitation has expired before an owner listed the node.
     Expired,
     /// This node was an ephemeral member, and its invitation has expired.
     EphemeralExpired,
+    /// The roster has no free entry.
     Full,
-    /// Only the places of removed members are free. Members that run 0.2 or 0.3 count those as taken.
+    /// Only the entries of removed members are free. Members that run 0.2 or 0.3 count those entries as used.
     AwaitsOwner,
+    /// Writing is unsafe for now, as during a dispute between owners.
     Held(Hold),
 }
 
 impl Exclusion {
-    /// The explanation that the user is shown.
+    /// Returns the explanation for the user.
     pub(crate) fn why(self, room: &Room) -> String {
         match self {
             Exclusion::Held(Hold::Removal) => format!(
@@ -76,7 +80,8 @@ impl Exclusion {
 }
 
 impl Membership {
-    /// Whether an author may speak in a room.
+    /// Whether an author may write in a room. `admission` is the proof of an invitation that its message
+    /// carries.
     pub(crate) fn admits(
         &mut self,
         room: &Room,
@@ -101,7 +106,8 @@ impl Membership {
         })
     }
 
-    /// Checks that this node can have a private room of a name. It must not be in a public room of that name.
+    /// Checks that this node can have a private room of a name. The node must not be in a public room of that
+    /// name.
     pub(crate) fn check_private(&self, name: &Room) -> Result<(), Refusal> {
         match (self.is_plain(), self.joined.contains_key(name)) {
             (true, _) => Err(Refusal::PlainOnly),
@@ -110,7 +116,8 @@ impl Membership {
         }
     }
 
-    /// Why this node may not write in a room. Returns `None` if the room admits this node, is public, or is closed.
+    /// Returns why this node may not write in a room, or `None` if the room admits this node, is public, or
+    /// is closed.
     pub(crate) fn exclusion(&self, room: &Room, clocks: &Clocks) -> Option<Exclusion> {
         if let Some(hold) = self.privacy.keys.hold(room) {
             return Some(Exclusion::Held(hold));
@@ -128,7 +135,8 @@ impl Membership {
         }
     }
 
-    /// Whether an online owner may end an exclusion in a moment. Only then does a message wait, since it blocks all rooms.
+    /// Whether an online owner may lift an exclusion in a moment. A message waits only then, since a waiting
+    /// message blocks all rooms.
     pub(crate) fn may_end_soon(&self, room: &Room, exclusion: Exclusion, clocks: &Clocks) -> bool {
         exclusion == Exclusion::AwaitsOwner
             || self.joined.get(room).is_some_and(|state| state.own_status.has_recent_hold(clocks.now()))
@@ -156,7 +164,7 @@ impl Membership {
         self.privacy.take_unreviewed()
     }
 
-    /// Reports the standing faults of the joined rooms, and of the clock.
+    /// Reports the active faults of the joined rooms and of the clock.
     pub(crate) fn review_faults(&self, clocks: &Clocks, faults: &FaultList) {
         let mut closed = Vec::new();
         let mut full = Vec::new();
@@ -204,13 +212,13 @@ impl Membership {
         }
     }
 
-    /// The invitations of [`Self::retry_when_clock_is_set`] that are worth another try now.
+    /// Takes the invitations of [`Self::retry_when_clock_is_set`] that are worth another try now.
     pub(crate) fn take_revived_invitations(&mut self, clocks: &Clocks) -> Vec<(Room, Secret)> {
         let is_needed = |room: &Room| self.joined.contains_key(room) && self.privacy.keys.get(room).is_none();
         self.admissions.take_valid(clocks.time(), &is_needed)
     }
 
-    /// Enforces the ends of ephemeral invitations.
+    /// Removes the holders of ephemeral invitations that have expired.
     pub(crate) fn review_expiries(&mut self, clocks: &Clocks) {
         if !features::PRIVATE.is_built {
             return;
@@ -222,7 +230,8 @@ impl Membership {
             steady: clocks.steady(),
         };
         for room in self.privacy.keys.review_expiries(&read_clock, clocks.now()) {
-            // This node has forgotten the holders, and learns of them only from their next messages.
+            // A corrected clock has made an invitation valid again. This node has forgotten its holders, and
+            // learns of them only from their next messages.
             if let Some(presence) = self.presence_mut(&room) {
                 presence.ask_all_members(clocks.now());
             }
@@ -230,7 +239,8 @@ impl Membership {
     }
 }
 
-/// The fault of a room whose recovery key is not verified. `is_sealed`: the notice seals the room's key to that unverified key.
+/// Describes the fault of a room whose recovery key is not verified. `is_sealed` is set if the notice seals
+/// the room's key to that unverified key.
 fn why_doubted(room: &Room, is_sealed: bool) -> String {
     let harm = match is_sealed {
         true => "a stranger may be able to read the room",

@@ -46,11 +46,12 @@ impl Membership {
         }
     }
 
-    /// Whether this node announces itself at the next poll.
+    /// Whether this node will announce itself in some room at the next poll.
     pub(crate) fn is_announcement_due(&self, now: Instant) -> bool {
         !self.is_plain() && self.joined.values().any(|state| state.presence.announcer().is_due(now))
     }
 
+    /// Returns the online members and the announcements of a joined room.
     pub(crate) fn presence_mut(&mut self, room: &Room) -> Option<&mut Presence> {
         self.joined.get_mut(room).map(|state| &mut state.presence)
     }
@@ -60,11 +61,12 @@ impl Membership {
         self.presence_mut(room).map(Presence::announcer_mut)
     }
 
-    /// Whether a peer is in a room of this node.
+    /// Whether a peer is online in any joined room.
     pub(crate) fn has_member(&self, peer: &PeerId) -> bool {
         self.joined.values().any(|state| state.members().member(peer).is_some())
     }
 
+    /// Describes each joined room and its online members, for frontends.
     pub(crate) fn infos(&self, mesh: &Router) -> Vec<RoomInfo> {
         let info = |room: &Room| {
             let members = self.members(room).into_iter().flat_map(Members::iter);
@@ -82,6 +84,8 @@ impl Membership {
         self.order().iter().map(info).collect()
     }
 
+    /// Handles a connected peer's subscription to a topic. In a private room, an unknown peer becomes a
+    /// neighbour only when it has proven that it is a member.
     pub(crate) fn on_subscribed(
         &mut self,
         peer: PeerId,
@@ -94,13 +98,13 @@ impl Membership {
         if !self.privacy.is_confidential(&room) || is_known {
             self.on_neighbour(room, peer, clocks, cx);
         } else if let Some(announcer) = self.announcer(&room) {
-            // Both peers have to prove that they are members, by an announcement or by an exchange.
+            // Both peers have to prove that they are members, by an announcement or by comparing histories.
             announcer.answer(clocks.now(), Duration::ZERO);
             self.events.push_back(MemberEvent::Neighbour { room, peer, is_spare: false });
         }
     }
 
-    /// Records a connected peer as a neighbour in a room, and tells the other parts.
+    /// Records a connected peer as a neighbour in a room, and notifies the other parts.
     pub(super) fn on_neighbour(&mut self, room: Room, peer: PeerId, clocks: &Clocks, cx: &mut Context<'_>) {
         if let Some(state) = self.joined.get_mut(&room) {
             let is_sender = state.topic().is_some_and(|topic| cx.mesh.is_sender(&peer, topic));
@@ -117,8 +121,8 @@ impl Membership {
         self.events.push_back(MemberEvent::MayPublish(room));
     }
 
-    /// A peer has proven that it is a member of a private room, or is back from a silence.
-    /// If it subscribes to the topic, it is a neighbour from now on.
+    /// Makes a peer a neighbour if it subscribes to the room's topic. Call it when the peer has proven that
+    /// it is a member of a private room, or is back from a silence.
     pub(crate) fn meet(&mut self, room: &Room, peer: PeerId, clocks: &Clocks, cx: &mut Context<'_>) {
         if let Some(state) = self.joined.get(room)
             && (self.privacy.is_confidential(room) || state.members().has_pulse(&peer))
@@ -129,11 +133,14 @@ impl Membership {
         }
     }
 
+    /// Records that this node is shutting down. Members whose connections close are then not reported as
+    /// failed.
     pub(crate) fn on_ending(&mut self) {
         self.is_ending = true;
     }
 
-    /// The last connection to a peer is closed. Returns the rooms in which this node is alone from now on.
+    /// Handles the loss of the last connection to a peer. Returns the rooms in which that peer was the last
+    /// neighbour.
     pub(crate) fn on_lost(&mut self, peer: &PeerId, was_in_mesh: bool, clocks: &Clocks) -> Vec<Room> {
         self.privacy.keys.on_disconnected(peer);
         let mut left = Vec::new();
@@ -153,7 +160,8 @@ impl Membership {
         alone
     }
 
-    /// Updates the presence of a new message's author. Returns `false` if the message is of an unknown kind.
+    /// Updates the presence of a new message's author. `from` is the address of the peer that delivered the
+    /// message. Returns `false` if the message is of an unknown kind.
     pub(crate) fn on_envelope(
         &mut self,
         envelope: &Envelope,
@@ -164,6 +172,8 @@ impl Membership {
     ) -> bool {
         let Envelope { author, room, nick, body, .. } = envelope;
         match body {
+            // A line does not bring back a member that has just failed, since the member may be unable to
+            // receive.
             Body::Said(_)
                 if self
                     .members(room)
@@ -208,7 +218,7 @@ impl Membership {
         true
     }
 
-    /// A member sent a message.
+    /// Records a member's message, and notifies the frontends if the member is new or has a new nickname.
     fn on_member(&mut self, room: &Room, peer: PeerId, sign: Sign<'_>, clocks: &Clocks) {
         let nick = sign.nick.clone();
         let Some(presence) = self.presence_mut(room) else { return };
@@ -228,8 +238,8 @@ impl Membership {
         }
     }
 
-    /// Tells the MQTT server whether the author of a live envelope is a broker, too. A broker with 0.2, which numbers no lines,
-    /// does not announce itself as one, and is recognised by sending a series.
+    /// Notifies the MQTT server whether the author of a live envelope is a broker, too. A broker with 0.2,
+    /// which numbers no lines, does not announce itself as a broker, and is recognised by sending a series.
     fn note_broker(&mut self, envelope: &Envelope, place: Place, is_announced: bool) {
         let Envelope { author, room, nick, body, .. } = envelope;
         let is_broker = match body {
@@ -238,19 +248,20 @@ impl Membership {
             Body::Said(content) if place.run == 0 && content.is_of_series() => true,
             _ => return,
         };
-        // A broker goes by its nickname, since one person may have several.
+        // A broker is shown by its nickname, since one person may have several brokers.
         let name = (is_broker && !self.moderation.is_muted(author))
             .then(|| self.names.nick_in(room, author, nick.clone(), &self.joined, &self.privacy));
         self.faces().emit(Event::Broker(*author, name));
     }
 
-    /// Notes that the user is typing. Returns whether a typing mark is due.
+    /// Records that the user is typing. Returns whether a typing mark is due.
     pub(crate) fn on_typing(&mut self, room: &Room, now: Instant) -> Result<bool, Refusal> {
         let state = self.joined.get_mut(room).ok_or_else(|| Refusal::NotInRoom(room.clone()))?;
         Ok(self.has_typing && state.presence.on_own_typing(now))
     }
 
-    /// Handles a mark, which says that its author is typing, or asks whether the `missing` members are still there.
+    /// Handles a mark, by which its author reports that it is typing, or asks whether the `missing` members
+    /// are still online. Fails if the mark exceeds a rate limit, and so must not be forwarded.
     pub(crate) fn on_mark(
         &mut self,
         mark: &Envelope,
@@ -286,23 +297,26 @@ impl Membership {
         Ok(())
     }
 
-    /// See [`Members::on_silent`].
+    /// Begins to doubt a peer in all rooms, because its heartbeat or its answer to a ping is overdue.
     pub(crate) fn on_silent(&mut self, peer: &PeerId, now: Instant) {
         for state in self.joined.values_mut() {
             state.presence.on_silent(peer, now);
         }
     }
 
+    /// Stops doubting a peer that has answered this node directly.
     pub(crate) fn on_alive(&mut self, peer: &PeerId) {
         for state in self.joined.values_mut() {
             state.presence.on_alive(peer);
         }
     }
 
+    /// Takes the counts of doubts that turned out to be needless, and returns the greatest count of any room.
     pub(crate) fn take_needless_doubts(&mut self) -> u8 {
         self.joined.values_mut().map(|state| state.presence.take_needless_doubts()).max().unwrap_or(0)
     }
 
+    /// Takes the neighbours that have to be pinged, of all rooms.
     pub(crate) fn take_doubted_neighbours(&mut self) -> Vec<PeerId> {
         let mut all = Vec::new();
         for state in self.joined.values_mut() {
@@ -311,19 +325,22 @@ impl Membership {
         all
     }
 
+    /// Schedules an announcement in each room. See [`Presence::announce_in_turn`].
     pub(crate) fn announce_in_turn(&mut self, now: Instant) {
         for state in self.joined.values_mut() {
             state.presence.announce_in_turn(now);
         }
     }
 
+    /// Sets how long doubted members have to answer, in all rooms. See [`Presence::set_patience`].
     pub(crate) fn set_patience(&mut self, patience: OfflineAfter) {
         for state in self.joined.values_mut() {
             state.presence.set_patience(patience);
         }
     }
 
-    /// This node has asked a room for some members. Those that have not answered an earlier question are removed.
+    /// Records that this node has asked a room for some members, and removes the members that have not
+    /// answered an earlier question.
     pub(crate) fn on_asked(&mut self, room: &Room, peers: &[PeerId], clocks: &Clocks) {
         let now = clocks.now();
         if let Some(presence) = self.presence_mut(room) {
@@ -351,7 +368,8 @@ impl Membership {
         }
     }
 
-    /// A member has unsubscribed or said goodbye, or is denied.
+    /// Removes a member that has unsubscribed, has said goodbye, or is denied, and notifies the connection
+    /// manager.
     pub(crate) fn on_left(&mut self, room: Room, peer: PeerId, reason: Departure, clocks: &Clocks) {
         if self.members(&room).is_some_and(|members| members.member(&peer).is_some()) {
             self.outlet.push(RoomEvent::Gone(room.clone(), peer));
@@ -359,11 +377,12 @@ impl Membership {
         }
     }
 
+    /// Removes a member from a room, and notifies the private room and the frontends.
     pub(super) fn remove_member(&mut self, room: Room, peer: PeerId, reason: Departure, clocks: &Clocks) {
         let Some(members) = self.members(&room) else { return };
         let nick = members.member(&peer).and_then(|member| member.nick.clone());
         let had_neighbour = members.has_neighbour();
-        // A quiet member was online until now.
+        // Update the roster's "last seen", since even a quiet member was online until now.
         if let Some(nick) = &nick {
             self.privacy.keys.on_heard(&room, &peer, nick);
         }
@@ -382,7 +401,7 @@ impl Membership {
     }
 }
 
-/// Tells the frontends that a member has left, if the full list has dropped one for a newcomer.
+/// Notifies the frontends that a member has left, if the full table has dropped a member for a newcomer.
 fn on_evicted(event_bus: &EventBus, room: &Room, evicted: Option<(PeerId, Option<Nick>)>) {
     if let Some((peer, nick)) = evicted {
         event_bus.emit(Event::MemberLeft { room: room.clone(), peer, nick, reason: Departure::Displaced });

@@ -18,7 +18,7 @@ use crate::{
     },
 };
 
-/// Changes the rosters of the rooms that this node owns. Each change takes a timestamp.
+/// Changes the rosters of the rooms that this node owns. Each change gets a new timestamp from `clocks`.
 pub(crate) struct RosterEditor<'a> {
     membership: &'a mut Membership,
     clocks: &'a mut Clocks,
@@ -47,6 +47,7 @@ impl<'a> RosterEditor<'a> {
         Ok(())
     }
 
+    /// Gives a device a name in the roster.
     pub(crate) fn rename(&mut self, room: &Room, peer: &PeerId, name: &RosterName) -> Result<(), Refusal> {
         let roster = self.membership.roster(room, self.clocks)?;
         let device = present(&roster, peer)?;
@@ -72,8 +73,8 @@ impl<'a> RosterEditor<'a> {
         )))
     }
 
-    /// Removes devices from a room. The answer names the first of `peers`. With `is_forced`, an owner is removed even if
-    /// devices with 0.3 or earlier would stay behind with that owner.
+    /// Removes devices from a room. The answer names the first of `peers`. With `is_forced`, an owner is
+    /// removed even if devices with 0.3 or earlier would stay behind with that owner.
     pub(crate) fn remove_devices(
         &mut self,
         room: &Room,
@@ -109,7 +110,8 @@ impl<'a> RosterEditor<'a> {
         Ok(Answer::Removed { peer, companions })
     }
 
-    /// Ends the open invitations to a private room: those of its keepers if `keepers` is set, and otherwise all the others.
+    /// Revokes the open invitations to a private room: the invitations for keepers if `keepers` is set, and
+    /// otherwise all the others.
     pub(crate) fn revoke_invitations(&mut self, name: &Room, keepers: bool) -> Result<(), Refusal> {
         if !self.membership.privacy.keys.has(name) {
             return Err(Refusal::NotPrivate(name.clone()));
@@ -118,7 +120,7 @@ impl<'a> RosterEditor<'a> {
         self.membership.privacy.keys.amend(name, &Change::Revoke { keepers }, time)
     }
 
-    /// Ends one invitation, unless it is closed already.
+    /// Revokes one invitation, unless it is closed already.
     pub(crate) fn revoke_invitation(&mut self, name: &Room, id: InvitationId) -> Result<(), Refusal> {
         self.membership.privacy.keys.edit(name, self.clocks.tick(), &mut |amendment| {
             amendment.revoke(id);
@@ -126,20 +128,24 @@ impl<'a> RosterEditor<'a> {
         })
     }
 
-    /// Keeps the invitation that a pairing has delivered from expiring by a wrong clock of this node. Both ends disregard its
-    /// date only briefly and in memory, so a power cut before the guest is listed would otherwise lock the guest out.
+    /// Prolongs the invitation that a pairing has delivered, if this node's clock is wrong.
+    ///
+    /// Both ends disregard the invitation's date only briefly and in memory, so a power cut before the guest
+    /// is listed would otherwise lock the guest out.
     pub(crate) fn secure_paired_invitation(&mut self, name: &Room, id: InvitationId) {
         if self.clocks.hybrid().fault().is_some() {
             self.membership.privacy.keys.prolong_invitation(name, id, self.clocks.tick());
         }
     }
 
+    /// Gives a room its first recovery code, with which its holder can later become an owner.
     pub(crate) fn make_recovery_code(&mut self, room: &Room) -> Result<RecoveryCode, Refusal> {
         self.membership.roster(room, self.clocks)?;
         self.membership.privacy.keys.make_code(room, self.clocks.tick())
     }
 
-    /// The roster that [`Self::recover`] would make. `devices`: those to remove, and those to keep.
+    /// Returns the roster that [`Self::recover`] would produce. `devices` has the devices to remove, and then
+    /// the devices to keep.
     pub(crate) fn roster_after_recovery(
         &mut self,
         room: &Room,
@@ -181,6 +187,7 @@ impl<'a> RosterEditor<'a> {
     }
 }
 
+/// Finds a device that is neither removed nor a keeper.
 fn present<'a>(roster: &'a Roster, peer: &PeerId) -> Result<&'a Device, Refusal> {
     let is_it = |device: &&Device| device.peer == *peer && !device.is_removed && device.role != Role::Keeper;
     roster.devices.iter().find(is_it).ok_or(Refusal::NotAMember(*peer))
@@ -197,7 +204,8 @@ fn check_kept(roster: &Roster, kept: &[PeerId]) -> Result<(), Refusal> {
     }
 }
 
-/// Fails if remaining devices are too old to follow a new owners' key, unless the change `is_forced`.
+/// Fails if some remaining devices are too old to follow a new key of the owners, unless the change
+/// `is_forced`.
 fn check_versions(roster: &Roster, removed: &[PeerId], is_forced: bool) -> Result<(), Refusal> {
     let mut old = Vec::new();
     for device in roster

@@ -21,7 +21,8 @@ use crate::{
 };
 
 impl Membership {
-    /// The roster of a private room. If the room has shut this node out, this is the last roster that the node could read.
+    /// Returns the roster of a private room. If the room has shut this node out, this is the last roster that
+    /// the node could read.
     pub(crate) fn roster(&self, room: &Room, clocks: &Clocks) -> Result<Roster, Refusal> {
         let mut roster = self.privacy.keys.roster(room).ok_or_else(|| self.privacy.why_no_roster(room))?;
         self.add_presence(&mut roster);
@@ -30,7 +31,7 @@ impl Membership {
         Ok(roster)
     }
 
-    /// The rosters of the private rooms that this node is in and can read.
+    /// Returns the rosters of the private rooms that this node is in and can read.
     pub(crate) fn rosters(&self, clocks: &Clocks) -> Vec<Roster> {
         let open = self
             .order()
@@ -39,7 +40,7 @@ impl Membership {
         open.filter_map(|room| self.roster(room, clocks).ok()).collect()
     }
 
-    /// This node's role in each joined room, or `None` for a public or closed room.
+    /// Returns this node's role in each joined room, or `None` for a public or closed room.
     pub(crate) fn roles(&self) -> Vec<Option<Role>> {
         let role = |room| {
             let access = self.privacy.keys.get(room)?;
@@ -54,7 +55,7 @@ impl Membership {
         self.privacy.lists(peer, self.order())
     }
 
-    /// Whether a peer has the rights of a grantee.
+    /// Whether a permission that is given to `grantee` applies to a peer.
     pub(crate) fn includes(&self, grantee: &Grantee, peer: &PeerId) -> bool {
         match grantee {
             Grantee::Peer(named) => named == peer,
@@ -65,7 +66,8 @@ impl Membership {
         }
     }
 
-    /// The peers that have the rights of a grantee. A room that this node has left has none: its list may be outdated.
+    /// Returns the peers that have the permissions of a grantee. A room that this node has left has no such
+    /// peers, since its roster may be outdated.
     pub(crate) fn peers_of(&self, grantee: &Grantee) -> Vec<PeerId> {
         match grantee {
             Grantee::Peer(peer) => vec![*peer],
@@ -77,13 +79,14 @@ impl Membership {
         }
     }
 
-    /// The name that a device has in a room now.
+    /// Returns the name that a device currently has in a room's roster.
     pub(crate) fn naming(&self, room: &Room, peer: PeerId) -> Option<Naming> {
         let access = self.privacy.keys.get(room)?;
         Some(Naming { peer, room: *access.id(), name: access.name_of(&peer)?.clone() })
     }
 
-    /// Whether a device still has the name in `naming`. Only joined rooms count, since other rosters may be outdated.
+    /// Checks whether a device still has the name in `naming`. Only joined rooms count, since other rosters
+    /// may be outdated.
     pub(crate) fn validity(&self, naming: &Naming) -> Validity {
         let mut open = self.order().iter().filter_map(|room| self.privacy.keys.get(room));
         open.find(|access| *access.id() == naming.room)

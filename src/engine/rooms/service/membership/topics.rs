@@ -1,5 +1,6 @@
-//! Acts on the events of `PrivateRooms`. The gossip topic of a private room changes with its key, so this file moves the
-//! subscription when a room opens, closes or gets a new key. It also lets commands wait until their changes are stored.
+//! The methods of `Membership` that drive `PrivateRooms` and act on its events. The gossip topic of a private
+//! room changes with its key, so the subscription moves when a room opens, closes or gets a new key. Commands
+//! also wait here until their changes of keys or muted peers are stored.
 
 use std::{
     sync::Arc,
@@ -33,17 +34,18 @@ use crate::{
 };
 
 impl Membership {
-    /// A peer speaks the protocol of private rooms.
+    /// Handles a new peer that speaks the protocol of private rooms.
     pub(crate) fn on_private_peer(&mut self, peer: PeerId) {
         self.privacy.keys.on_peer(peer);
     }
 
-    /// See `PrivateRooms::set_pending_peers`.
+    /// Sets the peers that cannot be asked about private rooms yet, but may be connected soon.
     pub(crate) fn set_pending_peers(&mut self, pending: Vec<PendingPeer>) {
         self.privacy.keys.set_pending_peers(pending);
     }
 
-    /// See `PrivateRooms::open_when_stored`.
+    /// Delays the event that a room has opened until the key file is written, so that a client gets the
+    /// answer to its command first.
     pub(crate) fn open_when_stored(&mut self) {
         self.privacy.keys.open_when_stored();
     }
@@ -53,12 +55,13 @@ impl Membership {
         features::PRIVATE.is_built && self.privacy.take_list_change()
     }
 
-    /// The table of codecs with which the node's connections shorten the messages of each topic.
+    /// Returns the table of codecs with which the node's connections shorten the messages of each topic.
     pub(crate) fn abridgers(&self) -> Abridgers {
         self.codecs.table()
     }
 
-    /// Does what is due in the private rooms. [`Self::take_private_event`] handles what follows from that.
+    /// Runs the timers of the private rooms. The caller then handles their events with
+    /// [`Self::take_private_event`].
     pub(crate) fn poll_private(&mut self, now: Instant, mesh: &mut Router, clocks: &Clocks) {
         self.review_expiries(clocks);
         self.privacy.keys.poll(clocks.time(), now);
@@ -100,7 +103,8 @@ impl Membership {
         true
     }
 
-    /// This node is no longer a member. The room stays listed as closed, so that typed lines do not go to a public room.
+    /// Unsubscribes from a private room of which this node is no longer a member. The room stays listed as
+    /// closed, so that typed lines do not go to a public room.
     fn on_closed(&mut self, room: &Room, now: Instant, clocks: &Clocks, cx: &mut Context<'_>) {
         let Some(state) = self.joined.get_mut(room) else { return };
         state.subscription.leave(&self.codecs, cx.mesh, now);
@@ -110,7 +114,7 @@ impl Membership {
         }
     }
 
-    /// Subscribes to the present topic of a private room that has just opened or has a new key.
+    /// Subscribes to the current topic of a private room that has just opened or has a new key.
     fn on_key(&mut self, room: &Room, now: Instant, clocks: &Clocks, cx: &mut Context<'_>) {
         let Some(name) = self.privacy.keys.topic(room) else { return };
         let Some(state) = self.joined.get_mut(room) else { return };
@@ -127,7 +131,8 @@ impl Membership {
         logs::info!("the private room '{room}' has a new key");
         self.events.push_back(MemberEvent::NewKey(room.clone()));
         self.drop_removed(room, clocks);
-        // Members have no need to prove anything to a keeper.
+        // A keeper stores the room's messages without reading them, and members need not prove anything to
+        // it.
         if let Some(topic) = topic
             && self.privacy.is_kept(room)
         {
@@ -138,6 +143,7 @@ impl Membership {
         }
     }
 
+    /// Removes the online members that a private room no longer admits. A keeper cannot check that.
     fn drop_removed(&mut self, room: &Room, clocks: &Clocks) {
         let Some(members) = self.members(room) else { return };
         if self.privacy.is_kept(room) {
@@ -151,7 +157,7 @@ impl Membership {
         }
     }
 
-    /// Logs if the key of a room that the configuration has just brought does not reach the disk.
+    /// Logs a warning if the key of a room that the configuration has just added does not reach the disk.
     pub(crate) fn warn_unless_stored(&mut self, room: Room) {
         let Some(file) = self.privacy.keys.store() else { return };
         file.when_written(Box::new(move |failure| {
@@ -161,12 +167,13 @@ impl Membership {
         }));
     }
 
-    /// Tells when the keys of private rooms are on the disk, or why they are not.
+    /// Returns a handle that reports when the keys of private rooms are on the disk, or why they are not.
     pub(crate) fn keys_written(&mut self) -> Option<Written> {
         self.privacy.keys.store().map(StateFile::written)
     }
 
-    /// Answers a command when what it has changed is on the disk: success means stored.
+    /// Sends `result` to `asker` once the file `stored` is written, so that success means that the change is
+    /// stored.
     pub(crate) fn answer_when_stored(
         &mut self,
         stored: Stored,
@@ -211,7 +218,8 @@ fn report_ownership_changes(keys: &mut PrivateRooms, event_bus: &EventBus) {
     }
 }
 
-/// The answer to a command whose change is not on the disk. A recovery code is shown all the same.
+/// Returns the answer to a command whose change is not on the disk. A new recovery code is returned anyway,
+/// with the reason for the failure.
 fn not_stored(mut result: Result<Answer, Refusal>, why: &str) -> Result<Answer, Refusal> {
     if let Ok(Answer::Roster(answer)) = &mut result
         && let Some(answer) = answer.get_mut().and_then(Arc::get_mut)
