@@ -1,7 +1,9 @@
-//! Tells a waiting client whether the neighbours have got its lines.
+//! Answers a waiting client, such as `warren pub`, once the neighbours have got its lines or are known not
+//! to.
 //!
-//! Gossip drops the queue of a neighbour that stops reading. Such a neighbour is *lagging*: when it reads again, an exchange
-//! sends it the dropped lines, and the client's answer waits for the result.
+//! Gossip drops the queue of a neighbour that stops reading. Such a neighbour is *lagging*: when it reads
+//! again, an *exchange* of histories sends it the dropped lines, and the client's answer waits for the
+//! result.
 
 mod handover;
 
@@ -24,6 +26,7 @@ use crate::{
     },
 };
 
+/// The clients that wait for a confirmation, and the neighbours that delay it.
 #[derive(Default)]
 pub(super) struct Confirmations {
     /// Confirmations in rooms where this node only sends. They move to `confirmations` once a receiver has their lines.
@@ -46,7 +49,7 @@ struct Confirmation {
 struct Lagging {
     room: Room,
     peer: PeerId,
-    /// All dropped messages were said after this time.
+    /// A time before which no dropped message was written.
     from: Timestamp,
     state: State,
     /// When the neighbour last made progress.
@@ -55,15 +58,15 @@ struct Lagging {
     passed: u32,
 }
 
+/// How far a lagging neighbour has caught up.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
+    /// The neighbour does not read.
     Stalled,
     /// The neighbour reads again, but may lack lines of this node before this number.
     Behind(u32),
     /// The neighbour has delivered or given up all those lines. Its latest gap ends at `gap_end`, which is 0 without a gap.
-    Passed {
-        gap_end: u32,
-    },
+    Passed { gap_end: u32 },
 }
 
 impl Confirmations {
@@ -95,7 +98,7 @@ impl Confirmations {
         }
     }
 
-    /// gossipsub has dropped the queue of a peer.
+    /// Marks a peer as lagging in all rooms where it receives, because gossipsub has dropped its queue.
     pub(super) fn on_stalled(&mut self, peer: PeerId, shared: &Shared) {
         for (room, state) in shared.membership.joined().iter() {
             if !state.members().is_neighbour(&peer) || state.is_sender(&peer) {
@@ -171,14 +174,15 @@ impl Confirmations {
         }
     }
 
-    /// When [`Self::poll`] has something to do. Waiting clients need a timer, since no event tells that a send queue has
-    /// emptied.
+    /// Returns when [`Self::poll`] has something to do. Waiting clients need a timer, since no event reports
+    /// that a send queue has emptied.
     pub(super) fn next_timeout(&self, shared: &Shared) -> Option<Instant> {
         (!self.confirmations.is_empty() || !self.handovers.is_empty())
             .then_some(shared.clocks.now() + DELIVERY_LOOK)
     }
 
-    /// The answer for a waiting client, or `None` if it is too early to tell.
+    /// Returns the answer for a waiting client, or `None` if it is too early to know. `has_unsent` is set
+    /// while gossip still has messages of this node to send.
     fn verdict(
         &self,
         confirmation: &Confirmation,

@@ -40,6 +40,7 @@ use crate::{
     net::gossip::{PublishError, RawMessage, Router, TopicId},
 };
 
+/// This node's key, the guards against leaking secrets, and the batch that is being sent.
 pub(super) struct Publisher {
     key: Keypair,
     /// The encoded card of this node's mailbox, for announcements. It is empty without a mailbox.
@@ -50,7 +51,8 @@ pub(super) struct Publisher {
     pub(super) batch: Option<Box<Batch>>,
     /// The clients whose latest command has sent all of its lines, the latest first.
     pub(super) chains: Vec<u32>,
-    /// Counts the edits and deletions that this node has sent.
+    /// The number of edits and deletions that this node has sent. It shows whether a line may have changed
+    /// since a lookup.
     pub(super) corrections: u32,
     /// The rooms in which texts share envelopes.
     batch_texts: Vec<Room>,
@@ -64,9 +66,9 @@ pub(super) struct Publisher {
     first_texts: Vec<String>,
 }
 
-/// The run in which this node numbers its lines in a room.
+/// This node's *run* in a room: the sequence of lines that it numbers from 0.
 pub(super) struct OwnRun {
-    /// The place of the next line. Its run is 0 until the first envelope is sealed.
+    /// The run's ID and the number of the next line. The ID is 0 until the first envelope is sealed.
     pub(super) place: Place,
     began: Instant,
     /// When the latest line was sealed.
@@ -75,7 +77,7 @@ pub(super) struct OwnRun {
     pub(super) sealed: Timestamp,
 }
 
-/// A joined room, with what the publisher needs of the other parts to speak there.
+/// A joined room, with what the publisher needs of the other parts to write there.
 pub(super) struct Target<'a> {
     pub(super) room: &'a Room,
     pub(super) state: &'a JoinedRoom,
@@ -86,7 +88,7 @@ pub(super) struct Target<'a> {
     pub(super) seen: Version,
     /// When the lines were first published, if they have crossed between a hub and a leaf.
     pub(super) taken_ms: Vec<u64>,
-    /// This node's lines that no other member is known to have.
+    /// The number of this node's lines that no other member is known to have.
     pub(super) backlog: u64,
     pub(super) clock: &'a mut PersistentClock,
     pub(super) endings: &'a mut Endings,
@@ -98,19 +100,20 @@ pub(super) struct Target<'a> {
 pub(super) struct Batch {
     pub(super) room: Room,
     pub(super) client: u32,
-    /// The messages are accepted even if no receiver is online. Members fetch them from the history later.
+    /// Whether the messages are accepted even if no receiver is online. Members fetch them from the history
+    /// later.
     pub(super) is_queued: bool,
-    /// The messages do not wait for a peer that is expected back.
+    /// Whether the messages fail at once instead of waiting for a peer that is expected back.
     pub(super) is_impatient: bool,
-    /// The client wants no IDs.
+    /// Whether the client wants no IDs in the answer.
     pub(super) is_brief: bool,
-    /// The batch holds the line that the outbox is sending.
+    /// Whether the batch holds the line that the outbox is sending.
     pub(super) is_kept: bool,
     /// The messages that are not sent yet.
     pub(super) lines: VecDeque<Line>,
     /// The line that the messages reply to or correct.
     pub(super) draft: Option<Draft>,
-    /// The sealed envelope with the first of `lines`, while it waits to leave.
+    /// The sealed envelope with the first of `lines`, while it waits to be sent.
     pub(super) outgoing: Option<Outgoing>,
     pub(super) began: Instant,
     /// The channel for one answer to the whole batch, which reports `ids` and `refusal`. `None` if each line has its own.
@@ -119,17 +122,18 @@ pub(super) struct Batch {
     pub(super) refusal: Option<Box<Refusal>>,
 }
 
-/// An envelope that waits until a peer has taken earlier ones, or until the only peer is back.
+/// An envelope that waits until a peer has accepted earlier envelopes, or until the only peer is back.
 pub(super) struct Outgoing {
     pub(super) body: Body,
     /// How many of the client's messages the envelope carries.
     pub(super) count: usize,
     /// The sealed form of `body`, which is kept from one try to the next.
     pub(super) sealed: SealedMessage,
+    /// When the envelope stops waiting.
     pub(super) give_up: Instant,
 }
 
-/// A message's data, and the time and the header that it names.
+/// The bytes of a message as they are published, with the timestamp and the header that they contain.
 pub(crate) struct SealedMessage {
     pub(super) data: Vec<u8>,
     pub(super) time: Timestamp,
@@ -202,6 +206,7 @@ impl Publisher {
         self.plain.is_some()
     }
 
+    /// Returns the body of the message by which this node announces that it is online.
     pub(super) fn announcement(&self, addrs: &[Multiaddr]) -> Body {
         Body::Here(addrs.to_vec(), self.card.clone())
     }
@@ -210,16 +215,18 @@ impl Publisher {
         std::mem::take(&mut self.first_texts)
     }
 
-    /// When the envelope that waits has its last try; `now` if the next one is to be sealed. `None`: no message waits.
+    /// Returns when the waiting envelope has its last try, or `now` if the next envelope is to be sealed.
+    /// Returns `None` if no message waits.
     pub(super) fn next_timeout(&self, now: Instant) -> Option<Instant> {
         self.batch.as_ref().map(|batch| batch.outgoing.as_ref().map_or(now, |outgoing| outgoing.give_up))
     }
 
-    /// A message of a client is on its way.
+    /// Records that a message of a client was just sent.
     pub(super) fn on_sent(&mut self, now: Instant) {
         self.latest_sent = Some(now);
     }
 
+    /// Whether a client's message was sent a moment ago, and may still be on its way.
     pub(super) fn has_just_sent(&self, now: Instant) -> bool {
         self.latest_sent.is_some_and(|sent| now < sent + DELIVERY)
     }
@@ -233,8 +240,8 @@ impl Publisher {
         self.check_rest(target, content)
     }
 
-    /// The indices of the lines with a recovery code or a part of one. `stops`: the caller sends nothing after the first such
-    /// line.
+    /// Returns the indices of the lines that contain a recovery code or a part of one. `stops` is set if the
+    /// caller sends nothing after the first such line.
     pub(super) fn find_codes(&mut self, target: &Target<'_>, lines: &[Line], stops: bool) -> Vec<usize> {
         let is_private = target.privacy().is_private(target.room);
         let channel = match lines.first() {
@@ -245,7 +252,7 @@ impl Publisher {
         self.codes.refused(channel, &lines, &target.privacy().keys.code_heads(), stops, target.now)
     }
 
-    /// Whether a direct message has a recovery code or a part of one.
+    /// Whether a direct message has to be refused, because it contains a recovery code or a part of one.
     pub(super) fn refuses_direct(&mut self, text: &str, privacy: &Privacy, now: Instant) -> bool {
         !self
             .codes
@@ -285,7 +292,8 @@ impl Publisher {
         let is_batched = lines.len() > 1
             && !is_linked
             && (!first.is_chat() || !self.is_plain() && self.batch_texts.contains(target.room))
-            // Readers at 0.2 lose what they cannot take at once. Only a signature for each line keeps their node slow enough.
+            // Readers with 0.2 lose what they cannot accept at once. Only a signature for each line keeps
+            // their node slow enough.
             && !target.state.members().has_older(target.now);
         let batch =
             is_batched.then(|| Content::batch_of(&mut lines.iter().map(|line| &line.0), limits::BATCH_LINES));
@@ -437,7 +445,7 @@ fn is_named_by_code(data: &Data) -> bool {
         && (has_code(data.subject.as_str()) || data.large().is_some_and(|large| has_code(&large.name)))
 }
 
-/// The bytes of a message that are searched for secrets.
+/// Returns the bytes of a message that are searched for secrets.
 fn searched(content: &Content, is_private: bool) -> &[u8] {
     match content.data() {
         // Values of a series are not searched: a refusal would stall the series, and by default only private rooms have one.
@@ -451,7 +459,7 @@ impl Target<'_> {
         self.membership.privacy()
     }
 
-    /// Encrypts a message of a private room.
+    /// Encrypts a message if the room is private.
     fn encrypt(&self, body: &Body, time: Timestamp, data: Vec<u8>) -> Result<Vec<u8>, SendError> {
         match self.privacy().keys.get(self.room) {
             Some(access) => {
@@ -461,7 +469,7 @@ impl Target<'_> {
         }
     }
 
-    /// The topic of a message and its name, if it may be published now.
+    /// Returns the topic for a message and the topic's name, if the message may be published now.
     fn may_publish(&self, body: &Body, mesh: &Router) -> Result<(TopicId, Room), SendError> {
         let (Target { room, state, .. }, privacy) = (self, self.privacy());
         let topic = state.topic().zip(privacy.topic(room)).ok_or(SendError::NoPeers)?;
@@ -480,7 +488,8 @@ impl Target<'_> {
         }
     }
 
-    /// Why a message is not published. After a new key, members need a moment to subscribe to the new topic.
+    /// Converts an error of gossip. After a new key, members need a moment to subscribe to the new topic, so
+    /// they count as away and not as absent.
     fn publish_error(&self, error: PublishError) -> SendError {
         let is_expected =
             || self.privacy().is_confidential(self.room) && self.state.receiving_neighbours() > 0;

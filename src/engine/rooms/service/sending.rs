@@ -1,5 +1,10 @@
-//! Sends this node's messages. A client's lines are checked, sealed and given to gossip, and then enter the log like received
-//! lines. `Sending` decides when a line leaves, waits or is refused, and `Publisher` builds the envelopes.
+//! Sends this node's messages. A client's lines are checked, sealed and given to gossip, and then enter the
+//! log like received lines. `Sending` decides when a line is sent, waits or is refused, and `Publisher`
+//! builds the envelopes.
+//!
+//! To *seal* a message is to number and sign it, and in a private room to encrypt it. A *run* is the sequence
+//! of lines that this node has numbered from 0 in a room. A line is *queued* if it is accepted although no
+//! member receives it now, so that members fetch it from the history later.
 
 mod announcements;
 mod dispatch;
@@ -51,13 +56,17 @@ use crate::{
     },
 };
 
+/// The state of all that this node publishes.
 pub(super) struct Sending {
     publisher: Publisher,
-    /// The present run of this node in each joined room.
+    /// The current run of this node in each joined room.
     runs: FlatMap<Room, OwnRun>,
+    /// The record of how this node's earlier runs have ended, from which members learn of lost lines.
     endings: Endings,
+    /// The typed lines that wait until a member has them.
     outbox: Optional<Outbox, { features::OUTBOX.is_built as usize }>,
     writers: Writers,
+    /// The lines from a hub or a leaf that wait for their commit.
     staging: Optional<Staging, { features::LEAVES.is_built as usize }>,
 }
 
@@ -140,7 +149,7 @@ impl Sending {
             }
         }
         let batch = Batch {
-            // The link to the hub reads the lines from the log.
+            // A leaf's lines need no peer, since the link to the hub reads them from the log.
             is_queued: mode.is_queued || shared.membership.leaf(&room).is_some_and(|leaf| leaf.is_linked),
             room,
             client,
@@ -178,7 +187,7 @@ impl Sending {
         None
     }
 
-    /// Whether a direct message has a recovery code or a part of one.
+    /// Whether a direct message has to be refused, because it contains a recovery code or a part of one.
     pub(super) fn refuses_direct(&mut self, text: &str, shared: &Shared) -> bool {
         self.publisher.refuses_direct(text, shared.membership.privacy(), shared.clocks.now())
     }
@@ -190,7 +199,7 @@ impl Sending {
         chains.iter().position(|other| *other == client).map(|at| chains.remove(at)).is_some()
     }
 
-    /// Notes that all lines of a client's command are sent, so that a chained command may follow.
+    /// Records that all lines of a client's command are sent, so that a chained command may follow.
     fn extend_chain(&mut self, client: u32) {
         self.publisher.chains.insert(0, client);
         self.publisher.chains.truncate(limits::CHAINS);
@@ -209,7 +218,7 @@ impl Sending {
         if batch.lines.is_empty() && batch.refusal.is_none() && batch.answer.is_some() {
             self.extend_chain(batch.client);
         }
-        // A slow batch is cut short. The IDs in the answer tell the client how many lines were sent.
+        // A slow batch is cut short. The client learns from the IDs in the answer how many lines were sent.
         let is_overdue = batch.outgoing.is_none() && shared.clocks.now() > batch.began + SEND_LINES_TIME;
         if is_overdue && !batch.ids.is_empty() && !batch.lines.is_empty() {
             (batch.lines, batch.refusal) = Default::default();
@@ -228,7 +237,8 @@ impl Sending {
         self.publisher.batch = Some(batch);
     }
 
-    /// Publishes an envelope, or keeps it for later if a peer has to take earlier ones first or is to come back.
+    /// Publishes the next envelope of a batch. The envelope stays in the batch if a peer first has to accept
+    /// earlier envelopes, or is expected back.
     fn try_send(
         &mut self,
         batch: &mut Batch,
@@ -257,7 +267,8 @@ impl Sending {
                 }
             }
         };
-        // Wait for a version, an owner or a key change. A new key reseals the envelope, since a removed device has the old key.
+        // Wait for a version, an owner or a change of the key. After a change the envelope is sealed again,
+        // since a removed device has the old key.
         if may_pass && target.now < outgoing.give_up || target.privacy().keys.is_changing_key(room) {
             *kept = Some(outgoing);
             return Ok(());
@@ -274,7 +285,8 @@ impl Sending {
         let Outgoing { body, sealed, .. } = &outgoing;
         let id = match publisher.hand_over(&target, sealed, body, cx) {
             Ok(id) => id,
-            // Queued lines and those of a series need no peer now: peers fetch them from the history, and put them in order.
+            // Queued lines and the lines of a series need no peer now: peers fetch them from the history, and
+            // put them in order.
             Err(error) if is_for_later(room, &outgoing, *is_queued, &error, shared, cx) => {
                 shared.compare_room(room, shared.clocks.now() + limits::HISTORY_PACE);
                 // The outbox has a copy of its own lines.
@@ -284,14 +296,14 @@ impl Sending {
                 *kept = Some(outgoing);
                 return Ok(());
             }
-            // The message is of use at this node, and members that come later fetch it from the history.
+            // The message is of use at this node, and later members fetch it from the history.
             Err(SendError::NoPeers | SendError::Away) if is_wanted_here(*client, room, body, shared) => {
                 queue(room, None, &outgoing, shared)
             }
             Err(error) if batch.answer.is_some() => return Err(refusal_of(error, room)),
             Err(error) => {
                 let refusal = refusal_of(error, room);
-                // Only this envelope is refused: the next one may need no peer, or be no repeat.
+                // Only this envelope is refused: the next one may need no peer, or may not be a duplicate.
                 lines.drain(..outgoing.count).for_each(|line| reply_if_asked(line.1, Err(refusal.clone())));
                 return Ok(());
             }
@@ -310,7 +322,8 @@ impl Sending {
         Ok(())
     }
 
-    /// A client's envelope is published or queued. If it is a correction, it takes effect here, too.
+    /// Handles a client's envelope that was published or queued. If it is a correction, it takes effect at
+    /// this node, too.
     fn on_handed_over(
         &mut self,
         room: &Room,
@@ -329,13 +342,15 @@ impl Sending {
         self.on_line_sent(sealed, shared);
     }
 
-    /// Whether an envelope has to be stored before it leaves. A disk that hangs does not stop the chat.
+    /// Whether an envelope still waits for the outbox to store it. The wait is bounded, so that a disk that
+    /// hangs does not stop the chat.
     fn awaits_outbox(&mut self, outgoing: &Outgoing, shared: &Shared) -> bool {
         self.outbox.get_mut().is_some_and(|outbox| !outbox.has_stored(&outgoing.sealed.data))
             && shared.clocks.now() < outgoing.give_up
     }
 
-    /// A message of this node is accepted: it takes its numbers, is remembered, and is shown to the other clients.
+    /// Records an accepted message of this node: the run moves past its numbers, the log stores it, and the
+    /// other clients get it.
     fn on_sent(
         &mut self,
         room: &Room,
@@ -374,7 +389,7 @@ impl Sending {
         }
         if let Some(run) = self.runs.get_mut(room) {
             run.place = post.place.after(post.lines);
-            // A line that has waited for a slow peer can leave after the goodbye.
+            // A line that has waited for a slow peer can be sent after the goodbye.
             if shared.log.logged(room).is_some_and(|state| state.is_ending) {
                 self.endings.end(run.place, post.said.at);
             }
@@ -393,7 +408,7 @@ impl Sending {
         }
     }
 
-    /// The publisher, and what it needs for a room that this node is in.
+    /// Borrows the publisher, and what it needs to write in a room. Returns `None` if the room is not joined.
     fn target<'a>(
         &'a mut self,
         room: &'a Room,
@@ -422,6 +437,7 @@ impl Sending {
         self.publisher.batch.is_some() || shared.log.is_behind() || self.is_staging()
     }
 
+    /// Whether lines from a hub or a leaf wait for their commit. No other line may be sealed meanwhile.
     fn is_staging(&self) -> bool {
         self.staging.get().is_some_and(Staging::is_waiting)
     }
@@ -431,7 +447,7 @@ impl Sending {
         self.publisher.has_just_sent(shared.clocks.now())
     }
 
-    /// The place of this node's next line in a room.
+    /// Returns the run and the number of this node's next line in a room.
     pub(super) fn place(&self, room: &Room) -> Place {
         self.runs.get(room).map_or_else(Place::default, |run| run.place)
     }
@@ -448,7 +464,8 @@ impl Sending {
         }
     }
 
-    /// Sends again the *lone* values, which this node retained while it had no neighbour, if they have lost to older values.
+    /// Republishes the *lone* values, which this node retained while it had no neighbour, if they have lost
+    /// to older values.
     pub(super) fn repeat_lone(&mut self, room: &Room, shared: &mut Shared, cx: &mut Context<'_>) {
         if !self.writers.review(room, cx.mesh, shared) {
             return;
@@ -464,7 +481,7 @@ impl Sending {
         }
     }
 
-    /// Sends what has waited long enough, and what the outbox has.
+    /// Sends the staged lines, the waiting batch and the outbox's lines, as far as they are due.
     pub(super) fn poll(&mut self, now: Instant, shared: &mut Shared, cx: &mut Context<'_>) {
         self.poll_staged(shared, cx);
         if self.writers.expire(shared.clocks.now())
@@ -475,6 +492,7 @@ impl Sending {
         self.poll_outbox(shared, cx);
     }
 
+    /// Returns when [`Self::poll`] has something to do.
     pub(super) fn next_timeout(&self, now: Instant) -> Option<Instant> {
         let outbox = self.outbox.get().and_then(Outbox::next_timeout);
         let batch = if self.is_staging() { None } else { self.publisher.next_timeout(now) };
@@ -505,7 +523,8 @@ fn may_keep(room: &Room, lines: &[Line], shared: &Shared) -> bool {
         && !shared.membership.privacy().is_kept(room)
 }
 
-/// An envelope is accepted although no neighbour gets it now. Returns its ID.
+/// Accepts an envelope although no neighbour gets it now, and returns its ID. `client` is the client that has
+/// asked for queueing.
 fn queue(
     room: &Room,
     client: Option<u32>,
@@ -529,6 +548,7 @@ fn is_wanted_here(client: u32, room: &Room, body: &Body, shared: &Shared) -> boo
         || is_for_leaves(room, body, shared)
 }
 
+/// Whether this node is a hub, and each value of a message goes to one of its leaves.
 fn is_for_leaves(room: &Room, body: &Body, shared: &Shared) -> bool {
     let crossings = shared.log.crossings(room).filter(|all| features::LEAVES.is_built && all.has_leaves());
     let (Some(crossings), Body::Said(Content::Data(data))) = (crossings, body) else { return false };
@@ -558,7 +578,8 @@ fn is_for_later(
         })
 }
 
-/// Has gossip track the acknowledgements for a sent post. If this node stays or reads, the post counts as acknowledged at once.
+/// Makes gossip track the acknowledgements for a sent post. If this node stays or reads, the post counts as
+/// acknowledged at once.
 fn expect_acknowledgement(room: &Room, post: &Post, shared: &Shared, cx: &mut Context<'_>) {
     let Some(spans) = shared.membership.subscription(room).and_then(|topic| cx.mesh.acknowledged(topic))
     else {

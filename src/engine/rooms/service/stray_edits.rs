@@ -34,12 +34,13 @@ use crate::{
     },
 };
 
+/// The pending searches for stray edits, and the deletions that result from them.
 #[derive(Default)]
 pub(super) struct StrayEdits {
     /// The rooms to search, each with the shown time of the earliest line in question.
     due: Vec<(Room, u64)>,
     search: Option<Box<Search>>,
-    /// The history has yet to answer the search's query.
+    /// Whether the history has yet to answer the search's query.
     is_asking: bool,
     /// The deletions for the latest page, which wait for the publisher.
     deletions: Vec<Change>,
@@ -49,7 +50,7 @@ pub(super) struct StrayEdits {
 struct Search {
     room: Room,
     since_ms: u64,
-    /// The key of the entry before which the search goes on.
+    /// The key of the entry before which the search continues.
     before: (u64, Timestamp, MessageId),
     /// The edits whose original lines the search has not reached yet, each with its [`correction_item`].
     edits: Vec<(LineRef, Vec<u8>)>,
@@ -68,6 +69,7 @@ impl StrayEdits {
         !self.is_asking && (self.search.is_some() || !self.due.is_empty() || !self.deletions.is_empty())
     }
 
+    /// Returns the query for the next page, and begins the next search if none is running.
     fn next_query(&mut self) -> Option<(Room, Query)> {
         if self.search.is_none() {
             let ((room, since_ms), before) = (self.due.pop()?, (u64::MAX, Timestamp::END, [0; _]));
@@ -101,6 +103,7 @@ impl StrayEdits {
         Some(())
     }
 
+    /// Moves the search past a page, or finishes the search.
     fn on_page_end(&mut self, page: &Found) {
         self.is_asking = false;
         match (&mut self.search, page.next.and(page.entries.last())) {
@@ -140,6 +143,7 @@ impl StrayEdits {
         }
     }
 
+    /// Examines this node's messages in the page that the history has returned.
     pub(super) fn on_page(&mut self, room: &Room, page: &Found, shared: &Shared) {
         let own = author_of(&shared.membership.local());
         for data in page.entries.iter().filter(|entry| entry.author() == own).flat_map(|entry| &entry.data) {

@@ -20,20 +20,21 @@ use crate::{
     net::gossip::Router,
 };
 
+/// This node's knowledge of the versions of retained values, for each joined room.
 pub(super) struct Writers {
     rooms: FlatMap<Room, Box<Writer>>,
     /// The streams on which versions are asked for.
     inquiries: Inquiries,
 }
 
-/// This node as a writer of retained values in one room.
+/// This node's state as a writer of retained values in one room.
 #[derive(Default)]
 struct Writer {
     /// The version that the value which is being sent has to exceed.
     seen: Version,
     /// Since when this node has had neighbours in the room. `None` while it is alone.
     met: Option<Instant>,
-    /// This node has fetched the neighbours' retained values since `met`, and so needs no inquiry.
+    /// Whether this node has fetched the neighbours' retained values since `met`, and so needs no inquiry.
     is_informed: bool,
     /// The latest inquiry.
     inquiry: Option<Inquiry>,
@@ -41,6 +42,7 @@ struct Writer {
     silent: Vec<(PeerId, Instant)>,
 }
 
+/// A question to some neighbours for the version of one subject's retained value.
 struct Inquiry {
     subject: u64,
     began: Instant,
@@ -64,11 +66,12 @@ impl Writers {
         self.rooms.remove(room);
     }
 
-    /// The version that the value which is being sent has to exceed.
+    /// Returns the version that the value which is being sent has to exceed.
     pub(super) fn seen(&self, room: &Room) -> Version {
         self.rooms.get(room).map_or_else(Version::default, |writer| writer.seen)
     }
 
+    /// Whether this node had no neighbour to learn values from at the latest [`Self::review`].
     pub(super) fn is_alone(&self, room: &Room) -> bool {
         self.rooms.get(room).is_none_or(|writer| writer.met.is_none())
     }
@@ -87,6 +90,7 @@ impl Writers {
         !inquiry.awaited.is_empty()
     }
 
+    /// Asks some neighbours for a subject's version, unless this node is informed or has just asked.
     fn inquire(&mut self, room: &Room, subject: u64, shared: &Shared) {
         let (Some(state), Some(writer)) = (shared.membership.joined().get(room), self.rooms.get_mut(room))
         else {
@@ -143,8 +147,8 @@ impl Writers {
         false
     }
 
-    /// Notes whether this node has fetched its neighbours' values. Returns whether to check the values that it wrote alone: the
-    /// fetch is done, or the last neighbour has just left.
+    /// Updates whether this node has fetched its neighbours' values. Returns whether the values that it wrote
+    /// while alone have to be checked, because the fetch is done or the last neighbour has just left.
     pub(super) fn review(&mut self, room: &Room, mesh: &Router, shared: &Shared) -> bool {
         let (Some(writer), Some(state)) = (self.rooms.get_mut(room), shared.log.logged(room)) else {
             return false;
@@ -167,12 +171,12 @@ impl Writers {
         writer.is_informed || has_parted
     }
 
-    /// Returns whether an inquiry has ended without some answers.
+    /// Gives up an inquiry whose time is over. Returns whether there was one.
     pub(super) fn expire(&mut self, now: Instant) -> bool {
         self.rooms.values_mut().any(|writer| writer.expire(now))
     }
 
-    /// When [`Self::expire`] has something to do.
+    /// Returns when [`Self::expire`] has something to do.
     pub(super) fn next_timeout(&self) -> Option<Instant> {
         let inquiries = self.rooms.values().filter_map(|writer| writer.inquiry.as_ref());
         inquiries.filter(|one| !one.awaited.is_empty()).map(|one| one.until).min()
@@ -192,12 +196,12 @@ impl Writer {
             Err(io::ErrorKind::Unsupported | io::ErrorKind::TimedOut) => {
                 self.silent.push((peer, now + limits::INQUIRY_PAUSE));
             }
-            // The peer was busy or its connection has ended, so it may be asked again at once.
+            // The peer was busy or its connection has closed, so it may be asked again at once.
             Err(_) => {}
         }
     }
 
-    /// Returns whether an inquiry has ended without some answers.
+    /// Gives up the inquiry if its time is over and answers are missing. Returns whether that was so.
     fn expire(&mut self, now: Instant) -> bool {
         let is_overdue = |one: &&mut Inquiry| one.until <= now && !one.awaited.is_empty();
         let Some(inquiry) = self.inquiry.as_mut().filter(is_overdue) else { return false };

@@ -22,7 +22,7 @@ use crate::{
     },
 };
 
-/// A client's lines, until receivers have them all.
+/// The wait until receivers have all lines of a client.
 pub(super) struct Handover {
     confirmation: Confirmation,
     span: Span,
@@ -37,11 +37,12 @@ pub(super) struct Handover {
     candidates: Vec<Candidate>,
 }
 
+/// A peer that has the lines, and counts as a receiver if it stays for a while.
 struct Candidate {
     peer: PeerId,
-    /// The peer counts as a receiver if it is still in the room at this time.
+    /// When the peer counts as a receiver, if it is still in the room.
     due: Instant,
-    /// The peer is known to be a visitor. A visitor that writes is taken to be there only to send.
+    /// Whether the peer is known to be a visitor. A visitor that writes is assumed to be there only to send.
     is_visitor: bool,
 }
 
@@ -82,7 +83,7 @@ impl Confirmations {
         }
     }
 
-    /// A member has said goodbye. `was_reader`: the member was a neighbour, and has written no line.
+    /// Handles a member's goodbye. `was_reader` is set if the member was a neighbour and has written no line.
     pub(crate) fn on_goodbye(
         &mut self,
         room: &Room,
@@ -104,7 +105,8 @@ impl Confirmations {
         }
     }
 
-    /// Tells the neighbours in which rooms this node only sends, and ends the handovers that have succeeded or failed.
+    /// Notifies the neighbours in which rooms this node only sends, and completes the handovers that have
+    /// succeeded or failed.
     pub(super) fn poll_acknowledgements(&mut self, shared: &mut Shared, cx: &mut Context<'_>) {
         for (room, state) in shared.membership.joined().iter() {
             if let Some(topic) = state.topic() {
@@ -193,7 +195,8 @@ impl Handover {
     }
 }
 
-/// Whether the peer of an exchange that has succeeded has these lines: it says so, or it was sent all that it lacked.
+/// Whether the peer of a successful exchange has these lines: it reports so, or it was sent all that it
+/// lacked.
 fn has_span(ended: &Ended, span: Span) -> bool {
     let progress = ended.window.progress;
     let is_same_run = progress.next.shares_run(span.first);

@@ -1,5 +1,6 @@
-//! Sends the messages that the node writes by itself: announcements of its presence, marks, goodbyes, and the texts of
-//! `--publish`.
+//! The methods of `Sending` for the messages that the node writes by itself: *announcements* that it is
+//! online, *marks* that it is typing or misses some members, goodbyes, and the texts of `--publish`. They
+//! also begin and end this node's *run* in a room, which is its sequence of numbered lines there.
 
 use std::time::Instant;
 
@@ -29,6 +30,7 @@ use crate::{
 };
 
 impl Sending {
+    /// Prepares a new run in a room that was just joined.
     pub(crate) fn on_joined(&mut self, room: &Room, shared: &mut Shared) {
         let state = shared.log.logged(room);
         let own = author_of(&shared.membership.local());
@@ -75,7 +77,8 @@ impl Sending {
                         shared.membership.announcer(room)?.answer(now, limits::BACKLOG_REPEAT);
                     }
                 }
-                // The room may have asked for this node, and would give it up for a long time.
+                // The room may have asked for this node, and without an answer would count it as gone for a
+                // long time.
                 Err(SendError::Busy) => {
                     *shared.membership.announcer(room)? = Announcer::new(now + limits::MISSING_ANSWER)
                 }
@@ -124,7 +127,7 @@ impl Sending {
         }
     }
 
-    /// Tells a room that the user is typing, unless this node has just done that.
+    /// Notifies a room that the user is typing, unless this node has just done that.
     pub(crate) fn send_typing(
         &mut self,
         room: Room,
@@ -137,7 +140,7 @@ impl Sending {
         Ok(Answer::Done)
     }
 
-    /// Asks a room for lost members, and removes those that have not answered.
+    /// Asks a room for the members that seem to be gone, and removes the members that have not answered.
     pub(crate) fn poll_doubts(&mut self, room: &Room, shared: &mut Shared, cx: &mut Context<'_>) {
         if let Some(presence) = shared.membership.presence_mut(room)
             && let Some(peers) = presence.take_missing(shared.clocks.now())
@@ -169,11 +172,11 @@ impl Sending {
         );
     }
 
-    /// Says goodbye in a room, and notes where the run has ended.
+    /// Says goodbye in a room, and records where the run has ended.
     pub(crate) fn end_run(&mut self, room: &Room, shared: &mut Shared, cx: &mut Context<'_>) {
         self.poll_staged(shared, cx);
         self.abandon_staged(room);
-        // While its clock is unsure, this node has not said that it is there.
+        // While its clock is unsure, this node has not announced itself.
         if !shared.membership.is_plain() && !shared.clocks.hybrid().is_unsure() {
             // The goodbye fails if no peer is there, and then nobody needs it.
             let _ = self.publish(room, &Body::Gone, shared, cx);
@@ -203,7 +206,8 @@ impl Sending {
         publisher.hand_over(&target, &sealed, body, cx).map(|id| (sealed, id))
     }
 
-    /// Publishes a [mark](crate::engine::rooms::envelope::marks), if a peer takes it now. Returns whether one has.
+    /// Publishes a [mark](crate::engine::rooms::envelope::marks), if a peer accepts it now. Returns whether
+    /// the mark was sent.
     pub(crate) fn publish_mark(
         &mut self,
         room: &Room,

@@ -1,4 +1,6 @@
-//! Typed lines enter the [outbox](crate::engine::rooms::outbox), and leave in their order when the room can take them.
+//! The methods of `Sending` that put typed lines into the [outbox](crate::engine::rooms::outbox), and send
+//! them in order once the room can receive them. A *tray* holds the outbox's lines for one room. A sent line
+//! stays in its tray until `receipts.rs` finds that a member has it.
 
 use async_channel::Sender;
 
@@ -31,15 +33,17 @@ use crate::{
     net::gossip::{Router, message_id},
 };
 
+/// The reason that frontends show for lines which wait for a member.
 const ALONE: &str = "no other member is online";
 
+/// The reason that frontends show for sent lines which have had no receipt for long.
 const UNCONFIRMED: &str = "no member has confirmed it yet";
 
-/// Stands for the client of a line from before a restart, or of one that the node sends by itself.
+/// The client of a line from before a restart, or of a line that the node sends by itself.
 pub(crate) const NO_CLIENT: u32 = u32::MAX;
 
 impl Sending {
-    /// Takes a line for a room that this node is in, and answers when the line is stored.
+    /// Puts a line for a joined room into the outbox, and answers when the line is stored.
     pub(super) fn keep_line(
         &mut self,
         room: &Room,
@@ -68,11 +72,11 @@ impl Sending {
             outbox.save();
             outbox.note_when_stored(id);
         }
-        // A line that leaves now does not depend on the disk.
+        // A line that is sent now does not depend on the disk.
         outbox.answer_when_written(Answer::Line(view), obstacle.is_some(), answer);
     }
 
-    /// Whether the outbox takes a text for a room.
+    /// Checks that a line may be sent in a room, and that the outbox has space for it.
     pub(super) fn check_line(
         &mut self,
         room: &Room,
@@ -84,11 +88,12 @@ impl Sending {
         if has_room { Ok(()) } else { Err(Refusal::NoQueue(Refusal::OUTBOX_FULL)) }
     }
 
+    /// Loads the outbox's file if it could not be read at the start, but can be now.
     pub(crate) fn take_returned(&mut self) {
         self.outbox.with(|outbox| outbox.take_returned());
     }
 
-    /// All lines that wait, room by room.
+    /// Lists all lines that wait, room by room.
     pub(crate) fn list_outbox(&self) -> Answer {
         let mut lines = Vec::new();
         for tray in self.outbox.get().into_iter().flat_map(|outbox| &outbox.trays) {
@@ -97,7 +102,7 @@ impl Sending {
         Answer::Outbox(lines)
     }
 
-    /// The number of lines for a room that only the outbox has.
+    /// Returns the number of lines for a room that are not sealed yet, so that only the outbox has them.
     pub(crate) fn unsigned_lines(&self, room: &Room) -> usize {
         let trays = self.outbox.get().into_iter().flat_map(|outbox| &outbox.trays);
         trays
@@ -107,7 +112,7 @@ impl Sending {
             .count()
     }
 
-    /// Takes back a line that has not left: the one with this ID, or else the latest of a room.
+    /// Withdraws an unsent line: the line with this ID, or else the latest line of a room.
     pub(crate) fn unsend(
         &mut self,
         room: Option<Room>,
@@ -146,7 +151,8 @@ impl Sending {
         outbox.answer_when_written(Answer::Line(view), true, answer);
     }
 
-    /// The user has left a room, and its lines go with its history. Returns whether there were any.
+    /// Drops the outbox's lines for a room that the user leaves, like its history. Returns whether there were
+    /// any.
     pub(crate) fn drop_lines(&mut self, room: &Room, shared: &Shared) -> bool {
         let Some(outbox) = self.outbox.get_mut() else { return false };
         let trays = outbox.trays.len();
@@ -163,7 +169,7 @@ impl Sending {
         outbox.trays.len() < trays
     }
 
-    /// Sends the lines that can leave, and tells frontends why the others wait.
+    /// Sends the lines that can be sent, and reports to the frontends why the others wait.
     pub(super) fn poll_outbox(&mut self, shared: &mut Shared, cx: &mut Context<'_>) {
         let Some(outbox) = self.outbox.get_mut() else { return };
         outbox.trays.retain(|tray| !tray.lines.is_empty());
@@ -179,6 +185,7 @@ impl Sending {
         }
     }
 
+    /// Sends the lines of the tray at index `at`, and asks for their receipts.
     fn poll_tray(&mut self, at: usize, shared: &mut Shared, cx: &mut Context<'_>) -> Option<()> {
         let to = self.tray(at)?.to.clone();
         let now = shared.clocks.now();
@@ -200,7 +207,7 @@ impl Sending {
         Some(())
     }
 
-    /// Gives the publisher the next line of a tray. `None`: no line is due.
+    /// Gives the publisher the next line of the tray at index `at`. Returns `None` if no line is due.
     fn send_next(
         &mut self,
         at: usize,
@@ -261,7 +268,8 @@ impl Sending {
         Some(())
     }
 
-    /// The current line is published, or is in the history for members to fetch.
+    /// Marks the outbox's current line as sent. The line is published, or is in the history for members to
+    /// fetch.
     pub(super) fn on_line_sent(&mut self, sealed: &SealedMessage, shared: &Shared) -> Option<()> {
         let outbox = self.outbox.get_mut()?;
         let (tray, at) = outbox.current.take().and_then(|id| outbox.find(id))?;
@@ -273,7 +281,7 @@ impl Sending {
         Some(())
     }
 
-    /// The node ends. A line that is about to leave waits for the next run.
+    /// Writes the outbox at shutdown. A line that was about to be sent waits for the next start.
     pub(crate) async fn save_outbox(&mut self, shared: &Shared) {
         let Some(outbox) = self.outbox.get_mut() else { return };
         self.publisher.batch.take_if(|batch| batch.is_kept);
@@ -289,7 +297,8 @@ impl Sending {
         }
     }
 
-    /// Puts the envelopes of an earlier run into the history, which lacks them after a crash or without a disk.
+    /// Puts a tray's envelopes from before a restart into the history, which lacks them after a crash or
+    /// without a disk.
     fn restore_lines(&mut self, at: usize, shared: &mut Shared, cx: &mut Context<'_>) -> Option<()> {
         let current = self.outbox.get()?.current;
         let is_earlier =
@@ -308,7 +317,8 @@ impl Sending {
         }
     }
 
-    /// Puts one such envelope into the history, unless that has it. `None`: the node no longer has the key of that time.
+    /// Puts an envelope from before a restart into the history, unless the history has it. Returns `None` if
+    /// the node no longer has the envelope's key.
     pub(super) fn restore(
         &mut self,
         room: &Room,
@@ -322,7 +332,7 @@ impl Sending {
         let envelope = message.trust();
         let entry = Entry::of(&envelope, &header, id, data);
         let sent = Sent { at: shared.clocks.now(), place: header.place, time: envelope.time, misses: 0 };
-        // A neighbour tells of a run once, and the crash may have come just after that.
+        // A neighbour reports a run only once, and the crash may have come just after that.
         shared.log.in_order(room, |order| order.ledger.rewind_checkpoints(), &shared.clocks);
         if !shared.log.logged(room)?.order.ledger.has(author_of(&shared.membership.local()), header.place) {
             let said = shared.clocks.date_by_time(entry.shown_ms());
@@ -339,12 +349,13 @@ impl Sending {
         self.outbox.get_mut()?.trays.get_mut(at)
     }
 }
+/// Identifies the room that a name currently means, so that a line never goes to another room of that name.
 fn destination(room: &Room, shared: &Shared) -> Destination {
     let meeting_point = shared.membership.privacy().keys.meeting_point(room);
     Destination { room: room.clone(), is_private: shared.membership.is_private(room), meeting_point }
 }
 
-/// Why no line can leave for a room now.
+/// Returns why no line can be sent to a room now.
 fn obstacle(to: &Destination, mesh: &Router, shared: &Shared) -> Option<&'static str> {
     let room = &to.room;
     let keys = &shared.membership.privacy().keys;
@@ -368,7 +379,7 @@ fn obstacle(to: &Destination, mesh: &Router, shared: &Shared) -> Option<&'static
     (!has_member || !keys.is_confirmed(room) || mesh.receivers(topic).next().is_none()).then_some(ALONE)
 }
 
-/// Removes a line, and tells frontends what has become of it.
+/// Removes a line from its tray, and reports its final state to the frontends.
 pub(super) fn finish(tray: &mut Tray, at: usize, state: LineState, faces: &EventBus) -> Box<OutboxLine> {
     let view = Box::new(OutboxLine { state, ..tray.view(at) });
     tray.lines.remove(at);

@@ -1,8 +1,9 @@
-//! Finds out which sent lines another member has got, so that the outbox can drop them. An exchange of histories serves as the
-//! receipt, and also brings the neighbour the lines that it lacks.
+//! Finds out which sent lines another member has got, so that the outbox can drop them. An *exchange*, in
+//! which two neighbours compare their histories, serves as the receipt, and also brings the neighbour the
+//! lines that it lacks.
 //!
-//! A member that compares by numbers lists the lines that it has accepted. Keepers, member pages and older nodes compare by
-//! time: they have a line when an exchange that covers its time is complete.
+//! A member that compares by numbers lists the lines that it has accepted. Keepers, member pages and older
+//! nodes compare by time: they have a line when an exchange that covers its time is complete.
 
 use std::io::ErrorKind;
 
@@ -25,9 +26,11 @@ use crate::{
     net::gossip::{Router, message_id},
 };
 
-/// What an exchange shows of a line.
+/// The conclusion from an exchange about one sent line.
 enum Finding {
+    /// The exchange proves nothing about the line.
     Nothing,
+    /// The neighbour has the line.
     Received,
     /// The neighbour lacks the line, and no exchange will deliver it.
     Lost,
@@ -59,7 +62,8 @@ impl Sending {
         Some(())
     }
 
-    /// Marks as delivered the outbox lines that a neighbour lists in its encoded `runs`.
+    /// Marks as delivered the outbox lines that a neighbour lists in its encoded `runs`. A neighbour that
+    /// only sends does not count.
     pub(crate) fn note_listed(
         &mut self,
         room: &Room,
@@ -80,8 +84,8 @@ impl Sending {
         Some(())
     }
 
-    /// Works out from an ended exchange which outbox lines are delivered or lost. `is_level`: the neighbour was sent all that
-    /// it wants.
+    /// Works out from a finished exchange which outbox lines are delivered or lost. `is_level` is set if the
+    /// neighbour was sent all that it wants.
     pub(crate) fn note_exchanged(&mut self, ended: &Ended, is_level: bool, shared: &Shared) -> Option<()> {
         let outbox = self.outbox.get_mut()?;
         let room = &ended.room;
@@ -127,7 +131,7 @@ impl Sending {
     }
 }
 
-/// Applies a finding to each sent line of a room. `examine` also gets the line's envelope.
+/// Calls `examine` for each sent line of a room and its envelope, and updates the outbox by the finding.
 fn review(outbox: &mut Outbox, room: &Room, faces: &EventBus, examine: &dyn Fn(&mut Sent, &[u8]) -> Finding) {
     let mut has_changed = false;
     for tray in outbox.trays.iter_mut().filter(|tray| tray.to.room == *room) {

@@ -31,8 +31,8 @@ use crate::{
 type Reply = Sender<Result<Answer, Refusal>>;
 
 impl Sending {
-    /// Handles a request to reply to, edit or delete a line. A first call finds the line. The client then repeats the wish with
-    /// `found` set, and that call sends the message.
+    /// Handles a request to reply to, edit or delete a line. A first call finds the line. The client then
+    /// repeats the request with `found` set, and that call sends the message.
     pub(crate) fn revise(
         &mut self,
         mut wish: LineWish,
@@ -80,7 +80,7 @@ impl Sending {
         self.send_linked(room, (lines, draft), mode, (client, None), shared, cx);
     }
 
-    /// A correction of this node is on its way.
+    /// Follows up on a correction that this node has just sent.
     pub(super) fn on_corrected(&mut self, room: &Room, change: &Change, shared: &mut Shared) {
         self.publisher.corrections = self.publisher.corrections.wrapping_add(1);
         if let Body::Said(Content::Text(text) | Content::Action(text)) = &change.envelope.body {
@@ -95,6 +95,7 @@ impl Sending {
         }
     }
 
+    /// Checks that a line may be edited to `text`, or deleted if that is `None`, and describes the change.
     fn change(&self, found: &FoundLine, text: Option<String>, shared: &Shared) -> Result<Change, Refusal> {
         let FoundLine { room, message, data, corrections } = found;
         let (read, _) = shared
@@ -130,8 +131,8 @@ impl Sending {
         Err(Refusal::NotChangeable(format!("message {} cannot be changed: {why}", message.handle())))
     }
 
-    /// Edits or deletes a line that is still unsent in the outbox, so that no member learns of its first text. Returns `None`
-    /// if the wish is a reply, or means another line.
+    /// Edits or deletes a line that is still unsent in the outbox, so that no member learns of its first
+    /// text. Returns `None` if the request is a reply, or names another line.
     fn amend_unsent(
         &mut self,
         wish: &LineWish,
@@ -186,10 +187,11 @@ impl Sending {
         Some(())
     }
 
-    /// A line has a later version, which is `data`. The outbox must neither keep nor send the earlier one.
+    /// Replaces a sent line in the outbox with its later version, `data`. The outbox must neither keep nor
+    /// send the earlier version.
     pub(crate) fn replace_sent(&mut self, post: &Post, data: &[u8], shared: &Shared) -> Option<()> {
         let outbox = self.outbox.get_mut().filter(|_| post.author == shared.membership.local())?;
-        // The file may still have a line that has arrived.
+        // The file may still contain a line that has been delivered.
         outbox.compact();
         let mut lines = outbox.trays.iter_mut().flat_map(|tray| &mut tray.lines);
         let line = lines.find(|line| line.sent.is_some_and(|sent| sent.time == post.time))?;

@@ -1,8 +1,10 @@
-//! Publishes the lines that have crossed between a hub and a leaf, each exactly once.
+//! Publishes the lines that have crossed between a hub and a leaf, each exactly once. A sender's *mark* is
+//! the position in its log up to which this node has its lines.
 //!
-//! Their envelopes are sealed, and committed together with the senders' marks, before the log or gossip gets them. After a crash
-//! before that commit nobody has seen them, and the senders repeat the lines. After a later crash the same envelopes are
-//! published again, and members know them by their numbers.
+//! The lines are first *staged*: their envelopes are sealed, and committed together with the senders' marks,
+//! before the log or gossip gets them. After a crash before that commit nobody has seen the envelopes, and
+//! the senders repeat the lines. After a later crash the same envelopes are published again, and members
+//! recognise them by their numbers.
 
 use async_channel::{Receiver, TryRecvError};
 
@@ -28,10 +30,10 @@ use crate::{
     net::gossip::message_id,
 };
 
-/// A received line under its subject in the room, and when it was said, in milliseconds since 1970.
+/// A received line under its subject in the room, and when it was written, in milliseconds since 1970.
 pub(crate) type Arrival = (BridgedLine, u64);
 
-/// What this node has of a sender's lines. It is stored together with them.
+/// How far this node has received a sender's lines. It is stored together with those lines.
 pub(crate) struct Progress {
     pub(crate) peer: Author,
     pub(crate) mark: Mark,
@@ -41,14 +43,15 @@ pub(crate) struct Progress {
     pub(crate) gaps: u32,
 }
 
-/// What has become of staged lines.
+/// The result of staging some lines.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Outcome {
     Published,
-    /// The senders have to repeat them.
+    /// The lines were not published, and their senders have to repeat them.
     Dropped,
 }
 
+/// The envelopes that are being committed, and the result of the latest commit.
 #[derive(Default)]
 pub(super) struct Staging {
     staged: Option<Staged>,
@@ -61,8 +64,9 @@ struct Staged {
     envelopes: Vec<(Body, SealedMessage)>,
     /// The room's name on the wire, which changes with the key.
     topic: Option<Room>,
-    /// The senders' marks from before.
+    /// The senders' previous marks, which are restored if the commit fails.
     marks: Vec<Progress>,
+    /// Receives the result of the commit.
     stored: Receiver<Result<Answer, Refusal>>,
 }
 
@@ -71,12 +75,15 @@ impl Staging {
         self.staged.is_some()
     }
 
+    /// Whether the result of the commit has arrived.
     pub(super) fn is_due(&self) -> bool {
         self.staged.as_ref().is_some_and(|staged| !staged.stored.is_empty())
     }
 }
 
 impl Sending {
+    /// Seals received lines, and begins to commit them with their senders' new marks. [`Self::poll_staged`]
+    /// publishes them.
     pub(crate) fn stage(
         &mut self,
         room: &Room,
@@ -98,7 +105,8 @@ impl Sending {
         });
     }
 
-    /// Copies the runs for which far ends are owed a gap into the ledger of a room that was just joined.
+    /// Copies this node's latest crashed and restored runs into the ledger of a room that was just joined.
+    /// Hubs and leaves are owed a gap for those runs.
     pub(super) fn note_cuts(&self, room: &Room, shared: &mut Shared) {
         if self.staging.get().is_some()
             && let Some(crossings) = shared.log.ledger_mut(room).map(|ledger| &mut ledger.crossings)
@@ -140,7 +148,7 @@ impl Sending {
         lines.is_empty().then_some(envelopes)
     }
 
-    /// Publishes the staged envelopes if their commit has ended.
+    /// Publishes the staged envelopes if their commit has succeeded, or drops them if it has failed.
     pub(crate) fn poll_staged(&mut self, shared: &mut Shared, cx: &mut Context<'_>) -> Option<()> {
         let staged = &mut self.staging.get_mut()?.staged;
         let outcome = match staged.as_ref()?.stored.try_recv() {
@@ -178,7 +186,8 @@ impl Sending {
         Some(())
     }
 
-    /// The room is left while its envelopes wait. They stay in the ledger, and are published at the next join.
+    /// Stops waiting for the staged envelopes of a room that is being left. They stay in the ledger, and are
+    /// published at the next join.
     pub(super) fn abandon_staged(&mut self, room: &Room) {
         self.staging.with(|staging| {
             if staging.staged.take_if(|staged| staged.room == *room).is_some() {
@@ -187,7 +196,7 @@ impl Sending {
         });
     }
 
-    /// Publishes the envelopes that an earlier run has staged.
+    /// Publishes the envelopes that were staged before a restart, or before the room was left.
     pub(crate) fn restore_staged(&mut self, room: &Room, shared: &mut Shared, cx: &mut Context<'_>) {
         if self.staging.get().is_none() || shared.membership.is_keyless(room) {
             return;
@@ -199,7 +208,7 @@ impl Sending {
     }
 }
 
-/// Puts marks into the ledger, and leaves the earlier ones in their place.
+/// Swaps `marks` with the marks in the ledger.
 fn swap_marks(room: &Room, marks: &mut [Progress], shared: &mut Shared) {
     for Progress { peer, mark, missed, gaps } in marks {
         if let Some(crossing) = shared.log.ledger_mut(room).and_then(|ledger| ledger.crossings.get_mut(*peer))
@@ -211,7 +220,7 @@ fn swap_marks(room: &Room, marks: &mut [Progress], shared: &mut Shared) {
     }
 }
 
-/// The data of an envelope with the first of some lines, and their number.
+/// Packs the first of `lines` into the data of one envelope. Also returns how many lines that holds.
 fn pack(lines: &[Arrival]) -> Option<(Data, usize)> {
     let (first, _) = lines.first()?;
     let mut records = Vec::new();
@@ -236,7 +245,8 @@ fn pack(lines: &[Arrival]) -> Option<(Data, usize)> {
     Some((data, 1))
 }
 
-/// Returns the first lines, as long as all or none of them are of muted leaves. Frontends hide only whole envelopes.
+/// Returns the longest prefix of `lines` in which all lines or none are of muted leaves. Frontends hide only
+/// whole envelopes.
 fn alike_muted<'a>(room: &Room, lines: &'a [Arrival], shared: &Shared) -> &'a [Arrival] {
     let is_muted = |(line, _): &Arrival| shared.membership.moderation().is_of_muted_leaf(room, &line.subject);
     lines.chunk_by(|one, next| is_muted(one) == is_muted(next)).next().unwrap_or_default()
