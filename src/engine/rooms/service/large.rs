@@ -1,5 +1,6 @@
-//! Collects the references to large values that enter the log. Such a message only names its body. The node takes the
-//! references from here, and passes them to the store that fetches and keeps bodies.
+//! Collects the references to large values that enter the log. The message of a large value only names its
+//! *body*, which travels separately. The node takes the references from here, and passes them to the store
+//! that fetches and keeps bodies.
 
 use super::{privacy::recall_post, shared::Shared};
 use crate::{
@@ -16,15 +17,16 @@ use crate::{
     engine::rooms::history::Entry,
 };
 
+/// The changes of the log that the store of bodies has yet to get.
 #[derive(Default)]
 pub(super) struct References {
-    /// Large values that the log has got.
+    /// Large values that have entered the log.
     references: Vec<Reference>,
-    /// Lines that were edited or deleted. If one was an attachment, its body may no longer be needed.
+    /// Lines that were edited or deleted. If such a line was an attachment, its body may no longer be needed.
     replaced: Vec<(Room, Referrer)>,
 }
 
-/// A large value that was said in a room.
+/// A large value that was published in a room.
 pub(crate) struct Reference {
     pub(crate) room: Room,
     pub(crate) body: BodyId,
@@ -32,7 +34,7 @@ pub(crate) struct Reference {
     pub(crate) claim: Claim,
     /// The number of the value's line, if this node has just sent the value.
     pub(crate) own: Option<u32>,
-    /// The value was sent a moment ago, so its body may still be on its way to the neighbours.
+    /// Whether the value was sent a moment ago, so that its body may still be on its way to the neighbours.
     pub(crate) is_young: bool,
 }
 
@@ -46,34 +48,35 @@ pub(crate) struct Claim {
     pub(crate) subject: u64,
     pub(crate) time: Timestamp,
     pub(crate) id: MessageId,
-    /// When the message arrived. It expires by this time.
+    /// When the message arrived. Its age limit counts from this time.
     pub(crate) arrived: Steady,
-    /// The value is an attachment, and so is kept as long as the room's chat.
+    /// Whether the value is an attachment, and so is kept as long as the room's chat.
     pub(crate) is_attachment: bool,
 }
 
 impl References {
-    /// Notes a post for [`Self::take_references`], if it has a large value.
+    /// Collects a post for [`Self::take_references`], if it has a large value.
     pub(super) fn note_large(&mut self, room: &Room, post: &Post, shared: &Shared) {
         if features::HAS_LARGE {
             self.references.extend(reference(room, post, shared.clocks.steady(), shared));
         }
     }
 
-    /// Notes the large values among a room's retained values after they were read from disk. The older ones have no offset, and
-    /// so never reach `note_large`.
+    /// Collects the large values among a room's retained values after they were read from disk. Older
+    /// retained values have no offset in the log, and so never reach [`Self::note_large`].
     pub(super) fn note_retained(&mut self, room: &Room, shared: &Shared) {
         for entry in shared.log.history().retained(room) {
             self.note_stored(room, entry, shared);
         }
     }
 
-    /// Notes a stored message, if it has a large value.
+    /// Collects a stored message, if it has a large value.
     pub(super) fn note_stored(&mut self, room: &Room, entry: &Entry, shared: &Shared) {
         let post = recall_post(&shared.membership.privacy().keys, room, entry, Origin::Earlier);
         self.references.extend(post.and_then(|post| reference(room, &post, entry.arrived, shared)));
     }
 
+    /// Collects an edited or deleted line for [`Self::take_replaced`].
     pub(super) fn note_replaced(&mut self, room: &Room, entry: &Entry) {
         if features::HAS_LARGE {
             self.replaced.push((room.clone(), (entry.author(), entry.time)));
@@ -84,11 +87,12 @@ impl References {
         std::mem::take(&mut self.references)
     }
 
-    /// The lines that were edited or deleted since the last call.
+    /// Takes the lines that were edited or deleted since the last call.
     pub(super) fn take_replaced(&mut self) -> Vec<(Room, Referrer)> {
         std::mem::take(&mut self.replaced)
     }
 }
+/// Returns the reference to a post's large value, unless it has none or its author is muted.
 fn reference(room: &Room, post: &Post, arrived: Steady, shared: &Shared) -> Option<Reference> {
     let message = post.message.as_ref()?;
     let data = message.content.data()?;

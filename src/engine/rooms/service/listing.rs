@@ -28,15 +28,17 @@ use crate::{
 pub(crate) struct Listing {
     wanted: Earlier,
     has_attachments: bool,
+    /// The number of lines that the client has asked for.
     limit: usize,
     /// The hard bound on the lines of the page: `limit` plus the allowed surplus.
     most: usize,
-    /// The key of the entry before which the next query goes on.
+    /// The key of the entry before which the next query continues.
     before: (u64, Timestamp, MessageId),
     /// The lines collected so far, the latest first.
     lines: Vec<Message>,
-    /// How many of `lines` count against the limit. `oldest_ms` is the time at which the page ends so far.
+    /// How many of `lines` count against the limit.
     counted: usize,
+    /// The time at which the page ends so far.
     oldest_ms: u64,
 }
 
@@ -54,7 +56,7 @@ pub(super) fn list_stored(
     shared.log.query(room, listing.query(), Asker::Listing(listing, answer));
 }
 
-/// Takes the disk's answer to the query of a listing.
+/// Handles the disk's answer to the query of a listing, and asks for more if the page is not full.
 pub(super) fn on_listing_page(
     room: &Room,
     mut listing: Box<Listing>,
@@ -69,7 +71,8 @@ pub(super) fn on_listing_page(
     }
 }
 
-/// The bytes of the retained values of some subjects.
+/// Returns the payloads of the retained values of some subjects. A subject without a value has an empty
+/// payload.
 pub(super) fn payloads(room: &Room, subjects: &[u64], shared: &Shared) -> Answer {
     let payload = |subject: &u64| {
         let entry = shared.log.history().last(room, *subject)?;
@@ -89,6 +92,7 @@ pub(super) fn visit_authors(visit: &mut dyn FnMut(&PeerId, Option<&Nick>), share
     }
 }
 
+/// Returns the latest messages in memory from before a time, the oldest first.
 pub(super) fn latest(
     room: &Room,
     before: Option<u64>,
@@ -109,7 +113,7 @@ pub(super) fn latest(
     }
 }
 
-/// Takes the answer to a listing's query. Returns the page, unless that needs another query.
+/// Adds the answer to a listing's query to the listing. Returns the page, unless that needs another query.
 fn list_on(room: &Room, listing: &mut Listing, found: &Found, shared: &Shared) -> Option<Vec<Message>> {
     let wants_more = found.entries.iter().all(|entry| {
         listing.before = entry.page_key();
@@ -129,6 +133,7 @@ fn list_on(room: &Room, listing: &mut Listing, found: &Found, shared: &Shared) -
     Some(std::mem::take(&mut listing.lines))
 }
 
+/// Creates an empty listing of the messages before a time.
 fn listing(
     before: Option<u64>,
     limit: usize,
@@ -156,7 +161,8 @@ impl Listing {
         if self.lines.len() >= self.most || self.counted >= self.limit && line.time_ms < self.oldest_ms {
             return false;
         }
-        // A program of 0.2 does not see large values, and would take a page of them for the end of the history.
+        // A program written for 0.2 does not see large values, and would mistake a page of them for the end
+        // of the history.
         let is_counted = self.has_attachments || !line.content.data().is_some_and(Data::is_large);
         if is_counted || self.lines.len() < self.limit {
             self.oldest_ms = line.time_ms;

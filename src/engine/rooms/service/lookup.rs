@@ -25,14 +25,15 @@ type Reply = Sender<Result<Answer, Refusal>>;
 pub(crate) struct Lookup {
     wish: LineWish,
     answer: Reply,
-    /// The key of the entry before which the search goes on.
+    /// The key of the entry before which the search continues.
     before: (u64, Timestamp, MessageId),
-    /// A line has matched, but is by another author. That decides which refusal the user gets.
+    /// Whether a line has matched, but is by another author. That decides which refusal the user gets.
     has_met_other: bool,
     /// See [`FoundLine::corrections`].
     corrections: u32,
 }
 
+/// Starts the search for the line of a request. `answer` gets the line or a refusal.
 pub(super) fn look_up(wish: LineWish, corrections: u32, answer: Reply, shared: &mut Shared) {
     let room = match shared.membership.named(wish.room.clone()) {
         Ok(room) => room,
@@ -51,7 +52,7 @@ pub(super) fn look_up(wish: LineWish, corrections: u32, answer: Reply, shared: &
     }
 }
 
-/// Takes the disk's answer to the query of a lookup.
+/// Handles the disk's answer to the query of a lookup, and asks for the next page if that is needed.
 pub(super) fn on_lookup(room: &Room, mut lookup: Box<Lookup>, found: &Found, shared: &mut Shared) {
     if !look_on(room, &mut lookup, found, shared) && !lookup.answer.is_closed() {
         shared.log.query(room, lookup.query(), Asker::Lookup(lookup));

@@ -1,4 +1,5 @@
-//! Turns stored messages into what frontends show: with today's names, with quotes, and without what muted peers have said.
+//! Turns stored messages into what frontends show: with current names, with quotes, and without the messages
+//! of muted peers. The readers, the listings of the history and the searches all use it.
 
 use super::{privacy::recall_post, shared::Shared};
 use crate::{
@@ -52,7 +53,7 @@ fn is_of_muted_leaves(room: &Room, message: &Message, shared: &Shared) -> bool {
         && data.values().all(|value| membership.moderation().is_of_muted_leaf(room, value.subject))
 }
 
-/// Clears the retained flag of a value from the history, unless the value is still the last of its subject.
+/// Clears the retained flag of a value from the history, unless the value is still its subject's current one.
 fn update_retained(message: &mut Message, time: Timestamp, shared: &Shared) {
     if let Content::Data(data) = &mut message.content {
         // An empty value is a deletion.
@@ -61,7 +62,8 @@ fn update_retained(message: &mut Message, time: Timestamp, shared: &Shared) {
     }
 }
 
-/// The wanted lines of an envelope, the oldest first.
+/// Returns the wanted lines of a stored envelope, the oldest first. With `has_attachments`, an attachment is
+/// always wanted.
 pub(super) fn lines_of(
     room: &Room,
     entry: &Entry,
@@ -88,7 +90,8 @@ pub(super) fn lines_of(
     lines
 }
 
-/// An excerpt of a line, if the memory has it. `reply`: the timestamp of the line that quotes it.
+/// Returns an excerpt of a line, if the line is in memory. `reply` is the timestamp of the line that quotes
+/// it.
 fn quote(room: &Room, line: LineRef, reply: Timestamp, shared: &Shared) -> Option<Message> {
     let history = shared.log.history();
     let mut near = history.entries(room, Timestamp::from_ms(line.time_ms.min(Timestamp::END.ms())));
@@ -134,6 +137,7 @@ pub(super) fn may_have(entry: &Entry, id: &MessageId) -> bool {
     entry.revision > 0 || entry.id[..30] == id[..30]
 }
 
+/// Shortens a message to the beginning of its first line.
 fn excerpt(line: &Message) -> Message {
     let whole = line.words();
     let mut text: String =

@@ -1,4 +1,8 @@
-//! Gives the log's posts to the readers: at once to those that keep up, and page by page to those that are behind.
+//! Gives the log's posts to the readers: at once to readers that keep up, and page by page to readers that
+//! are behind. `Rooms` calls it for each post that the log appends.
+//!
+//! A *post* is a validated message, and its *offset* is its position in this node's log of the room. A *feed*
+//! is the state of one reader in one room. A *follower* is a reader with a cursor, from which it can resume.
 
 mod backlog;
 mod log_pages;
@@ -36,6 +40,7 @@ use crate::{
     },
 };
 
+/// The pages, backlogs and pauses of the readers that cannot simply get each new post.
 #[derive(Default)]
 pub(super) struct Readers {
     /// The next page for each reader that is behind.
@@ -47,8 +52,8 @@ pub(super) struct Readers {
 }
 
 impl Readers {
-    /// Reports the gap before an appended post, and calls [`Delivery::offer_to`] for each reader.
-    /// `end`: the offset just after the post.
+    /// Reports the gap before an appended post, and calls [`Delivery::offer_to`] for each reader. `end` is
+    /// the offset just after the post.
     pub(super) fn deliver(
         &mut self,
         room: &Room,
@@ -110,7 +115,8 @@ impl Readers {
         }
     }
 
-    /// A client follows a room from now on. `own_run`: this node's present run in a room.
+    /// Makes a client a reader of a room from `start` on. With `has_last`, the client first gets the retained
+    /// values. `own_run` returns the ID of this node's current run in a room.
     pub(super) fn follow(
         &mut self,
         room: Option<Room>,
@@ -126,8 +132,9 @@ impl Readers {
         let start_point = start_point(&room, start, shared).ok_or(Refusal::NoRoom)?;
         let state = shared.log.logged(&room).ok_or(Refusal::NoRoom)?;
         let cursor = start_point.cursor.clone();
-        // The reader pauses if lines in the log could overtake earlier lines that this node has yet to fetch. Those are the
-        // node's own lines from before a restart, for which its new lines do not wait, or all lines from before a visit.
+        // The reader pauses if lines in the log could overtake earlier lines that this node has yet to fetch.
+        // Such lines are the node's own from before a restart, for which its new lines do not wait, or all
+        // lines from before a visit.
         let own = cursor
             .latest(author_of(&shared.membership.local()))
             .filter(|read| read.next.run != own_run(&room) && !start_point.is_native);
@@ -160,7 +167,8 @@ impl Readers {
         self.pauses.remove(room);
     }
 
-    /// Shows the backlogs that are complete, ends the pauses that are over, and gives the readers that are behind some more.
+    /// Shows the backlogs that are complete, lifts the pauses that are over, and gives more entries to the
+    /// readers that are behind.
     pub(super) fn poll(&mut self, shared: &mut Shared) {
         let schedule = &shared.exchanges.schedule;
         let now = shared.clocks.now();
@@ -183,7 +191,7 @@ impl Readers {
         }
     }
 
-    /// When [`Self::poll`] has something to do, unless a reader wakes the node.
+    /// Returns when [`Self::poll`] has something to do, unless a reader wakes the node earlier.
     pub(super) fn next_timeout(&self, shared: &Shared) -> Option<Instant> {
         let behind = shared
             .membership
@@ -196,7 +204,8 @@ impl Readers {
         self.pauses.values().copied().chain(ends.filter(|end| *end > shared.clocks.now())).min()
     }
 
-    /// The disk has found the latest messages of a room that was just joined. Those before the offset `end` go into the backlog.
+    /// Handles the latest messages that the disk has of a room that was just joined. The messages before the
+    /// offset `end` go into the backlog.
     pub(super) fn on_stored_backlog(
         &mut self,
         room: &Room,
@@ -232,6 +241,7 @@ impl Readers {
         self.backlogs.get_or_insert(room.clone(), Backlog::default())
     }
 
+    /// Sends a room's backlog to the frontends, or drops it if this node only visits and wants no history.
     fn show_backlog(&mut self, room: &Room, shared: &Shared) {
         if let Some(backlog) = self.backlogs.remove(room)
             && shared.log.logged(room).is_some_and(|state| state.has_history)
@@ -254,6 +264,8 @@ pub(super) fn rejoin_readers(room: &Room, shared: &mut Shared) {
     });
 }
 
+/// Registers a reader with the log, and asks the neighbours again if the reader wants older lines than
+/// before.
 fn start_point(room: &Room, start: Start, shared: &mut Shared) -> Option<StartPoint> {
     let (start_point, wants_older) = shared.log.add_reader(room, start, &shared.clocks)?;
     if wants_older {

@@ -1,6 +1,11 @@
-//! The log of each room. A post is stored, waits in the ordering stage for its author's earlier lines, and then gets its offset.
+//! The log of each room, into which the intake and sending put messages, and from which the readers get them.
 //!
-//! An offset counts the lines of a room in the order in which this node delivers them. Its SQL column is named `turn`.
+//! A validated message, or *post*, is first stored as an *entry* of the history. It then waits in the
+//! ordering stage for its author's earlier lines, and gets its *offset*. An offset counts the lines of a room
+//! in the order in which this node delivers them. Its SQL column is named `turn`.
+//!
+//! An author numbers its lines from 0 in each *run*. A room's *ledger* records which lines of each run have
+//! arrived. Releases before 0.3 number no lines, and their run is 0.
 
 mod lone;
 mod queries;
@@ -49,38 +54,40 @@ use crate::{
     },
 };
 
+/// The messages of all rooms, in memory and on disk, and their order.
 pub(crate) struct RoomLog {
     local: PeerId,
     /// The messages in memory. With a disk, these are only the latest messages and all retained values.
     history: History,
-    /// `None`: the log is in memory only.
+    /// The history on disk, or `None` if the log is in memory only.
     store: Optional<Option<Box<Store>>, { features::HISTORY.is_built as usize }>,
     rooms: FlatMap<Room, Box<LoggedRoom>>,
     /// Events for the other parts, which [`Rooms`](super::Rooms) passes on after each step.
     events: VecDeque<LogEvent>,
-    /// Answers to queries, which are passed on in the same way.
+    /// Answers to queries, which `Rooms` also passes on after each step.
     answers: VecDeque<(Room, Asker, Found)>,
     /// The history's part of the memory budget.
     share: Share,
-    /// The memory of the process is full, so what was missed is fetched in small parts.
+    /// Whether the memory of the process is full, so that missed messages are fetched in small parts.
     is_short: bool,
-    /// No warning about evicted retained values is given before this time.
+    /// The earliest time for the next warning about evicted retained values.
     quiet: Instant,
     faults: FaultList,
 }
 
 /// A change of the log that concerns another part.
 pub(super) enum LogEvent {
-    /// A post has left the ordering stage. `end`: the offset just after the post.
+    /// A post has left the ordering stage. `end` is the offset just after the post.
     Appended { room: Room, appended: Appended, end: u64 },
-    /// A line has a later version. `is_latest`: the node knows no version that is later still.
+    /// A line has a later version. `is_latest` is set if the node knows no version that is later still.
     Replaced { room: Room, post: Post, entry: Box<Entry>, is_latest: bool },
     /// This node's line with the shown time `time_ms` may have edits that its deletion has missed.
     MayHaveStrayEdits { room: Room, time_ms: u64 },
 }
 
 impl RoomLog {
-    /// Returns the log, and what the steady clock showed at its latest commit.
+    /// Opens the log. Also returns the steady time of its latest commit, from which the steady clock
+    /// continues.
     pub(super) fn open(
         settings: &Settings<'_>,
         membership: &Membership,
@@ -112,7 +119,7 @@ impl RoomLog {
         (log, steady)
     }
 
-    /// Remembers the message of a post. Returns `false` if the history refuses it.
+    /// Stores the message of a post, and adds it to the ledger. Returns `false` if the history refuses it.
     pub(super) fn store_post(&mut self, room: &Room, post: &Post, mut entry: Entry, clocks: &Clocks) -> bool {
         entry.said = post.said;
         entry.place = post.place;
@@ -131,9 +138,10 @@ impl RoomLog {
     }
 
     /// Gives a valid post to [`Order::push`], and [appends](Self::append) the posts which that releases.
-    /// `is_new`: the post has not been here before.
+    /// `is_new` is set if this node has not had the post before.
     pub(super) fn push(&mut self, room: &Room, post: Post, is_new: bool, clocks: &Clocks) {
-        // An unnumbered post counts only if it is new and has lines. Nothing tells whether a known one was appended already.
+        // An unnumbered post counts only if it is new and has lines. Nothing shows whether a known one was
+        // appended already.
         let is_void = post.place.run == 0 && !(is_new && post.message.is_some());
         self.look_up_run(room, &post);
         let Some(state) = self.rooms.get_mut(room).filter(|_| !is_void) else { return };
@@ -144,7 +152,8 @@ impl RoomLog {
         self.append_ready(room, clocks);
         let most = limits::ORDER_BYTES.max(self.keep().bytes / limits::ORDER_SHARE);
         let most = if self.is_short { most / 2 } else { most };
-        // All rooms share one budget for held posts. Above it, the room that holds most has to release some.
+        // All rooms share one budget for held posts. Above the budget, the room that holds most has to
+        // release some.
         while is_holding
             && self.rooms.values().map(|state| state.order.bytes()).sum::<usize>() > most
             && let Some((room, state)) = self.rooms.iter_mut().max_by_key(|(_, state)| state.order.bytes())
@@ -155,6 +164,7 @@ impl RoomLog {
         }
     }
 
+    /// Appends the posts that the ordering stage of a room has released.
     fn append_ready(&mut self, room: &Room, clocks: &Clocks) {
         while let Some(appended) = self.rooms.get_mut(room).and_then(|state| state.order.next_appended()) {
             self.append(room, appended, clocks);
@@ -183,7 +193,8 @@ impl RoomLog {
         self.events.push_back(LogEvent::Appended { room: room.clone(), appended, end });
     }
 
-    /// Pushes a goodbye for each earlier run whose end a post reports, unless that end is known.
+    /// Pushes a goodbye, which is a post without lines, for each earlier run whose end a post reports in
+    /// `endings`. Ends that are known already are skipped.
     pub(super) fn post_endings(&mut self, room: &Room, post: &Post, endings: &[u8], clocks: &Clocks) {
         if endings.is_empty() {
             return;
@@ -197,7 +208,8 @@ impl RoomLog {
         }
     }
 
-    /// Lets the ordering stage of a room handle something, and appends the posts that it releases.
+    /// Calls `handle` with the ordering stage of a room, and appends the posts that the stage then releases.
+    /// Returns `None` if the room is not joined.
     pub(super) fn in_order<T>(
         &mut self,
         room: &Room,
@@ -273,7 +285,7 @@ impl RoomLog {
         self.events.is_empty()
     }
 
-    /// Keeps the later of two versions of a line: the given one, and the one that the node has.
+    /// Keeps the later of two versions of a line: the given version, and the version that the node has.
     pub(super) fn replace(&mut self, room: &Room, post: &Post, entry: &Entry, clocks: &Clocks) {
         let _entered = Account::History.enter();
         self.history.replace(room, entry.clone());
@@ -295,7 +307,7 @@ impl RoomLog {
         self.events.push_back(LogEvent::Replaced { room, post, entry, is_latest });
     }
 
-    /// Stores a message that this node cannot read. Without `data`, notes only that the message exists.
+    /// Stores a message that this node cannot read. Without `data`, records only that the message exists.
     pub(super) fn store_unread(&mut self, room: &Room, key: Key<'_>, data: Option<&[u8]>, clocks: &Clocks) {
         let _entered = Account::History.enter();
         let mut entry = Entry::new(key, data.map(Into::into));
@@ -303,7 +315,8 @@ impl RoomLog {
         self.insert(room, entry, None, clocks);
     }
 
-    /// Stores an entry. The ordering stage gives an offset only to a post with a message, so any other entry gets one here.
+    /// Stores an entry, and returns whether it is new or becomes its subject's retained value. The ordering
+    /// stage gives an offset only to a post with a message, so any other entry gets its offset here.
     fn insert(&mut self, room: &Room, mut entry: Entry, post: Option<&Post>, clocks: &Clocks) -> bool {
         let key = (entry.time, entry.id);
         let now = clocks.now();
@@ -330,7 +343,8 @@ impl RoomLog {
         is_new || is_last
     }
 
-    /// Notes the offset of a stored message, and how the message has arrived.
+    /// Records the offset of a stored message, and how the message has arrived. With `may_wait`, the commit
+    /// may be deferred.
     fn set_offset(
         &mut self,
         room: &Room,
@@ -345,7 +359,7 @@ impl RoomLog {
         }
     }
 
-    /// Keeps a message if it is the last value of its subject. Returns whether it is.
+    /// Retains a message if it becomes the current value of its subject. Returns whether it does.
     fn retain(&mut self, room: &Room, entry: &Entry, now: Instant) -> bool {
         let _entered = Account::History.enter();
         let is_last = entry.subject != 0 && self.history.is_on() && self.history.retain(room, entry.clone());
@@ -383,6 +397,7 @@ impl RoomLog {
         self.history.now = time;
     }
 
+    /// Adapts the size of the history to the memory that the process uses.
     pub(super) fn on_memory(&mut self, usage: &Usage) {
         self.is_short = usage.pressure() == Pressure::Full;
         let RoomLog { history, share, .. } = self;
@@ -391,7 +406,7 @@ impl RoomLog {
         }
     }
 
-    /// Tells the user of evicted retained values, unless that was done a moment ago.
+    /// Reports evicted retained values as a fault, unless that was done a moment ago.
     pub(super) fn report_evictions(&mut self, now: Instant) {
         if now >= self.quiet
             && let count @ 1.. = std::mem::take(&mut self.history.evicted)
@@ -404,6 +419,8 @@ impl RoomLog {
         }
     }
 
+    /// Drops the messages that are older than `--keep`, and reports a fault if queued messages were among
+    /// them.
     pub(super) fn expire(&mut self, clocks: &Clocks) {
         let steady = clocks.steady();
         let cutoff = steady - millis(self.keep().age);
@@ -420,7 +437,7 @@ impl RoomLog {
         }
     }
 
-    /// Keeps the ledgers within their bounds, and tells the history what is left of its budget.
+    /// Keeps the ledgers within their bounds, and sets how much of the history's budget is reserved.
     pub(super) fn prune_ledgers(&mut self) {
         let (RoomLog { history, store, rooms, .. }, mut runs) = (self, 0);
         let mut archive = store
@@ -445,6 +462,7 @@ impl RoomLog {
             if archive.is_some() { all.saturating_sub(CACHE_BYTES) } else { (runs * RUN_BYTES).min(all / 2) };
     }
 
+    /// Returns when an ordering stage, the disk or the report of evictions needs a poll.
     pub(super) fn next_timeout(&self, now: Instant) -> Option<Instant> {
         let orders = self.rooms.values().filter_map(|state| state.order.next_timeout());
         let disk = self.store().and_then(|store| store.next_timeout(now));
@@ -452,7 +470,8 @@ impl RoomLog {
     }
 }
 
-/// Whether a post is a *reading*, whose commit may wait: a small, numbered value that gossip has brought, and that is not retained.
+/// Whether a post is a *reading*, whose commit may wait: a small, numbered value that gossip has delivered,
+/// and that is not retained.
 fn is_reading(post: &Post) -> bool {
     let data = post.message.as_ref().and_then(|message| message.content.data());
     post.origin == Origin::Gossip

@@ -39,7 +39,8 @@ pub(super) fn scan(mut search: Box<Search>, answer: Sender<Result<Answer, Refusa
     shared.log.query(&room, Query::Page { before, is_chat: true }, Asker::Search(search, answer));
 }
 
-/// Adds the hits of a page to the search. Returns where the search goes on, or `None` at the end of the history.
+/// Adds the hits of a page to the search. Returns where the search continues, or `None` at the end of the
+/// history.
 pub(super) fn scan_page(
     room: &Room,
     search: &mut Search,
@@ -67,7 +68,8 @@ pub(super) fn scan_page(
     found.next.map(|_| next)
 }
 
-/// Rules out most envelopes without decoding their author's key, which takes longer than all the rest.
+/// Whether an entry may contain the words. This rules out most envelopes without decoding their author's key,
+/// which takes longer than all the rest.
 fn may_match(room: &Room, entry: &Entry, words: &Words, shared: &Shared) -> bool {
     let (Some(data), keys) = (&entry.data, &shared.membership.privacy().keys) else { return false };
     match keys.has(room) {

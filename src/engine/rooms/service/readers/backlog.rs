@@ -1,5 +1,5 @@
-//! The *backlog* collects earlier messages of a room, which `Readers` then shows in one piece in frontends for people, such as
-//! the terminal. Pure.
+//! The *backlog* collects earlier messages of a room, which `Readers` then shows in one piece in frontends
+//! for people, such as the terminal. It does no I/O.
 
 use crate::{
     base::{
@@ -18,7 +18,7 @@ pub(super) struct Backlog {
 }
 
 impl Backlog {
-    /// Takes a later version of a line, and drops the earlier text from corrections and quotes.
+    /// Replaces a line with its later version, and drops the earlier text from corrections and quotes.
     pub(super) fn replace(&mut self, version: &Message) {
         for message in &mut self.messages {
             let corrects = |message: &Message| message.links.as_ref()?.corrects;
@@ -34,6 +34,7 @@ impl Backlog {
         }
     }
 
+    /// Adds each line of a message.
     pub(super) fn push(&mut self, message: &Message, now: Timestamp) {
         message.unpack(&mut |line| self.push_line(line, now));
     }
@@ -77,6 +78,7 @@ impl Backlog {
     }
 }
 
+/// Estimates the bytes of memory that a message takes.
 fn size(message: &Message) -> usize {
     size_of::<Message>() + message.content.size()
 }

@@ -1,4 +1,6 @@
 //! Reads parts of a room's log again for the MQTT server, whose sessions can be far behind the server itself.
+//! The server requests a range of *offsets*, which are positions in this node's log, and gets one page at a
+//! time.
 
 use crate::{
     base::model::Room,
@@ -51,10 +53,11 @@ pub(crate) fn answer_log_request(request: &LogRequest, found: &Found, shared: &S
         page.offsets.end = wanted.end;
         page.has_hole = true;
     }
-    // The server may have ended meanwhile.
+    // The server may have stopped meanwhile.
     let _ = request.answer.try_send(page);
 }
 
+/// Decodes a stored entry for the server. Returns `None` if the entry has no offset or no message to show.
 fn recall_envelope(room: &Room, entry: &Entry, shared: &Shared) -> Option<WholeEnvelope> {
     let (offset, origin) = entry.offset?;
     let mut post = recall_post(&shared.membership.privacy().keys, room, entry, origin)?;

@@ -1,5 +1,11 @@
-//! Feeds the readers that are behind the end of the log, for `Readers::poll`. Such a reader has a *bookmark*, the offset at
-//! which it reads on. It gets stored entries page by page, and gaps for the lines that the history no longer has.
+//! Feeds the readers that are behind the end of the log, for `Readers::poll`. Such a reader has a *bookmark*,
+//! the offset at which it continues. It gets stored entries page by page, and gaps for the lines that the
+//! history no longer has.
+//!
+//! A *run* is the sequence of lines that an author has numbered since one start, and its *head* is a post
+//! without lines that shows how far the author has counted. The *ledger* records which lines of each run have
+//! arrived. An *unseen start* is the beginning of a run from before this node listened, which no neighbour
+//! had.
 
 use std::{
     collections::VecDeque,
@@ -41,21 +47,24 @@ use crate::{
 
 /// A part of the history for one reader.
 pub(crate) struct Page {
+    /// Identifies the reader by the token of its feed.
     reader: Weak<()>,
     room: Room,
     entries: VecDeque<Entry>,
     /// The length of the log when the page was asked for.
     log_length: u64,
-    /// More entries follow.
+    /// Whether more entries follow.
     has_more: bool,
-    /// The reader wants nothing that has arrived before this time.
+    /// The earliest time of arrival of the entries that the reader wants.
     pub(crate) since: Steady,
-    /// The page is a **detour**: its lines were appended late, and their author said them before the line at the bookmark.
+    /// Whether the page is a *detour*: its lines were appended late, but their author wrote them before the
+    /// line at the bookmark.
     is_detour: bool,
 }
 
-/// What a reader reads next.
+/// The next step for a reader.
 enum Next {
+    /// A page that is ready to be read.
     Page(Page),
     /// A page that a query has to fill.
     Query(Query, Page),
@@ -136,16 +145,17 @@ impl Readers {
             .for_each(|(room, query, page)| shared.log.query(&room, query, Asker::Reader(page)));
     }
 
-    /// The log has answered the query for a page.
+    /// Handles the log's answer to the query for a page.
     pub(crate) fn on_page(&mut self, page: Page, found: Found, shared: &Shared) {
-        // The reader's queue may be too full for the page now. It has to wake the node when that changes.
+        // The reader's queue may be too full for the page now. The reader has to wake the node when that
+        // changes.
         shared.membership.faces().each_feed(&page.room, &mut |feed| {
             feed.is_waiting &= page.reader.as_ptr() != Arc::as_ptr(&feed.token)
         });
         self.pages.push(page.filled(found));
     }
 }
-/// The page at a reader's bookmark, or the query for it if the memory does not have it.
+/// Returns the page at a reader's bookmark, or the query for that page if it is not in memory.
 fn next_page(feed: &Feed, order: &Order, shared: &Shared) -> Next {
     let from = feed.bookmark.unwrap_or_default();
     let end = order.ledger.counts.length;
@@ -157,8 +167,8 @@ fn next_page(feed: &Feed, order: &Order, shared: &Shared) -> Next {
             |entry: &&Entry| entry.offsets().contains(&std::mem::replace(&mut next, entry.offsets().end));
         let count = found.entries.iter().take_while(follows).count();
         if count == 0 {
-            // The query can skip entries that arrived well before the reader's start: no line arrives before it is said, and
-            // the margin covers the longest time for which a line is held.
+            // The query can skip entries that arrived well before the reader's start: no line arrives before
+            // it is written, and the margin covers the longest time for which a line is held.
             let since = feed
                 .start_point()
                 .filter(|start_point| !start_point.is_resumed && from == 0)
@@ -231,7 +241,7 @@ fn read_page(feed: &mut Feed, queue: &mut Queue, mut page: Page, order: &Order, 
         page.entries.pop_front();
     }
     if page.is_detour && !has_moved {
-        // The detour has given the reader nothing. Note that, or the same query would be repeated for ever.
+        // The detour has given the reader nothing. Record that, or the same query would be repeated for ever.
         feed.detoured = feed.bookmark.zip(Some(page.log_length));
     } else if !page.is_detour && !page.has_more {
         read_to(feed, queue, page.log_length, order, shared);
@@ -253,7 +263,8 @@ fn awaits_earlier(feed: &Feed, post: &Post, shared: &Shared) -> bool {
     }
     let author = author_of(&post.author);
     let schedule = &shared.exchanges.schedule;
-    // No number tells whether the end of a run is missing, so a node without neighbours does not wait long for that.
+    // No number shows whether the end of a run is missing, so a node without neighbours does not wait long
+    // for that end.
     let leaves_run = feed.cursor().latest(author).is_some_and(|read| {
         read.next.run != post.place.run
             && state.order.ledger.get((author, read.next.run)).is_none_or(|run| run.end == End::Open)
@@ -291,7 +302,7 @@ fn read_to(feed: &mut Feed, queue: &mut Queue, end: u64, order: &Order, shared: 
     feed.on_end(queue);
 }
 
-/// Moves a reader over offsets that the history does not have, and tells the reader of the runs that have ended there.
+/// Moves a reader over offsets that the history does not have, and reports the runs that have ended there.
 fn skip_to(feed: &mut Feed, queue: &mut Queue, end: u64, order: &Order, shared: &Shared) {
     let start = feed.bookmark.unwrap_or_default();
     feed.skip_to(end, order.ledger.forgotten_end);
@@ -319,7 +330,8 @@ fn skip_to(feed: &mut Feed, queue: &mut Queue, end: u64, order: &Order, shared: 
     }
 }
 
-/// Tells a follower of the unseen starts that this node has learnt of up to the bookmark. `read` goes into the cursor's mark.
+/// Reports to a follower the unseen starts that this node has learnt of up to the bookmark. `read` is the
+/// offset for the follower's cursor.
 fn tell_of_unseen_starts(feed: &mut Feed, queue: &mut Queue, read: u64, order: &Order, shared: &Shared) {
     for run in order.ledger.runs() {
         let unseen = run.unseen.filter(|unseen| Some(unseen.offset) <= feed.bookmark);
@@ -332,7 +344,7 @@ fn tell_of_unseen_starts(feed: &mut Feed, queue: &mut Queue, read: u64, order: &
     }
 }
 
-/// The head of a run, if a follower may have missed some of the run's lines.
+/// Returns the head of a run, if a follower may have missed some of the run's lines.
 fn head_for(feed: &Feed, run: &Run, order: &Order, shared: &Shared) -> Option<Post> {
     let start_point = feed.start_point()?;
     let is_news = (run.end_offset > start_point.offset || !start_point.is_native)
@@ -341,7 +353,7 @@ fn head_for(feed: &Feed, run: &Run, order: &Order, shared: &Shared) -> Option<Po
     (is_begun || is_news).then(|| presented_head(&feed.room, run, shared))
 }
 
-/// The head of a run, with its author's name as readers see it.
+/// Returns the head of a run, with its author's name as readers see it.
 fn presented_head(room: &Room, run: &Run, shared: &Shared) -> Post {
     let mut head = run.head();
     if features::HISTORY.is_built && head.nick.is_none() {
@@ -352,7 +364,8 @@ fn presented_head(room: &Room, run: &Run, shared: &Shared) -> Post {
     head
 }
 
-/// The query for the unread lines that an entry's author said before the entry, but that were appended after it.
+/// Returns the query for the unread lines that an entry's author wrote before the entry, but that were
+/// appended after it.
 fn detour(feed: &Feed, entry: &Entry, ledger: &Ledger) -> Option<Query> {
     let (offsets, (author, own)) = (entry.offsets(), entry.run());
     let next_in = |run| feed.cursor().position(author, run).map(|read| read.next.number);
@@ -369,7 +382,8 @@ fn detour(feed: &Feed, entry: &Entry, ledger: &Ledger) -> Option<Query> {
     let is_earlier = |run: &&Run| {
         let id = run.id().1;
         let by_age = run.said <= entry.said.at;
-        // If the order of two runs is forgotten, a run counts as earlier only if both its ID and its age say so.
+        // If the order of two runs is forgotten, a run counts as earlier only if both its ID and its age
+        // agree on that.
         id == own || ledger.run_order.precedes(author, id, own).unwrap_or(id < own && by_age)
     };
     let later_runs = || ledger.runs().filter(|run| run.end_offset > offsets.end && run.id().0 == author);
@@ -393,8 +407,9 @@ fn detour(feed: &Feed, entry: &Entry, ledger: &Ledger) -> Option<Query> {
     (!wants.is_empty()).then_some(Query::Lines { wants, after: Timestamp::default(), most: QUERY_BYTES })
 }
 
-/// Whether a client's cursor keeps an author's new positions while the reader passes some offsets. Otherwise a reader that
-/// resumes on the way would get the lines of a detour again where the log has them, so they are left to come late.
+/// Whether a client's cursor has the capacity to keep an author's new positions while the reader passes some
+/// offsets. Otherwise a reader that resumes on the way would get the lines of a detour again where the log
+/// has them, so those lines are delivered late instead.
 fn keeps_positions(cursor: &Cursor, author: Author, offsets: Range<u64>, ledger: &Ledger) -> bool {
     let mut own = 0;
     let mut others = 0;

@@ -53,7 +53,8 @@ pub(super) fn give_retained(feed: &mut Feed, queue: &mut Queue, shared: &Shared)
     true
 }
 
-/// The next retained values and deletions of a walk. Without a walk, the subjects of all retained values.
+/// Returns the next retained values and deletions of a walk. Without a walk, returns the subjects of all
+/// retained values.
 pub(crate) fn list_retained(room: Room, walk: Option<Walk>, shared: &mut Shared) -> Result<Answer, Refusal> {
     let room = shared.membership.named(Some(room))?;
     let mut messages = Vec::new();
@@ -72,7 +73,8 @@ pub(crate) fn list_retained(room: Room, walk: Option<Walk>, shared: &mut Shared)
     Ok(Answer::Retained(messages, Box::new(walk)))
 }
 
-/// Hands `take` some more retained values and deletions, while it returns `true`. Returns how far the walk has come.
+/// Passes the next retained values and deletions to `take`, until it returns `false` or this turn's work is
+/// done. Returns how far the walk has come.
 fn walk_on(room: &Room, mut walk: Walk, take: &mut dyn FnMut(Post, &Entry) -> bool, shared: &Shared) -> Walk {
     let history = shared.log.history();
     let mut work = 0;

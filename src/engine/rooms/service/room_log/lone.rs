@@ -1,5 +1,6 @@
-//! Retained values that this node wrote while it was alone, and so without knowing the room's. If such a value loses to one that
-//! turns out to be older, readers disregard the older one, and the node writes its own once more.
+//! Tracks the *lone* values: retained values that this node wrote while it had no neighbour, and so without
+//! knowing the room's current values. If a lone value loses to a value that turns out to be older, readers
+//! disregard the older value, and `Sending::repeat_lone` writes the lone value once more.
 
 use std::time::Instant;
 
@@ -28,16 +29,17 @@ pub(super) struct LoneValue {
     id: MessageId,
     data: Data,
     client: u32,
-    /// When the value was written, by two clocks that nobody sets.
+    /// When the value was written, by two clocks that nobody can set.
     written: (Instant, Steady),
-    /// The node had no value of the subject then.
+    /// Whether the node had no value of the subject at that time.
     was_blind: bool,
-    /// The rival value that readers were told to disregard. The decision stands even if the clock is set afterwards.
+    /// The rival value that readers disregard. The decision holds even if the clock is set afterwards.
     overruled: Mutex<MessageId>,
 }
 
 impl RoomLog {
-    /// Notes a post that this node has sent and stored. `seen`: the version that the post had to exceed.
+    /// Records a retained value that this node has sent and stored, if the node `is_alone`. `seen` is the
+    /// version that the value had to exceed.
     pub(crate) fn note_written(
         &mut self,
         room: &Room,
@@ -50,7 +52,8 @@ impl RoomLog {
         let lone = &mut state.lone;
         let subject = data.subject.hash();
         lone.retain(|other| other.subject != subject);
-        // A second copy has no place in a series, which alone carries MQTT's properties.
+        // A value with MQTT's properties is not repeated: only a series carries them, and a second copy has
+        // no position in a series.
         if let (true, Origin::Client(client), ..=HEADER_BYTES) = (is_alone, post.origin, data.series.len())
             && lone.iter().map(|one| one.data.bytes.len() + limits::LONE_VALUE_BYTES).sum::<usize>()
                 < limits::LONE_BYTES
@@ -70,13 +73,14 @@ impl RoomLog {
         }
     }
 
-    /// What has become of a post, if it is a retained value.
+    /// Returns whether a post has won or lost against the other values of its subject, if it is a retained
+    /// value.
     pub(crate) fn standing(&self, room: &Room, post: &Post, clocks: &Clocks) -> Standing {
         let Some((data, id)) = retained(post) else { return Standing::default() };
         let history = &self.history;
         let subject = data.subject.hash();
         let mut lone = self.rooms.get(room).into_iter().flat_map(|state| &state.lone);
-        // Readers that have a value which this node wrote alone must not go back to one from before it.
+        // Readers that have a lone value must not go back to an older value.
         let is_last = || history.last(room, subject).is_none_or(|last| last.id == id);
         if let Some(own) = lone.find(|own| own.subject == subject && own.id != id && !post.is_own())
             && (self.overrules(room, own, clocks) || post.is_earlier() && !is_last())
@@ -96,7 +100,7 @@ impl RoomLog {
         self.overrules(room, &own, clocks).then_some((own.data, own.client))
     }
 
-    /// Whether a value of this node has lost to one that was written before it.
+    /// Whether a lone value has lost to a value that was written before it, and so overrules that value.
     fn overrules(&self, room: &Room, own: &LoneValue, clocks: &Clocks) -> bool {
         let history = &self.history;
         let is_earlier = |rival: &Entry| {
@@ -112,7 +116,7 @@ impl RoomLog {
         let Some(rival) = history.last(room, own.subject).filter(|last| last.id != own.id) else {
             return false;
         };
-        // The writer of what gossip brings may have seen this node's value.
+        // The writer of a value that gossip delivers may have seen this node's value.
         if !matches!(rival.offset, Some((_, Origin::Gossip))) && is_earlier(rival) {
             *own.overruled.lock() = rival.id;
         }
@@ -120,6 +124,7 @@ impl RoomLog {
     }
 }
 
+/// Returns the data and the ID of a post, if it is a retained value.
 fn retained(post: &Post) -> Option<(&Data, MessageId)> {
     let message = post.message.as_ref()?;
     Some((message.content.data().filter(|data| data.is_retained)?, message.id))

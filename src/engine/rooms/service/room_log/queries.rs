@@ -37,16 +37,17 @@ impl RoomLog {
         &self.history
     }
 
-    /// Bytes of memory that the history of all rooms takes.
+    /// Returns the bytes of memory that the history of all rooms takes.
     pub(crate) fn history_bytes(&self) -> usize {
         self.history.bytes()
     }
 
+    /// Returns the limits on the history's age and size.
     pub(crate) fn keep(&self) -> Keep {
         self.history.keep()
     }
 
-    /// Answers whether the node still has all that a client has queued, and that no member has fetched.
+    /// Answers whether the node still has all lines that a client has queued and that no member has fetched.
     pub(crate) fn check_input(
         &mut self,
         room: &Room,
@@ -62,6 +63,7 @@ impl RoomLog {
         }
     }
 
+    /// Sends the result of [`Self::check_input`]. `is_whole` is set if no line was dropped.
     pub(crate) fn answer_input(&self, is_whole: bool, answer: &Sender<Result<Answer, Refusal>>) {
         let bound = if self.has_disk() { "--keep-disk, or make room on its disk" } else { "--keep-bytes" };
         let why = format!(
@@ -70,16 +72,17 @@ impl RoomLog {
         reply(answer, if is_whole { Ok(Answer::Done) } else { Err(Refusal::NotStored(why)) });
     }
 
-    /// The `--keep-disk` that is in force. `None`: the default.
+    /// Returns the `--keep-disk` that is in force, or `None` for the default.
     pub(crate) fn disk_bytes(&self) -> Option<u64> {
         self.store().and_then(|store| store.bytes)
     }
 
-    /// Bytes of a room's messages that this node would keep.
+    /// Returns how many bytes of a room's messages this node would keep.
     pub(crate) fn budget(&self, room: &Room) -> u64 {
         self.store().and_then(|store| store.bytes).unwrap_or_else(|| self.history.budget(room) as u64)
     }
 
+    /// Returns the extent of a room's history, and the number of its queued lines.
     pub(crate) fn reach(&self, room: &Room) -> Reach {
         let stored = self.store().and_then(|store| store.archive.extent(room));
         let ledger =
@@ -92,7 +95,8 @@ impl RoomLog {
         }
     }
 
-    /// The length of a room's log that a crash would leave. `None`: this start has not stored the room yet.
+    /// Returns the length of a room's log that a crash would leave, or `None` if the room has not been stored
+    /// since this start.
     pub(crate) fn stored_length(&self, room: &Room) -> Option<u64> {
         match self.store() {
             Some(store) => store.archive.stored_length(room),
@@ -110,19 +114,22 @@ impl RoomLog {
         Some(self.logged(room)?.order.ledger.id)
     }
 
+    /// Returns this node's positions towards its hub or its leaves in a room.
     pub(crate) fn crossings(&self, room: &Room) -> Option<&Crossings> {
         Some(&self.logged(room)?.order.ledger.crossings)
     }
 
+    /// Whether an answer to a query waits for [`Self::next_answer`].
     pub(crate) fn has_answer(&self) -> bool {
         !self.answers.is_empty()
     }
 
+    /// Whether the memory of the process is full.
     pub(crate) fn is_short(&self) -> bool {
         self.is_short
     }
 
-    /// For how long a room keeps its chat (`is_chat`) or its other messages.
+    /// Returns how long a room keeps its chat (`is_chat`) or its other messages.
     pub(crate) fn age(&self, room: &Room, is_chat: bool) -> Duration {
         let is_lasting =
             |store: &Store| store.archive.keep.age.is_none() && store.conversations.contains(room);
@@ -144,9 +151,11 @@ impl RoomLog {
         }
     }
 
-    /// Whether a line may have been here in a run that this node has forgotten. Neighbours send such lines if they compare by
-    /// time, or have not counted the time for which they were off. A line without a number may have been here if a full disk has
-    /// dropped such lines of its author up to its time.
+    /// Whether a line may have arrived before, in a run that this node has forgotten.
+    ///
+    /// Neighbours send such lines if they compare by time, or have not counted the time for which they were
+    /// off. A line without a number may have arrived before if a full disk has dropped such lines of its
+    /// author up to its time.
     pub(crate) fn is_below_floor(&self, room: &Room, entry: &Entry) -> bool {
         let floor =
             self.rooms.get(room).map(|state| state.order.ledger.floor(entry.run(), entry.place.number));
@@ -157,19 +166,20 @@ impl RoomLog {
                 .is_some_and(|extent| extent.covers(entry)),
             _ => Some(entry.said.at) < floor,
         };
-        // A retained value is not reported, since it is still taken if it is the latest of its subject.
+        // A retained value is not reported, since it is still accepted if it is the latest of its subject.
         if is_below && entry.subject == 0 {
             self.report_floor(room);
         }
         is_below
     }
 
-    /// How long ago a post was said, at least. Only the MQTT server asks.
+    /// Returns a lower bound on how long ago a post was written. Only the MQTT server needs it.
     pub(crate) fn age_of(&self, room: &Room, post: &Post, clocks: &Clocks) -> Duration {
         if !features::MQTT.is_built {
             return Duration::ZERO;
         }
-        // A post from gossip counts as said just now, but the author's clock may show that it has waited on the way.
+        // A post from gossip counts as written just now, but the author's clock may show that it has waited
+        // on the way.
         let state = self.rooms.get(room).filter(|_| post.origin == Origin::Gossip);
         let reading = state.and_then(|state| state.order.author_time(post, clocks.now())).unwrap_or_default();
         let by_author = Some(Duration::from_millis(reading.ms().saturating_sub(post.time.ms())))
@@ -208,7 +218,8 @@ impl RoomLog {
     /// Queues the disk's answer to a query. `found` is `None` if the disk cannot be read, and the memory then answers instead.
     pub(super) fn on_disk_answer(&mut self, room: &Room, query: &Query, asker: Asker, found: Option<Found>) {
         let Some(Some(store)) = self.store.get() else { return };
-        // A search fails instead, since the user would take the hits in memory for those of the whole history.
+        // A search fails instead, since the user would mistake the hits in memory for those of the whole
+        // history.
         if let (Asker::Search(_, answer), None) = (&asker, &found) {
             let why = "the history on disk cannot be read; 'warren status' says what to do";
             return reply(answer, Err(Refusal::File(why.into())));

@@ -1,4 +1,5 @@
-//! Where the input of each client begins among the lines of this node that no other member has yet. Pure.
+//! Remembers where each client's input begins among this node's *queued* lines, which no other member has
+//! yet. `RoomLog::check_input` uses that to find out whether the history has dropped any of the input.
 
 use crate::{
     base::{
@@ -17,11 +18,12 @@ use crate::{
     },
 };
 
-/// Those of the latest clients that have queued lines in a room.
+/// The inputs of the latest clients that have queued lines in a room, the latest first.
 #[derive(Default)]
 pub(super) struct Inputs(Vec<Input>);
 
-/// The first line and the first body of a client. The oldest goes first, so the node has the rest if it has these.
+/// The first line of a client, and the body of its first large value. The oldest data is dropped first, so a
+/// node that has these two also has the rest.
 #[derive(Clone, Copy)]
 pub(super) struct Input {
     client: u32,
@@ -30,6 +32,7 @@ pub(super) struct Input {
 }
 
 impl Inputs {
+    /// Records a queued line of a client. Only the client's first line and first body are kept.
     pub(super) fn note(&mut self, client: u32, line: Place, body: &Body) {
         let known = self.0.iter().position(|input| input.client == client);
         let mut input = known.map_or(Input { client, line, body: None }, |at| self.0.remove(at));
@@ -48,7 +51,7 @@ impl Inputs {
 }
 
 impl Input {
-    /// Asks for the first line.
+    /// Returns the query for the client's first line.
     pub(super) fn query(self, author: Author) -> Query {
         let run = (author, self.line.run);
         let numbers = self.line.number..self.line.after(1).number;

@@ -1,5 +1,6 @@
-//! A disk comes back. Its database may be another one than the node has had, as after a start without it. The node then takes that
-//! database as a start would, and the log in memory follows behind the stored one.
+//! The methods of `RoomLog` for a disk that has failed or was missing, and comes back. Its database may
+//! differ from the one that the node has had, as after a start without the disk. The node then loads that
+//! database as a start would, and appends the log in memory to the stored log.
 
 use std::mem;
 
@@ -23,7 +24,8 @@ impl RoomLog {
         self.store().is_some_and(|store| store.archive.has_failed())
     }
 
-    /// If the disk has been missing or silent since the start, a channel that closes when the node has its database.
+    /// If the disk has been missing or unresponsive since the start, returns a channel that closes when the
+    /// node has its database.
     pub(crate) fn missing_disk(&self) -> Option<Receiver<()>> {
         Some(self.store()?.missing.as_ref()?.1.clone())
     }
@@ -45,6 +47,8 @@ impl RoomLog {
         other.map_or(Some(Vec::new()), |opened| self.merge(opened, membership, clocks))
     }
 
+    /// Loads a database that this node has not had. Returns the joined rooms whose logs were appended to
+    /// stored ones.
     fn merge(&mut self, opened: Opened, membership: &Membership, clocks: &Clocks) -> Option<Vec<Room>> {
         self.history.set_age(opened.age);
         let store = self.store_mut()?;
@@ -55,7 +59,7 @@ impl RoomLog {
             let store = self.store.get_mut()?.as_mut()?;
             let room = stored.room.clone();
             let length = stored.length;
-            // The members of a private room must not be sent what a public one of its name has left.
+            // The members of a private room must not be sent the history of a public room of the same name.
             if membership.is_founded(&room) && Ledger::was_public(&stored.state) {
                 store.archive.write(&room, Write::Forget, clocks.now());
                 continue;

@@ -1,5 +1,8 @@
-//! The log's state for each joined room, from joining to leaving: since when this node listens, which part of the past it
-//! wants, and how far it has caught up with its neighbours.
+//! The log's state for each joined room, from joining to leaving: since when this node listens, which part of
+//! the past it wants, and how far it has caught up with its neighbours.
+//!
+//! A room's *ledger* records which lines have arrived. A *checkpoint* is how far this node has read a
+//! neighbour's ledger. A line of this node is *queued* while no other member has it.
 
 use std::time::Instant;
 
@@ -35,12 +38,16 @@ use crate::{
 pub(crate) struct LoggedRoom {
     pub(crate) order: Order,
     pub(crate) joined: Instant,
-    /// Messages from before the join are wanted. A visitor wants none: it only says something, or listens.
+    /// Whether messages from before the join are wanted. A visitor wants none, since it only sends or
+    /// listens.
     pub(crate) has_history: bool,
-    /// Since it joined, this node has fetched all that its neighbours have, or has given up waiting for one.
+    /// Whether this node has fetched all that its neighbours have since it joined, or has given up waiting
+    /// for a neighbour.
     pub(crate) has_caught_up: bool,
-    /// This node is leaving, and gives up holes that it could fill when it is back.
+    /// Whether this node is leaving, and so stops waiting for missing lines that it could fetch when it is
+    /// back.
     pub(crate) is_ending: bool,
+    /// The retained values that this node wrote while it had no neighbour.
     pub(super) lone: Vec<LoneValue>,
     /// When the checkpoints were last reset, because this node wanted more of the past.
     rewound: Instant,
@@ -51,18 +58,20 @@ pub(crate) struct LoggedRoom {
 }
 
 impl LoggedRoom {
-    /// The time from which on messages are wanted. `time`: by this node's clock.
+    /// Returns the timestamp from which on messages are wanted. `time` is the current time by this node's
+    /// clock.
     pub(crate) fn since(&self, time: Timestamp, now: Instant) -> Timestamp {
         if self.has_history { Timestamp::default() } else { time.back(now - self.joined) }
     }
 }
 
 impl RoomLog {
+    /// Returns the log's state of a joined room.
     pub(crate) fn logged(&self, room: &Room) -> Option<&LoggedRoom> {
         self.rooms.get(room).map(|state| &**state)
     }
 
-    /// The ledger of a room, for the positions of hubs and leaves.
+    /// Returns the ledger of a room, in which hubs and leaves keep their positions.
     pub(crate) fn ledger_mut(&mut self, room: &Room) -> Option<&mut Ledger> {
         self.rooms.get_mut(room).map(|state| &mut state.order.ledger)
     }
@@ -75,7 +84,8 @@ impl RoomLog {
         }
     }
 
-    /// This node has joined a room. `has_key`: the node has a key or an invitation for the room.
+    /// Sets up the log of a room that was just joined. `has_key` is set if the node has a key or an
+    /// invitation for the room.
     pub(crate) fn on_joined(&mut self, room: &Room, is_private: bool, has_key: bool, clocks: &Clocks) {
         debug_assert!(!self.rooms.contains_key(room), "a room is left before it is joined again");
         let mut order = Order::new(clocks.steady(), clocks.now());
@@ -105,8 +115,8 @@ impl RoomLog {
         self.rooms.insert(room.clone(), Box::new(state));
     }
 
-    /// With a disk, makes this node count as listening since it first stayed in a room. Lines that were said while the node was
-    /// off are then fetched, or reported as lost.
+    /// With a disk, makes this node count as listening since it first stayed in a room. Lines that were
+    /// written while the node was off are then fetched, or reported as lost.
     pub(crate) fn listen_since_first_stay(&mut self, room: &Room, is_private: bool, clocks: &Clocks) {
         let steady = clocks.steady();
         let ms = clocks.time().ms();
@@ -124,7 +134,7 @@ impl RoomLog {
         store.archive.touch(room, clocks.now());
     }
 
-    /// This node only visits a room, so it wants no messages from before.
+    /// Makes this node want no messages from before the join, because it only visits the room.
     pub(crate) fn forgo_history(&mut self, room: &Room) {
         self.rooms.get_mut(room).into_iter().for_each(|state| state.has_history = false);
     }
@@ -176,7 +186,8 @@ impl RoomLog {
             return Some((start_point, false));
         }
         listening.add_reader(start_point.clone());
-        // A cursor from before this node began gets what others have kept for it, however old.
+        // A cursor from before this node began gets the lines that other members have kept, however old they
+        // are.
         let left = start_point.left().unwrap_or(-LONGEST);
         let wants_older =
             start_point.is_resumed && !start_point.is_native && left < listening.horizon - age / 2;
@@ -186,7 +197,8 @@ impl RoomLog {
         Some((start_point, wants_older))
     }
 
-    /// This node has accepted lines of its own that no neighbour gets now. `client`: who has asked for that.
+    /// Counts lines of this node that were accepted although no neighbour gets them now. `client` is the
+    /// client that has asked for queueing.
     pub(crate) fn on_queued(
         &mut self,
         room: &Room,
@@ -214,20 +226,22 @@ impl RoomLog {
         }
     }
 
-    /// The rooms in which clients have queued lines that no member has, each with the time of the first.
+    /// Returns the rooms in which clients have queued lines that can expire, each with the time of the first
+    /// such line.
     pub(crate) fn queues(&self) -> impl Iterator<Item = (&Room, Steady)> {
         let joined = self.rooms.iter().map(|(room, state)| (room, &state.order.ledger));
         let parked = self.store().into_iter().flat_map(|store| store.parked.iter());
         joined.chain(parked).filter_map(|(room, ledger)| Some((room, ledger.queued_since?)))
     }
 
-    /// The rooms that this node is not in, but in which it has lines that no member has.
+    /// Returns the rooms that this node is not in, but in which it has lines that no member has.
     pub(crate) fn parked_queues(&self) -> impl Iterator<Item = &Room> {
         let parked = self.store().into_iter().flat_map(|store| store.parked.iter());
         parked.filter(|(_, ledger)| ledger.queued > 0).map(|(room, _)| room)
     }
 
-    /// Notes how far this node has come in a neighbour's ledger. Returns whether the neighbour was sent all that it wants.
+    /// Records how far an exchange has read a neighbour's ledger, and clears the queue if the neighbour now
+    /// has the queued lines. Returns whether the neighbour was sent all that it wants.
     pub(crate) fn note_compared(
         &mut self,
         ended: &Ended,
@@ -243,7 +257,8 @@ impl RoomLog {
             // The checkpoints were reset during the exchange, so its checkpoint is outdated.
             Some(_) if ended.began <= state.rewound => {}
             Some(outcome) => {
-                // If the exchange brought nothing new, the next one goes on after its latest timestamp, `latest_old`.
+                // If the exchange brought nothing new, the next one continues after its latest timestamp,
+                // `latest_old`.
                 let after = latest_old.filter(|_| outcome.has_more).unwrap_or(before.after);
                 ledger
                     .set_checkpoint(&ended.peer, outcome.checkpoint.or(Some(Checkpoint { after, ..before })));
@@ -270,8 +285,8 @@ impl RoomLog {
         has_served
     }
 
-    /// Requests a search for stray edits of this node's line at a shown time. The ledger notes the request, so it outlasts a
-    /// crash.
+    /// Requests a search for the *stray edits* of this node's line at a shown time: edits that its deletion
+    /// has missed. The ledger records the request, so it outlasts a crash.
     pub(crate) fn suspect_stray_edits(&mut self, room: &Room, time_ms: u64) {
         self.events.push_back(LogEvent::MayHaveStrayEdits { room: room.clone(), time_ms });
         if let Some(state) = self.rooms.get_mut(room) {
@@ -280,13 +295,14 @@ impl RoomLog {
         }
     }
 
-    /// No search for stray edits is left.
+    /// Records that no search for stray edits is left.
     pub(crate) fn on_searched(&mut self) {
         self.rooms.values_mut().for_each(|state| state.order.ledger.unsearched_ms = None);
     }
 
-    /// This node leaves a room: readers without a cursor get the held posts, and a gap for the missing lines. Followers get
-    /// neither, so their cursors stay before the holes.
+    /// Empties the ordering stage of a room that this node is leaving. Readers without a cursor get the held
+    /// posts, and a gap for the missing lines. Readers with a cursor get neither, so their cursors stay
+    /// before the missing lines.
     pub(crate) fn end_order(&mut self, room: &Room, clocks: &Clocks) {
         if let Some(state) = self.rooms.get_mut(room) {
             state.is_ending = true;
@@ -295,7 +311,8 @@ impl RoomLog {
         }
     }
 
-    /// This node has left a room. The history is kept only if it is on disk and the node was more than a visitor.
+    /// Removes the state of a room that this node has left. The history is kept only if it is on disk and the
+    /// node was more than a visitor.
     pub(crate) fn on_left(&mut self, room: &Room, now: Instant) {
         debug_assert!(self.is_drained(), "readers get a room's last posts before it is left");
         let Some(left) = self.rooms.remove(room) else { return };

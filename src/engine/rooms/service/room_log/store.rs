@@ -1,4 +1,8 @@
-//! The log on disk: what a start finds there, and when a message counts as stored.
+//! The part of `RoomLog` that works with the history on disk: it loads what a start finds there, commits
+//! changes, and delays answers and acknowledgements until their messages are stored.
+//!
+//! The `Archive` passes writes and queries to the database's thread. A room's *ledger* records which lines
+//! have arrived, and is *parked* while this node is not in the room.
 
 use std::{io, path::Path, time::Instant};
 
@@ -44,10 +48,10 @@ use crate::{
     net::gossip::{Router, TopicId, message_id},
 };
 
-/// What only a node with a history on disk has.
+/// The state that only a node with a history on disk has.
 pub(super) struct Store {
     pub(super) archive: Archive<(Room, Query, Asker), Waiter>,
-    /// Bytes that the database may take. `None`: the database could not be opened.
+    /// Maximum size of the database in bytes, or `None` if the database could not be opened.
     pub(super) bytes: Option<u64>,
     /// See [`RoomLog::missing_disk`].
     pub(super) missing: Option<(Sender<()>, Receiver<()>)>,
@@ -57,31 +61,32 @@ pub(super) struct Store {
     pub(super) parked: FlatMap<Room, Ledger>,
     /// For each room that the node has not joined since its start: the messages without an offset, and those with large values.
     unopened: FlatMap<Room, [Vec<Entry>; 2]>,
-    /// Joined rooms whose stored messages readers have yet to hear of, each with the length of its log at the join.
-    /// The flag tells that the database has come only after the join.
+    /// Joined rooms whose stored messages the readers have yet to get, each with the length of its log at the
+    /// join. The flag is set if the database became available only after the join.
     pub(super) restored: Vec<(Room, u64, bool)>,
     /// The stored retained values of rooms whose keys may come back.
     keyless: FlatMap<Room, Vec<Entry>>,
-    /// The authors whose messages are unwanted.
+    /// The authors that the operator has denied.
     denied: Vec<PeerId>,
     /// The rooms whose chat does not expire.
     pub(super) conversations: Vec<Room>,
-    /// When messages first expire after this start of the node. `None`: that has happened.
+    /// When messages first expire after this start of the node, or `None` once that has happened.
     first_expiry: Option<Instant>,
-    /// Replacements that are not committed yet. The memory may not have their lines.
+    /// New versions of lines that are not committed yet. The lines themselves may not be in memory.
     replacements: Vec<(Room, Entry)>,
     /// The replacements within imported corrections, which an older version has not applied.
     imported: Vec<(Room, Vec<u8>)>,
 }
 
-/// What is passed on when the messages so far are stored.
+/// A reply that waits until all messages so far are stored.
 pub(super) enum Waiter {
+    /// The answer for a client.
     Answer(Sender<Result<Answer, Refusal>>, Box<Result<Answer, Refusal>>),
     /// An acknowledgement for an author that only sends.
     Acknowledgement(PeerId, TopicId, Spans),
 }
 
-/// What the disk has had of a room that was just joined.
+/// The stored data of a room that was just joined, as far as other parts need it.
 #[derive(Default)]
 pub(crate) struct Restored {
     /// The offset from which clients that want all history get its messages, at the first join since the start.
@@ -93,7 +98,8 @@ pub(crate) struct Restored {
 }
 
 impl Store {
-    /// Opens the database, and fills the history with the retained values. Returns the steady time, too.
+    /// Opens the database, and fills the history with the retained values. Also returns the steady time of
+    /// the latest commit.
     pub(super) fn open(
         dir: &Path,
         settings: &Settings<'_>,
@@ -139,8 +145,9 @@ impl Store {
         (store, opened.steady)
     }
 
-    /// Parks a stored room, and fills the history with its retained values. What the node has of the room follows behind.
-    /// `joined`: the ledger with which the node has been in the room while the disk was away.
+    /// Parks a stored room, and fills the history with its retained values. The messages that the node
+    /// already has of the room follow behind the stored ones. `joined` is the ledger with which the node has
+    /// been in the room while the disk was away.
     pub(super) fn load(
         &mut self,
         stored: StoredRoom,
@@ -182,10 +189,11 @@ impl Store {
                 _ => {}
             }
         }
-        // What a smaller `--keep-bytes` has no room for stays on the disk.
+        // Values that do not fit into a smaller `--keep-bytes` stay on the disk.
         history.released.clear();
     }
 
+    /// Sets the denied authors, and has the disk forget their messages in all rooms.
     pub(super) fn deny(&mut self, authors: &[PeerId], now: Instant) {
         self.denied = authors.into();
         for room in self.archive.rooms() {
@@ -210,11 +218,12 @@ impl Store {
         }
     }
 
+    /// Whether the disk has the history of a public room of this name, which this node is not in.
     pub(super) fn has_public(&self, room: &Room) -> bool {
         self.parked.get(room).is_some_and(|ledger| ledger.is_public)
     }
 
-    /// This node joins a room. Returns its ledger, if the disk has one.
+    /// Handles the joining of a room. Returns the room's ledger, if the disk has one.
     pub(super) fn on_joined(&mut self, room: &Room, is_private: bool, now: Instant) -> Option<Ledger> {
         let ledger = self.parked.remove(room);
         if ledger.is_none()
@@ -229,12 +238,13 @@ impl Store {
         ledger
     }
 
-    /// This node is no longer in a room, but keeps what it has.
+    /// Keeps the ledger of a room that this node has left.
     pub(super) fn park(&mut self, room: &Room, mut ledger: Ledger) {
         ledger.is_ending = false;
         self.parked.insert(room.clone(), ledger);
     }
 
+    /// Deletes all that is stored of a room.
     pub(super) fn forget(&mut self, room: &Room, now: Instant) {
         self.parked.remove(room);
         self.unopened.remove(room);
@@ -251,6 +261,7 @@ impl Store {
             .min()
     }
 
+    /// Passes a room's pending writes and its ledger to the database.
     pub(super) fn flush(&mut self, room: &Room, joined: &FlatMap<Room, Box<LoggedRoom>>) {
         let ledger = joined.get(room).map(|state| &state.order.ledger).or(self.parked.get(room));
         self.archive.flush(room, ledger);
@@ -272,12 +283,13 @@ impl RoomLog {
         self.store().is_some_and(|store| store.is_cut)
     }
 
-    /// Whether the disk is so far behind that the node takes no more messages.
+    /// Whether the disk is so far behind that the node accepts no more messages.
     pub(crate) fn is_behind(&self) -> bool {
         self.store().is_some_and(|store| store.archive.is_behind())
     }
 
-    /// Answers a client when its messages are stored, as far as this node promises that.
+    /// Answers a client once its messages are stored, or at once if this node does not promise to store them
+    /// first.
     pub(crate) fn answer_sent(
         &mut self,
         to: Option<Sender<Result<Answer, Refusal>>>,
@@ -291,7 +303,8 @@ impl RoomLog {
         }
     }
 
-    /// Tells an author that only sends which of its lines this node has, once they are stored as far as the node promises.
+    /// Acknowledges the lines that this node has of an author that only sends. The acknowledgement waits
+    /// until the lines are stored, if this node promises that.
     pub(crate) fn acknowledge_when_stored(
         &mut self,
         room: &Room,
@@ -307,12 +320,13 @@ impl RoomLog {
         }
     }
 
-    /// Something depends on the readings whose commit was deferred, or this node may be unable to fetch them again.
+    /// Stops deferring the commit of small values. Call it when something depends on those values, or when
+    /// this node may be unable to fetch them again.
     pub(crate) fn hurry_commit(&mut self) {
         self.store_mut().into_iter().for_each(|store| store.archive.hurry());
     }
 
-    /// Waits until the disk has done something, which the next [`Self::poll_store`] takes.
+    /// Waits until the disk has a result for the next [`Self::poll_store`].
     pub(crate) async fn disk_done(&mut self) {
         let done = self.store.next(async |store| match store {
             Some(store) => store.archive.next(Instant::now).await,
@@ -321,6 +335,7 @@ impl RoomLog {
         done.await;
     }
 
+    /// Handles the disk's results, commits if that is due, and makes gossip pause while the disk is behind.
     pub(crate) fn poll_store(&mut self, clocks: &Clocks, cx: &mut Context<'_>) {
         if !self.has_disk() {
             return self.history.released.clear();
@@ -334,8 +349,10 @@ impl RoomLog {
         cx.mesh.set_busy(self.is_behind());
     }
 
-    /// Writes what is not written yet, and waits for that.
+    /// Commits all unsaved changes, and waits for the disk.
     pub(crate) async fn save_history(&mut self, clocks: &Clocks) {
+        // The first pass completes the running writes and starts the last commit. The second pass waits for
+        // that commit.
         for is_before in [true, false] {
             let Some(Some(store)) = self.store.get_mut() else { return };
             store.archive.finish(clocks.now()).await;
@@ -357,19 +374,19 @@ impl RoomLog {
         self.store.with(|store| *store = None);
     }
 
-    /// Has the ledger of a room written with the next commit, and makes sure that one follows.
+    /// Marks a room's ledger for the next commit, and makes sure that a commit follows.
     pub(super) fn touch(&mut self, room: &Room, now: Instant) {
         if let Some(store) = self.store_mut() {
             store.archive.touch(room, now + store.archive.delay());
         }
     }
 
-    /// Has the ledger of a room committed by a time, even with `--sync lazy`.
+    /// Schedules a commit of a room's ledger no later than `at`, even with `--sync lazy`.
     pub(crate) fn commit_ledger(&mut self, room: &Room, at: Instant) {
         self.store_mut().into_iter().for_each(|store| store.archive.touch(room, at));
     }
 
-    /// The same at once. The receiver gets the result.
+    /// Commits a room's ledger at once. The receiver gets the result.
     pub(crate) fn store_ledger(&mut self, room: &Room, now: Instant) -> Receiver<Result<Answer, Refusal>> {
         let (sender, receiver) = async_channel::bounded(1);
         self.commit_ledger(room, now);
@@ -380,7 +397,8 @@ impl RoomLog {
         receiver
     }
 
-    /// Posts the stored messages without an offset, of the next room that was just joined.
+    /// Restores the next room that was just joined: its stored messages without an offset go to the ordering
+    /// stage. Returns the room, and the stored data that other parts need.
     pub(crate) fn restore_next(&mut self, privacy: &Privacy, clocks: &Clocks) -> Option<(Room, Restored)> {
         let ((ref room, length, is_late), mut restored) =
             (self.store_mut()?.restored.pop()?, Restored::default());
@@ -400,7 +418,7 @@ impl RoomLog {
             .collect();
         if let Some([stored, large]) = self.store_mut().and_then(|store| store.unopened.remove(room)) {
             restored.large = large;
-            // About as many as a history in memory would have.
+            // Replay about as many messages as a history in memory would have.
             let share = self.keep().bytes as f64 / self.reach(room).bytes.max(1) as f64;
             restored.replay_from =
                 (!is_late).then_some(length.saturating_sub((length as f64 * share) as u64));
@@ -411,7 +429,7 @@ impl RoomLog {
             waiting = stored;
         }
         if is_late {
-            // Readers have had the retained values without those of the disk.
+            // Readers have so far got only the retained values in memory, and not the ones on the disk.
             let is_stored =
                 |entry: &&Entry| matches!(entry.offset, Some((offset, Origin::Earlier)) if offset <= length);
             for entry in Vec::from_iter(self.history.retained(room).filter(is_stored).cloned()) {
@@ -432,6 +450,8 @@ impl RoomLog {
         Some((room.clone(), restored))
     }
 
+    /// Handles the answers and the finished commits that the disk reports. Without `mesh`, acknowledgements
+    /// are dropped.
     fn take_news(&mut self, mut mesh: Option<&mut Router>) {
         while let Some(news) = self.store_mut().and_then(|store| store.archive.next_news()) {
             match (news, &mut mesh) {
@@ -449,7 +469,7 @@ impl RoomLog {
         }
     }
 
-    /// Commits if a commit is due. `is_last`: the node ends, which makes one due.
+    /// Commits if a commit is due. `is_last` is set at shutdown, which makes a commit due.
     fn commit(&mut self, is_last: bool, clocks: &Clocks) {
         let steady = clocks.steady();
         let now = clocks.now();
@@ -459,7 +479,8 @@ impl RoomLog {
         store.replacements.retain(|(_, entry)| entry.arrived >= archive.committed);
         archive.retry(false, now);
         if archive.resume(now) {
-            // Memory may also have messages from the files of 0.3.
+            // The disk works again, so write what only the memory has. That may include messages from the
+            // files of 0.3.
             let has_had_data = archive.has_had_data;
             for room in archive.rooms() {
                 let since = archive.committed;
@@ -499,14 +520,14 @@ impl RoomLog {
         self.store.get_mut()?.as_deref_mut()
     }
 
-    /// The store, if messages are acknowledged only when it has them.
+    /// Returns the store, if messages are acknowledged only when it has them.
     #[inline(always)]
     fn synced_store(&mut self) -> Option<&mut Store> {
         self.store_mut().filter(|store| !store.archive.keep.is_lazy)
     }
 
-    /// Tells the user that lines below a [floor](Ledger::floor) are left out, since some of them may never have been here.
-    /// That is no fault of a node without a disk, which remembers only recent lines.
+    /// Reports as a fault that lines below a [floor](Ledger::floor) are left out, since this node may never
+    /// have had some of them. That is no fault at a node without a disk, which remembers only recent lines.
     pub(crate) fn report_floor(&self, room: &Room) {
         if !self.has_disk() {
             return;
@@ -518,7 +539,8 @@ impl RoomLog {
     }
 }
 
-/// Without a database, as on a disk that is full or read-only, memory takes the files of 0.2 and 0.3.
+/// Loads the history files of 0.2 and 0.3 into memory. This is for a node without a database, as on a disk
+/// that is full or read-only.
 fn read_unimported(
     dir: &Path,
     privacy: &Privacy,
@@ -526,7 +548,7 @@ fn read_unimported(
     history: &mut History,
     faults: &FaultList,
 ) {
-    // The database's fault tells of a directory that cannot be read.
+    // An unreadable directory is already reported by the database's fault.
     for number in disk::own_files(dir, faults).unwrap_or_default() {
         disk::decode(&disk::read(&disk::path(dir, number), faults).unwrap_or_default(), &mut |room, data| {
             if let Import::Message(entry, author, _) = describe(privacy, &room, data, &mut |_| {})
@@ -541,7 +563,8 @@ fn read_unimported(
     }
 }
 
-/// What the history has to know of a stored message. `carried` gets the replacements of a correction.
+/// Decodes a stored message into what the history needs to know of it. `carried` gets the replacements that a
+/// correction carries.
 fn describe(privacy: &Privacy, room: &Room, data: &[u8], carried: &mut dyn FnMut(&[u8])) -> Import {
     let id = message_id(data);
     if let Ok((message, _)) = privacy.read(room, data, Source::Memory) {
@@ -563,7 +586,8 @@ fn describe(privacy: &Privacy, room: &Room, data: &[u8], carried: &mut dyn FnMut
     }
 }
 
-/// The room and the author of a stored message. A public one names its room, and a private one opens with its room's key only.
+/// Returns the room and the author of a stored message. A public message names its room, and a private
+/// message opens only with its room's key.
 fn identify(privacy: &Privacy, data: &[u8]) -> Option<(Room, PeerId)> {
     let public = envelope::read(data).ok().map(|message| message.trust().room);
     public
