@@ -1,5 +1,10 @@
-//! The rooms' side of the link between a hub and a leaf. Each end reads lines from its own log, and the other end publishes
-//! them as its own. `engine/leaves.rs` decides who is at the other end, and when lines cross.
+//! The rooms' side of the link between a hub and a leaf. A *leaf* is a device that reaches a room only
+//! through one member, its *hub*. Each end reads lines from its own log, and the other end publishes them as
+//! its own. `engine/leaves.rs` decides who is at the other end, and when lines cross.
+//!
+//! An *offset* is a position in this node's log, and a *mark* is an offset with the ID of its log. A
+//! [`Crossing`] has this node's positions towards one far end. A *scope* is the beginning of a subject, such
+//! as `all` or `to/NAME`, and a *command* is a line that goes from the hub to a leaf.
 
 mod index;
 mod outbound;
@@ -47,7 +52,7 @@ pub(crate) struct FarEnd {
     scopes: Vec<u32>,
 }
 
-/// What a link borrows of the rooms.
+/// The parts of the rooms that a link borrows.
 pub(crate) struct Bridge<'a> {
     pub(super) shared: &'a mut Shared,
     pub(super) sending: &'a mut Sending,
@@ -55,6 +60,7 @@ pub(crate) struct Bridge<'a> {
 }
 
 impl FarEnd {
+    /// Describes a leaf of this node.
     pub(crate) fn leaf(room: Room, peer: Author, name: &str) -> Self {
         FarEnd {
             room,
@@ -64,6 +70,7 @@ impl FarEnd {
         }
     }
 
+    /// Describes the hub of this node, which is the leaf `own_name`.
     pub(crate) fn hub(room: Room, own_name: &str) -> Self {
         FarEnd { room, peer: Crossing::HUB, name: own_name.into(), scopes: vec![scope_hash(own_name)] }
     }
@@ -72,12 +79,12 @@ impl FarEnd {
         self.peer == Crossing::HUB
     }
 
-    /// Whether a subject goes down to the leaf.
+    /// Whether the hub sends the lines of a subject to the leaf.
     pub(crate) fn is_for_leaf(&self, subject: &str) -> bool {
         leaf::scope(subject) == leaf::ALL || leaf::scope(subject).strip_prefix("to/") == Some(&self.name)
     }
 
-    /// The subject under which a line of the log is sent, if the line is for the far end.
+    /// Returns the subject under which a line of the log is sent, if the line is for the far end.
     fn subject_on_wire<'s>(&self, subject: &'s str) -> Option<&'s str> {
         match self.is_hub() {
             // Lines from before the enrolment may have an earlier nickname.
@@ -86,7 +93,7 @@ impl FarEnd {
         }
     }
 
-    /// The subject under which a received line is published, if the far end may send it.
+    /// Returns the subject under which a received line is published, if the far end may send it.
     pub(crate) fn subject_in_room(&self, on_wire: &str) -> Option<String> {
         match self.is_hub() {
             true => self.is_for_leaf(on_wire).then(|| on_wire.into()),
@@ -94,7 +101,7 @@ impl FarEnd {
         }
     }
 
-    /// The subject of the line that stands for lines of the far end which are lost.
+    /// Returns the subject of the line that stands for lost lines of the far end.
     pub(crate) fn gap_subject(&self) -> String {
         format!(
             "{}/{}",
@@ -105,12 +112,12 @@ impl FarEnd {
 }
 
 impl Bridge<'_> {
-    /// The time in milliseconds since 1970.
+    /// Returns the time in milliseconds since 1970.
     pub(crate) fn time_ms(&self) -> u64 {
         self.shared.clocks.time().ms()
     }
 
-    /// The time of a clock that nobody can set, and that also runs while the machine sleeps.
+    /// Returns the time of a clock that nobody can set, and that also runs while the machine sleeps.
     pub(crate) fn steady(&self) -> Steady {
         self.shared.clocks.steady()
     }
@@ -120,12 +127,14 @@ impl Bridge<'_> {
         self.outbound.prefixes.track(room, self.shared);
     }
 
-    /// Whether members publish under a prefix that looks like a name. `None`: the history is still being searched.
+    /// Returns whether members publish under a prefix that looks like `name`, or `None` while the history is
+    /// being searched.
     pub(crate) fn is_prefix_used(&mut self, room: &Room, name: &str) -> Option<bool> {
         self.outbound.prefixes.is_used(room, name, self.shared)
     }
 
-    /// Why no line can cross for a room now.
+    /// Returns why no line can cross for a room now. If the link waits for a first commit, that commit is
+    /// started.
     pub(crate) fn obstacle(&mut self, room: &Room) -> Option<&'static str> {
         let Shared { membership, log, clocks, .. } = &*self.shared;
         if membership.subscription(room).is_none()
@@ -147,16 +156,19 @@ impl Bridge<'_> {
         self.shared.check_queue(room).err().or(is_unstored.then_some("the node waits for its history's disk"))
     }
 
+    /// Returns the ledger of a joined room, which stores the positions towards all far ends.
     pub(crate) fn ledger(&self, room: &Room) -> Option<&Ledger> {
         Some(&self.shared.log.logged(room)?.order.ledger)
     }
 
-    /// The positions towards a far end. Changes are stored with the next commit, and cause none.
+    /// Returns the positions towards a far end. Changes to them are stored with the next commit, but do not
+    /// cause a commit.
     pub(crate) fn crossing(&mut self, far: &FarEnd) -> Option<&mut Crossing> {
         self.shared.log.ledger_mut(&far.room)?.crossings.get_mut(far.peer)
     }
 
-    /// Begins to keep positions towards a far end, unless there are some. A leaf is owed the commands from now on.
+    /// Begins to keep positions towards a far end, unless they exist already. A leaf is owed the commands
+    /// from now on.
     pub(crate) fn open(&mut self, far: &FarEnd) -> Option<&mut Crossing> {
         let room = &far.room;
         if self.ledger(room)?.crossings.all.is_empty() {
@@ -183,7 +195,7 @@ impl Bridge<'_> {
         self.crossing(far)
     }
 
-    /// Like [`Self::open`], for a leaf that is enrolled but may not call for a long time.
+    /// Like [`Self::open`], for a leaf that is enrolled but may not connect for a long time.
     pub(crate) fn open_in_advance(&mut self, far: &FarEnd) -> Option<&mut Crossing> {
         let crossings = &self.ledger(&far.room)?.crossings;
         let is_new = crossings.get(far.peer).is_none();
@@ -210,7 +222,7 @@ impl Bridge<'_> {
             .for_each(|ledger| ledger.crossings.all.retain(|crossing| crossing.peer != peer));
     }
 
-    /// The offset at which to go on for a far end that has stored the lines up to a mark.
+    /// Returns the offset at which to continue for a far end that has stored the lines up to a mark.
     pub(crate) fn resume(&self, far: &FarEnd, mark: Mark) -> Option<u64> {
         let ledger = self.ledger(&far.room)?;
         let Crossing { first, passed, .. } = *ledger.crossings.get(far.peer)?;
@@ -225,8 +237,9 @@ impl Bridge<'_> {
         Some(offset.max(first))
     }
 
-    /// Whether lines for a far end may have been lost with another history or hub, with a run of a leaf, or by a restore.
-    /// Returns the value that [`Crossing::cut_run`] gets when the far end has stored the gap.
+    /// Checks whether lines for a far end may have been lost: with another history or hub, with a crashed run
+    /// of a leaf, or by a restore. If so, returns the value that [`Crossing::cut_run`] gets when the far end
+    /// has stored the gap.
     pub(crate) fn owed_gap(&mut self, far: &FarEnd, mark: Mark) -> Option<u64> {
         let ledger = self.ledger(&far.room)?;
         let is_foreign = is_foreign(mark, ledger);
@@ -240,8 +253,10 @@ impl Bridge<'_> {
         (is_foreign || cut != 0 && cut != crossing.cut_run).then_some(cut)
     }
 
-    /// The offset up to which lines may be sent. A line that a crash takes from the log can come back at another offset, and
-    /// would then cross twice. Only a leaf's own lines never come back, so a leaf that does not sync need not wait.
+    /// Returns the offset up to which lines may be sent. `is_leaf` is set if this node is the leaf.
+    ///
+    /// A line that a crash removes from the log can come back at another offset, and would then cross twice.
+    /// Only a leaf's own lines never come back, so a leaf that does not sync need not wait for the disk.
     pub(crate) fn end(&self, room: &Room, is_leaf: bool) -> u64 {
         let log = &self.shared.log;
         match is_leaf && (!log.is_synced() || log.has_failed()) {
@@ -250,13 +265,14 @@ impl Bridge<'_> {
         }
     }
 
-    /// Takes one step through the log, and adds the lines that are for the far end.
+    /// Reads one step of the log from `offset` on, and adds the lines that are for the far end to `lines`.
     pub(crate) fn read(&mut self, far: &FarEnd, offset: u64, lines: &mut VecDeque<BridgedLine>) -> Read {
         let end = self.end(&far.room, far.is_hub());
         if offset < end { self.outbound.read(far, offset..end, lines, self.shared) } else { Read::End }
     }
 
-    /// Returns the offset behind the next `count` commands for a leaf, or behind all that may be sent now.
+    /// Returns the offset after the next `count` commands for a leaf, or after all commands that may be sent
+    /// now.
     pub(crate) fn skip_commands(&self, far: &FarEnd, mut offset: u64, count: usize) -> u64 {
         let end = self.end(&far.room, false);
         for _ in 0..count {
@@ -268,7 +284,8 @@ impl Bridge<'_> {
         offset
     }
 
-    /// Adds the first of the retained values at some offsets that are for one leaf alone. Returns the offset at which to go on.
+    /// Adds to `lines` the first retained values within `offsets` that are for this leaf alone. Returns the
+    /// offset at which to continue.
     pub(crate) fn read_own_values(
         &self,
         far: &FarEnd,
@@ -279,7 +296,7 @@ impl Bridge<'_> {
         self.outbound.read_retained(&own, offsets, lines, self.shared)
     }
 
-    /// The retained large values that a leaf lacks, and that it has room for now.
+    /// Returns the retained large values that a leaf lacks, and that have at most `largest` bytes.
     pub(crate) fn missed_values(&self, far: &FarEnd, missed: &[u64], largest: u64) -> Vec<BridgedLine> {
         let lines = missed.iter().filter_map(|end| self.outbound.retained_line(far, *end, self.shared));
         lines
@@ -297,7 +314,7 @@ impl Bridge<'_> {
         self.outbound.is_asking() && !self.shared.log.has_answer()
     }
 
-    /// The far end has stored its lines up to an offset.
+    /// Records that the far end has stored its lines up to an offset.
     pub(crate) fn pass(&mut self, far: &FarEnd, offset: u64) -> Option<()> {
         let due = self.outbound.next_wanted(far, offset, self.shared);
         let ledger = self.shared.log.ledger_mut(&far.room)?;
@@ -316,7 +333,7 @@ impl Bridge<'_> {
         Some(())
     }
 
-    /// The subjects of the retained values below a leaf's name, with their bytes.
+    /// Returns the subjects of the retained values under a leaf's name, each with its size in bytes.
     pub(crate) fn retained_of(&mut self, far: &FarEnd) -> Vec<(u64, usize)> {
         let length = self.ledger(&far.room).map_or(0, |ledger| ledger.counts.length);
         self.outbound
@@ -330,7 +347,8 @@ impl Bridge<'_> {
         !self.sending.is_blocked(self.shared) && !self.shared.log.has_failed()
     }
 
-    /// Stores received lines together with their senders' marks, and then publishes them. [`Self::take_outcome`] follows.
+    /// Stores received lines together with their senders' marks, and then publishes them.
+    /// [`Self::take_outcome`] returns the result.
     pub(crate) fn stage(&mut self, room: &Room, lines: &[Arrival], marks: Vec<Progress>) {
         self.sending.stage(room, lines, marks, self.shared);
     }
@@ -339,12 +357,13 @@ impl Bridge<'_> {
         self.sending.take_outcome()
     }
 
+    /// Schedules a commit of a room's ledger, with a delay so that the changes of many leaves share it.
     fn store_soon(&mut self, room: &Room) {
         self.shared.log.commit_ledger(room, self.shared.clocks.now() + limits::CROSSINGS_SAVE);
     }
 }
 
-/// Whether a mark belongs to another history than that of a ledger.
+/// Whether a mark belongs to another history than the ledger does.
 fn is_foreign(mark: Mark, ledger: &Ledger) -> bool {
     mark.log != 0 && mark.log >> 32 != ledger.id >> 32
 }

@@ -1,37 +1,42 @@
-//! A line between a hub and a leaf. It has no signature, since the connection proves its sender. Pure.
+//! The wire format of one message between a hub and a leaf. A *leaf* is a device that reaches a room only
+//! through one member, its *hub*. `bridge.rs` reads such lines from the log, and `sending/staging.rs`
+//! publishes them at the other end. A line has no signature, since the connection proves its sender.
 
 use crate::{
     base::model::{Data, large::reference_in, leaf},
     engine::rooms::series::Value,
 };
 
-/// Bytes that a line costs beside its subject and value: about what it takes in memory.
+/// Bytes that a line costs besides its subject and payload: about what it takes in memory.
 const LINE_BYTES: usize = 32;
 
-/// Bytes that a line with an envelope of its own costs beside them: the smallest frame of a private room.
+/// Bytes that a line costs instead if it needs an envelope of its own: the smallest frame of a private room.
 const SINGLE_BYTES: usize = 512;
 
+/// A message, or a gap, on the link between a hub and a leaf.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct BridgedLine {
-    /// On its way up, the subject lacks the leaf's name, so a leaf cannot even spell the subject of another.
+    /// The subject. On the way to the hub it lacks the leaf's name, so a leaf cannot even spell another
+    /// leaf's subject.
     #[prost(string, tag = "1")]
     pub(crate) subject: String,
     #[prost(bytes = "vec", tag = "2")]
     pub(crate) bytes: Vec<u8>,
-    /// The offset in the sender's log from which to go on after this line.
+    /// The offset in the sender's log at which to continue after this line.
     #[prost(uint64, tag = "3")]
     pub(crate) end: u64,
-    /// How long ago the line was said.
+    /// How long ago the line was written.
     #[prost(uint64, tag = "4")]
     pub(crate) age_ms: u64,
     #[prost(bool, tag = "5")]
     pub(crate) is_retained: bool,
-    /// MQTT's quality of service, unless it is 1, and MQTT's properties.
+    /// MQTT's quality of service, or `None` for 1.
     #[prost(uint32, optional, tag = "6")]
     pub(crate) qos: Option<u32>,
+    /// MQTT's properties.
     #[prost(bytes = "vec", tag = "7")]
     pub(crate) properties: Vec<u8>,
-    /// The line stands for so many lost ones, or for an unknown number if that is 0.
+    /// If set, the line is a gap that stands for this many lost lines, or for an unknown number if this is 0.
     #[prost(uint32, optional, tag = "8")]
     pub(crate) lost: Option<u32>,
     /// The reference to a large value, in place of the bytes.
@@ -43,11 +48,12 @@ pub(crate) struct BridgedLine {
 }
 
 impl BridgedLine {
+    /// Creates the line that stands for `lost` lost lines before the offset `end`.
     pub(crate) fn gap(lost: u32, end: u64) -> Self {
         BridgedLine { lost: Some(lost), end, ..Self::default() }
     }
 
-    /// One of the values of `data`.
+    /// Creates the line for one of the values of `data`.
     pub(super) fn of(value: Value<'_>, data: &Data) -> Self {
         let (bytes, large) = match reference_in(value.bytes) {
             Some(large) => (Vec::new(), large.into()),
@@ -78,12 +84,13 @@ impl BridgedLine {
         self.qos == Some(0) && !self.is_retained && self.lost.is_none()
     }
 
-    /// Returns whether the line is a message that waits for a leaf, and that a board which replaces the leaf would not get.
+    /// Whether the line is a message that waits for a leaf, and that a device which replaces the leaf would
+    /// not get.
     pub(crate) fn is_queued_command(&self) -> bool {
         self.qos != Some(0) && !self.is_retained && self.lost.is_none()
     }
 
-    /// Whether the line is too old to go down to a leaf.
+    /// Whether the line is too old to be sent to a leaf.
     pub(crate) fn is_stale(&self) -> bool {
         self.is_perishable() && u128::from(self.age_ms) >= leaf::COMMAND_LIFETIME.as_millis()
     }
@@ -93,7 +100,7 @@ impl BridgedLine {
         self.is_retained || self.lost.is_some() || !self.large.is_empty()
     }
 
-    /// What the line counts against windows and rates. Unit: bytes.
+    /// Returns the bytes that the line counts against windows and rate limits.
     pub(crate) fn cost(&self) -> usize {
         self.value().size() + self.large.len() + if self.is_single() { SINGLE_BYTES } else { LINE_BYTES }
     }

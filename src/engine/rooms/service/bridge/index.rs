@@ -1,4 +1,8 @@
-//! Where a room's log has something for a leaf, so that a hub need not read the readings of all leaves for each. Pure.
+//! Indexes where a room's log has lines for each leaf, so that a hub need not read the messages of all leaves
+//! for each leaf. `Outbound` keeps one index for each room. It does no I/O.
+//!
+//! A *command* is a line for leaves. Its *scope* is the hash of the subject's beginning, such as `all` or
+//! `to/NAME`, and its *offset* is its position in the log.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,14 +18,17 @@ use crate::{
     engine::rooms::limits,
 };
 
-/// The shortest delay of a command that is noted. Shorter delays are ordinary, and hardly change whether it is stale.
+/// The shortest delay of a command that is recorded. Shorter delays are ordinary, and hardly change whether a
+/// command is stale.
 const LEAST_DELAY: Duration = Duration::from_secs(1);
 
+/// The commands and the retained values of one room's log, by scope.
 #[derive(Default)]
 pub(super) struct Index {
     /// The ID of the ledger whose offsets these are.
     pub(super) log: u64,
-    /// `commands` is complete from this offset on. Before it, the log has to be read entry by entry.
+    /// The offset from which on `commands` is complete. Before this offset, the log has to be read entry by
+    /// entry.
     from: u64,
     /// The number of lines of each envelope with commands, by scope and first offset.
     commands: BTreeMap<(u32, u64), u32>,
@@ -40,6 +47,7 @@ impl Index {
         Index { log, from, ..Index::default() }
     }
 
+    /// Adds an envelope with commands. A full index forgets the older half of the offsets that it covers.
     pub(super) fn add_command(&mut self, scope: u32, offset: u64, lines: u32) {
         while self.commands.len() >= limits::INDEXED_COMMANDS && self.from < offset {
             self.from += (offset - self.from).div_ceil(2);
@@ -48,7 +56,7 @@ impl Index {
         self.commands.insert((scope, offset), lines);
     }
 
-    /// The first offset at or after `offset` that may have a command of a scope.
+    /// Returns the first offset at or after `offset` that may have a command of a scope.
     pub(super) fn next_command(&self, scope: u32, offset: u64) -> Option<u64> {
         let before = self.commands.range((scope, 0)..=(scope, offset)).next_back();
         if offset < self.from || before.is_some_and(|((_, first), lines)| first + u64::from(*lines) > offset)
@@ -58,7 +66,8 @@ impl Index {
         self.commands.range((scope, offset)..=(scope, u64::MAX)).next().map(|((_, first), _)| *first)
     }
 
-    /// Notes that the command at an offset has arrived late. The note lasts until the command is stale anyway.
+    /// Records that the command at an offset has arrived late. The record lasts until the command is stale
+    /// anyway.
     pub(super) fn add_delay(&mut self, offset: u64, delay: Duration, now: Steady) {
         while let Some(oldest) = self.delays.first_entry()
             && now - oldest.get().0 >= millis(leaf::COMMAND_LIFETIME)
@@ -85,12 +94,12 @@ impl Index {
         }
     }
 
-    /// Notes a retained value. One without bytes is a deletion.
+    /// Records a retained value. A value without bytes is a deletion.
     pub(super) fn add_value(&mut self, scope: u32, subject: u64, bytes: usize) {
         self.values.insert((scope, subject), bytes as u32);
     }
 
-    /// Notes the offset of a retained value that this node sends to its far ends.
+    /// Records the offset of a retained value that this node sends to its far ends.
     pub(super) fn add_outgoing_value(&mut self, scope: u32, offset: u64, subject: u64) {
         self.outgoing.insert((scope, offset, subject));
     }
@@ -106,7 +115,7 @@ impl Index {
         values.map(|(_, offset, subject)| (*offset, *subject))
     }
 
-    /// The subjects of a scope's retained values, with their bytes.
+    /// Returns the subjects of a scope's retained values, each with its size in bytes.
     pub(super) fn values(&self, scope: u32) -> impl Iterator<Item = (u64, usize)> {
         self.values
             .range((scope, 0)..=(scope, u64::MAX))

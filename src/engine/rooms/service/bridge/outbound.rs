@@ -1,4 +1,6 @@
-//! Reads the lines that a hub sends to a leaf, or a leaf to its hub.
+//! Reads from the log the lines that a hub sends to a leaf, or a leaf to its hub, for `Bridge`. The other end
+//! of the link is the *far end*, and a line for leaves is a *command*. `Rooms` passes each appended post
+//! here, so that an index knows at which *offsets* of the log each leaf has commands.
 
 use std::{collections::VecDeque, ops::Range};
 
@@ -23,18 +25,21 @@ use crate::{
     },
 };
 
+/// The indexes and the page of the log from which lines for far ends are read.
 #[derive(Default)]
 pub(crate) struct Outbound {
-    /// One for each room that has crossings.
+    /// An index for each room that has a hub or leaves.
     indexes: FlatMap<Room, Index>,
-    /// All leaves share one page, since most often they wait for the same command.
+    /// The latest page. All leaves share one page, since most often they wait for the same command.
     page: Option<BridgePage>,
+    /// Whether the log has yet to answer the query for a page.
     is_asking: bool,
     pub(crate) prefixes: PrefixTracker,
 }
 
 /// All entries that a log has at some offsets.
 pub(crate) struct BridgePage {
+    /// The ID of the ledger whose offsets these are.
     log: u64,
     offsets: Range<u64>,
     entries: Vec<Entry>,
@@ -52,7 +57,8 @@ pub(crate) enum Read {
 }
 
 impl Outbound {
-    /// The index of a room, if it has crossings. A new one has the commands from `offset` on.
+    /// Returns the index of a room, if the room has a hub or leaves. A new index has the commands from
+    /// `offset` on.
     pub(super) fn index(&mut self, room: &Room, offset: u64, shared: &Shared) -> Option<&mut Index> {
         let ledger = &shared.log.logged(room)?.order.ledger;
         ledger.crossings.all.first()?;
@@ -70,7 +76,8 @@ impl Outbound {
         self.indexes.remove(room);
     }
 
-    /// Notes which leaves a new post is for, so that the commit of the post stores that, too.
+    /// Records which leaves a new post is for, so that the commit of the post stores that, too. `end` is the
+    /// offset just after the post.
     pub(crate) fn on_appended(
         &mut self,
         room: &Room,
@@ -114,7 +121,7 @@ impl Outbound {
         is_command.then(|| shared.log.commit_ledger(room, shared.clocks.now()))
     }
 
-    /// The first offset from `offset` on whose lines may be for the far end, retained or not.
+    /// Returns the first offset from `offset` on whose lines may be for the far end, retained or not.
     pub(super) fn next_wanted(&self, far: &FarEnd, offset: u64, shared: &Shared) -> Option<u64> {
         if far.is_hub() {
             return Some(offset);
@@ -124,7 +131,8 @@ impl Outbound {
         far.scopes.iter().filter_map(|scope| index.next_command(*scope, offset.max(due))).min()
     }
 
-    /// Adds the far end's lines at an offset to `lines`. Of the offsets that it skips, it takes only the retained values.
+    /// Adds the far end's lines at the start of `offsets` to `lines`. If the index shows no command there,
+    /// skips ahead, and adds only the retained values on the way.
     pub(super) fn read(
         &mut self,
         far: &FarEnd,
@@ -185,7 +193,8 @@ impl Outbound {
         Read::Until(end)
     }
 
-    /// If an entry is among late commands, returns how far a leaf can skip: to their end, its next retained value, or `limit`.
+    /// If an entry is among late commands, returns how far a leaf can skip: to the end of those commands, to
+    /// the leaf's next retained value, or to `limit`.
     fn end_of_late(&self, far: &FarEnd, entry: &Entry, limit: u64, shared: &Shared) -> Option<u64> {
         let Range { start, end } = entry.offsets();
         let last = shared.log.crossings(&far.room)?.late.as_ref()?.end_of_span(start)?;
@@ -194,7 +203,7 @@ impl Outbound {
         Some(retained.first().map_or(rest.end, |entry| entry.offsets().start))
     }
 
-    /// The line of a retained value that ends at an offset, unless another value has replaced it.
+    /// Returns the line of the retained value that ends at an offset, unless another value has replaced it.
     pub(super) fn retained_line(&self, far: &FarEnd, end: u64, shared: &Shared) -> Option<BridgedLine> {
         let entries = self.retained(far, end.checked_sub(1)?..end, shared);
         lines_of(far, entries.last()?, shared).pop()
@@ -220,7 +229,8 @@ impl Outbound {
         Some(end)
     }
 
-    /// The far end's retained values at the first of these offsets that has any. Only old values share an offset.
+    /// Returns the far end's retained values at the first of these offsets that has any. Only old values
+    /// share an offset.
     fn retained<'a>(&self, far: &FarEnd, offsets: Range<u64>, shared: &'a Shared) -> Vec<&'a Entry> {
         let Some(index) = self.indexes.get(&far.room) else { return Vec::new() };
         let mut found: Vec<&Entry> = Vec::new();
@@ -253,6 +263,7 @@ impl Outbound {
         self.is_asking
     }
 
+    /// Handles the log's answer to [`Self::ask`].
     pub(crate) fn on_page(&mut self, mut page: BridgePage, found: Found) {
         if let Some(last) = found.next.and(found.entries.last()) {
             page.offsets.end = last.offsets().end;
@@ -266,6 +277,7 @@ fn recall(room: &Room, entry: &Entry, shared: &Shared) -> Option<Post> {
     recall_post(&shared.membership.privacy().keys, room, entry, Origin::Earlier)
 }
 
+/// Adds a post to the index, if it is a retained value.
 fn add_value(index: &mut Index, room: &Room, post: &Post, shared: &Shared) {
     let data = post.message.as_ref().and_then(|message| message.content.data());
     let Some(data) = data.filter(|data| data.is_retained) else { return };
@@ -305,7 +317,7 @@ fn note_lateness(crossings: &mut Crossings, appended: &Appended, offset: u64) {
     }
 }
 
-/// Notes for how long a command with QoS 0 was on its way from its author to this hub.
+/// Records how long a command with QoS 0 was on its way from its author to this hub.
 fn note_delay(index: &mut Index, room: &Room, post: &Post, offset: u64, shared: &Shared) {
     let data = post.message.as_ref().and_then(|message| message.content.data());
     if data.is_some_and(|data| data.values().any(|value| value.qos == 0 && leaf::is_downward(value.subject)))
@@ -316,7 +328,7 @@ fn note_delay(index: &mut Index, room: &Room, post: &Post, offset: u64, shared: 
     }
 }
 
-/// The lines of an entry that are for the far end. A batch mixes subjects, so each line is checked.
+/// Returns the lines of an entry that are for the far end. A batch mixes subjects, so each line is checked.
 fn lines_of(far: &FarEnd, entry: &Entry, shared: &Shared) -> Vec<BridgedLine> {
     let mut lines = Vec::new();
     let first = entry.offsets().start;
@@ -324,7 +336,8 @@ fn lines_of(far: &FarEnd, entry: &Entry, shared: &Shared) -> Vec<BridgedLine> {
         .and_then(|post| post.message)
         .filter(|message| !message.content.is_chat());
     let Some(data) = message.as_ref().and_then(|message| message.content.data()) else { return lines };
-    // The far end has to end on the value that has won. A large value that was replaced may no longer have its body.
+    // The far end's final value has to be the value that has won. A large value that was replaced may no
+    // longer have its body.
     if data.is_retained
         && let Some(winner) = shared.log.history().standing(&far.room, entry.subject, &entry.id).winner_offset
         && (winner <= first || data.is_large())
@@ -344,7 +357,8 @@ fn lines_of(far: &FarEnd, entry: &Entry, shared: &Shared) -> Vec<BridgedLine> {
     lines
 }
 
-/// Only the wall clock has counted the time for which the node was off.
+/// Returns the age of an entry. For an entry from before a restart the wall clock counts too, since only that
+/// clock has run while the node was off.
 fn age_ms(entry: &Entry, shared: &Shared) -> u64 {
     let is_from_before = !entry.said.is_exact && Timestamp::from_ms(entry.shown_ms()).is_plausible();
     let by_wall = if is_from_before { shared.clocks.time().ms().saturating_sub(entry.shown_ms()) } else { 0 };

@@ -1,4 +1,6 @@
-//! Keeps a hub's [`UsedPrefixes`] up to date: from each new message, and by one search of the messages from before.
+//! Keeps a hub's [`UsedPrefixes`] up to date: from each new message, and by one search of the earlier
+//! messages. A leaf publishes under its name, so the hub has to know whether members already use a name as
+//! the first level of their subjects.
 
 use crate::{
     base::{
@@ -19,6 +21,7 @@ use crate::{
     },
 };
 
+/// The running searches for the subject prefixes that members use.
 #[derive(Default)]
 pub(crate) struct PrefixTracker {
     /// The rooms whose search waits for a page from the disk.
@@ -28,7 +31,7 @@ pub(crate) struct PrefixTracker {
 }
 
 impl PrefixTracker {
-    /// Begins to track the prefixes of a room, or goes on with an unfinished search.
+    /// Begins to track the prefixes of a room, or continues an unfinished search.
     pub(super) fn track(&mut self, room: &Room, shared: &mut Shared) -> Option<()> {
         if used(room, shared).is_none() {
             // Old retained messages have no offsets of their own, so the search could miss them.
@@ -47,7 +50,7 @@ impl PrefixTracker {
         Some(())
     }
 
-    /// Whether members use a prefix that looks like a name. `None`: that is not known yet.
+    /// Returns whether members use a prefix that looks like `name`, or `None` if that is not known yet.
     pub(super) fn is_used(&mut self, room: &Room, name: &str, shared: &Shared) -> Option<bool> {
         let prefixes = used(room, shared)?;
         let key = leaf::name_key(name);
@@ -57,6 +60,7 @@ impl PrefixTracker {
         (is_used || prefixes.next_to_search().is_none()).then_some(is_used)
     }
 
+    /// Records the prefixes of a new post, if the room's prefixes are tracked.
     pub(crate) fn on_appended(&mut self, room: &Room, post: &Post, shared: &mut Shared) -> Option<()> {
         let prefixes = shared.log.ledger_mut(room)?.crossings.prefixes.as_mut()?;
         for prefix in prefixes_of(post) {
@@ -65,7 +69,7 @@ impl PrefixTracker {
         Some(())
     }
 
-    /// Takes the page of the log that begins at `offset`, and asks for the next page.
+    /// Handles the page of the log that begins at `offset`, and asks for the next page.
     pub(crate) fn on_page(
         &mut self,
         room: &Room,
@@ -74,7 +78,7 @@ impl PrefixTracker {
         shared: &mut Shared,
     ) -> Option<()> {
         self.asking.remove(room);
-        // The memory answers for a disk that fails, and it lacks most messages.
+        // While the disk fails, the answer comes from memory, which lacks most messages.
         if used(room, shared)?.next_to_search() == Some(offset) && is_readable(shared) {
             let keys = self.keys_in(room, &mut found.entries.iter(), shared);
             let prefixes = shared.log.ledger_mut(room)?.crossings.prefixes.as_mut()?;
@@ -87,6 +91,7 @@ impl PrefixTracker {
         self.track(room, shared)
     }
 
+    /// Returns the keys of the prefixes that some entries use. Names that look alike have the same key.
     fn keys_in(
         &mut self,
         room: &Room,
@@ -113,12 +118,13 @@ fn used<'a>(room: &Room, shared: &'a Shared) -> Option<&'a UsedPrefixes> {
     shared.log.crossings(room)?.prefixes.as_ref()
 }
 
+/// Whether queries see the whole history.
 fn is_readable(shared: &Shared) -> bool {
     !shared.log.is_away() && !shared.log.has_failed()
 }
 
-/// The prefixes that a member's post uses, and that a leaf could have as its name. Chat, the messages of leaves and the
-/// deletion of a retained message use none.
+/// Returns the prefixes that a member's post uses, and that a leaf could have as its name. Chat, the messages
+/// of leaves and the deletion of a retained message use none.
 fn prefixes_of(post: &Post) -> impl Iterator<Item = &str> {
     let message =
         post.message.as_ref().filter(|message| message.taken_ms.is_none() && !message.content.is_chat());
