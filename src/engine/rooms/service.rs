@@ -1,4 +1,5 @@
-//! The rooms of a node. [`Rooms`] joins and leaves them, and passes events between parts that each own their state:
+//! The rooms of a node. [`Rooms`] joins and leaves them, and passes events between parts that each own their
+//! state:
 //!
 //! ```text
 //! gossip ──────────► Intake ──► RoomLog ──► Readers ──► frontends
@@ -6,10 +7,13 @@
 //! clients ─────────► Sending ──────┘        Confirmations: who has got this node's lines
 //! ```
 //!
-//! All of them work on the [`Shared`] parts: the clocks, the membership, the log and the schedule of exchanges. The shared
-//! parts never call the others. They queue events instead, which [`Rooms::route`] passes on after each step.
+//! All of these parts work on the [`Shared`] parts: the clocks, the membership, the log and the schedule of
+//! exchanges. The shared parts never call the others. They queue events instead, which [`Rooms::route`]
+//! passes on after each step.
 //!
-//! docs/start/glossary.md defines the words that these files use.
+//! A *post* is a validated message on its way to the readers. A *neighbour* is a connected member, and an
+//! *exchange* is a stream on which two neighbours compare their histories. docs/start/glossary.md defines the
+//! other terms of these files.
 
 pub(super) mod bridge;
 mod bridged_line;
@@ -114,30 +118,35 @@ pub struct Context<'a> {
     pub mesh: &'a mut Router,
     pub metrics: &'a mut Metrics,
     pub stats: &'a mut Stats,
-    /// The address at which a peer is connected.
+    /// Returns the address at which a peer is connected.
     pub ip_of: &'a dyn Fn(&PeerId) -> IpAddr,
 }
 
-/// An event of the rooms' own protocols.
+/// An event of the rooms' own protocols, which [`Rooms::next`] returns and [`Rooms::on_stream`] handles.
 pub enum StreamResult {
+    /// An event of an exchange of histories, or a mere wake-up.
     History(Box<StreamEvent<ExchangeResult>>),
+    /// An event of the protocol of private rooms.
     Private(Box<Incoming>),
-    /// Does not occur: the database has a thread of its own.
+    /// Never occurs, since the database has a thread of its own.
     Saved(Saved),
-    /// Does not occur: the store tells whoever waits for the list of muted peers.
+    /// Never occurs, since the store itself notifies whoever waits for the list of muted peers.
     Muted(io::Result<()>),
 }
 
-/// What the connection manager and the DHT need to know of a room.
+/// A change in a room that concerns the connection manager and the DHT.
 #[derive(Debug)]
 pub enum RoomEvent {
+    /// This node has joined a room.
     Joined(Room),
+    /// This node has left a room.
     Left(Room),
     /// A connected peer subscribed to a room.
     Neighbour(Room, PeerId),
     /// A member announces its addresses.
     Addresses(Room, PeerId, Vec<Multiaddr>),
-    /// A member announces the card of its mailbox, or an empty one. Only in a build that addresses single peers.
+    /// A member announces the *card* of its mailbox, which may be empty. Only occurs in a build that
+    /// addresses single peers.
     Card(PeerId, Vec<u8>),
     /// A member left.
     Gone(Room, PeerId),
@@ -185,11 +194,12 @@ impl Rooms {
         self.shared.log.set_time(self.shared.clocks.time());
     }
 
-    /// To be called once, before a room is joined.
+    /// Starts the clock that gives messages their timestamps. Call it once, before a room is joined.
     pub fn begin(&mut self) {
         self.shared.clocks.hybrid_mut().begin();
     }
 
+    /// Handles an event of gossip.
     pub fn on_mesh(&mut self, event: gossip::Event, cx: &mut Context<'_>) {
         match event {
             gossip::Event::Received => self.on_received(cx),
@@ -217,11 +227,12 @@ impl Rooms {
         self.route(cx);
     }
 
-    /// Takes received lines from gossip to the readers:
+    /// Passes received lines from gossip to the readers:
     ///
     /// 1. [`Intake::take_gossip`] validates a message, and gives its post to the log.
-    /// 2. [`RoomLog::push`] puts the post in order, and queues a [`LogEvent::Appended`] for each post that is ready.
-    /// 3. [`Readers::deliver`] gets those posts from the two functions below.
+    /// 2. [`RoomLog::push`] puts the post in order, and queues a [`LogEvent::Appended`] for each post that is
+    ///    ready.
+    /// 3. [`Self::route`] passes those events on to [`Readers::deliver`].
     fn on_received(&mut self, cx: &mut Context<'_>) {
         // The number of messages is bounded, so that the node also gets to its other events.
         for _ in 0..limits::VALIDATED_PER_TURN {
@@ -232,7 +243,7 @@ impl Rooms {
         }
     }
 
-    /// Passes on all that the shared parts have queued.
+    /// Passes on all events and answers that the shared parts have queued.
     fn route(&mut self, cx: &mut Context<'_>) {
         loop {
             while let Some(event) = self.shared.log.next_log_event() {
@@ -285,7 +296,7 @@ impl Rooms {
         }
     }
 
-    /// Passes on the log's answers to queries.
+    /// Passes each answer of the log to the part that has made the query.
     fn route_answers(&mut self) {
         while let Some((ref room, asker, found)) = self.shared.log.next_answer() {
             match asker {
@@ -319,20 +330,22 @@ impl Rooms {
         }
     }
 
-    /// Waits for the next event of the rooms' own protocols, which is for [`Self::on_stream`].
+    /// Waits for the next event of the rooms' own protocols. Pass the event to [`Self::on_stream`].
     pub async fn next(&mut self) -> StreamResult {
         let Shared { membership, log, exchanges, .. } = &mut self.shared;
         let private = async { StreamResult::Private(Box::new(membership.privacy_mut().keys.next().await)) };
         let woken = async {
             future::or(future::or(log.disk_done(), self.recovery.errand_arrived()), self.sending.woken())
                 .await;
-            // `StreamResult` is public and cannot get variants for these wake-ups, so `on_stream` and `poll` always check.
+            // `StreamResult` is public and cannot get variants for these wake-ups, so `on_stream` and `poll`
+            // always check for their causes.
             StreamEvent::Done(ExchangeResult::Nothing)
         };
         let history = async { StreamResult::History(Box::new(future::or(exchanges.next(), woken).await)) };
         future::or(history, private).await
     }
 
+    /// Handles an event that [`Self::next`] has returned.
     pub fn on_stream(
         &mut self,
         result: StreamResult,
@@ -354,7 +367,7 @@ impl Rooms {
         self.route(cx);
     }
 
-    /// An exchange with a neighbour has ended.
+    /// Handles the end of an exchange with a neighbour, and queues the envelopes that it has fetched.
     fn on_ended(&mut self, ended: Ended, cx: &mut Context<'_>) {
         if ended.is_proven()
             && self.shared.membership.admits(&ended.room, &ended.peer, None, &self.shared.clocks)
@@ -371,36 +384,41 @@ impl Rooms {
         self.route(cx);
     }
 
+    /// Completes an exchange whose envelopes have all been validated.
     fn on_validated(&mut self, received: &Received) {
         if let Some(has_served) = self.recovery.on_validated(received, &mut self.shared) {
             self.sending.note_exchanged(&received.ended, has_served, &self.shared);
         }
     }
 
-    /// The task of an exchange needs something of the log.
+    /// Serves an *errand*: a request for data of the log from the task of an exchange.
     fn on_errand(&mut self, errand: Errand) {
         if let Need::Wants(runs) = &errand.need {
             self.sending.note_listed(&errand.room, &errand.peer, runs, &self.shared);
         }
-        // The neighbour takes the exchange as a receipt for its outbox and its queue.
+        // The neighbour treats the exchange as a receipt for its outbox and its queue, so the lines must be
+        // stored.
         self.shared.log.hurry_commit();
         recovery::run_errand(errand, &mut self.shared);
         self.route_answers();
     }
 
-    /// One of several connections to a peer is closed. Messages may be lost with it, in both directions: gossipsub sends each
-    /// over one connection.
+    /// Handles the closing of one of several connections to a peer. Messages may be lost with the connection,
+    /// in both directions, since gossipsub sends each message over one connection only.
     pub fn on_connection_closed(&mut self, peer: PeerId, now: Instant) {
         self.recovery.on_connection_closed(peer, now, &mut self.shared);
     }
 
-    /// The last connection to a peer is closed. In a room where it was the only neighbour no other peer could report
-    /// that it left, so it counts as gone; but it sent no goodbye, and remains a candidate to dial.
+    /// Handles the closing of the last connection to a peer.
+    ///
+    /// In a room where the peer was the only neighbour, no other peer could report that it has left, so it
+    /// counts as gone. But it has sent no goodbye, and remains a candidate to dial.
     pub fn on_disconnected(&mut self, peer: &PeerId) {
         self.on_lost(peer, true);
     }
 
-    /// Like `on_disconnected`, but the caller says whether the peer was in a gossip mesh of this node.
+    /// Like [`Self::on_disconnected`], but the caller knows whether the peer was in a gossip mesh of this
+    /// node.
     pub(crate) fn on_lost(&mut self, peer: &PeerId, was_in_mesh: bool) {
         self.shared.clocks.hybrid_mut().on_disconnected(peer);
         self.shared.log.hurry_commit();
@@ -418,7 +436,7 @@ impl Rooms {
         self.shared.membership.privacy_mut().keys.on_wake(now);
     }
 
-    /// When [`Self::poll`] has something to do.
+    /// Returns when [`Self::poll`] has something to do.
     pub fn next_timeout(&self, now: Instant) -> Option<Instant> {
         let times = [
             self.shared.membership.next_timeout(now),
@@ -432,7 +450,8 @@ impl Rooms {
         times.into_iter().flatten().min()
     }
 
-    /// Does what is due. `addrs`: where peers can dial this node, for announcements.
+    /// Runs all timers and pending work. `addrs` are the addresses at which peers can dial this node, for its
+    /// announcements.
     pub fn poll(&mut self, addrs: &[Multiaddr], now: Instant, cx: &mut Context<'_>) {
         self.shared.membership.flush();
         self.retry_invitations(cx);
@@ -501,7 +520,8 @@ impl Rooms {
         self.recovery.begin_exchanges(&mut self.shared, cx);
     }
 
-    /// When the history's disk is back, readers and neighbours get what it has. Returns the rooms that have got its ledgers.
+    /// If the history's disk has just come back, lets readers and neighbours get what the disk has. Returns
+    /// the rooms whose ledgers were merged with the stored ones.
     fn poll_return(&mut self) -> Vec<Room> {
         if features::HISTORY.is_built
             && let Some(merged) = self.shared.log.take_return(&self.shared.membership, &self.shared.clocks)
@@ -516,6 +536,7 @@ impl Rooms {
         Vec::new()
     }
 
+    /// Passes on what the disk has stored of a room that was just joined.
     fn on_restored(&mut self, room: &Room, restored: Restored, cx: &mut Context<'_>) {
         restored.large.iter().for_each(|entry| self.references.note_stored(room, entry, &self.shared));
         if let Some(offset) = restored.replay_from {
@@ -526,7 +547,7 @@ impl Rooms {
         }
     }
 
-    /// Writes what is not written yet.
+    /// Writes all unsaved state, and waits for the disk.
     pub async fn save(&mut self) {
         features::run_if(|| features::OUTBOX.is_built, self.sending.save_outbox(&self.shared)).await;
         self.shared.membership.moderation().file().flush().await;
@@ -538,43 +559,47 @@ impl Rooms {
             .await;
         self.route_answers();
         self.sending.save_endings().await;
-        // What two owners changed at the same time may not be merged yet.
+        // The changes that two owners have made at the same time may not be merged yet.
         self.shared.membership.privacy_mut().keys.tidy(self.shared.clocks.time());
         self.shared.membership.privacy_mut().keys.save().await;
     }
 
-    /// Closes the history on disk, so that another node can open it. To be called after the last [`Self::save`].
+    /// Closes the history on disk, so that another node can open it. Call it after the last [`Self::save`].
     pub(crate) fn close(&mut self) {
         self.shared.log.close();
     }
 }
 
-/// Who gets the answer to a query.
+/// The part that gets the answer to a query of the log, with what it needs to continue.
 pub(crate) enum Asker {
+    /// An exchange, with the ledger's checkpoint at the time of the query.
     Exchange(Box<Errand>, Checkpoint),
+    /// A reader that is behind.
     Reader(Page),
     /// The MQTT server, for a session that is behind.
     Broker(Box<LogRequest>),
+    /// The link between a hub and a leaf.
     Bridge(Box<BridgePage>),
-    /// A hub's search for the subject prefixes of members, which has got to this offset.
+    /// A hub's search for the subject prefixes of members, which has reached this offset.
     Prefixes(u64),
+    /// A client's search for words.
     Search(Box<Search>, Sender<Result<Answer, Refusal>>),
+    /// The search for the line that a user wants to reply to, edit or delete.
     Lookup(Box<Lookup>),
+    /// The search for edits that a deletion has missed.
     StrayEdits,
-    /// A client that wants to know whether its first queued line is still there.
+    /// A client that wants to know whether its first queued line is still stored.
     Input(Sender<Result<Answer, Refusal>>),
+    /// A client that wants a page of the history.
     Listing(Box<Listing>, Sender<Result<Answer, Refusal>>),
-    /// The backlog, which wants the latest messages before the offset `end`.
-    Backlog {
-        is_chat: bool,
-        end: u64,
-    },
+    /// The backlog, which shows the latest messages before the offset `end` to a person.
+    Backlog { is_chat: bool, end: u64 },
     /// Nobody waits for the answer. The query only loads runs into the ledger.
     Ledger,
 }
 
 impl Asker {
-    /// The asker wants no message that has arrived before this time.
+    /// Returns the earliest time of arrival of the messages that are wanted.
     fn since(&self) -> Steady {
         if let Asker::Reader(page) = self { page.since } else { Steady::MIN }
     }

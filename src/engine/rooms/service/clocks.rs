@@ -1,5 +1,9 @@
-//! The clocks that all parts of the rooms read, and the rules that give a message its age. Ages are measured in steady time,
-//! and by the wall clock only where another node's clock confirms it.
+//! The clocks that all parts of the rooms read, and the rules that give a message its age.
+//!
+//! The *hybrid* clock follows the time of day, and gives messages their timestamps. *Steady time* is this
+//! node's count of milliseconds, which nobody can set and which stands still while the node is off. Ages are
+//! measured in steady time, and by the time of day only where another node's clock confirms it. The *shown
+//! time* of a message is the time that readers see.
 
 use std::time::{Duration, Instant, SystemTime};
 
@@ -26,23 +30,24 @@ use crate::{
 /// The time of the event that is being handled. No other part of the rooms reads a clock.
 pub(crate) struct Clocks {
     now: Instant,
-    /// Gives the timestamps of messages.
+    /// The clock that gives messages their timestamps.
     hybrid: PersistentClock,
     steady: SteadyClock,
 }
 
-/// Counts how long a node has run, with the time for which its machine has slept.
+/// Counts how long a node has run, including the time for which its machine has slept.
 struct SteadyClock {
     started: Instant,
     /// The steady time at `started`.
     first: Steady,
     /// The machine's uptime at `started`.
     uptime: Option<Steady>,
+    /// The time for which the machine has slept since `started`.
     slept: Steady,
 }
 
 impl Clocks {
-    /// `steady`: what the steady clock shows `now`.
+    /// Creates the clocks. `steady` is the steady time at `now`.
     pub(super) fn new(hybrid: PersistentClock, steady: Steady, now: Instant) -> Self {
         Clocks { now, hybrid, steady: SteadyClock::new(steady, now) }
     }
@@ -64,7 +69,7 @@ impl Clocks {
         self.steady.at(self.now)
     }
 
-    /// The time of day, as far as this node knows it.
+    /// Returns the time of day, as far as this node knows it.
     pub(crate) fn time(&self) -> Timestamp {
         self.hybrid.time()
     }
@@ -77,17 +82,17 @@ impl Clocks {
         &mut self.hybrid
     }
 
-    /// A timestamp that is later than all that this node has used.
+    /// Returns a timestamp that is later than all timestamps that this node has used.
     pub(crate) fn tick(&mut self) -> Timestamp {
         self.hybrid.tick()
     }
 
-    /// The header of a direct message with the timestamp `time`.
+    /// Returns the header of a direct message with the timestamp `time`.
     pub(crate) fn header_at(&self, time: Timestamp) -> Header {
         self.hybrid.header(time)
     }
 
-    /// The post of an envelope that gossip has just brought, or that this node has just made.
+    /// Creates the post of an envelope that gossip has just delivered, or that this node has just written.
     pub(super) fn live_post(
         &self,
         envelope: Envelope,
@@ -102,24 +107,26 @@ impl Clocks {
         Post { said: Dating { at, is_exact: true, is_dated }, ..post }
     }
 
-    /// Dates a message by the time that it shows, for when no neighbour has told its age.
+    /// Dates a message by its shown time, for when no neighbour has reported its age.
     pub(super) fn date_by_time(&self, shown_ms: u64) -> Dating {
         Dating { at: self.steady_at(shown_ms).min(self.steady()), is_exact: false, is_dated: true }
     }
 
-    /// Dates a message whose age a neighbour has told. That answer may have travelled for up to `under_way` milliseconds.
+    /// Dates a message whose age a neighbour has reported. The report may have travelled for up to
+    /// `under_way` milliseconds.
     pub(super) fn date_told(&self, mut said: Dating, shown_ms: u64, under_way: Steady) -> Dating {
         let at = self.steady_at(shown_ms);
         said.is_dated |= said.is_exact && self.agrees(shown_ms, said.at);
-        // The shown time can make the message older: by the travel time, or by more if the told age is inexact and both clocks
-        // are confirmed.
+        // The shown time can make the message older: by the travel time, or by more if the reported age is
+        // inexact and both clocks are confirmed.
         if at >= said.at - under_way || said.is_dated && !said.is_exact && self.hybrid.is_confirmed() {
             said.at = said.at.min(at);
         }
         said
     }
 
-    /// Whether a timestamp is too far ahead to be stored. Neighbours that compare by time would send its message for ever.
+    /// Whether a timestamp is too far ahead to be stored. Neighbours that compare by time would send such a
+    /// message for ever.
     pub(super) fn is_future(&self, time: Timestamp) -> bool {
         time > self.hybrid.now().ahead(limits::CLOCK_AHEAD)
     }
@@ -129,11 +136,13 @@ impl Clocks {
         time.is_near(self.hybrid.time(), HISTORY_YOUNG)
     }
 
-    /// The steady time at which this node's clock showed so many milliseconds since 1970, unless it was set since.
+    /// Converts a time of day, in milliseconds since 1970, to steady time. The result is wrong if the clock
+    /// was set since.
     fn steady_at(&self, ms: u64) -> Steady {
         self.steady() - (self.hybrid.time().ms().cast_signed() - ms.cast_signed())
     }
 
+    /// Whether a shown time is plausible, and by this node's clock close to the steady time `at`.
     fn agrees(&self, shown_ms: u64, at: Steady) -> bool {
         Timestamp::from_ms(shown_ms).is_plausible()
             && (self.steady_at(shown_ms) - at).abs() < millis(CLOCKS_AGREE)
@@ -158,6 +167,7 @@ impl SteadyClock {
     }
 }
 
+/// Returns the machine's uptime in milliseconds, rounded down to whole seconds.
 fn uptime() -> Option<Steady> {
     let seconds: u64 = files::system_text("/proc/uptime").split_once('.')?.0.parse().ok()?;
     Some(millis(Duration::from_secs(seconds)))

@@ -44,7 +44,7 @@ impl Rooms {
         RosterEditor::new(&mut self.shared.membership, &mut self.shared.clocks)
     }
 
-    /// `None`: this build has no leaves.
+    /// Borrows what the link between a hub and a leaf needs. Returns `None` if this build has no leaves.
     pub(crate) fn bridge(&mut self) -> Option<Bridge<'_>> {
         Some(Bridge {
             shared: &mut self.shared,
@@ -65,38 +65,40 @@ impl Rooms {
         &mut self.shared.clocks
     }
 
+    /// Changes this node's nickname in all rooms.
     pub fn set_nick(&mut self, nick: Nick) {
         self.shared.membership.set_nick(nick, &self.shared.clocks);
     }
 
-    /// The roster of a private room. If the room has shut this node out, this is the last roster that the node could read.
+    /// Returns the roster of a private room. If the room has shut this node out, this is the last roster that
+    /// the node could read.
     pub(crate) fn roster(&self, room: &Room) -> Result<Roster, Refusal> {
         self.shared.membership.roster(room, &self.shared.clocks)
     }
 
-    /// The rosters of the private rooms that this node is in and can read.
+    /// Returns the rosters of the private rooms that this node is in and can read.
     pub(crate) fn rosters(&self) -> Vec<Roster> {
         self.shared.membership.rosters(&self.shared.clocks)
     }
 
-    /// Reports the standing faults of the joined rooms, and of the clock.
+    /// Reports the active faults of the joined rooms and of the clock.
     pub(crate) fn review_faults(&self, faults: &FaultList) {
         self.shared.membership.review_faults(&self.shared.clocks, faults);
     }
 
-    /// Enforces the ends of ephemeral invitations now, and not only at the next poll.
+    /// Removes the holders of expired ephemeral invitations now, and not only at the next poll.
     pub(crate) fn review_expiries(&mut self) {
         self.shared.membership.review_expiries(&self.shared.clocks);
     }
 
-    /// A pairing has just given a peer an invitation to a room of this node.
+    /// Records that a pairing has just given a peer an invitation to a room of this node.
     pub(crate) fn on_guest_paired(&mut self, room: &Room, guest: PeerId) {
         if let Some(access) = self.membership().private().get(room) {
             self.on_paired(*access.id(), guest);
         }
     }
 
-    /// A pairing has just given `guest` an invitation.
+    /// Records that a pairing has just given `guest` an invitation. The guest may be this node.
     pub(crate) fn on_paired(&mut self, room: RoomId, guest: PeerId) {
         self.shared.membership.admissions_mut().on_paired(room, guest, self.shared.clocks.now());
     }
@@ -134,12 +136,12 @@ impl Rooms {
         self.route(cx);
     }
 
-    /// Whether a direct message has a recovery code or a part of one.
+    /// Whether a direct message has to be refused, because it contains a recovery code or a part of one.
     pub(crate) fn refuses_direct(&mut self, text: &str) -> bool {
         features::PRIVATE.is_built && self.sending.refuses_direct(text, &self.shared)
     }
 
-    /// Tells a room that the user is typing, unless this node has just done that.
+    /// Notifies a room that the user is typing, unless this node has just done that.
     pub(crate) fn send_typing(&mut self, room: Room, cx: &mut Context<'_>) -> Result<Answer, Refusal> {
         self.sending.send_typing(room, &mut self.shared, cx)
     }
@@ -159,7 +161,7 @@ impl Rooms {
         self.sending.list_outbox()
     }
 
-    /// Takes back a line that has not left: the one with this ID, or else the latest of a room.
+    /// Withdraws an unsent line from the outbox: the line with this ID, or else the latest line of a room.
     pub(crate) fn unsend(
         &mut self,
         room: Option<Room>,
@@ -169,7 +171,8 @@ impl Rooms {
         self.sending.unsend(room, id, answer, &self.shared);
     }
 
-    /// Fails with the reason if a message that no receiver takes would be lost at once.
+    /// Checks that this node can queue a message for members to fetch later. Fails with the reason if a
+    /// message that no member receives now would be lost.
     pub(crate) fn check_queue(&self, room: &Room) -> Result<(), &'static str> {
         self.shared.check_queue(room)
     }
@@ -189,12 +192,13 @@ impl Rooms {
         self.sending.set_card(card);
     }
 
-    /// The number of this node's next line in a room.
+    /// Returns the number that this node's next line in a room will get.
     pub(crate) fn lines_sent(&self, room: &Room) -> u32 {
         self.sending.place(room).number
     }
 
-    /// A client follows a room from now on.
+    /// Makes a client a reader of a room from `start` on. With `has_last`, the client first gets the retained
+    /// values.
     pub(crate) fn follow(
         &mut self,
         room: Option<Room>,
@@ -218,7 +222,8 @@ impl Rooms {
         self.route_answers();
     }
 
-    /// The next retained values and deletions of a walk. Without a walk, the subjects of all retained values.
+    /// Returns the next retained values and deletions of a walk. Without a walk, returns the subjects of all
+    /// retained values.
     pub(crate) fn list_retained(&mut self, room: Room, walk: Option<Walk>) -> Result<Answer, Refusal> {
         readers::list_retained(room, walk, &mut self.shared)
     }
@@ -260,7 +265,7 @@ impl Rooms {
         self.route_answers();
     }
 
-    /// The bytes of the retained values of some subjects.
+    /// Returns the payloads of the retained values of some subjects.
     pub(crate) fn payloads(&self, room: &Room, subjects: &[u64]) -> Answer {
         listing::payloads(room, subjects, &self.shared)
     }
@@ -270,7 +275,7 @@ impl Rooms {
         listing::visit_authors(visit, &self.shared);
     }
 
-    /// The histories of the joined rooms, and of other rooms in which queued lines wait.
+    /// Returns the extent of the history of each joined room, and of other rooms in which queued lines wait.
     pub(crate) fn reaches(&self) -> Vec<(Room, Reach)> {
         let joined = self.membership().order();
         joined
@@ -287,6 +292,7 @@ impl Rooms {
         !has_all && self.log().history().is_on() || !self.membership().private().is_confirmed(room)
     }
 
+    /// Adapts the size of the history to the memory that the process uses.
     pub(crate) fn on_memory(&mut self, usage: &Usage) {
         self.shared.log.on_memory(usage);
     }
@@ -296,21 +302,23 @@ impl Rooms {
         self.clocks().steady() - claim.arrived > millis(self.log().age(room, claim.is_attachment))
     }
 
-    /// Whether a message is the last value of its subject.
+    /// Whether a message is the current retained value of its subject.
     pub(crate) fn is_current(&self, room: &Room, claim: &Claim) -> bool {
         self.log().history().is_last(room, claim.time, &claim.id)
     }
 
-    /// Notes the large values among the retained ones that were read from disk, for [`Self::take_references`].
+    /// Collects the large values among the retained values that were read from disk, for
+    /// [`Self::take_references`].
     pub(crate) fn note_retained(&mut self, room: &Room) {
         self.references.note_retained(room, &self.shared);
     }
 
+    /// Takes the references to large values that have entered the log since the last call.
     pub(crate) fn take_references(&mut self) -> Vec<Reference> {
         self.references.take_references()
     }
 
-    /// The lines that were edited or deleted since the last call.
+    /// Takes the lines that were edited or deleted since the last call.
     pub(crate) fn take_replaced(&mut self) -> Vec<(Room, Referrer)> {
         self.references.take_replaced()
     }

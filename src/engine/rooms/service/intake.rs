@@ -1,5 +1,9 @@
-//! Decides which received messages are valid and new, and gives those to the log. `Rooms` calls this file for messages from
-//! gossip, and `intake/fetched.rs` for messages from a neighbour's history.
+//! Decides which received messages are valid and new, and gives those messages to the log. `Rooms` calls this
+//! file for messages from gossip, and `intake/fetched.rs` for messages from a neighbour's history.
+//!
+//! An *envelope* is a signed message as it travels, and a *post* is a validated envelope. A message is
+//! *stale* if its timestamp cannot rule out a replay. Its author is then asked for an *echo*, the answer to a
+//! challenge.
 
 mod fetched;
 
@@ -28,12 +32,14 @@ use crate::{
     net::gossip::RawMessage,
 };
 
+/// The filters against replayed and repeated messages.
 #[derive(Default)]
 pub(super) struct Intake {
     replay: Replay,
-    /// Messages of plain rooms that were shown.
+    /// The messages of plain rooms that were already shown.
     plain_seen: Seen,
-    /// The rooms in which a fetched message was unreadable. Their histories are compared again after the next notice.
+    /// The rooms in which a fetched message was unreadable. Their histories are compared again after the
+    /// owners' next notice, which may bring the key.
     unread: Vec<Room>,
 }
 
@@ -48,8 +54,8 @@ struct Delivery {
 }
 
 impl Intake {
-    /// Validates the next message that gossipsub has received. Returns whether there was one.
-    /// An envelope goes on to [`Self::validate`].
+    /// Validates the next message that gossipsub has received, and reports the result to gossipsub. Returns
+    /// whether there was a message.
     pub(super) fn take_gossip(&mut self, shared: &mut Shared, cx: &mut Context<'_>) -> bool {
         let Some(received) = cx.mesh.next_received() else { return false };
         let Some((room, source)) = shared.membership.joined().source_of(received.topic) else { return true };
@@ -70,12 +76,14 @@ impl Intake {
             }
             Err(validation) => {
                 cx.metrics.validated(&room, validation);
-                // Only an invalid message counts against the peer. Any other may be acceptable to other nodes.
+                // Only an invalid message counts against the peer. Other nodes may accept a message that
+                // failed for another reason.
                 if validation == Validation::Invalid {
                     logs::debug!("{from} forwarded an invalid message");
                     cx.mesh.reject(&received, shared.clocks.now());
                 } else if validation == Validation::Known && cx.mesh.take_overtaken(&id) {
-                    // An exchange has brought the message first, so gossip has yet to forward it.
+                    // A comparison of histories has brought the message first, so gossip has yet to forward
+                    // it.
                     let read = shared.membership.privacy().read(&room, raw.data, source);
                     let author = read.ok().map(|(message, _)| message.author());
                     cx.mesh.accept(received, author.as_ref(), shared.clocks.now());
@@ -164,8 +172,8 @@ impl Intake {
         Err(validation)
     }
 
-    /// Checks that a message with a valid signature is no replay, and advances the hybrid clock. `from` is the address of the
-    /// peer that delivered the message. `is_live` says that this peer is the author.
+    /// Checks that a message with a valid signature is no replay, and advances the hybrid clock. `from` is
+    /// the address of the peer that delivered the message. `is_live` is set if that peer is the author.
     fn check_time(
         &mut self,
         envelope: &Envelope,
@@ -209,7 +217,7 @@ impl Intake {
             Freshness::Fresh => {
                 shared.echoes.settle(room, author);
                 shared.clocks.hybrid_mut().follow(envelope.time);
-                // The clock was far behind, and peers took this node's announcement for old: repeat it.
+                // The clock was far behind, so peers took this node's announcement for an old one. Repeat it.
                 if shared.clocks.hybrid().now().back(limits::STALE_AFTER) > before {
                     shared.membership.announce_soon(shared.clocks.now());
                 }
@@ -227,7 +235,8 @@ impl Intake {
         freshness
     }
 
-    /// Validates a message of a plain room. Returns its author, if it has one.
+    /// Validates a message of a plain room, which is bare text instead of an envelope. Returns its author, if
+    /// it has one.
     fn validate_plain(
         &mut self,
         room: &Room,
@@ -270,7 +279,7 @@ impl Intake {
         Err(validation)
     }
 
-    /// Whether gossip has brought the message of an author with a timestamp.
+    /// Whether gossip has already delivered the message with this author and timestamp.
     pub(super) fn has_seen(&self, author: &PeerId, time: Timestamp) -> bool {
         self.replay.has(author, time)
     }
@@ -286,7 +295,7 @@ fn accept_within_rate(
     cx: &mut Context<'_>,
 ) -> Result<(), Validation> {
     let room = &envelope.room.clone();
-    // Even above its rate, an author can take back a line.
+    // Even above its rate, an author can edit or delete a line.
     accept_replacements(room, header, shared, cx);
     if !shared.membership.moderation_mut().take_rate(
         &envelope.author,
@@ -300,8 +309,8 @@ fn accept_within_rate(
     Ok(())
 }
 
-/// Stores a new envelope, and gives its post to [`RoomLog::push`](super::RoomLog::push).
-/// `from`: the address of the peer that delivered the envelope.
+/// Stores a new envelope, and gives its post to [`RoomLog::push`](super::RoomLog::push). `from` is the
+/// address of the peer that delivered the envelope.
 fn accept_live(
     envelope: Envelope,
     header: &Header,
@@ -312,7 +321,8 @@ fn accept_live(
 ) {
     let room = &envelope.room.clone();
     let place = header.place;
-    // A new run shows that the member has restarted, perhaps without seeming to leave. It has to learn the names again.
+    // A new run of line numbers shows that the member has restarted, perhaps without seeming to leave. The
+    // member has to learn the others' names again.
     let run = shared.log.logged(room).map(|state| state.order.progress(&envelope.author).next.run);
     if matches!(envelope.body, Body::Here(..))
         && run.is_some_and(|run| run != 0 && run != place.run)
@@ -363,7 +373,7 @@ fn validate_kept(
     Ok(None)
 }
 
-/// Counts a message that cannot be read.
+/// Counts a message that cannot be read, and returns the result for gossipsub.
 fn reject(error: &OpenError, stats: &mut Stats) -> Validation {
     let (counter, validation) = match error {
         OpenError::Oversized(_) => (&mut stats.oversized, Validation::Invalid),

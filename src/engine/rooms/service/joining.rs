@@ -1,4 +1,8 @@
-//! The methods of `Rooms` that join, visit, found and leave a room. They set up and clear the room's state in every part.
+//! The methods of `Rooms` that join, visit, found and leave a room. They set up and clear the room's state in
+//! every part.
+//!
+//! A node *stays* in a room that the user has joined, and *visits* a room for as long as a client is
+//! connected. A private room is *closed* while this node cannot read it.
 
 use super::{Context, Rooms, readers::rejoin_readers, shared::Shared};
 use crate::{
@@ -13,11 +17,12 @@ use crate::{
 };
 
 impl Rooms {
-    /// The number of this node's messages for a room that no other member has.
+    /// Returns the number of this node's messages for a room that no other member has.
     pub(crate) fn only_copies(&self, room: &Room) -> u64 {
         self.shared.log.reach(room).queued + self.sending.unsigned_lines(room) as u64
     }
 
+    /// Joins a room in order to stay there. A visit to the room becomes a stay.
     pub(crate) fn join_room(&mut self, room: Room, cx: &mut Context<'_>) -> Result<(), Refusal> {
         self.shared.membership.visits_mut().clear(&room);
         match self.shared.membership.joined().contains_key(&room) {
@@ -29,7 +34,8 @@ impl Rooms {
         Ok(())
     }
 
-    /// Joins a room for as long as a client is connected. `sends_only`: the client reads nothing there.
+    /// Joins a room for as long as a client is connected. `sends_only` is set if the client reads nothing
+    /// there.
     pub(crate) fn visit_room(
         &mut self,
         room: Room,
@@ -58,8 +64,8 @@ impl Rooms {
         }
     }
 
-    /// Joins a private room for which this node has just got a key or an invitation. `was_keyless`: the node had neither
-    /// before, and may have the room in its list as a closed one.
+    /// Joins a private room for which this node has just got a key or an invitation. `was_keyless` is set if
+    /// the node had neither before, and so may have the room in its list as a closed one.
     fn join_private(&mut self, room: &Room, was_keyless: bool, cx: &mut Context<'_>) -> Result<(), Refusal> {
         self.shared.membership.privacy_mut().note_private(room);
         let order = self.shared.membership.order().to_vec();
@@ -85,8 +91,8 @@ impl Rooms {
         Ok(())
     }
 
-    /// Takes the files that could not be read at the start, and can be now. Returns the rooms that were left for that, which
-    /// the node has to join again.
+    /// Loads the files that could not be read at the start, but can be now. Returns the rooms that were left
+    /// in order to load their keys, which the node has to join again.
     pub(crate) fn take_returned(&mut self, cx: &mut Context<'_>) -> Vec<Room> {
         self.sending.take_returned();
         let membership = &mut self.shared.membership;
@@ -152,6 +158,7 @@ impl Rooms {
         }
     }
 
+    /// Ends this node's run in a room, and gives the readers the posts that the ordering stage still holds.
     fn say_goodbye(&mut self, room: &Room, cx: &mut Context<'_>) {
         self.sending.end_run(room, &mut self.shared, cx);
         self.shared.log.end_order(room, &self.shared.clocks);
@@ -178,6 +185,7 @@ impl Rooms {
         Ok(here)
     }
 
+    /// Accepts the invitations that were refused as expired, if the clock has been corrected since.
     pub(super) fn retry_invitations(&mut self, cx: &mut Context<'_>) {
         if !features::PRIVATE.is_built {
             return;

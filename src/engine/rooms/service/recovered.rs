@@ -1,8 +1,9 @@
-//! Adds posts to the log that gossip has not brought directly: lines from a neighbour's history, and the
+//! Adds posts to the log that gossip has not delivered directly: lines from a neighbour's history, and the
 //! [replacements](crate::base::model::links) of edited or deleted lines. The intake is the main caller.
 //!
-//! The ledger has a replaced line's number, so an outdated version is never taken for a new line. The history keeps that
-//! version's ID, so a neighbour that compares by time sends it only once.
+//! The *ledger*, which records the lines that have arrived, has a replaced line's number. So an outdated
+//! version is never mistaken for a new line. The history keeps that version's ID, so a neighbour that
+//! compares by time sends it only once.
 
 use std::time::Duration;
 
@@ -33,8 +34,9 @@ use crate::{
 pub(super) struct Fetch {
     /// How long the exchange that brought the line has taken.
     pub(super) lasted: Steady,
+    /// Whether the neighbour that sent the line is its author.
     pub(super) is_from_author: bool,
-    /// Gossip has already brought the line, perhaps before this node left the room and came back.
+    /// Whether gossip has already delivered the line, perhaps before this node left the room and came back.
     pub(super) was_live: bool,
 }
 /// Stores a valid fetched message, and gives its post to the ordering stage. Returns whether the message is new.
@@ -71,14 +73,15 @@ pub(super) fn post_recovered(
     is_stored
 }
 
-/// Takes the replacements of a valid correction.
+/// Applies the replacements that a valid correction carries.
 pub(super) fn accept_replacements(room: &Room, header: &Header, shared: &mut Shared, cx: &mut Context<'_>) {
     for data in header.replacements() {
         accept_version(room, data, shared, cx);
     }
 }
 
-/// Validates and applies a version of a line. An invalid version is no error, because older nodes pass it on unchecked.
+/// Validates and applies a version of a line. Returns `None` if the version is ignored. An invalid version is
+/// no error, because older nodes pass it on unchecked.
 pub(super) fn accept_version(
     room: &Room,
     data: &[u8],
@@ -120,8 +123,8 @@ pub(super) fn accept_version(
     Some(())
 }
 
-/// Whether a post is merely late: its time shows that it was said a moment ago, and after this node joined. For a series, any
-/// time since the join counts. `here` is how long this node has been in the room.
+/// Whether a post is merely late: its time shows that it was written a moment ago, and after this node
+/// joined. For a series, any time since the join counts. `here` is how long this node has been in the room.
 fn is_only_late(post: &Post, here: Duration, now: Timestamp, shared: &Shared) -> bool {
     let since = match post.is_of_series() {
         true => now.back(here),
@@ -130,8 +133,8 @@ fn is_only_late(post: &Post, here: Duration, now: Timestamp, shared: &Shared) ->
     (since.ms()..=now.ahead(HISTORY_YOUNG).ms()).contains(&post.time.shown_ms(post.lead))
 }
 
-/// The latest timestamp at which this node may have joined a room that it has been in for `here`. The node may have shown
-/// earlier messages before its restart.
+/// Returns the latest timestamp at which this node may have joined a room that it has been in for `here`. The
+/// node may have shown earlier messages before its restart.
 fn latest_arrival(here: Duration, shared: &Shared) -> Timestamp {
     let lag = if shared.clocks.hybrid().is_borrowed() { BORROWED_TIME_LAG } else { Duration::ZERO };
     shared.clocks.time().back(here).ahead(lag)

@@ -1,5 +1,10 @@
-//! Recovers missed messages. `Recovery` decides when this node compares its history with a neighbour's, queues the fetched
-//! envelopes for the intake, and tells the ordering stage how each exchange has ended. `Rooms` polls it.
+//! Recovers missed messages. `Recovery` decides when this node compares its history with a neighbour's,
+//! queues the fetched envelopes for the intake, and reports to the ordering stage how each comparison has
+//! ended. `Rooms` polls it.
+//!
+//! An *exchange* is one stream on which two neighbours compare a *window*, which is a span of time. A *sweep*
+//! is the series of windows that covers a history. The *terms* of an exchange are the limits of a side, such
+//! as its budget.
 
 mod supply;
 
@@ -49,17 +54,20 @@ use crate::{
 /// How long this node puts off an exchange of its own while [`is_withheld`] holds. A key is confirmed within a few round trips.
 const WITHHELD_RETRY: Duration = Duration::from_millis(100);
 
-/// The most exchanges that wait while [`is_withheld`] holds. A further peer is refused, and tries again.
+/// Maximum number of exchanges that wait while [`is_withheld`] holds. A further peer is refused, and tries
+/// again.
 const WITHHELD_CALLS: usize = 16;
 
 /// An exchange that a peer has begun, and that this node has not answered yet.
 struct WithheldCall {
     room: Room,
     peer: PeerId,
-    /// The mutex is never locked. It keeps the public type `Rooms` `Sync`, which a stream is not.
+    /// The peer's opening message and its stream. The mutex is never locked. It keeps the public type `Rooms`
+    /// `Sync`, which a stream is not.
     greeting: Mutex<StreamEvent<ExchangeResult>>,
 }
 
+/// The exchanges that wait for an answer, for data or for validation, and the timer of regular comparisons.
 pub(super) struct Recovery {
     withheld: Vec<WithheldCall>,
     /// The exchanges whose envelopes are yet to be validated, the oldest first.
@@ -70,13 +78,14 @@ pub(super) struct Recovery {
     errand: Option<Errand>,
     /// When the next regular comparison with a random neighbour is due.
     due: Instant,
-    /// The count of sent and delivered messages when a regular comparison was last due. While the count stays the same,
-    /// comparisons are skipped, and `idle_rounds` counts those.
+    /// The count of sent and delivered messages when a regular comparison was last due. While the count stays
+    /// the same, most comparisons are skipped.
     compared: u32,
+    /// The number of regular comparisons that were skipped in a row.
     idle_rounds: u8,
-    /// When the latest neighbour came.
+    /// When the latest neighbour arrived.
     met: Instant,
-    /// The earliest time at which news in a room lead to another comparison with all its neighbours.
+    /// For each room, the earliest time at which new messages lead to another comparison with all neighbours.
     next_sweeps: FlatMap<Room, Instant>,
 }
 
@@ -95,8 +104,8 @@ impl Recovery {
         }
     }
 
-    /// Schedules a comparison with a new neighbour. The peer with the greater ID goes first. `is_spare`: this node has enough
-    /// other neighbours, and waits to see whether the connection lasts.
+    /// Schedules a comparison with a new neighbour. The peer with the greater ID goes first. `is_spare` is
+    /// set if this node has enough other neighbours, and so waits to see whether the connection lasts.
     pub(super) fn on_neighbour(
         &mut self,
         room: &Room,
@@ -115,8 +124,8 @@ impl Recovery {
         }
     }
 
-    /// One of several connections to a peer is closed. Messages may be lost with it, in both directions: gossipsub sends each
-    /// over one connection.
+    /// Schedules comparisons after one of several connections to a peer has closed. Messages may be lost with
+    /// the connection, in both directions, since gossipsub sends each message over one connection only.
     pub(super) fn on_connection_closed(&mut self, peer: PeerId, now: Instant, shared: &mut Shared) {
         for room in &shared.membership.order().to_vec() {
             let Some(members) = shared.membership.members(room).filter(|members| members.is_neighbour(&peer))
@@ -135,7 +144,7 @@ impl Recovery {
         shared.exchanges.on_left(room);
     }
 
-    /// Waits until an exchange needs something of the log.
+    /// Waits until the task of an exchange sends an *errand*, which is a request for data of the log.
     pub(super) async fn errand_arrived(&mut self) {
         self.errand = self.errands.1.recv().await.ok();
     }
@@ -144,6 +153,7 @@ impl Recovery {
         self.errand.take().or_else(|| self.errands.1.try_recv().ok())
     }
 
+    /// Returns when an exchange, a validation or the regular comparison is due.
     pub(super) fn next_timeout(&self, now: Instant, shared: &Shared) -> Option<Instant> {
         if !shared.log.history().is_on() {
             return None;
@@ -172,7 +182,8 @@ impl Recovery {
         }
     }
 
-    /// Whether to make the regular comparison that is due. `messages`: those sent and delivered so far.
+    /// Whether to make the regular comparison that is due. `messages` counts the messages sent and delivered
+    /// so far.
     fn is_worth_comparing(&mut self, messages: u32, now: Instant) -> bool {
         let is_idle =
             std::mem::replace(&mut self.compared, messages) == messages && now > self.met + HISTORY_INTERVAL;
@@ -180,7 +191,7 @@ impl Recovery {
         self.idle_rounds == 0
     }
 
-    /// The last connection to a peer is closed.
+    /// Drops the waiting exchanges of a peer whose last connection has closed.
     pub(super) fn on_lost(&mut self, peer: &PeerId) {
         self.withheld.retain(|call| call.peer != *peer);
     }
@@ -267,6 +278,7 @@ impl Recovery {
         shared.exchanges.handle(event, shared.clocks.now(), link, |_, _, _| offer)
     }
 
+    /// Keeps a peer's exchange unanswered until [`is_withheld`] no longer holds.
     fn withhold(&mut self, call: WithheldCall, shared: &mut Shared) {
         // The wait for a confirmation is bounded from the first proof on.
         shared.membership.privacy_mut().keys.on_other_proof(&call.room, shared.clocks.now());
@@ -341,27 +353,30 @@ impl Recovery {
         })
     }
 
-    /// Whether retained values are compared in a window. A peer with 0.2 sends no terms, and compares all values at once. If
-    /// there are many, it keeps an unknown subset. They are then compared only just after a neighbour has come, or each
-    /// exchange would send the difference again.
+    /// Whether retained values are compared in a window.
+    ///
+    /// A peer with 0.2 sends no terms, and compares all values at once. If there are many values, it keeps an
+    /// unknown subset. The values are then compared only just after a neighbour has arrived, or each exchange
+    /// would send the difference again.
     fn has_last(&self, room: &Room, window: &Window, now: Instant, shared: &Shared) -> bool {
         let are_few = shared.log.history().retained(room).len() <= RETAINED_SUBJECTS;
         window.terms.is_some()
             || window.from == Timestamp::default() && (are_few || now < self.met + HISTORY_YOUNG)
     }
 
-    /// An exchange has brought envelopes, which wait for their validation.
+    /// Queues the envelopes that an exchange has fetched, for their validation.
     pub(super) fn push_received(&mut self, received: Received) {
         let Ended { peer, room, envelopes, .. } = &received.ended;
         logs::debug!("{peer} sends {} messages of '{room}' from before", envelopes.len());
         self.received.push_back(received);
     }
 
+    /// Whether fetched envelopes wait for their validation.
     pub(super) fn has_received(&self) -> bool {
         !self.received.is_empty()
     }
 
-    /// The oldest exchange that waits for validation.
+    /// Returns the oldest exchange that waits for validation.
     pub(super) fn first_received(&mut self) -> Option<&mut Received> {
         self.received.front_mut()
     }
@@ -373,8 +388,9 @@ impl Recovery {
         })
     }
 
-    /// Continues the sweep after a validated exchange. If the exchange brought news, also compares with the other neighbours,
-    /// which may lack them too. Returns whether the neighbour was sent all that it wants, or `None` if the room was left.
+    /// Continues the sweep after a validated exchange. If the exchange brought new messages, also compares
+    /// with the other neighbours, which may lack them too. Returns whether the neighbour was sent all that it
+    /// wants, or `None` if the room was left.
     pub(super) fn on_validated(&mut self, received: &Received, shared: &mut Shared) -> Option<bool> {
         let &Received { ref ended, latest, has_news, is_spreading, .. } = received;
         let room = &ended.room;
@@ -385,7 +401,8 @@ impl Recovery {
         let is_last = shared.exchanges.schedule.on_ended(ended, latest_old, now);
         shared.log.in_order(room, |order| tell_order(order, received, is_last, now), &shared.clocks);
         if has_news {
-            // These sweeps are spaced out, so that frequent news do not keep the members comparing all the time.
+            // These sweeps are spaced out, so that frequent new messages do not keep the members comparing
+            // all the time.
             let next = self.next_sweeps.get_or_insert(room.clone(), now);
             let at = if is_spreading { now + limits::SPREADING } else { now }.max(*next);
             *next = at.max(now + HISTORY_FIRST);
@@ -403,7 +420,8 @@ impl Recovery {
 fn requested_room(peer: &PeerId, hello: &Hello, shared: &Shared) -> Option<(Room, Pass)> {
     let topic = hello.room()?;
     let membership = &shared.membership;
-    // A private room without a key has no topic, and must not be taken for the public one of its name.
+    // A private room without a key has no topic, and must not be mistaken for the public room of the same
+    // name.
     let mut open =
         membership.joined().iter().filter(|(_, state)| state.topic().is_some()).map(|(room, _)| room);
     let room = open.find(|room| membership.privacy().keys.topic(room).is_some_and(|name| name == topic))?;
@@ -411,14 +429,14 @@ fn requested_room(peer: &PeerId, hello: &Hello, shared: &Shared) -> Option<(Room
     pass.accepts(&hello.proof).then(|| (room.clone(), pass))
 }
 
-/// Returns whether this node must not share a room's history yet. It has queued messages, and the peer that would get them
-/// may have been removed while this node was away.
+/// Whether this node must not share a room's history yet, because no peer has confirmed the room's key. The
+/// node has queued messages, and the peer that would get them may have been removed while this node was away.
 fn is_withheld(room: &Room, shared: &Shared) -> bool {
     shared.membership.private().is_unconfirmed(room)
         && shared.log.logged(room).is_some_and(|state| state.order.ledger.queued > 0)
 }
 
-/// Ends the waits in a room that are over, and asks neighbours for what is missing.
+/// Runs the timers of a room's ordering stage, and asks neighbours for the lines that it misses.
 pub(super) fn poll_order(room: &Room, mesh: &Router, shared: &mut Shared) {
     let now = shared.clocks.now();
     if shared.log.logged(room).and_then(|state| state.order.next_timeout()).is_none_or(|due| now < due) {
@@ -455,6 +473,7 @@ pub(super) fn has_just_caught_up(room: &Room, mesh: &Router, shared: &Shared) ->
         || shared.clocks.now() >= state.joined + limits::ORDER_PATIENCE_MOST && !schedule.is_fetching(room)
 }
 
+/// Schedules exchanges with the neighbours that the ordering stage wants to ask for missing lines.
 fn ask(room: &Room, Question { peers, from, needed }: Question, shared: &mut Shared) {
     logs::debug!("asks {} neighbours for what was said in '{room}' since {from}", peers.len());
     let sweep = Sweep::awaited(from, needed);
@@ -467,23 +486,25 @@ fn ask(room: &Room, Question { peers, from, needed }: Question, shared: &mut Sha
     }
 }
 
-/// Tells the ordering stage not to wait for a neighbour that cannot be asked.
+/// Makes the ordering stage stop waiting for a neighbour that cannot be asked.
 fn on_no_answer(room: &Room, peer: &PeerId, shared: &mut Shared) {
     let now = shared.clocks.now();
     shared.log.in_order(room, |order| order.on_answer(peer, now, false, now), &shared.clocks);
 }
 
+/// Returns this node's limits for an exchange.
 fn own_terms(room: &Room, shared: &Shared) -> Terms {
     let budget = shared.log.budget(room).min(1 << 30) as usize;
     let is_keeper = shared.membership.privacy().is_kept(room);
     Terms { budget, is_keeper, since: Timestamp::default() }
 }
 
-/// Tells the ordering stage how an exchange has ended. `is_last`: the neighbour has nothing more to send.
+/// Reports to the ordering stage how an exchange has ended. `is_last` is set if the neighbour has nothing
+/// more to send.
 fn tell_order(order: &mut Order, received: &Received, is_last: bool, now: Instant) {
     let &Received { ref ended, latest, has_news, .. } = received;
     let is_complete = ended.result.is_ok() && !ended.is_cut() && !ended.window.is_fetching;
-    // An exchange that a peer begins must not keep a round going unless it brings something.
+    // An exchange that a peer begins must not prolong the wait for missing lines unless it brings something.
     if ended.result.is_ok() && ended.sweep.is_some() || has_news {
         order.on_exchanged(ended.window.is_fetching || has_news, now);
     }

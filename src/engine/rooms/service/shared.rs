@@ -1,5 +1,6 @@
-//! The state that intake, recovery, sending and the readers all borrow from `Rooms`, and the few operations that touch several
-//! of its parts.
+//! The state that intake, recovery, sending and the readers all borrow from `Rooms`, and the few operations
+//! that touch several of its parts. A *post* is a validated message on its way to the readers, and an
+//! *exchange* is a stream on which this node compares its history with a neighbour's.
 
 #[cfg(test)]
 mod tests;
@@ -33,14 +34,15 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    /// Gives a valid post to the ordering stage, and acknowledges it. `is_new`: the post has not been here before.
+    /// Gives a valid post to the ordering stage, and acknowledges it. `is_new` is set if this node has not
+    /// had the post before.
     pub(super) fn post(&mut self, room: &Room, post: Post, is_new: bool, cx: &mut Context<'_>) {
         let author = post.author;
         self.log.push(room, post, is_new, &self.clocks);
         self.acknowledge(room, &author, cx.mesh);
     }
 
-    /// Tells an author which of its lines this node has, if the author is in the room only to send.
+    /// Acknowledges the lines that this node has of an author, if the author is in the room only to send.
     pub(super) fn acknowledge(&mut self, room: &Room, author: &PeerId, mesh: &mut Router) {
         let state = self.membership.joined().get(room).filter(|state| state.is_sender(author));
         if let Some(topic) = state.and_then(|state| state.topic()) {
@@ -48,7 +50,8 @@ impl Shared {
         }
     }
 
-    /// Lets the commit of a room's readings wait only if no cursor counts them, and a member besides their author has them too.
+    /// Hurries the deferred commit of a room's small values, unless the commit can safely wait. It can wait
+    /// if no reader's cursor counts the values, and a member besides their author has them too.
     pub(super) fn review_commit(&mut self, room: &Room) {
         if self.log.is_synced() {
             let state = self.membership.joined().get(room);
@@ -70,7 +73,8 @@ impl Shared {
             let key = Key { class, ..Key::new(&post.author, post.time, message.id) };
             self.log.store_post(room, &post, Entry::new(key, None), &self.clocks);
         }
-        // The emptied post is still put in order, so that its author's next message does not wait for it.
+        // The emptied post still goes to the ordering stage, so that its author's next message does not wait
+        // for it.
         if !self.membership.moderation().denies(&post.author) {
             self.post(room, post, false, cx);
         }
@@ -100,7 +104,7 @@ impl Shared {
         }
     }
 
-    /// Compares all rooms again after a sleep or a jump of the clock, which changes the messages that are young enough to
+    /// Compares all rooms again. A sleep or a jump of the clock changes which messages are young enough to
     /// fetch.
     pub(super) fn compare_all(&mut self) {
         for room in self.membership.order().to_vec() {
@@ -108,7 +112,8 @@ impl Shared {
         }
     }
 
-    /// Fails with the reason if a message that no receiver takes would be lost at once.
+    /// Checks that this node can queue a message for members to fetch later. Fails with the reason if a
+    /// message that no member receives now would be lost.
     pub(super) fn check_queue(&self, room: &Room) -> Result<(), &'static str> {
         if self.membership.is_plain() {
             Err("plain rooms have no history; start the node without --plain")

@@ -1,5 +1,9 @@
-//! Validates the messages that an exchange has fetched from a neighbour, and gives the new ones to the log. `Rooms` calls
-//! `take_fetched` for one message at a time, so that a large history does not block the node.
+//! Validates the messages that an *exchange*, a comparison of histories, has fetched from a neighbour, and
+//! gives the new ones to the log. `Rooms` calls `take_fetched` for one message at a time, so that a large
+//! history does not block the node.
+//!
+//! A *replacement* is the new version of an edited or deleted line. Neighbours compare either *by numbers*,
+//! and then report each message's age, or *by time*.
 
 use std::cmp::Reverse;
 
@@ -44,17 +48,19 @@ pub(crate) struct Received {
     done: usize,
     /// The latest timestamp among the envelopes. If more numbered lines are to come, only numbered ones count.
     pub(crate) latest: Timestamp,
+    /// Whether any envelope was new to this node.
     pub(crate) has_news: bool,
+    /// How much each author has sent within this exchange, for the rate limit.
     paces: AuthorRates,
-    /// When each envelope was said, if the neighbour has told its age.
+    /// When each envelope was written, if the neighbour has reported its age.
     datings: Vec<Option<Dating>>,
     /// How long the exchange has taken.
     lasted: Steady,
-    /// Gossip is still spreading all of the envelopes.
+    /// Whether all envelopes are so recent that gossip is still spreading them.
     pub(crate) is_spreading: bool,
     /// How many envelopes were searched for replacements.
     previewed: usize,
-    /// The replacements that `preview` has found. The last one is due first.
+    /// The replacements that [`preview`] has found, in reverse order: the last one is applied first.
     replacements: Vec<Previewed>,
 }
 
@@ -96,7 +102,8 @@ impl Received {
 }
 
 impl Intake {
-    /// Takes one step with the envelopes of an exchange, which costs about one check of a signature.
+    /// Performs the next step of validating an exchange's envelopes. A step costs about one check of a
+    /// signature.
     pub(crate) fn take_fetched(
         &mut self,
         received: &mut Received,
@@ -129,7 +136,8 @@ impl Intake {
         self.unread.extract_if(.., |other| other == room).count() > 0
     }
 
-    /// Validates the next message that a neighbour has sent, remembers it and posts it. Returns whether it is new.
+    /// Validates the next message that a neighbour has sent, stores it and posts it. Returns whether it is
+    /// new.
     ///
     /// # Errors
     /// The envelope is malformed or forged, so an honest peer would not have stored it.
@@ -147,7 +155,8 @@ impl Intake {
         let id = message_id(data);
         let count = |counter: &mut u32| *counter = counter.wrapping_add(1);
         if shared.membership.privacy().is_kept(room) {
-            // A failure is not held against the neighbour: an honest member may have messages of an earlier epoch.
+            // A failure is not held against the neighbour: an honest member may have messages under an
+            // earlier key.
             return Ok(validate_kept(room, data, (id, Source::Neighbour), cx.stats, shared).is_ok());
         }
 
@@ -197,7 +206,8 @@ impl Intake {
         Ok(post_recovered(room, post, entry, source, shared, cx))
     }
 
-    /// Notes a fetched message that this node cannot read now. A later notice may make the message readable.
+    /// Records a fetched message that this node cannot read now. A later notice of the owners may make it
+    /// readable.
     fn note_unread(
         &mut self,
         room: &Room,
@@ -215,10 +225,11 @@ impl Intake {
         }
     }
 }
-/// Decodes and verifies a fetched message. `has_age`: the neighbour has told the message's age. The returned flag says that the
-/// message counts only as a retained value.
+/// Decodes and verifies a fetched message. `has_age` is set if the neighbour has reported the message's age.
+/// The returned flag is set if the message counts only as a retained value.
 ///
-/// Returns `None` if the message is known or its time is out of range. Another version of a known line is applied first.
+/// Returns `None` if the message is known or its time is out of range. If it is another version of a known
+/// line, that version is applied first.
 fn open_old(
     room: &Room,
     (id, data): (MessageId, &[u8]),
@@ -254,7 +265,8 @@ fn open_old(
     Ok(Some((envelope, header, is_old || was_here)))
 }
 
-/// Tells gossip of the message that was just fetched, since a copy may still arrive there and has to be forwarded.
+/// Notifies gossip of the message that was just fetched, since a copy may still arrive there and has to be
+/// forwarded.
 fn tell_gossip(received: &Received, shared: &Shared, cx: &mut Context<'_>) {
     let Ended { room, peer, envelopes, .. } = &received.ended;
     let id = message_id(&envelopes[received.done]);
@@ -264,7 +276,8 @@ fn tell_gossip(received: &Received, shared: &Shared, cx: &mut Context<'_>) {
     }
 }
 
-/// Remembers the ID of a message that members do not want, so that the neighbour does not send it again.
+/// Stores only the ID of an unreadable message that members do not want, so that the neighbour does not send
+/// it again.
 fn refuse(room: &Room, data: &[u8], from: &PeerId, shared: &mut Shared) {
     if shared
         .membership
@@ -283,8 +296,9 @@ fn refuse(room: &Room, data: &[u8], from: &PeerId, shared: &mut Shared) {
     }
 }
 
-/// Looks ahead for replacements in the next envelopes of an exchange, so that a deleted text is not shown. Keepers and older
-/// nodes, which tell no ages, send deleted lines along with their deletions. Returns `false` if no envelope was left to search.
+/// Looks ahead for replacements in the next envelopes of an exchange, so that a deleted text is not shown.
+/// Keepers and older nodes, which report no ages, send deleted lines along with their deletions. Returns
+/// `false` if no envelope was left to search.
 fn preview(received: &mut Received, shared: &Shared) -> bool {
     let Received { ended, previewed, datings, replacements, .. } = received;
     let unseen = (*previewed..datings.len()).filter(|at| datings[*at].is_none());
@@ -308,7 +322,7 @@ fn preview(received: &mut Received, shared: &Shared) -> bool {
     count > 0
 }
 
-/// Takes a previewed replacement, if one is due before the next envelope. Returns whether one was.
+/// Applies a previewed replacement, if one is due before the next envelope. Returns whether one was.
 fn accept_previewed(received: &mut Received, shared: &mut Shared, cx: &mut Context<'_>) -> bool {
     let room = &received.ended.room;
     let next = &received.ended.envelopes[received.done];
@@ -321,7 +335,7 @@ fn accept_previewed(received: &mut Received, shared: &mut Shared, cx: &mut Conte
     true
 }
 
-/// The timestamp that a message names, unchecked.
+/// Returns the timestamp that a message claims, without verifying it.
 fn time_of(room: &Room, data: &[u8], shared: &Shared) -> Timestamp {
     match shared.membership.privacy().keys.has(room) {
         true => shared.membership.privacy().keys.time_of(room, data).unwrap_or_default(),

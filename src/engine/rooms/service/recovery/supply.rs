@@ -1,5 +1,6 @@
-//! Supplies exchanges with data from the log. An exchange runs in a task of its own and cannot borrow the log, so it sends an
-//! *errand* to the node's loop. `run_errand` starts the query that the errand needs, and `supply` sends the result back.
+//! Supplies *exchanges*, in which neighbours compare their histories, with data from the log. An exchange
+//! runs in a task of its own and cannot borrow the log, so it sends an *errand* to the node's loop.
+//! `run_errand` starts the query that the errand needs, and `supply` sends the result back.
 
 use std::time::Duration;
 
@@ -30,7 +31,8 @@ use crate::{
 };
 
 impl Recovery {
-    /// Builds the link through which an exchange with a peer sends its errands. `most`: see [`Link::most`].
+    /// Builds the link through which an exchange with a peer sends its errands. For `most`, see
+    /// [`Link::most`].
     pub(super) fn link(&self, room: &Room, peer: &PeerId, most: usize, shared: &Shared) -> Link {
         // A keeper cannot decrypt line numbers, so it sends no request by numbers.
         let order = shared
@@ -120,7 +122,7 @@ pub(crate) fn supply(
                 // A peer that compares by time would refuse messages from the far future, and be sent them at each exchange.
                 supply.own.leave_out_after(shared.clocks.hybrid().now().ahead(limits::CLOCK_AHEAD));
             }
-            // The unnumbered lines at the start of a sweep do not tell whether the sweep goes on.
+            // The unnumbered lines at the start of a sweep do not show whether the sweep continues.
             if has_last || !is_rest {
                 shared.exchanges.on_served(peer, &supply.own.window);
             }
@@ -151,7 +153,8 @@ fn wants(room: &Room, peer: &PeerId, runs: &[u8], shared: &Shared) -> Option<Vec
     Some(numbers::encode_wants(&wants, order.ledger.checkpoint(peer).unwrap_or_default().after, now))
 }
 
-/// The time from which on this node wants lines. Even a visitor allows a margin, for the time that its request travels.
+/// Returns the time from which on this node wants lines. Even a visitor allows a margin, for the time that
+/// its request travels.
 fn horizon(room: &Room, order: &Order, shared: &Shared) -> Steady {
     let has_history = shared.log.logged(room).is_some_and(|state| state.has_history);
     let age = if has_history { shared.log.age(room, true) } else { Duration::ZERO };
