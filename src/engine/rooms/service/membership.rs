@@ -255,9 +255,15 @@ impl Membership {
 
     /// Returns when an announcement or another timer of a room is due.
     pub(super) fn next_timeout(&self, now: Instant) -> Option<Instant> {
-        let announcements =
-            self.joined.values().filter(|_| !self.is_plain).map(|state| state.presence.announcer().due());
-        announcements.chain(self.privacy.keys.next_timeout(now)).chain([self.joined.next_timeout()]).min()
+        let announcement = if self.is_plain {
+            None
+        } else {
+            self.joined.values().map(|state| state.presence.announcer().due()).min()
+        };
+        [announcement, self.privacy.keys.next_timeout(now), Some(self.joined.next_timeout())]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     /// Returns the peer ID of this node.

@@ -61,7 +61,9 @@ impl Privacy {
     pub(super) fn new(settings: &Settings<'_>, key: &Keypair, streams: &Streams) -> Self {
         let keys = PrivateRooms::from_settings(settings, key, streams);
         let mut names = KnownNames::open(settings.private_file, settings.owns_files, &settings.faults);
-        keys.names().for_each(|name| names.note(name, true));
+        for name in keys.names() {
+            names.note(name, true);
+        }
         let never_public = settings.never_public.cloned();
         let noted = NotedNames::open(&settings.name_notes, settings.owns_files, |name| {
             names.is_private(name).is_some()
@@ -211,12 +213,14 @@ impl Privacy {
     /// Fails if a name of unknown privacy may be private, because this node may have private rooms that it
     /// does not know.
     fn check_public(&self, room: &Room) -> Result<(), Refusal> {
-        match self.keys.doubt().filter(|_| self.names.is_private(room).is_none()) {
-            Some(why) => {
-                Err(Refusal::NotAdmitted(format!("'{room}' may be a private room, and stays closed: {why}")))
-            }
-            None => Ok(()),
+        if let Some(why) = self.keys.doubt()
+            && self.names.is_private(room).is_none()
+        {
+            return Err(Refusal::NotAdmitted(format!(
+                "'{room}' may be a private room, and stays closed: {why}"
+            )));
         }
+        Ok(())
     }
 
     /// Returns the refusal for writing in a closed room.

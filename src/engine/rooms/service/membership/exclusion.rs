@@ -109,11 +109,13 @@ impl Membership {
     /// Checks that this node can have a private room of a name. The node must not be in a public room of that
     /// name.
     pub(crate) fn check_private(&self, name: &Room) -> Result<(), Refusal> {
-        match (self.is_plain(), self.joined.contains_key(name)) {
-            (true, _) => Err(Refusal::PlainOnly),
-            (_, true) if !self.privacy.was_private(name) => Err(Refusal::NameTaken(name.clone())),
-            _ => Ok(()),
+        if self.is_plain() {
+            return Err(Refusal::PlainOnly);
         }
+        if self.joined.contains_key(name) && !self.privacy.was_private(name) {
+            return Err(Refusal::NameTaken(name.clone()));
+        }
+        Ok(())
     }
 
     /// Returns why this node may not write in a room, or `None` if the room admits this node, is public, or
@@ -176,13 +178,9 @@ impl Membership {
             if self.is_keyless(room) || self.privacy.keys.why_refused(room).is_some() {
                 closed.push((room.to_string(), self.privacy.why_closed(room).to_string()));
             } else if let Some(exclusion) = self.exclusion(room, clocks) {
-                let list = if matches!(
-                    exclusion,
-                    Exclusion::Expired | Exclusion::EphemeralExpired | Exclusion::Held(_)
-                ) {
-                    &mut closed
-                } else {
-                    &mut full
+                let list = match exclusion {
+                    Exclusion::Expired | Exclusion::EphemeralExpired | Exclusion::Held(_) => &mut closed,
+                    Exclusion::Full | Exclusion::AwaitsOwner => &mut full,
                 };
                 list.push((room.to_string(), exclusion.why(room)));
             } else if self.privacy.keys.get(room).is_some_and(|access| access.invites_in_vain()) {
@@ -242,9 +240,10 @@ impl Membership {
 /// Describes the fault of a room whose recovery key is not verified. `is_sealed` is set if the notice seals
 /// the room's key to that unverified key.
 fn why_doubted(room: &Room, is_sealed: bool) -> String {
-    let harm = match is_sealed {
-        true => "a stranger may be able to read the room",
-        false => "the code does not open the room on a new machine",
+    let harm = if is_sealed {
+        "a stranger may be able to read the room"
+    } else {
+        "the code does not open the room on a new machine"
     };
     format!(
         "the key of the recovery code of '{room}' cannot be verified, so {harm}; to repair that, use 'warren recover \

@@ -242,8 +242,10 @@ impl Membership {
     /// which numbers no lines, does not announce itself as a broker, and is recognised by sending a series.
     fn note_broker(&mut self, envelope: &Envelope, place: Place, is_announced: bool) {
         let Envelope { author, room, nick, body, .. } = envelope;
+        if !self.is_broker(room) {
+            return;
+        }
         let is_broker = match body {
-            _ if !self.is_broker(room) => return,
             Body::Here(..) if place.run != 0 => is_announced,
             Body::Said(content) if place.run == 0 && content.is_of_series() => true,
             _ => return,

@@ -81,16 +81,17 @@ impl<'a> RosterEditor<'a> {
         peers: &[PeerId],
         is_forced: bool,
     ) -> Result<Answer, Refusal> {
-        let access = self
-            .membership
-            .privacy
-            .keys
-            .get(room)
-            .ok_or_else(|| self.membership.privacy.why_no_roster(room))?;
-        let (&peer, mut companions) = (peers.first().unwrap_or(&self.membership.local), Vec::new());
+        let privacy = &self.membership.privacy;
+        let access = privacy.keys.get(room).ok_or_else(|| privacy.why_no_roster(room))?;
+        let local = self.membership.local;
+        let peer = peers.first().copied().unwrap_or(local);
+        let mut companions = Vec::new();
         for removed in peers {
-            let others = access.companions(removed).filter(|_| *removed != self.membership.local);
-            for other in others.ok_or(Refusal::NotAMember(*removed))? {
+            let others = access.companions(removed).ok_or(Refusal::NotAMember(*removed))?;
+            if *removed == local {
+                return Err(Refusal::NotAMember(local));
+            }
+            for other in others {
                 if !peers.contains(&other) && !companions.contains(&other) {
                     companions.push(other);
                 }
@@ -104,7 +105,9 @@ impl<'a> RosterEditor<'a> {
             check_versions(&self.membership.roster(room, self.clocks)?, peers, is_forced)?;
         }
         self.membership.privacy.keys.edit(room, self.clocks.tick(), &mut |amendment| {
-            peers.iter().for_each(|peer| amendment.remove(peer));
+            for peer in peers {
+                amendment.remove(peer);
+            }
             Ok(())
         })?;
         Ok(Answer::Removed { peer, companions })
@@ -189,8 +192,11 @@ impl<'a> RosterEditor<'a> {
 
 /// Finds a device that is neither removed nor a keeper.
 fn present<'a>(roster: &'a Roster, peer: &PeerId) -> Result<&'a Device, Refusal> {
-    let is_it = |device: &&Device| device.peer == *peer && !device.is_removed && device.role != Role::Keeper;
-    roster.devices.iter().find(is_it).ok_or(Refusal::NotAMember(*peer))
+    roster
+        .devices
+        .iter()
+        .find(|device| device.peer == *peer && !device.is_removed && device.role != Role::Keeper)
+        .ok_or(Refusal::NotAMember(*peer))
 }
 
 /// Fails if a recovery is asked to keep an ephemeral member, whose invitation every recovery closes.
