@@ -198,13 +198,11 @@ impl Confirmations {
                 State::Passed { .. } => "the history no longer had them; raise --keep-bytes",
                 _ if is_late || shared.clocks.now() >= lagging.active + limits::CONFIRM_PATIENCE => {
                     // A member waits longer than this before it gives up the lines that this node has dropped.
-                    match shared.log.reach(room).whole_since_ms > Some(lagging.from.ms()) {
-                        true if lagging.state != State::Stalled => {
-                            "it is far behind, and the history no longer has all recent lines; raise --keep-bytes"
-                        }
-                        _ => {
-                            "it stands still or is far behind, and fetches them later if a member still has them"
-                        }
+                    let has_dropped = shared.log.reach(room).whole_since_ms > Some(lagging.from.ms());
+                    if has_dropped && lagging.state != State::Stalled {
+                        "it is far behind, and the history no longer has all recent lines; raise --keep-bytes"
+                    } else {
+                        "it stands still or is far behind, and fetches them later if a member still has them"
                     }
                 }
                 _ => return None,
@@ -213,7 +211,9 @@ impl Confirmations {
             let nick = shared.membership.nick_of(&lagging.peer);
             let name = nick.as_ref().map_or("a member", |nick| nick.as_str());
             let sentence = format!("some lines have not reached {name} ({peer}): {why}");
-            verdict = verdict.map(|_| Err(Refusal::Undelivered(sentence)));
+            if verdict.is_some() {
+                verdict = Some(Err(Refusal::Undelivered(sentence)));
+            }
         }
         verdict
     }

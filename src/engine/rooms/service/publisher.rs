@@ -254,10 +254,9 @@ impl Publisher {
 
     /// Whether a direct message has to be refused, because it contains a recovery code or a part of one.
     pub(super) fn refuses_direct(&mut self, text: &str, privacy: &Privacy, now: Instant) -> bool {
-        !self
-            .codes
-            .refused(Channel::Direct, &[text.as_bytes()], &privacy.keys.code_heads(), true, now)
-            .is_empty()
+        let refused =
+            self.codes.refused(Channel::Direct, &[text.as_bytes()], &privacy.keys.code_heads(), true, now);
+        !refused.is_empty()
     }
 
     /// Checks a message's size and kind, and that it leaks no secret. The caller has already searched its bytes for recovery
@@ -295,10 +294,13 @@ impl Publisher {
             // Readers with 0.2 lose what they cannot accept at once. Only a signature for each line keeps
             // their node slow enough.
             && !target.state.members().has_older(target.now);
-        let batch =
-            is_batched.then(|| Content::batch_of(&mut lines.iter().map(|line| &line.0), limits::BATCH_LINES));
-        let (content, count) = batch.flatten().unwrap_or_else(|| (first.clone(), 1));
-        (Body::Said(content), count)
+        if is_batched
+            && let Some((content, count)) =
+                Content::batch_of(&mut lines.iter().map(|line| &line.0), limits::BATCH_LINES)
+        {
+            return (Body::Said(content), count);
+        }
+        (Body::Said(first.clone()), 1)
     }
 
     /// In a public room, refuses a text that has an invitation to a private room, or a part of one.
@@ -322,7 +324,8 @@ impl Publisher {
         // The first line begins a new run, so that a reader that was there earlier knows that it should get the whole run.
         let is_first = run.place.run == 0 || run.place.number == 0 && body.is_said();
         // Timestamps must rise within a run, so a clock that was set back begins a new run.
-        let is_set_back = time < std::mem::replace(&mut run.sealed, time);
+        let is_set_back = time < run.sealed;
+        run.sealed = time;
         // A run also ends before its numbers could overflow. An envelope has fewer than `TEXT_BYTES` lines.
         if is_first || is_set_back || run.place.after(TEXT_BYTES as u32).number == u32::MAX {
             endings.end(run.place, *steady);
@@ -354,7 +357,9 @@ impl Publisher {
         if run.place.number == 0 || !body.is_said() {
             header.endings = endings.encode(room, *steady);
         }
-        if let Some(draft) = draft.filter(|_| features::HAS_EDITING) {
+        if features::HAS_EDITING
+            && let Some(draft) = draft
+        {
             header.links = draft.encode(time, &header, &|line, header| {
                 let data = envelope::seal_at(&self.key, &topic, &line.nick, (line.time, header), &line.body)?;
                 target.encrypt(&line.body, line.time, data)
@@ -374,8 +379,10 @@ impl Publisher {
         kind: u32,
         peers: &[PeerId],
     ) -> Option<SealedMessage> {
-        let topic =
-            target.privacy().topic(target.room).filter(|_| !self.is_plain() && !target.clock.is_unsure())?;
+        let topic = target.privacy().topic(target.room)?;
+        if self.is_plain() || target.clock.is_unsure() {
+            return None;
+        }
         let time = target.clock.tick();
         let header = target.clock.header(time);
         let data =
@@ -471,7 +478,8 @@ impl Target<'_> {
 
     /// Returns the topic for a message and the topic's name, if the message may be published now.
     fn may_publish(&self, body: &Body, mesh: &Router) -> Result<(TopicId, Room), SendError> {
-        let (Target { room, state, .. }, privacy) = (self, self.privacy());
+        let Target { room, state, .. } = self;
+        let privacy = self.privacy();
         let topic = state.topic().zip(privacy.topic(room)).ok_or(SendError::NoPeers)?;
         if !privacy.is_confidential(room) {
             return Ok(topic);
@@ -480,11 +488,13 @@ impl Target<'_> {
         let is_confirmed = privacy.keys.is_confirmed(room);
         // A line needs a proven member, not just a subscriber. Keepers give no such proof, so their rooms are exempt.
         let has_keeper = || privacy.keys.get(room).is_some_and(Access::has_keeper);
-        match is_confirmed && (!body.is_said() || state.receiving_neighbours() > 0 || has_keeper()) {
-            true => Ok(topic),
+        if is_confirmed && (!body.is_said() || state.receiving_neighbours() > 0 || has_keeper()) {
+            Ok(topic)
+        } else if mesh.receivers(topic.0).next().is_some() {
             // The subscribers may prove in a moment that they are members.
-            false if mesh.receivers(topic.0).next().is_some() => Err(SendError::Away),
-            false => Err(SendError::NoPeers),
+            Err(SendError::Away)
+        } else {
+            Err(SendError::NoPeers)
         }
     }
 

@@ -113,8 +113,10 @@ impl Sending {
         let room = match admit_lines(room, mode, shared) {
             Ok(room) => room,
             Err(refusal) => {
-                let own = lines.into_iter().map(|line| line.1);
-                return own.chain([answer]).for_each(|to| reply_if_asked(to, Err(refusal.clone())));
+                for (_, own_answer) in lines {
+                    reply_if_asked(own_answer, Err(refusal.clone()));
+                }
+                return reply_if_asked(answer, Err(refusal));
             }
         };
         let is_dropped = mode.is_chained && !was_whole;
@@ -183,7 +185,10 @@ impl Sending {
             lines.truncate(*refused.first()?);
             return Some(Box::new(Refusal::RecoveryCode));
         }
-        refused.iter().rev().for_each(|at| reply_if_asked(lines.remove(*at).1, Err(Refusal::RecoveryCode)));
+        for at in refused.into_iter().rev() {
+            let (_, answer) = lines.remove(at);
+            reply_if_asked(answer, Err(Refusal::RecoveryCode));
+        }
         None
     }
 
@@ -196,7 +201,9 @@ impl Sending {
     /// sent all its lines. A *chained* command is dropped otherwise, so that its lines cannot overtake the unsent ones.
     fn break_chain(&mut self, client: u32) -> bool {
         let chains = &mut self.publisher.chains;
-        chains.iter().position(|other| *other == client).map(|at| chains.remove(at)).is_some()
+        let Some(at) = chains.iter().position(|other| *other == client) else { return false };
+        chains.remove(at);
+        true
     }
 
     /// Records that all lines of a client's command are sent, so that a chained command may follow.
@@ -212,7 +219,9 @@ impl Sending {
         }
         let Some(mut batch) = self.publisher.batch.take() else { return };
         if let Err(refusal) = self.try_send(&mut batch, shared, cx) {
-            batch.lines.drain(..).for_each(|line| reply_if_asked(line.1, Err(refusal.clone())));
+            for (_, answer) in batch.lines.drain(..) {
+                reply_if_asked(answer, Err(refusal.clone()));
+            }
             batch.refusal = Some(Box::new(refusal));
         }
         if batch.lines.is_empty() && batch.refusal.is_none() && batch.answer.is_some() {
@@ -221,7 +230,8 @@ impl Sending {
         // A slow batch is cut short. The client learns from the IDs in the answer how many lines were sent.
         let is_overdue = batch.outgoing.is_none() && shared.clocks.now() > batch.began + SEND_LINES_TIME;
         if is_overdue && !batch.ids.is_empty() && !batch.lines.is_empty() {
-            (batch.lines, batch.refusal) = Default::default();
+            batch.lines.clear();
+            batch.refusal = None;
         }
         if batch.lines.is_empty() {
             self.outbox.with(|outbox| outbox.take_back(shared.clocks.now()));
@@ -245,7 +255,7 @@ impl Sending {
         shared: &mut Shared,
         cx: &mut Context<'_>,
     ) -> Result<(), Refusal> {
-        let Batch { room, client, is_queued, is_kept, lines, draft, outgoing: kept, ids, .. } = batch;
+        let Batch { room, client, is_queued, is_kept, lines, draft, outgoing: kept, .. } = batch;
         let give_up = shared.clocks.now() + PUBLISH_PATIENCE;
         if lines.is_empty() {
             return Ok(());
@@ -304,21 +314,15 @@ impl Sending {
             Err(error) => {
                 let refusal = refusal_of(error, room);
                 // Only this envelope is refused: the next one may need no peer, or may not be a duplicate.
-                lines.drain(..outgoing.count).for_each(|line| reply_if_asked(line.1, Err(refusal.clone())));
+                for (_, answer) in lines.drain(..outgoing.count) {
+                    reply_if_asked(answer, Err(refusal.clone()));
+                }
                 return Ok(());
             }
         };
         self.on_handed_over(room, &outgoing.sealed, draft.as_ref(), shared, cx);
         self.on_sent(room, outgoing.body, &outgoing.sealed, (id, Origin::Client(*client)), shared, cx);
-        for (index, line) in lines.drain(..outgoing.count).enumerate() {
-            let id = line_id(id, index);
-            match line.1 {
-                None => ids.push(id),
-                own => {
-                    shared.log.answer_sent(own, Ok(Answer::Sent { room: room.clone(), id }), &shared.clocks)
-                }
-            }
-        }
+        answer_sent_lines(batch, outgoing.count, id, shared);
         Ok(())
     }
 
@@ -496,17 +500,24 @@ impl Sending {
     pub(super) fn next_timeout(&self, now: Instant) -> Option<Instant> {
         let outbox = self.outbox.get().and_then(Outbox::next_timeout);
         let batch = if self.is_staging() { None } else { self.publisher.next_timeout(now) };
-        [
-            batch,
-            self.staging.get().is_some_and(Staging::is_due).then_some(now),
-            self.writers.next_timeout(),
-            outbox,
-        ]
-        .into_iter()
-        .flatten()
-        .min()
+        let staged = self.staging.get().is_some_and(Staging::is_due).then_some(now);
+        [batch, staged, self.writers.next_timeout(), outbox].into_iter().flatten().min()
     }
 }
+
+/// Removes the first `count` lines from a batch, after they were sent in the envelope with the ID `envelope`. A
+/// line with an answer channel of its own is answered, and the IDs of the others are collected in the batch.
+fn answer_sent_lines(batch: &mut Batch, count: usize, envelope: MessageId, shared: &mut Shared) {
+    for (index, (_, answer)) in batch.lines.drain(..count).enumerate() {
+        let id = line_id(envelope, index);
+        if answer.is_some() {
+            shared.log.answer_sent(answer, Ok(Answer::Sent { room: batch.room.clone(), id }), &shared.clocks);
+        } else {
+            batch.ids.push(id);
+        }
+    }
+}
+
 /// Resolves the room for a client's messages, and checks that they can be queued if `mode` asks for that.
 fn admit_lines(room: Option<Room>, mode: SendMode, shared: &Shared) -> Result<Room, Refusal> {
     let room = shared.membership.named(room)?;
@@ -550,8 +561,11 @@ fn is_wanted_here(client: u32, room: &Room, body: &Body, shared: &Shared) -> boo
 
 /// Whether this node is a hub, and each value of a message goes to one of its leaves.
 fn is_for_leaves(room: &Room, body: &Body, shared: &Shared) -> bool {
-    let crossings = shared.log.crossings(room).filter(|all| features::LEAVES.is_built && all.has_leaves());
-    let (Some(crossings), Body::Said(Content::Data(data))) = (crossings, body) else { return false };
+    if !features::LEAVES.is_built {
+        return false;
+    }
+    let Some(crossings) = shared.log.crossings(room).filter(|all| all.has_leaves()) else { return false };
+    let Body::Said(Content::Data(data)) = body else { return false };
     data.values().all(|value| crossings.has_leaf_for(value.subject))
 }
 

@@ -72,7 +72,8 @@ impl StrayEdits {
     /// Returns the query for the next page, and begins the next search if none is running.
     fn next_query(&mut self) -> Option<(Room, Query)> {
         if self.search.is_none() {
-            let ((room, since_ms), before) = (self.due.pop()?, (u64::MAX, Timestamp::END, [0; _]));
+            let (room, since_ms) = self.due.pop()?;
+            let before = (u64::MAX, Timestamp::END, [0; _]);
             self.search = Some(Box::new(Search { room, since_ms, before, edits: Vec::new() }));
         }
         self.is_asking = true;
@@ -113,6 +114,7 @@ impl StrayEdits {
             _ => self.search = None,
         }
     }
+
     /// Whether [`Self::poll`] has something to do. Fetched messages come first, since a deletion may be among them.
     pub(super) fn is_due(&self, sending: &Sending, recovery: &Recovery, shared: &Shared) -> bool {
         features::HAS_EDITING && self.has_work() && !sending.is_blocked(shared) && !recovery.has_received()

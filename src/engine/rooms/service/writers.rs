@@ -92,12 +92,10 @@ impl Writers {
 
     /// Asks some neighbours for a subject's version, unless this node is informed or has just asked.
     fn inquire(&mut self, room: &Room, subject: u64, shared: &Shared) {
-        let (Some(state), Some(writer)) = (shared.membership.joined().get(room), self.rooms.get_mut(room))
-        else {
-            return;
-        };
+        let Some(state) = shared.membership.joined().get(room) else { return };
+        let Some(writer) = self.rooms.get_mut(room) else { return };
         let now = shared.clocks.now();
-        let until = shared.clocks.now() + limits::INQUIRY_PATIENCE;
+        let until = now + limits::INQUIRY_PATIENCE;
         let is_recent = |one: &Inquiry| one.subject == subject && now < one.began + limits::INQUIRY_VALID;
         if writer.is_informed || writer.inquiry.as_ref().is_some_and(is_recent) {
             return;
@@ -107,9 +105,10 @@ impl Writers {
             |peer: &PeerId| !state.is_sender(peer) && writer.silent.iter().all(|(one, _)| one != peer);
         let peers: Vec<_> =
             state.members().iter_neighbours().copied().filter(may_know).take(limits::INQUIRY_PEERS).collect();
-        let Some(topic) = shared.membership.privacy().topic(room).filter(|_| !peers.is_empty()) else {
+        if peers.is_empty() {
             return;
-        };
+        }
+        let Some(topic) = shared.membership.privacy().topic(room) else { return };
         writer.inquiry =
             Some(Inquiry { subject, began: now, awaited: peers.clone(), until, version: Version(0) });
         for peer in peers {
@@ -150,9 +149,8 @@ impl Writers {
     /// Updates whether this node has fetched its neighbours' values. Returns whether the values that it wrote
     /// while alone have to be checked, because the fetch is done or the last neighbour has just left.
     pub(super) fn review(&mut self, room: &Room, mesh: &Router, shared: &Shared) -> bool {
-        let (Some(writer), Some(state)) = (self.rooms.get_mut(room), shared.log.logged(room)) else {
-            return false;
-        };
+        let Some(writer) = self.rooms.get_mut(room) else { return false };
+        let Some(state) = shared.log.logged(room) else { return false };
         let has_receiver = || {
             shared.membership.subscription(room).is_some_and(|topic| mesh.receivers(topic).next().is_some())
         };

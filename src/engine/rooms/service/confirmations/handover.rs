@@ -56,7 +56,8 @@ impl Confirmations {
         cx: &mut Context<'_>,
     ) {
         shared.acknowledge(&ended.room, &ended.peer, cx.mesh);
-        let (Some(state), peer) = (shared.membership.joined().get(&ended.room), ended.peer) else { return };
+        let Some(state) = shared.membership.joined().get(&ended.room) else { return };
+        let peer = ended.peer;
         let is_keeper = ended.window.terms.is_some_and(|terms| terms.is_keeper);
         if ended.sweep.is_none() || cx.mesh.acknowledges(&peer) && !is_keeper {
             return;
@@ -133,14 +134,13 @@ impl Confirmations {
         }
     }
 }
+
 /// Counts the unacknowledged lines, and asks the receivers if that is due. Returns whether to wait longer.
 fn pursue(handover: &mut Handover, shared: &mut Shared, cx: &mut Context<'_>) -> bool {
     let room = &handover.confirmation.room.clone();
     let now = shared.clocks.now();
-    let Some((state, topic)) = shared.membership.joined().get(room).zip(shared.membership.subscription(room))
-    else {
-        return false;
-    };
+    let Some(state) = shared.membership.joined().get(room) else { return false };
+    let Some(topic) = state.topic() else { return false };
     let receivers: Vec<PeerId> = cx.mesh.receivers(topic).copied().collect();
     handover.candidates.retain(|one| {
         receivers.contains(&one.peer) && !(one.is_visitor && state.members().has_spoken(&one.peer))
@@ -149,7 +149,9 @@ fn pursue(handover: &mut Handover, shared: &mut Shared, cx: &mut Context<'_>) ->
         state.note_received(handover.span, cx.mesh);
     }
     let missing = cx.mesh.acknowledged(topic).map_or(handover.missing, |spans| spans.missing(handover.span));
-    if std::mem::replace(&mut handover.missing, missing) > missing || cx.mesh.has_own_unsent() {
+    let has_progressed = missing < handover.missing;
+    handover.missing = missing;
+    if has_progressed || cx.mesh.has_own_unsent() {
         handover.active = now;
     } else if handover.asked.is_none_or(|asked| now >= asked + limits::CONFIRM_AGAIN) {
         handover.asked = Some(now);

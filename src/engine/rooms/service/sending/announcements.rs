@@ -55,11 +55,10 @@ impl Sending {
         shared: &mut Shared,
         cx: &mut Context<'_>,
     ) -> Option<()> {
-        let state = shared
-            .membership
-            .joined()
-            .get(room)
-            .filter(|state| !shared.membership.is_plain() && state.presence.announcer().is_due(now))?;
+        let state = shared.membership.joined().get(room)?;
+        if shared.membership.is_plain() || !state.presence.announcer().is_due(now) {
+            return None;
+        }
         if state.topic().is_none_or(|topic| cx.mesh.subscribers(topic).next().is_none()) {
             // Nobody would hear the announcement. The next newcomer makes it due again.
             shared.membership.announcer(room)?.postpone(now);
@@ -109,9 +108,10 @@ impl Sending {
                 if let Err(why) = shared.membership.named(None) {
                     return shared.membership.report(format!("--publish failed: {why}"));
                 }
-                let checked = self
-                    .target(room, shared)
-                    .map_or(Ok(()), |(publisher, target)| publisher.check_secret(&target, &text));
+                let checked = match self.target(room, shared) {
+                    Some((publisher, target)) => publisher.check_secret(&target, &text),
+                    None => Ok(()),
+                };
                 let body = Body::text(text);
                 match checked.and_then(|()| self.publish(room, &body, shared, cx)) {
                     Ok((sealed, id)) => {

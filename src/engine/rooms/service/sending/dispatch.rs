@@ -57,9 +57,8 @@ impl Sending {
         }
         let to = destination(room, shared);
         let id = line.id;
-        let (obstacle, Some(outbox)) = (obstacle(&to, cx.mesh, shared), self.outbox.get_mut()) else {
-            return;
-        };
+        let obstacle = obstacle(&to, cx.mesh, shared);
+        let Some(outbox) = self.outbox.get_mut() else { return };
         let tray = outbox.tray(to);
         tray.reason = tray.reason.or(obstacle);
         tray.lines.push(line);
@@ -83,7 +82,9 @@ impl Sending {
         content: &Content,
         shared: &mut Shared,
     ) -> Result<(), Refusal> {
-        self.target(room, shared).map_or(Ok(()), |(publisher, target)| publisher.check(&target, content))?;
+        if let Some((publisher, target)) = self.target(room, shared) {
+            publisher.check(&target, content)?;
+        }
         let has_room = self.outbox.get().is_some_and(|outbox| outbox.has_room(content));
         if has_room { Ok(()) } else { Err(Refusal::NoQueue(Refusal::OUTBOX_FULL)) }
     }
@@ -97,7 +98,7 @@ impl Sending {
     pub(crate) fn list_outbox(&self) -> Answer {
         let mut lines = Vec::new();
         for tray in self.outbox.get().into_iter().flat_map(|outbox| &outbox.trays) {
-            (0..tray.lines.len()).for_each(|at| lines.push(tray.view(at)));
+            lines.extend((0..tray.lines.len()).map(|at| tray.view(at)));
         }
         Answer::Outbox(lines)
     }
@@ -120,11 +121,8 @@ impl Sending {
         answer: Sender<Result<Answer, Refusal>>,
         shared: &Shared,
     ) {
-        let (room, Some(outbox)) =
-            (room.or(shared.membership.order().first().cloned()), self.outbox.get_mut())
-        else {
-            return;
-        };
+        let room = room.or(shared.membership.order().first().cloned());
+        let Some(outbox) = self.outbox.get_mut() else { return };
         let latest = outbox
             .trays
             .iter()
@@ -197,9 +195,12 @@ impl Sending {
         self.ask_for_receipts(at, cx.mesh, shared);
         let tray = self.outbox.get_mut()?.trays.get_mut(at)?;
         let reason = obstacle.or((tray.asked >= limits::QUIET_QUESTIONS).then_some(UNCONFIRMED));
-        if std::mem::replace(&mut tray.reason, reason) != reason && reason.is_some() {
-            (0..tray.lines.len())
-                .for_each(|line| shared.membership.faces().emit(Event::Line(Box::new(tray.view(line)))));
+        let has_changed = tray.reason != reason;
+        tray.reason = reason;
+        if has_changed && reason.is_some() {
+            for line in 0..tray.lines.len() {
+                shared.membership.faces().emit(Event::Line(Box::new(tray.view(line))));
+            }
         }
         while !self.is_blocked(shared) && matches!(obstacle, None | Some(ALONE)) {
             self.send_next(at, obstacle.is_some(), shared, cx)?;
@@ -231,10 +232,10 @@ impl Sending {
             tray.lines.iter().position(|line| !line.corrected.is_empty() && is_due(line))?
         };
         let line = &tray.lines[at];
-        let draft = match line
+        let corrected = line
             .corrects
-            .map(|of| (of, shared.membership.privacy().read(&room, &line.corrected, Source::Memory)))
-        {
+            .map(|of| (of, shared.membership.privacy().read(&room, &line.corrected, Source::Memory)));
+        let draft = match corrected {
             None => line.reply.map(Draft::Reply),
             Some((of, Ok((read, _)))) => {
                 let header = read.header();
@@ -349,6 +350,7 @@ impl Sending {
         self.outbox.get_mut()?.trays.get_mut(at)
     }
 }
+
 /// Identifies the room that a name currently means, so that a line never goes to another room of that name.
 fn destination(room: &Room, shared: &Shared) -> Destination {
     let meeting_point = shared.membership.privacy().keys.meeting_point(room);

@@ -74,7 +74,9 @@ impl Sending {
         let own = author_of(&shared.membership.local());
         let steady = shared.clocks.steady();
         let outbox = self.outbox.get_mut().filter(|outbox| !outbox.trays.is_empty())?;
-        shared.membership.joined().get(room).filter(|state| !state.is_sender(peer))?;
+        if shared.membership.joined().get(room)?.is_sender(peer) {
+            return None;
+        }
         let runs = numbers::decode_receipts(runs, own, steady);
         review(outbox, room, shared.membership.faces(), &|sent, _| {
             let span = Span { first: sent.place, lines: 1 };
@@ -120,11 +122,13 @@ impl Sending {
             let is_covered =
                 if has_no_history { sent.at >= contact } else { is_remembered && sent.time >= since };
             sent.misses += 1;
-            match is_covered {
-                true if ended.by_numbers.is_none() => Finding::Received,
-                // A line is signed again once at most while a member is there, whatever that member claims.
-                false if sent.misses >= limits::MISSES && sent.at <= contact => Finding::Lost,
-                _ => Finding::Nothing,
+            if is_covered && ended.by_numbers.is_none() {
+                Finding::Received
+            } else if !is_covered && sent.misses >= limits::MISSES && sent.at <= contact {
+                // A line is signed again at most once while a member is online, whatever that member claims.
+                Finding::Lost
+            } else {
+                Finding::Nothing
             }
         });
         Some(())
@@ -142,7 +146,7 @@ fn review(outbox: &mut Outbox, room: &Room, faces: &EventBus, examine: &dyn Fn(&
             match finding.unwrap_or(Finding::Nothing) {
                 Finding::Nothing => {
                     line.sent = sent;
-                    at = at + 1;
+                    at += 1;
                     continue;
                 }
                 Finding::Received => drop(finish(tray, at, LineState::Delivered, faces)),

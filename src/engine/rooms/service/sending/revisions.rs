@@ -41,11 +41,12 @@ impl Sending {
         shared: &mut Shared,
         cx: &mut Context<'_>,
     ) {
-        if wish.found.is_none() && self.amend_unsent(&wish, &answer, shared).is_some() {
-            return;
-        }
         let Some(found) = wish.found.take() else {
-            return look_up(wish, self.publisher.corrections, answer, shared);
+            let is_amended = self.amend_unsent(&wish, &answer, shared).is_some();
+            if !is_amended {
+                look_up(wish, self.publisher.corrections, answer, shared);
+            }
+            return;
         };
         let room = Some(found.room.clone());
         let (words, text) = match wish.deed {
@@ -190,7 +191,10 @@ impl Sending {
     /// Replaces a sent line in the outbox with its later version, `data`. The outbox must neither keep nor
     /// send the earlier version.
     pub(crate) fn replace_sent(&mut self, post: &Post, data: &[u8], shared: &Shared) -> Option<()> {
-        let outbox = self.outbox.get_mut().filter(|_| post.author == shared.membership.local())?;
+        let outbox = self.outbox.get_mut()?;
+        if post.author != shared.membership.local() {
+            return None;
+        }
         // The file may still contain a line that has been delivered.
         outbox.compact();
         let mut lines = outbox.trays.iter_mut().flat_map(|tray| &mut tray.lines);
