@@ -92,11 +92,16 @@ impl References {
         std::mem::take(&mut self.replaced)
     }
 }
+
 /// Returns the reference to a post's large value, unless it has none or its author is muted.
 fn reference(room: &Room, post: &Post, arrived: Steady, shared: &Shared) -> Option<Reference> {
     let message = post.message.as_ref()?;
     let data = message.content.data()?;
-    let body = data.large().filter(|_| !shared.membership.moderation().is_muted(&post.author))?.id();
+    let large = data.large()?;
+    if shared.membership.moderation().is_muted(&post.author) {
+        return None;
+    }
+    let body = large.id();
     let subject = if data.is_retained { data.subject.hash() } else { 0 };
     let claim = Claim {
         subject,

@@ -87,7 +87,9 @@ pub(super) fn visit_authors(visit: &mut dyn FnMut(&PeerId, Option<&Nick>), share
     let paging = Paging { has_attachments: false, is_exact: true };
     for room in shared.membership.joined().order() {
         for message in latest(room, None, HISTORY_SHOWN, (&Earlier::Conversation, paging), shared) {
-            message.author.iter().for_each(|author| visit(author, message.nick.as_ref()));
+            if let Some(author) = &message.author {
+                visit(author, message.nick.as_ref());
+            }
         }
     }
 }
@@ -115,13 +117,20 @@ pub(super) fn latest(
 
 /// Adds the answer to a listing's query to the listing. Returns the page, unless that needs another query.
 fn list_on(room: &Room, listing: &mut Listing, found: &Found, shared: &Shared) -> Option<Vec<Message>> {
-    let wants_more = found.entries.iter().all(|entry| {
+    let mut wants_more = true;
+    'entries: for entry in &found.entries {
         listing.before = entry.page_key();
         let lines = lines_of(room, entry, &listing.wanted, listing.has_attachments, shared);
-        let is_expired =
-            !matches!(listing.wanted, Earlier::Last(_)) && shared.log.is_expired(room, entry, &shared.clocks);
-        is_expired || lines.into_iter().rev().all(|line| listing.take(line))
-    });
+        if !matches!(listing.wanted, Earlier::Last(_)) && shared.log.is_expired(room, entry, &shared.clocks) {
+            continue;
+        }
+        for line in lines.into_iter().rev() {
+            if !listing.take(line) {
+                wants_more = false;
+                break 'entries;
+            }
+        }
+    }
     if wants_more && found.next.is_some() {
         return None;
     }

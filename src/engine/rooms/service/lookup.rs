@@ -54,7 +54,8 @@ pub(super) fn look_up(wish: LineWish, corrections: u32, answer: Reply, shared: &
 
 /// Handles the disk's answer to the query of a lookup, and asks for the next page if that is needed.
 pub(super) fn on_lookup(room: &Room, mut lookup: Box<Lookup>, found: &Found, shared: &mut Shared) {
-    if !look_on(room, &mut lookup, found, shared) && !lookup.answer.is_closed() {
+    let is_answered = look_on(room, &mut lookup, found, shared);
+    if !is_answered && !lookup.answer.is_closed() {
         shared.log.query(room, lookup.query(), Asker::Lookup(lookup));
     }
 }
@@ -64,10 +65,10 @@ fn look_on(room: &Room, lookup: &mut Lookup, found: &Found, shared: &Shared) -> 
     let LineWish { name, deed, .. } = &lookup.wish;
     for entry in &found.entries {
         lookup.before = entry.page_key();
-        let Some(data) = entry.data.as_ref().filter(|_| !shared.log.is_expired(room, entry, &shared.clocks))
-        else {
+        let Some(data) = &entry.data else { continue };
+        if shared.log.is_expired(room, entry, &shared.clocks) {
             continue;
-        };
+        }
         if matches!(name, LineName::Id(id) if !may_have(entry, id)) {
             continue;
         }
@@ -91,9 +92,10 @@ fn look_on(room: &Room, lookup: &mut Lookup, found: &Found, shared: &Shared) -> 
         lookup.has_met_other = *name != LineName::Latest;
     }
     if found.next.is_none() {
-        let why = match lookup.has_met_other {
-            true => Refusal::NotAuthor(name.to_string()),
-            false => Refusal::NoSuchMessage(room.clone(), lookup.wish.describe()),
+        let why = if lookup.has_met_other {
+            Refusal::NotAuthor(name.to_string())
+        } else {
+            Refusal::NoSuchMessage(room.clone(), lookup.wish.describe())
         };
         reply(&lookup.answer, Err(why));
     }

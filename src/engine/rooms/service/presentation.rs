@@ -34,8 +34,10 @@ pub(super) fn present(room: &Room, post: &mut Post, shared: &Shared) {
         message.nick = post.nick.clone();
         if let Some(links) = &mut message.links {
             message.id = links.original.unwrap_or(message.id);
-            let reply = links.reply.filter(|_| features::HAS_EDITING);
-            links.quote = reply.and_then(|line| quote(room, line, post.time, shared));
+            links.quote = match links.reply {
+                Some(line) if features::HAS_EDITING => quote(room, line, post.time, shared),
+                _ => None,
+            };
         }
         if is_earlier {
             update_retained(message, post.time, shared);
@@ -98,7 +100,9 @@ fn quote(room: &Room, line: LineRef, reply: Timestamp, shared: &Shared) -> Optio
     if line.time_ms == 0 {
         // The reference has no time, so search the entries just before the reply.
         let earlier = near.len() - history.entries(room, reply).len();
-        earlier.checked_sub(QUERY_ENTRIES + 1).and_then(|count| near.nth(count));
+        if let Some(skipped) = earlier.checked_sub(QUERY_ENTRIES + 1) {
+            near.nth(skipped);
+        }
     }
     let is_candidate = |entry: &&Entry| {
         entry.is_chat() && may_have(entry, &line.id) && [0, entry.shown_ms()].contains(&line.time_ms)
@@ -106,7 +110,9 @@ fn quote(room: &Room, line: LineRef, reply: Timestamp, shared: &Shared) -> Optio
     near.take(QUERY_ENTRIES).filter(is_candidate).find_map(|entry| {
         let mut post = recall_post(&shared.membership.privacy().keys, room, entry, Origin::Earlier)?;
         // A quote has no quote of its own.
-        post.message.as_mut()?.links.iter_mut().for_each(|links| links.reply = None);
+        if let Some(links) = &mut post.message.as_mut()?.links {
+            links.reply = None;
+        }
         present(room, &mut post, shared);
         let mut found = None;
         post.message?.unpack(&mut |other| {

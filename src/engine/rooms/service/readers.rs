@@ -69,24 +69,12 @@ impl Readers {
         if appended.gap > 0 || post.message.is_some() && !post.is_earlier() {
             self.show_backlog(room, shared);
         }
-        // A gap of 0 lines is one of an unknown size.
-        let gaps =
-            [(appended.gap > 0).then_some(appended.gap), (post.is_cut && appended.is_heard).then_some(0)];
-        for count in gaps.into_iter().flatten().filter(|_| post.nick.is_some()) {
-            let peer = post.author;
-            let why = if is_ending { "this node leaves" } else { "no neighbour has them" };
-            match count {
-                0 => logs::info!("{peer} has crashed, and its last messages in '{room}' may be lost"),
-                _ => logs::info!("{count} messages of {peer} in '{room}' did not arrive: {why}"),
-            }
-            cx.metrics.lost(room, count);
-            shared.membership.faces().emit(Event::Gap {
-                room: room.clone(),
-                peer: Some(peer),
-                nick: post.nick.clone(),
-                count,
-                is_of_leaf: false,
-            });
+        if appended.gap > 0 {
+            report_gap(room, post, appended.gap, is_ending, shared, cx);
+        }
+        if post.is_cut && appended.is_heard {
+            // A gap of 0 lines has an unknown size.
+            report_gap(room, post, 0, is_ending, shared, cx);
         }
         let now = shared.clocks.time();
         match &post.message {
@@ -108,7 +96,9 @@ impl Readers {
 
     /// Puts the new version of an edited or deleted line into the pages and the backlog that wait to be shown.
     pub(super) fn on_replaced(&mut self, room: &Room, mut post: Post, entry: &Entry, shared: &Shared) {
-        self.pages.iter_mut().for_each(|page| page.update(room, entry));
+        for page in &mut self.pages {
+            page.update(room, entry);
+        }
         present(room, &mut post, shared);
         if let Some((backlog, message)) = self.backlogs.get_mut(room).zip(post.message) {
             backlog.replace(&message);
@@ -225,10 +215,13 @@ impl Readers {
 
     /// Adds a stored message to the backlog, unless the message has expired.
     fn add_to_backlog(&mut self, room: &Room, entry: &Entry, shared: &Shared) {
-        let post = recall_post(&shared.membership.privacy().keys, room, entry, Origin::Earlier);
-        let Some(mut post) = post.filter(|_| !shared.log.is_expired(room, entry, &shared.clocks)) else {
+        let Some(mut post) = recall_post(&shared.membership.privacy().keys, room, entry, Origin::Earlier)
+        else {
             return;
         };
+        if shared.log.is_expired(room, entry, &shared.clocks) {
+            return;
+        }
         present(room, &mut post, shared);
         if let Some(message) = post.message
             && shared.membership.joined().contains_key(room)
@@ -254,6 +247,29 @@ impl Readers {
         }
     }
 }
+
+/// Reports that `count` lines before a post are lost, unless the post's author has no name to show. `is_ending` is
+/// set if this node is leaving the room.
+fn report_gap(room: &Room, post: &Post, count: u32, is_ending: bool, shared: &Shared, cx: &mut Context<'_>) {
+    if post.nick.is_none() {
+        return;
+    }
+    let peer = post.author;
+    let why = if is_ending { "this node leaves" } else { "no neighbour has them" };
+    match count {
+        0 => logs::info!("{peer} has crashed, and its last messages in '{room}' may be lost"),
+        _ => logs::info!("{count} messages of {peer} in '{room}' did not arrive: {why}"),
+    }
+    cx.metrics.lost(room, count);
+    shared.membership.faces().emit(Event::Gap {
+        room: room.clone(),
+        peer: Some(peer),
+        nick: post.nick.clone(),
+        count,
+        is_of_leaf: false,
+    });
+}
+
 /// Gives new start points to the readers that are still connected from before this node left a room.
 pub(super) fn rejoin_readers(room: &Room, shared: &mut Shared) {
     shared.membership.faces().clone().each_feed(room, &mut |feed| {

@@ -99,9 +99,13 @@ impl RoomLog {
         let mut history = History::new(keep);
         let mut steady = 0;
         let store = Optional::new(|| {
-            let dir = if history.is_on() { settings.history_dir? } else { return None };
-            let store;
-            (store, steady) = Store::open(dir, settings, membership.privacy(), &mut history, (time, now));
+            if !history.is_on() {
+                return None;
+            }
+            let dir = settings.history_dir?;
+            let (store, committed) =
+                Store::open(dir, settings, membership.privacy(), &mut history, (time, now));
+            steady = committed;
             Some(Box::new(store))
         });
         let log = RoomLog {
@@ -131,7 +135,9 @@ impl RoomLog {
         {
             self.suspect_stray_edits(room, line.time_ms);
         }
-        if let Some(state) = self.rooms.get_mut(room).filter(|_| post.place.run != 0) {
+        if post.place.run != 0
+            && let Some(state) = self.rooms.get_mut(room)
+        {
             state.order.ledger.add(post, &entry);
         }
         self.insert(room, entry, Some(post), clocks)
@@ -144,7 +150,10 @@ impl RoomLog {
         // appended already.
         let is_void = post.place.run == 0 && !(is_new && post.message.is_some());
         self.look_up_run(room, &post);
-        let Some(state) = self.rooms.get_mut(room).filter(|_| !is_void) else { return };
+        if is_void {
+            return;
+        }
+        let Some(state) = self.rooms.get_mut(room) else { return };
 
         state.order.push(post, is_new, clocks.now());
         let is_holding = state.order.bytes() > 0;
@@ -187,7 +196,7 @@ impl RoomLog {
             self.touch(room, clocks.now());
         }
         let length = self.logged(room).map_or(0, |state| state.order.ledger.counts.length);
-        let lines = post.message.as_ref().map_or(0, |_| post.lines);
+        let lines = if post.message.is_some() { post.lines } else { 0 };
         let end = appended.offset.map_or(length, |offset| offset + u64::from(lines));
         debug_assert!(end <= length, "the ledger has counted each line that has an offset");
         self.events.push_back(LogEvent::Appended { room: room.clone(), appended, end });
@@ -200,7 +209,9 @@ impl RoomLog {
             return;
         }
         let goodbyes = endings::goodbyes(post, endings);
-        self.rooms.get_mut(room).into_iter().for_each(|state| state.order.note_runs(post, &goodbyes));
+        if let Some(state) = self.rooms.get_mut(room) {
+            state.order.note_runs(post, &goodbyes);
+        }
         for goodbye in goodbyes {
             if self.rooms.get(room).is_some_and(|state| state.order.is_news(&goodbye)) {
                 self.push(room, goodbye, false, clocks);
@@ -245,9 +256,8 @@ impl RoomLog {
         let said = Dating { at: clocks.steady(), is_exact: true, is_dated: true };
         let head = Post::head(author, None, time, Place::default());
         let post = Post { lines: 1, message: Some(Box::new(message)), origin, said, ..head };
-        if let Some(appended) =
-            self.rooms.get_mut(room).map(|state| state.order.ledger.assign_offset(post.into()))
-        {
+        if let Some(state) = self.rooms.get_mut(room) {
+            let appended = state.order.ledger.assign_offset(post.into());
             self.append(room, appended, clocks);
         }
     }
@@ -329,14 +339,18 @@ impl RoomLog {
         // The disk write does not depend on `put`, which also refuses entries that the memory has just dropped.
         let is_known = self.history.is_message(room, entry.time, &entry.id);
         let lines = entry.lines;
-        let store = self.store_mut().filter(|_| !is_known);
-        let may_wait = post.is_some_and(is_reading);
         let has_no_post = post.is_none_or(|post| post.message.is_none());
-        let is_written = store
-            .map(|store| store.archive.write_or_defer(room, Write::Add(entry.clone()), may_wait, now))
-            .is_some();
+        let mut is_written = false;
+        if !is_known && let Some(store) = self.store_mut() {
+            let may_wait = post.is_some_and(is_reading);
+            store.archive.write_or_defer(room, Write::Add(entry.clone()), may_wait, now);
+            is_written = true;
+        }
         let is_new = self.history.put(room, entry) || is_written;
-        if let Some(state) = self.rooms.get_mut(room).filter(|_| is_new && has_no_post) {
+        if is_new
+            && has_no_post
+            && let Some(state) = self.rooms.get_mut(room)
+        {
             let offset = state.order.ledger.take_offsets(lines);
             self.set_offset(room, key, (offset, Origin::Earlier), false, now);
         }
@@ -367,10 +381,9 @@ impl RoomLog {
             if is_last {
                 store.archive.write(room, Write::Retain(entry.clone()), now);
             }
-            self.history
-                .released
-                .drain(..)
-                .for_each(|(room, subject)| store.archive.write(&room, Write::Release(subject), now));
+            for (room, subject) in self.history.released.drain(..) {
+                store.archive.write(&room, Write::Release(subject), now);
+            }
         }
         is_last
     }
@@ -439,7 +452,8 @@ impl RoomLog {
 
     /// Keeps the ledgers within their bounds, and sets how much of the history's budget is reserved.
     pub(super) fn prune_ledgers(&mut self) {
-        let (RoomLog { history, store, rooms, .. }, mut runs) = (self, 0);
+        let RoomLog { history, store, rooms, .. } = self;
+        let mut runs = 0;
         let mut archive = store
             .get_mut()
             .and_then(Option::as_mut)
@@ -448,7 +462,9 @@ impl RoomLog {
         for (room, state) in rooms.iter_mut() {
             let order = &mut state.order;
             if order.ledger.is_crowded() {
-                archive.iter_mut().for_each(|archive| archive.flush(room, Some(&order.ledger)));
+                if let Some(archive) = &mut archive {
+                    archive.flush(room, Some(&order.ledger));
+                }
                 let needed = &mut history.entries(room, Timestamp::default()).map(Entry::run);
                 let forgotten = order.ledger.prune(needed, archive.is_some());
                 if archive.is_none() {

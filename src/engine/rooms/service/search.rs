@@ -71,12 +71,13 @@ pub(super) fn scan_page(
 /// Whether an entry may contain the words. This rules out most envelopes without decoding their author's key,
 /// which takes longer than all the rest.
 fn may_match(room: &Room, entry: &Entry, words: &Words, shared: &Shared) -> bool {
-    let (Some(data), keys) = (&entry.data, &shared.membership.privacy().keys) else { return false };
-    match keys.has(room) {
-        _ if words.is_empty() => true,
-        true => {
-            keys.read(room, data, Source::Memory).is_ok_and(|opened| peek::has_words(&opened.envelope, words))
-        }
-        false => peek::has_words(data, words),
+    let Some(data) = &entry.data else { return false };
+    let keys = &shared.membership.privacy().keys;
+    if words.is_empty() {
+        true
+    } else if keys.has(room) {
+        keys.read(room, data, Source::Memory).is_ok_and(|opened| peek::has_words(&opened.envelope, words))
+    } else {
+        peek::has_words(data, words)
     }
 }

@@ -66,12 +66,17 @@ impl Backlog {
         let mut last = RETAINED_SUBJECTS;
         self.messages.reverse();
         self.messages.retain(|message| {
-            let data = message.content.data();
             let is_ahead = message.time_ms > now.ahead(limits::CLOCK_FOLLOWED).ms();
             let left = &mut left[2 * usize::from(!message.content.is_conversation()) + usize::from(is_ahead)];
             *left = left.saturating_sub(size(message));
-            last = last.saturating_sub(usize::from(*left == 0 && data.is_some_and(|data| data.is_retained)));
-            *left > 0 || last > 0 && data.is_some_and(|data| data.is_retained)
+            if *left > 0 {
+                return true;
+            }
+            if !message.content.data().is_some_and(|data| data.is_retained) {
+                return false;
+            }
+            last = last.saturating_sub(1);
+            last > 0
         });
         self.messages.reverse();
         self.bytes = 0;

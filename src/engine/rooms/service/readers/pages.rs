@@ -80,7 +80,9 @@ impl Page {
     /// Replaces a line of the page with its later version.
     pub(super) fn update(&mut self, room: &Room, version: &Entry) {
         if self.room == *room {
-            self.entries.iter_mut().for_each(|entry| entry.update(version));
+            for entry in &mut self.entries {
+                entry.update(version);
+            }
         }
     }
 
@@ -111,10 +113,11 @@ impl Readers {
             let own = pages.iter().position(|page| page.reader.as_ptr() == Arc::as_ptr(&feed.token));
             feed.give_first_gap(queue);
             let was_paused = feed.is_paused;
-            feed.is_paused &= self.pauses.contains_key(&feed.room);
-            feed.is_paused |=
+            let is_leaving =
                 feed.is_follower() && shared.log.logged(&feed.room).is_some_and(|state| state.is_ending);
-            if !give_retained(feed, queue, shared) || feed.is_paused || feed.is_waiting {
+            feed.is_paused = was_paused && self.pauses.contains_key(&feed.room) || is_leaving;
+            let has_retained = give_retained(feed, queue, shared);
+            if !has_retained || feed.is_paused || feed.is_waiting {
                 return;
             }
             let Some(state) = shared.log.logged(&feed.room) else { return feed.on_end(queue) };
@@ -122,15 +125,14 @@ impl Readers {
             let is_current = |page: &Page| {
                 !(page.is_detour && was_paused) || page.log_length > state.order.ledger.late_offset
             };
-            let next = own
-                .map(|at| pages.swap_remove(at))
-                .filter(is_current)
-                .map_or_else(|| next_page(feed, &state.order, shared), Next::Page);
-            match if let Next::Page(page) = next {
-                read_page(feed, queue, page, &state.order, shared)
-            } else {
-                next
-            } {
+            let mut next = match own.map(|at| pages.swap_remove(at)) {
+                Some(page) if is_current(&page) => Next::Page(page),
+                _ => next_page(feed, &state.order, shared),
+            };
+            if let Next::Page(page) = next {
+                next = read_page(feed, queue, page, &state.order, shared);
+            }
+            match next {
                 Next::Page(rest) => pages.push(rest),
                 Next::Later => {}
                 Next::Query(query, page) => {
@@ -140,9 +142,9 @@ impl Readers {
             }
         });
         self.pages = pages;
-        queries
-            .into_iter()
-            .for_each(|(room, query, page)| shared.log.query(&room, query, Asker::Reader(page)));
+        for (room, query, page) in queries {
+            shared.log.query(&room, query, Asker::Reader(page));
+        }
     }
 
     /// Handles the log's answer to the query for a page.
@@ -150,11 +152,14 @@ impl Readers {
         // The reader's queue may be too full for the page now. The reader has to wake the node when that
         // changes.
         shared.membership.faces().each_feed(&page.room, &mut |feed| {
-            feed.is_waiting &= page.reader.as_ptr() != Arc::as_ptr(&feed.token)
+            if page.reader.as_ptr() == Arc::as_ptr(&feed.token) {
+                feed.is_waiting = false;
+            }
         });
         self.pages.push(page.filled(found));
     }
 }
+
 /// Returns the page at a reader's bookmark, or the query for that page if it is not in memory.
 fn next_page(feed: &Feed, order: &Order, shared: &Shared) -> Next {
     let from = feed.bookmark.unwrap_or_default();
@@ -163,9 +168,14 @@ fn next_page(feed: &Feed, order: &Order, shared: &Shared) -> Next {
     if shared.log.has_disk() && from < end {
         // The memory is only a cache, so use its entries only as far as their offsets are contiguous.
         let mut next = from;
-        let follows =
-            |entry: &&Entry| entry.offsets().contains(&std::mem::replace(&mut next, entry.offsets().end));
-        let count = found.entries.iter().take_while(follows).count();
+        let mut count = 0;
+        for entry in &found.entries {
+            if !entry.offsets().contains(&next) {
+                break;
+            }
+            next = entry.offsets().end;
+            count += 1;
+        }
         if count == 0 {
             // The query can skip entries that arrived well before the reader's start: no line arrives before
             // it is written, and the margin covers the longest time for which a line is held.
@@ -206,11 +216,14 @@ fn read_page(feed: &mut Feed, queue: &mut Queue, mut page: Page, order: &Order, 
         let is_gone = is_optional && shared.log.is_expired(room, entry, &shared.clocks);
         let mark = if page.is_detour { bookmark } else { offsets.end };
         let is_wanted = feed.wants(&line) && !is_gone;
-        let origin = entry.offset.filter(|_| is_wanted && offsets.end > bookmark).map(|(_, origin)| origin);
-        if let Some(mut post) =
-            origin.and_then(|origin| recall_post(&shared.membership.privacy().keys, room, entry, origin))
+        if is_wanted
+            && offsets.end > bookmark
+            && let Some((_, origin)) = entry.offset
+            && let Some(mut post) = recall_post(&shared.membership.privacy().keys, room, entry, origin)
         {
-            if let Some(query) = detour(feed, entry, &order.ledger).filter(|_| !page.is_detour) {
+            if !page.is_detour
+                && let Some(query) = detour(feed, entry, &order.ledger)
+            {
                 return Next::Query(
                     query,
                     Page { is_detour: true, ..Page::new(feed, order.ledger.counts.length) },
@@ -228,15 +241,16 @@ fn read_page(feed: &mut Feed, queue: &mut Queue, mut page: Page, order: &Order, 
             }
             let appended = &Appended { offset: Some(offsets.start), is_late, ..post.into() };
             let may_precede = &|author, run, other| order.ledger.run_order.may_precede(author, run, other);
-            if !feed
-                .catch_up(&mut Delivery { room, appended, mark, now, age, may_precede, event: None }, queue)
-            {
+            let mut delivery = Delivery { room, appended, mark, now, age, may_precede, event: None };
+            if !feed.catch_up(&mut delivery, queue) {
                 return Next::Page(page);
             }
         } else if !is_wanted {
             feed.leave_out(line.end, now);
         }
-        has_moved |= !feed.wants(&line);
+        if !feed.wants(&line) {
+            has_moved = true;
+        }
         feed.bookmark = Some(mark);
         page.entries.pop_front();
     }
@@ -334,8 +348,10 @@ fn skip_to(feed: &mut Feed, queue: &mut Queue, end: u64, order: &Order, shared: 
 /// offset for the follower's cursor.
 fn tell_of_unseen_starts(feed: &mut Feed, queue: &mut Queue, read: u64, order: &Order, shared: &Shared) {
     for run in order.ledger.runs() {
-        let unseen = run.unseen.filter(|unseen| Some(unseen.offset) <= feed.bookmark);
-        if let Some(unseen) = unseen.filter(|unseen| feed.misses_start(&run.head(), unseen.until)) {
+        if let Some(unseen) = run.unseen
+            && Some(unseen.offset) <= feed.bookmark
+            && feed.misses_start(&run.head(), unseen.until)
+        {
             let mut first = presented_head(&feed.room, run, shared);
             first.place.number = unseen.lines;
             first.is_cut = run.end == End::Unknown && unseen.lines == run.next;
@@ -367,7 +383,8 @@ fn presented_head(room: &Room, run: &Run, shared: &Shared) -> Post {
 /// Returns the query for the unread lines that an entry's author wrote before the entry, but that were
 /// appended after it.
 fn detour(feed: &Feed, entry: &Entry, ledger: &Ledger) -> Option<Query> {
-    let (offsets, (author, own)) = (entry.offsets(), entry.run());
+    let offsets = entry.offsets();
+    let (author, own) = entry.run();
     let next_in = |run| feed.cursor().position(author, run).map(|read| read.next.number);
     let is_done =
         feed.detoured.is_some_and(|(at, until)| feed.bookmark == Some(at) && until > ledger.late_offset);
@@ -397,12 +414,9 @@ fn detour(feed: &Feed, entry: &Entry, ledger: &Ledger) -> Option<Query> {
     for (_, run) in later_runs().filter(is_earlier).map(Run::id) {
         let fits = if run == own { own_fits } else { others_fit };
         let numbers = next_in(run).unwrap_or(0)..if run == own { entry.place.number } else { u32::MAX };
-        wants.extend((fits && !numbers.is_empty()).then_some(Want {
-            run: (author, run),
-            numbers,
-            is_chat: false,
-            since: Steady::MIN,
-        }));
+        if fits && !numbers.is_empty() {
+            wants.push(Want { run: (author, run), numbers, is_chat: false, since: Steady::MIN });
+        }
     }
     (!wants.is_empty()).then_some(Query::Lines { wants, after: Timestamp::default(), most: QUERY_BYTES })
 }

@@ -19,38 +19,25 @@ use crate::{
 
 /// Gives a reader some retained values, if it wants any. Returns whether the reader now has all of them.
 pub(super) fn give_retained(feed: &mut Feed, queue: &mut Queue, shared: &Shared) -> bool {
+    let Some(before) = feed.walk() else { return true };
     let room = &feed.room.clone();
     let state = shared.log.logged(room);
-
-    if let Some(before) = feed.walk() {
-        let history = shared.log.history();
-        let walk = walk_on(
-            room,
-            before,
-            &mut |post, entry| {
-                let data = post.message.as_ref().and_then(|message| message.content.data());
-                // A deletion is only for readers that may have got the value.
-                if data.is_some_and(|data| !data.bytes.is_empty())
-                    || before.had(entry.first_serial, history.serial)
-                {
-                    let is_stored = shared.log.has_disk()
-                        && !shared.log.is_expired(room, entry, &shared.clocks)
-                        && state.is_some_and(|state| state.order.ledger.has(entry.author(), entry.place));
-                    feed.give_last(
-                        &post,
-                        &entry.line_info(),
-                        is_stored || history.is_message(room, entry.time, &entry.id),
-                        queue,
-                    );
-                }
-                !queue.is_fed()
-            },
-            shared,
-        );
-        feed.on_walked(walk, queue);
-        return walk.bookmark.is_none();
-    }
-    true
+    let history = shared.log.history();
+    let mut give = |post: Post, entry: &Entry| {
+        let data = post.message.as_ref().and_then(|message| message.content.data());
+        // A deletion is only for readers that may have got the value.
+        if data.is_some_and(|data| !data.bytes.is_empty()) || before.had(entry.first_serial, history.serial) {
+            let is_on_disk = shared.log.has_disk()
+                && !shared.log.is_expired(room, entry, &shared.clocks)
+                && state.is_some_and(|state| state.order.ledger.has(entry.author(), entry.place));
+            let is_stored = is_on_disk || history.is_message(room, entry.time, &entry.id);
+            feed.give_last(&post, &entry.line_info(), is_stored, queue);
+        }
+        !queue.is_fed()
+    };
+    let walk = walk_on(room, before, &mut give, shared);
+    feed.on_walked(walk, queue);
+    walk.bookmark.is_none()
 }
 
 /// Returns the next retained values and deletions of a walk. Without a walk, returns the subjects of all
@@ -60,16 +47,14 @@ pub(crate) fn list_retained(room: Room, walk: Option<Walk>, shared: &mut Shared)
     let mut messages = Vec::new();
     let Some(walk) = walk else { return Ok(Answer::Subjects(shared.log.history().subjects(&room))) };
     shared.want_history(&room);
-    let walk = walk_on(
-        &room,
-        walk,
-        &mut |post, _| {
-            let age = shared.log.age_of(&room, &post, &shared.clocks);
-            messages.extend(post.message.map(|message| (*message, post.standing.rank, age)));
-            true
-        },
-        shared,
-    );
+    let mut collect = |post: Post, _: &Entry| {
+        let age = shared.log.age_of(&room, &post, &shared.clocks);
+        if let Some(message) = post.message {
+            messages.push((*message, post.standing.rank, age));
+        }
+        true
+    };
+    let walk = walk_on(&room, walk, &mut collect, shared);
     Ok(Answer::Retained(messages, Box::new(walk)))
 }
 
@@ -80,7 +65,7 @@ fn walk_on(room: &Room, mut walk: Walk, take: &mut dyn FnMut(Post, &Entry) -> bo
     let mut work = 0;
     for entry in history.retained_behind(room, &walk.begin(history.serial)) {
         walk.bookmark = Some((entry.time, entry.id));
-        work = work + 1;
+        work += 1;
         if walk.has(entry.serial, history.serial)
             && let Some(mut post) =
                 recall_post(&shared.membership.privacy().keys, room, entry, Origin::Earlier)

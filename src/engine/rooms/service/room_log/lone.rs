@@ -48,13 +48,16 @@ impl RoomLog {
         seen: Version,
         clocks: &Clocks,
     ) {
-        let (Some((data, id)), Some(state)) = (retained(post), self.rooms.get_mut(room)) else { return };
+        let Some((data, id)) = retained(post) else { return };
+        let Some(state) = self.rooms.get_mut(room) else { return };
         let lone = &mut state.lone;
         let subject = data.subject.hash();
         lone.retain(|other| other.subject != subject);
         // A value with MQTT's properties is not repeated: only a series carries them, and a second copy has
         // no position in a series.
-        if let (true, Origin::Client(client), ..=HEADER_BYTES) = (is_alone, post.origin, data.series.len())
+        if is_alone
+            && let Origin::Client(client) = post.origin
+            && data.series.len() <= HEADER_BYTES
             && lone.iter().map(|one| one.data.bytes.len() + limits::LONE_VALUE_BYTES).sum::<usize>()
                 < limits::LONE_BYTES
             && let Some(entry) = self.history.last(room, subject)

@@ -180,8 +180,12 @@ impl RoomLog {
         }
         // A post from gossip counts as written just now, but the author's clock may show that it has waited
         // on the way.
-        let state = self.rooms.get(room).filter(|_| post.origin == Origin::Gossip);
-        let reading = state.and_then(|state| state.order.author_time(post, clocks.now())).unwrap_or_default();
+        let reading = match self.rooms.get(room) {
+            Some(state) if post.origin == Origin::Gossip => {
+                state.order.author_time(post, clocks.now()).unwrap_or_default()
+            }
+            _ => Timestamp::default(),
+        };
         let by_author = Some(Duration::from_millis(reading.ms().saturating_sub(post.time.ms())))
             .filter(|age| *age < HISTORY_YOUNG);
         clocks
@@ -220,12 +224,19 @@ impl RoomLog {
         let Some(Some(store)) = self.store.get() else { return };
         // A search fails instead, since the user would mistake the hits in memory for those of the whole
         // history.
-        if let (Asker::Search(_, answer), None) = (&asker, &found) {
+        if let Asker::Search(_, answer) = &asker
+            && found.is_none()
+        {
             let why = "the history on disk cannot be read; 'warren status' says what to do";
             return reply(answer, Err(Refusal::File(why.into())));
         }
-        if let (Query::Runs(_), Some(found), Some(state)) = (query, &found, self.rooms.get_mut(room)) {
-            found.runs.iter().for_each(|run| state.order.ledger.merge(run.clone()));
+        if matches!(query, Query::Runs(_))
+            && let Some(found) = &found
+            && let Some(state) = self.rooms.get_mut(room)
+        {
+            for run in &found.runs {
+                state.order.ledger.merge(run.clone());
+            }
             state.order.ledger.disk_floors.clone_from(&found.floors);
         }
         let mut found = match found {

@@ -36,8 +36,11 @@ impl Inputs {
     pub(super) fn note(&mut self, client: u32, line: Place, body: &Body) {
         let known = self.0.iter().position(|input| input.client == client);
         let mut input = known.map_or(Input { client, line, body: None }, |at| self.0.remove(at));
-        if let (None, Body::Said(content), true) = (input.body, body, features::HAS_LARGE) {
-            // The next retained value replaces this one on purpose.
+        if features::HAS_LARGE
+            && input.body.is_none()
+            && let Body::Said(content) = body
+        {
+            // A retained value does not count, since the next one replaces it on purpose.
             input.body =
                 content.data().filter(|data| !data.is_retained).and_then(|data| Some(data.large()?.id()));
         }

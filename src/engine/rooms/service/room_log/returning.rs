@@ -43,8 +43,13 @@ impl RoomLog {
     pub(crate) fn take_return(&mut self, membership: &Membership, clocks: &Clocks) -> Option<Vec<Room>> {
         let other = self.store_mut()?.archive.take_return()?;
         // Neighbours have not got the stored lines that they asked for meanwhile.
-        self.rooms.values_mut().for_each(|state| state.order.ledger.renew_runs());
-        other.map_or(Some(Vec::new()), |opened| self.merge(opened, membership, clocks))
+        for state in self.rooms.values_mut() {
+            state.order.ledger.renew_runs();
+        }
+        match other {
+            Some(opened) => self.merge(opened, membership, clocks),
+            None => Some(Vec::new()),
+        }
     }
 
     /// Loads a database that this node has not had. Returns the joined rooms whose logs were appended to

@@ -120,11 +120,12 @@ impl RoomLog {
     pub(crate) fn listen_since_first_stay(&mut self, room: &Room, is_private: bool, clocks: &Clocks) {
         let steady = clocks.steady();
         let ms = clocks.time().ms();
-        let (Some(Some(store)), Some(state)) = (self.store.get_mut(), self.rooms.get_mut(room)) else {
-            return;
-        };
+        let Some(Some(store)) = self.store.get_mut() else { return };
+        let Some(state) = self.rooms.get_mut(room) else { return };
         let order = &mut state.order;
-        order.ledger.is_public |= order.ledger.joined.is_none() && !is_private;
+        if order.ledger.joined.is_none() && !is_private {
+            order.ledger.is_public = true;
+        }
         let (first, first_ms) = *order.ledger.joined.get_or_insert((steady, ms));
         // Only the wall clock has counted the time for which the node was off. It is ignored if it has gone back.
         let by_wall = ms.checked_sub(first_ms).map(|since| steady - since.cast_signed());
@@ -136,7 +137,9 @@ impl RoomLog {
 
     /// Makes this node want no messages from before the join, because it only visits the room.
     pub(crate) fn forgo_history(&mut self, room: &Room) {
-        self.rooms.get_mut(room).into_iter().for_each(|state| state.has_history = false);
+        if let Some(state) = self.rooms.get_mut(room) {
+            state.has_history = false;
+        }
     }
 
     /// Makes the node want messages from before the join, too. Returns `true` if it did not want them yet.
@@ -221,7 +224,9 @@ impl RoomLog {
 
     /// Remembers a client's lines for [`Self::check_input`].
     pub(crate) fn note_input(&mut self, room: &Room, client: u32, line: Place, body: &Body) {
-        if let Some(state) = self.rooms.get_mut(room).filter(|_| features::CONTROL.is_built) {
+        if features::CONTROL.is_built
+            && let Some(state) = self.rooms.get_mut(room)
+        {
             state.inputs.note(client, line, body);
         }
     }
@@ -259,7 +264,7 @@ impl RoomLog {
             Some(outcome) => {
                 // If the exchange brought nothing new, the next one continues after its latest timestamp,
                 // `latest_old`.
-                let after = latest_old.filter(|_| outcome.has_more).unwrap_or(before.after);
+                let after = if outcome.has_more { latest_old.unwrap_or(before.after) } else { before.after };
                 ledger
                     .set_checkpoint(&ended.peer, outcome.checkpoint.or(Some(Checkpoint { after, ..before })));
             }
@@ -276,8 +281,9 @@ impl RoomLog {
             && is_readable
             && stays
             && ended.began >= state.queued
-            && std::mem::take(&mut ledger.queued) > 0
+            && ledger.queued > 0
         {
+            ledger.queued = 0;
             state.inputs = Inputs::default();
             ledger.queued_since = None;
             self.touch(&ended.room, clocks.now());
@@ -297,7 +303,9 @@ impl RoomLog {
 
     /// Records that no search for stray edits is left.
     pub(crate) fn on_searched(&mut self) {
-        self.rooms.values_mut().for_each(|state| state.order.ledger.unsearched_ms = None);
+        for state in self.rooms.values_mut() {
+            state.order.ledger.unsearched_ms = None;
+        }
     }
 
     /// Empties the ordering stage of a room that this node is leaving. Readers without a cursor get the held

@@ -167,12 +167,16 @@ impl Store {
         let is_stored =
             |entry: &Entry| ledger.has(entry.author(), entry.place) && !arrived.contains(&entry.id);
         history.shift_offsets(&room, length, &is_stored);
-        self.parked.remove(&room).iter().for_each(|later| ledger.append(later));
+        if let Some(later) = self.parked.remove(&room) {
+            ledger.append(&later);
+        }
         self.retain(&room, stored.retained, privacy, history);
         self.parked.insert(room.clone(), ledger);
         self.unopened.insert(room.clone(), [waiting, stored.large]);
         self.conversations.retain(|other| *other != room);
-        self.conversations.extend(stored.keeps_conversation.then_some(room));
+        if stored.keeps_conversation {
+            self.conversations.push(room);
+        }
     }
 
     /// Fills the history with stored retained values.
@@ -197,7 +201,9 @@ impl Store {
     pub(super) fn deny(&mut self, authors: &[PeerId], now: Instant) {
         self.denied = authors.into();
         for room in self.archive.rooms() {
-            authors.iter().for_each(|author| self.archive.write(&room, Write::Deny(author_of(author)), now));
+            for author in authors {
+                self.archive.write(&room, Write::Deny(author_of(author)), now);
+            }
         }
     }
 
@@ -214,7 +220,9 @@ impl Store {
     /// Brings an answer of the disk up to date: a replacement may have come after the query, or may not be written.
     pub(super) fn update(&self, room: &Room, entries: &mut [Entry]) {
         for (_, version) in self.replacements.iter().filter(|(other, _)| other == room) {
-            entries.iter_mut().for_each(|entry| entry.update(version));
+            for entry in entries.iter_mut() {
+                entry.update(version);
+            }
         }
     }
 
@@ -234,7 +242,9 @@ impl Store {
             self.conversations.push(room.clone());
             self.archive.write(room, Write::KeepConversation, now);
         }
-        self.restored.extend(ledger.as_ref().map(|ledger| (room.clone(), ledger.counts.length, false)));
+        if let Some(ledger) = &ledger {
+            self.restored.push((room.clone(), ledger.counts.length, false));
+        }
         ledger
     }
 
@@ -323,7 +333,9 @@ impl RoomLog {
     /// Stops deferring the commit of small values. Call it when something depends on those values, or when
     /// this node may be unable to fetch them again.
     pub(crate) fn hurry_commit(&mut self) {
-        self.store_mut().into_iter().for_each(|store| store.archive.hurry());
+        if let Some(store) = self.store_mut() {
+            store.archive.hurry();
+        }
     }
 
     /// Waits until the disk has a result for the next [`Self::poll_store`].
@@ -340,8 +352,9 @@ impl RoomLog {
         if !self.has_disk() {
             return self.history.released.clear();
         }
-        if self.store_mut().and_then(|store| store.first_expiry.take_if(|due| *due <= clocks.now())).is_some()
-        {
+        let first_expiry =
+            self.store_mut().and_then(|store| store.first_expiry.take_if(|due| *due <= clocks.now()));
+        if first_expiry.is_some() {
             self.expire(clocks);
         }
         self.take_news(Some(cx.mesh));
@@ -357,7 +370,9 @@ impl RoomLog {
             let Some(Some(store)) = self.store.get_mut() else { return };
             store.archive.finish(clocks.now()).await;
             if is_before {
-                self.rooms.keys().for_each(|room| store.archive.touch(room, clocks.now()));
+                for room in self.rooms.keys() {
+                    store.archive.touch(room, clocks.now());
+                }
                 self.commit(true, clocks);
             } else {
                 store.archive.end();
@@ -368,8 +383,10 @@ impl RoomLog {
 
     /// Closes the history on disk, so that another node can open it.
     pub(crate) fn close(&mut self) {
-        for (room, _) in self.queues().filter(|_| !self.has_disk()) {
-            logs::warn!("the queued messages of '{room}' end with this run; --history keeps them");
+        if !self.has_disk() {
+            for (room, _) in self.queues() {
+                logs::warn!("the queued messages of '{room}' end with this run; --history keeps them");
+            }
         }
         self.store.with(|store| *store = None);
     }
@@ -383,7 +400,9 @@ impl RoomLog {
 
     /// Schedules a commit of a room's ledger no later than `at`, even with `--sync lazy`.
     pub(crate) fn commit_ledger(&mut self, room: &Room, at: Instant) {
-        self.store_mut().into_iter().for_each(|store| store.archive.touch(room, at));
+        if let Some(store) = self.store_mut() {
+            store.archive.touch(room, at);
+        }
     }
 
     /// Commits a room's ledger at once. The receiver gets the result.
@@ -400,8 +419,8 @@ impl RoomLog {
     /// Restores the next room that was just joined: its stored messages without an offset go to the ordering
     /// stage. Returns the room, and the stored data that other parts need.
     pub(crate) fn restore_next(&mut self, privacy: &Privacy, clocks: &Clocks) -> Option<(Room, Restored)> {
-        let ((ref room, length, is_late), mut restored) =
-            (self.store_mut()?.restored.pop()?, Restored::default());
+        let (ref room, length, is_late) = self.store_mut()?.restored.pop()?;
+        let mut restored = Restored::default();
         if privacy.is_keyless(room) {
             return Some((room.clone(), restored));
         }
@@ -493,11 +512,9 @@ impl RoomLog {
                 let values = history.retained(&room).filter(is_new).cloned().map(Write::Retain);
                 let rule = store.conversations.contains(&room).then_some(Write::KeepConversation);
                 let denials = store.denied.iter().map(|author| Write::Deny(author_of(author)));
-                messages
-                    .chain(values)
-                    .chain(rule)
-                    .chain(denials)
-                    .for_each(|write| archive.write(&room, write, now));
+                for write in messages.chain(values).chain(rule).chain(denials) {
+                    archive.write(&room, write, now);
+                }
             }
             for (room, entry) in &store.replacements {
                 archive.write(room, Write::Replace(entry.clone()), now);
@@ -505,7 +522,9 @@ impl RoomLog {
             archive.has_had_data = has_had_data;
         }
         if archive.is_commit_due(if is_last { now + HISTORY_SAVE } else { now }) {
-            store.archive.rooms().iter().for_each(|room| store.flush(room, &self.rooms));
+            for room in store.archive.rooms() {
+                store.flush(&room, &self.rooms);
+            }
             store.archive.commit(steady, now);
         }
     }
@@ -570,12 +589,13 @@ fn describe(privacy: &Privacy, room: &Room, data: &[u8], carried: &mut dyn FnMut
     if let Ok((message, _)) = privacy.read(room, data, Source::Memory) {
         let header = message.header();
         let envelope = message.trust();
-        header.replacements().into_iter().for_each(carried);
-        return Import::Message(
-            Entry::of(&envelope, &header, id, data),
-            envelope.author,
-            Some(envelope.nick).filter(|_| !privacy.is_private(room)),
-        );
+        for replacement in header.replacements() {
+            carried(replacement);
+        }
+        let entry = Entry::of(&envelope, &header, id, data);
+        // The disk keeps no names of a private room's members.
+        let nick = if privacy.is_private(room) { None } else { Some(envelope.nick) };
+        return Import::Message(entry, envelope.author, nick);
     }
     match privacy.keys.kept(room, data) {
         Some((time, author)) => {
