@@ -86,28 +86,27 @@ impl FarEnd {
 
     /// Returns the subject under which a line of the log is sent, if the line is for the far end.
     fn subject_on_wire<'s>(&self, subject: &'s str) -> Option<&'s str> {
-        match self.is_hub() {
+        if self.is_hub() {
             // Lines from before the enrolment may have an earlier nickname.
-            true => (!leaf::is_downward(subject)).then(|| &subject[leaf::scope(subject).len()..]),
-            false => self.is_for_leaf(subject).then_some(subject),
+            (!leaf::is_downward(subject)).then(|| &subject[leaf::scope(subject).len()..])
+        } else {
+            self.is_for_leaf(subject).then_some(subject)
         }
     }
 
     /// Returns the subject under which a received line is published, if the far end may send it.
     pub(crate) fn subject_in_room(&self, on_wire: &str) -> Option<String> {
-        match self.is_hub() {
-            true => self.is_for_leaf(on_wire).then(|| on_wire.into()),
-            false => leaf::scope(on_wire).is_empty().then(|| [&self.name, on_wire].concat()),
+        if self.is_hub() {
+            self.is_for_leaf(on_wire).then(|| on_wire.into())
+        } else {
+            leaf::scope(on_wire).is_empty().then(|| [&self.name, on_wire].concat())
         }
     }
 
     /// Returns the subject of the line that stands for lost lines of the far end.
     pub(crate) fn gap_subject(&self) -> String {
-        format!(
-            "{}/{}",
-            if self.is_hub() { leaf::scope_to(&self.name) } else { self.name.clone() },
-            leaf::GAP
-        )
+        let scope = if self.is_hub() { leaf::scope_to(&self.name) } else { self.name.clone() };
+        format!("{scope}/{}", leaf::GAP)
     }
 }
 
@@ -215,11 +214,9 @@ impl Bridge<'_> {
 
     /// Forgets the positions towards a removed leaf.
     pub(crate) fn close(&mut self, room: &Room, peer: Author) {
-        self.shared
-            .log
-            .ledger_mut(room)
-            .into_iter()
-            .for_each(|ledger| ledger.crossings.all.retain(|crossing| crossing.peer != peer));
+        if let Some(ledger) = self.shared.log.ledger_mut(room) {
+            ledger.crossings.all.retain(|crossing| crossing.peer != peer);
+        }
     }
 
     /// Returns the offset at which to continue for a far end that has stored the lines up to a mark.
@@ -259,9 +256,10 @@ impl Bridge<'_> {
     /// Only a leaf's own lines never come back, so a leaf that does not sync need not wait for the disk.
     pub(crate) fn end(&self, room: &Room, is_leaf: bool) -> u64 {
         let log = &self.shared.log;
-        match is_leaf && (!log.is_synced() || log.has_failed()) {
-            true => self.ledger(room).map_or(0, |ledger| ledger.counts.length),
-            false => log.stored_length(room).unwrap_or(0),
+        if is_leaf && (!log.is_synced() || log.has_failed()) {
+            self.ledger(room).map_or(0, |ledger| ledger.counts.length)
+        } else {
+            log.stored_length(room).unwrap_or(0)
         }
     }
 
@@ -327,7 +325,8 @@ impl Bridge<'_> {
         if far.is_hub() {
             ledger.queued = ledger.queued.min(length.saturating_sub(offset));
             self.shared.log.review_queue(&far.room);
-        } else if std::mem::replace(&mut crossing.due, due) != due {
+        } else if crossing.due != due {
+            crossing.due = due;
             self.store_soon(&far.room);
         }
         Some(())

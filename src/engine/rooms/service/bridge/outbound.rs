@@ -61,7 +61,9 @@ impl Outbound {
     /// `offset` on.
     pub(super) fn index(&mut self, room: &Room, offset: u64, shared: &Shared) -> Option<&mut Index> {
         let ledger = &shared.log.logged(room)?.order.ledger;
-        ledger.crossings.all.first()?;
+        if ledger.crossings.all.is_empty() {
+            return None;
+        }
         let index = self.indexes.get_or_insert(room.clone(), Index::default());
         if index.log != ledger.id {
             *index = Index::new(ledger.id, offset);
@@ -78,23 +80,17 @@ impl Outbound {
 
     /// Records which leaves a new post is for, so that the commit of the post stores that, too. `end` is the
     /// offset just after the post.
-    pub(crate) fn on_appended(
-        &mut self,
-        room: &Room,
-        appended: &Appended,
-        end: u64,
-        shared: &mut Shared,
-    ) -> Option<()> {
+    pub(crate) fn on_appended(&mut self, room: &Room, appended: &Appended, end: u64, shared: &mut Shared) {
         let post = &appended.post;
         let lost = appended.lost_offsets();
         let offset = appended.offset.unwrap_or(end);
         self.prefixes.on_appended(room, post, shared);
-        let index = self.index(room, offset.saturating_sub(lost.into()), shared)?;
+        let Some(index) = self.index(room, offset.saturating_sub(lost.into()), shared) else { return };
         add_value(index, room, post, shared);
         note_delay(index, room, post, offset, shared);
-        let ledger = shared.log.ledger_mut(room)?;
+        let Some(ledger) = shared.log.ledger_mut(room) else { return };
         if ledger.is_ending || ledger.crossings.get(Crossing::HUB).is_some() {
-            return None;
+            return;
         }
         note_lateness(&mut ledger.crossings, appended, offset);
         let data = post.message.as_ref().and_then(|message| message.content.data());
@@ -118,7 +114,9 @@ impl Outbound {
             ledger.counts.length = ledger.counts.length.max(offset + 1);
             is_command = true;
         }
-        is_command.then(|| shared.log.commit_ledger(room, shared.clocks.now()))
+        if is_command {
+            shared.log.commit_ledger(room, shared.clocks.now());
+        }
     }
 
     /// Returns the first offset from `offset` on whose lines may be for the far end, retained or not.
@@ -251,7 +249,10 @@ impl Outbound {
 
     /// Asks for the page at an offset. Returns `false` if another page is on its way.
     pub(super) fn ask(&mut self, room: &Room, offset: u64, shared: &mut Shared) -> bool {
-        let (Some(state), false) = (shared.log.logged(room), self.is_asking) else { return false };
+        if self.is_asking {
+            return false;
+        }
+        let Some(state) = shared.log.logged(room) else { return false };
         let ledger = &state.order.ledger;
         let page = BridgePage { log: ledger.id, offsets: offset..ledger.counts.length, entries: Vec::new() };
         shared.log.query(room, Query::FromOffset(offset), Asker::Bridge(Box::new(page)));
