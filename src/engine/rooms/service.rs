@@ -258,8 +258,7 @@ impl Rooms {
         match event {
             LogEvent::Appended { room, appended, end } => {
                 self.references.note_large(&room, &appended.post, &self.shared);
-                self.outbound
-                    .with(|outbound| _ = outbound.on_appended(&room, &appended, end, &mut self.shared));
+                self.outbound.with(|outbound| outbound.on_appended(&room, &appended, end, &mut self.shared));
                 self.readers.deliver(&room, appended, end, &self.shared, cx);
                 self.shared.review_commit(&room);
             }
@@ -377,9 +376,11 @@ impl Rooms {
         }
         self.confirmations.on_progress(&ended, &self.sending, &self.shared);
         self.confirmations.acknowledge_by_exchange(&ended, &mut self.shared, cx);
-        match Received::new(ended, &self.shared) {
-            received if received.is_done() => self.on_validated(&received),
-            received => self.recovery.push_received(received),
+        let received = Received::new(ended, &self.shared);
+        if received.is_done() {
+            self.on_validated(&received);
+        } else {
+            self.recovery.push_received(received);
         }
         self.route(cx);
     }
@@ -538,7 +539,9 @@ impl Rooms {
 
     /// Passes on what the disk has stored of a room that was just joined.
     fn on_restored(&mut self, room: &Room, restored: Restored, cx: &mut Context<'_>) {
-        restored.large.iter().for_each(|entry| self.references.note_stored(room, entry, &self.shared));
+        for entry in &restored.large {
+            self.references.note_stored(room, entry, &self.shared);
+        }
         if let Some(offset) = restored.replay_from {
             self.shared.membership.faces().rewind(room, offset);
         }

@@ -116,7 +116,9 @@ impl Clocks {
     /// `under_way` milliseconds.
     pub(super) fn date_told(&self, mut said: Dating, shown_ms: u64, under_way: Steady) -> Dating {
         let at = self.steady_at(shown_ms);
-        said.is_dated |= said.is_exact && self.agrees(shown_ms, said.at);
+        if said.is_exact && self.agrees(shown_ms, said.at) {
+            said.is_dated = true;
+        }
         // The shown time can make the message older: by the travel time, or by more if the reported age is
         // inexact and both clocks are confirmed.
         if at >= said.at - under_way || said.is_dated && !said.is_exact && self.hybrid.is_confirmed() {

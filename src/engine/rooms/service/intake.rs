@@ -62,12 +62,12 @@ impl Intake {
         let from = received.from;
         let raw = received.message.raw();
         let id = *received.message.id();
-        let result = match shared.membership.is_plain() {
-            true => self.validate_plain(&room, &raw, &id, shared, cx),
-            false if shared.membership.privacy().is_kept(&room) => {
-                validate_kept(&room, raw.data, (id, source), cx.stats, shared)
-            }
-            false => self.validate(&room, raw.data, Delivery { from, id, source }, shared, cx),
+        let result = if shared.membership.is_plain() {
+            self.validate_plain(&room, &raw, &id, shared, cx)
+        } else if shared.membership.privacy().is_kept(&room) {
+            validate_kept(&room, raw.data, (id, source), cx.stats, shared)
+        } else {
+            self.validate(&room, raw.data, Delivery { from, id, source }, shared, cx)
         };
         match result {
             Ok(author) => {
@@ -297,11 +297,8 @@ fn accept_within_rate(
     let room = &envelope.room.clone();
     // Even above its rate, an author can edit or delete a line.
     accept_replacements(room, header, shared, cx);
-    if !shared.membership.moderation_mut().take_rate(
-        &envelope.author,
-        envelope.body.lines(),
-        shared.clocks.now(),
-    ) {
+    let moderation = shared.membership.moderation_mut();
+    if !moderation.take_rate(&envelope.author, envelope.body.lines(), shared.clocks.now()) {
         shared.ignore(shared.clocks.live_post(envelope, header, id, Origin::Gossip), room, cx);
         return Err(Validation::Ignored);
     }

@@ -25,9 +25,10 @@ impl Rooms {
     /// Joins a room in order to stay there. A visit to the room becomes a stay.
     pub(crate) fn join_room(&mut self, room: Room, cx: &mut Context<'_>) -> Result<(), Refusal> {
         self.shared.membership.visits_mut().clear(&room);
-        match self.shared.membership.joined().contains_key(&room) {
-            true => _ = self.shared.want_history(&room),
-            false => self.enter(&room, false, cx)?,
+        if self.shared.membership.joined().contains_key(&room) {
+            self.shared.want_history(&room);
+        } else {
+            self.enter(&room, false, cx)?;
         }
         let Shared { membership, log, clocks, .. } = &mut self.shared;
         log.listen_since_first_stay(&room, membership.is_private(&room), clocks);
@@ -58,9 +59,10 @@ impl Rooms {
     /// go to the next room.
     pub(crate) fn hold(&mut self, room: &Room, why: Refusal, cx: &mut Context<'_>) -> Result<(), Refusal> {
         self.shared.membership.report_refusal(why);
-        match self.shared.membership.joined().contains_key(room) || self.shared.membership.is_founded(room) {
-            true => self.join_room(room.clone(), cx),
-            false => self.enter(room, true, cx),
+        if self.shared.membership.joined().contains_key(room) || self.shared.membership.is_founded(room) {
+            self.join_room(room.clone(), cx)
+        } else {
+            self.enter(room, true, cx)
         }
     }
 
@@ -104,8 +106,10 @@ impl Rooms {
             membership.order().iter().filter(|room| membership.is_private(room)).cloned().collect();
         left.retain(|room| self.part(room, cx).is_ok());
         let privacy = self.shared.membership.privacy_mut();
-
-        Vec::from_iter(privacy.keys.names().cloned()).iter().for_each(|room| privacy.note_private(room));
+        let names: Vec<Room> = privacy.keys.names().cloned().collect();
+        for room in &names {
+            privacy.note_private(room);
+        }
         left
     }
 
@@ -123,13 +127,17 @@ impl Rooms {
     /// forgotten when the user leaves it a second time.
     pub(crate) fn leave_room(&mut self, room: &Room, cx: &mut Context<'_>) -> Result<(), Refusal> {
         let had_lines = self.sending.drop_lines(room, &self.shared);
-        let left = self.part(room, cx);
-        let left =
-            if self.shared.membership.privacy_mut().forget(room, left.is_ok()) { Ok(()) } else { left };
+        let mut result = self.part(room, cx);
+        let is_forgotten = self.shared.membership.privacy_mut().forget(room, result.is_ok());
+        if is_forgotten {
+            result = Ok(());
+        }
         self.shared.membership.show_rooms();
-        let left = left.inspect(|()| self.shared.log.forget(room, self.shared.clocks.now()));
-        // Only an answer of success names the lines that were dropped.
-        if had_lines { Ok(()) } else { left }
+        if result.is_ok() {
+            self.shared.log.forget(room, self.shared.clocks.now());
+        }
+        // Only a successful answer reports the lines that were dropped.
+        if had_lines { Ok(()) } else { result }
     }
 
     /// Leaves a room, but keeps its keys. The history on disk is kept too, unless the node has only visited the room.
@@ -211,13 +219,13 @@ impl Rooms {
             return Err(Refusal::NotOwner(name.clone()));
         }
         if role.is_none() && !self.shared.membership.is_founded(name) {
-            return match guest {
-                _ if self.shared.membership.is_keyless(name) => {
-                    Err(self.shared.membership.privacy().why_closed(name))
-                }
-                None if !terms.are_chosen() => Ok(None),
-                _ => Err(Refusal::NotPrivate(name.clone())),
-            };
+            if self.shared.membership.is_keyless(name) {
+                return Err(self.shared.membership.privacy().why_closed(name));
+            }
+            if guest.is_some() || terms.are_chosen() {
+                return Err(Refusal::NotPrivate(name.clone()));
+            }
+            return Ok(None);
         }
         self.found(name, cx)?;
         if let Some(guest) = guest {

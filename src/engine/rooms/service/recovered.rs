@@ -39,6 +39,7 @@ pub(super) struct Fetch {
     /// Whether gossip has already delivered the line, perhaps before this node left the room and came back.
     pub(super) was_live: bool,
 }
+
 /// Stores a valid fetched message, and gives its post to the ordering stage. Returns whether the message is new.
 pub(super) fn post_recovered(
     room: &Room,
@@ -114,10 +115,12 @@ pub(super) fn accept_version(
             cx.mesh.withdraw(&other.id);
         }
     }
-    if !was_here
-        && (author == shared.membership.local()
-            || shared.membership.moderation_mut().take_rate(&author, 1, shared.clocks.now()))
-    {
+    if was_here {
+        return Some(());
+    }
+    let is_within_rate = author == shared.membership.local()
+        || shared.membership.moderation_mut().take_rate(&author, 1, shared.clocks.now());
+    if is_within_rate {
         post_recovered(room, post, entry, Fetch::default(), shared, cx);
     }
     Some(())
@@ -126,9 +129,10 @@ pub(super) fn accept_version(
 /// Whether a post is merely late: its time shows that it was written a moment ago, and after this node
 /// joined. For a series, any time since the join counts. `here` is how long this node has been in the room.
 fn is_only_late(post: &Post, here: Duration, now: Timestamp, shared: &Shared) -> bool {
-    let since = match post.is_of_series() {
-        true => now.back(here),
-        false => now.back(HISTORY_YOUNG).max(latest_arrival(here, shared)),
+    let since = if post.is_of_series() {
+        now.back(here)
+    } else {
+        now.back(HISTORY_YOUNG).max(latest_arrival(here, shared))
     };
     (since.ms()..=now.ahead(HISTORY_YOUNG).ms()).contains(&post.time.shown_ms(post.lead))
 }

@@ -132,9 +132,10 @@ impl Recovery {
             else {
                 continue;
             };
-            match members.neighbours() > ROOM_LINKS {
-                true => self.on_neighbour(room, peer, true, now, shared),
-                false => shared.exchanges.request(room, peer, now),
+            if members.neighbours() > ROOM_LINKS {
+                self.on_neighbour(room, peer, true, now, shared);
+            } else {
+                shared.exchanges.request(room, peer, now);
             }
         }
     }
@@ -159,7 +160,8 @@ impl Recovery {
             return None;
         }
         let received = (!self.received.is_empty() && !shared.log.is_behind()).then_some(now);
-        let exchanges = shared.exchanges.next_timeout().filter(|_| self.received.len() < HISTORY_RECEIVED);
+        let exchanges =
+            if self.received.len() < HISTORY_RECEIVED { shared.exchanges.next_timeout() } else { None };
         let released = self.withheld.iter().any(|call| !is_withheld(&call.room, shared)).then_some(now);
         received.into_iter().chain(exchanges).chain(released).chain([self.due]).min()
     }
@@ -185,8 +187,8 @@ impl Recovery {
     /// Whether to make the regular comparison that is due. `messages` counts the messages sent and delivered
     /// so far.
     fn is_worth_comparing(&mut self, messages: u32, now: Instant) -> bool {
-        let is_idle =
-            std::mem::replace(&mut self.compared, messages) == messages && now > self.met + HISTORY_INTERVAL;
+        let is_idle = self.compared == messages && now > self.met + HISTORY_INTERVAL;
+        self.compared = messages;
         self.idle_rounds = if is_idle { (self.idle_rounds + 1) % HISTORY_IDLE_ROUNDS } else { 0 };
         self.idle_rounds == 0
     }
@@ -218,16 +220,17 @@ impl Recovery {
                 shared.exchanges.schedule.sweep(&room, peer);
             let halvings = halvings.max(if shared.log.is_short() { SHORT_HALVINGS } else { 0 });
             if is_optional
-                && shared
-                    .membership
-                    .subscription(&room)
-                    .is_some_and(|topic| !cx.mesh.take_unconfirmed(&peer, topic))
+                && let Some(topic) = shared.membership.subscription(&room)
+                && !cx.mesh.take_unconfirmed(&peer, topic)
             {
                 shared.exchanges.on_gone(&room, &peer);
                 continue;
             }
             let own = own_terms(&room, shared);
-            let terms = terms.map_or(Some(own), |terms| terms.map(|terms| terms.and(own)));
+            let terms = match terms {
+                None => Some(own),
+                Some(theirs) => theirs.map(|terms| terms.and(own)),
+            };
             let window = Window {
                 from,
                 until: Timestamp::END,
@@ -332,8 +335,8 @@ impl Recovery {
         let mut since = history.since(time).max(state.since(time, shared.clocks.now()));
         // Members with 0.4 ignore budgets when they compare unnumbered messages. The offer leaves out the period that a full
         // history has dropped, or they would send those messages again.
-        if let Some(ms) =
-            shared.log.reach(room).whole_since_ms.filter(|_| state.order.ledger.checkpoint(peer).is_some())
+        if state.order.ledger.checkpoint(peer).is_some()
+            && let Some(ms) = shared.log.reach(room).whole_since_ms
         {
             since = since.max(Timestamp::from_ms(ms).min(time.back(HISTORY_YOUNG)));
         }
@@ -454,7 +457,9 @@ pub(super) fn poll_order(room: &Room, mesh: &Router, shared: &mut Shared) {
         .get(room)
         .filter(|access| !access.has_unlisted())
         .map(|access| access.listed());
-    holders.iter_mut().for_each(|holders| holders.retain(|peer| *peer != shared.membership.local()));
+    if let Some(holders) = &mut holders {
+        holders.retain(|peer| *peer != shared.membership.local());
+    }
     let neighbours = Neighbours { peers, is_exchanging: shared.exchanges.schedule.is_running(room), holders };
     if let Some(Some(question)) =
         shared.log.in_order(room, |order| order.poll(&neighbours, now), &shared.clocks)

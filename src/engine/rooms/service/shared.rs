@@ -57,7 +57,11 @@ impl Shared {
             let state = self.membership.joined().get(room);
             let mut may_wait =
                 state.is_some_and(|state| state.members().neighbours() > 1 + state.presence.senders().len());
-            self.membership.faces().each_feed(room, &mut |feed| may_wait &= !feed.is_follower());
+            self.membership.faces().each_feed(room, &mut |feed| {
+                if feed.is_follower() {
+                    may_wait = false;
+                }
+            });
             if !may_wait {
                 self.log.hurry_commit();
             }
@@ -97,9 +101,8 @@ impl Shared {
 
     /// Schedules an exchange with each neighbour in a room for the time `at`.
     pub(super) fn compare_room(&mut self, room: &Room, at: Instant) {
-        for peer in
-            self.membership.joined().get(room).into_iter().flat_map(|state| state.members().iter_neighbours())
-        {
+        let Some(members) = self.membership.members(room) else { return };
+        for peer in members.iter_neighbours() {
             self.exchanges.request(room, *peer, at);
         }
     }

@@ -69,8 +69,8 @@ impl Received {
     pub(crate) fn new(mut ended: Ended, shared: &Shared) -> Self {
         let room = &ended.room;
         let clocks = &shared.clocks;
-        let words = ended.by_numbers.iter().flat_map(|outcome| &outcome.datings);
-        let mut told = words.map(|word| numbers::decode_dating(*word, clocks.steady()));
+        let encoded_ages = ended.by_numbers.iter().flat_map(|outcome| &outcome.datings);
+        let mut told = encoded_ages.map(|age| numbers::decode_dating(*age, clocks.steady()));
         let mut dated: Vec<_> = ended
             .envelopes
             .drain(..)
@@ -110,8 +110,13 @@ impl Intake {
         shared: &mut Shared,
         cx: &mut Context<'_>,
     ) {
-        if features::HAS_EDITING && (preview(received, shared) || accept_previewed(received, shared, cx)) {
-            return;
+        if features::HAS_EDITING {
+            if preview(received, shared) {
+                return;
+            }
+            if accept_previewed(received, shared, cx) {
+                return;
+            }
         }
         match self.accept_old(received, shared, cx) {
             Ok(is_new) => {
@@ -153,7 +158,6 @@ impl Intake {
         let data = &envelopes[*done];
         let told = datings[*done];
         let id = message_id(data);
-        let count = |counter: &mut u32| *counter = counter.wrapping_add(1);
         if shared.membership.privacy().is_kept(room) {
             // A failure is not held against the neighbour: an honest member may have messages under an
             // earlier key.
@@ -169,11 +173,9 @@ impl Intake {
                 return Ok(false);
             }
             Err(error) => {
-                count(if error == OpenError::Forged {
-                    &mut cx.stats.forged
-                } else {
-                    &mut cx.stats.malformed
-                });
+                let counter =
+                    if error == OpenError::Forged { &mut cx.stats.forged } else { &mut cx.stats.malformed };
+                *counter = counter.wrapping_add(1);
                 return Err(error);
             }
         };
@@ -185,9 +187,10 @@ impl Intake {
         let is_ignored = shared.membership.moderation().denies(author) || !may_send;
         let mut entry = Entry::of(&envelope, &header, id, data);
         let shown_ms = entry.shown_ms();
-        entry.said = told.map_or(shared.clocks.date_by_time(shown_ms), |said| {
-            shared.clocks.date_told(said, shown_ms, *lasted)
-        });
+        entry.said = match told {
+            Some(said) => shared.clocks.date_told(said, shown_ms, *lasted),
+            None => shared.clocks.date_by_time(shown_ms),
+        };
         entry.arrived = shared.clocks.steady();
         let post = Post { said: entry.said, ..Post::new(envelope, &header, id, Origin::Earlier) };
         if is_last_only || shared.log.is_below_floor(room, &entry) {
@@ -225,6 +228,7 @@ impl Intake {
         }
     }
 }
+
 /// Decodes and verifies a fetched message. `has_age` is set if the neighbour has reported the message's age.
 /// The returned flag is set if the message counts only as a retained value.
 ///
@@ -271,7 +275,9 @@ fn tell_gossip(received: &Received, shared: &Shared, cx: &mut Context<'_>) {
     let Ended { room, peer, envelopes, .. } = &received.ended;
     let id = message_id(&envelopes[received.done]);
     cx.mesh.on_overtaken(&id, shared.clocks.now());
-    if let Some(topic) = shared.membership.subscription(room).filter(|_| received.is_spreading) {
+    if received.is_spreading
+        && let Some(topic) = shared.membership.subscription(room)
+    {
         cx.mesh.on_recovered(peer, topic, &id);
     }
 }
@@ -279,18 +285,10 @@ fn tell_gossip(received: &Received, shared: &Shared, cx: &mut Context<'_>) {
 /// Stores only the ID of an unreadable message that members do not want, so that the neighbour does not send
 /// it again.
 fn refuse(room: &Room, data: &[u8], from: &PeerId, shared: &mut Shared) {
-    if shared
-        .membership
-        .privacy()
-        .keys
-        .get(room)
-        .is_some_and(|access| !access.may_be_of_fork(data, shared.clocks.time()))
-        && let Some(time) = shared
-            .membership
-            .privacy()
-            .keys
-            .time_of(room, data)
-            .filter(|time| !shared.clocks.is_future(*time))
+    let keys = &shared.membership.privacy().keys;
+    if keys.get(room).is_some_and(|access| !access.may_be_of_fork(data, shared.clocks.time()))
+        && let Some(time) = keys.time_of(room, data)
+        && !shared.clocks.is_future(time)
     {
         shared.log.store_unread(room, Key::new(from, time, message_id(data)), None, &shared.clocks);
     }
@@ -307,10 +305,12 @@ fn preview(received: &mut Received, shared: &Shared) -> bool {
     let mut count = 0;
     for at in unseen.take(HISTORY_PER_TURN) {
         *previewed = at + 1;
-        count = count + 1;
+        count += 1;
         let data = &ended.envelopes[at];
         let Some(header) = read(data).map(|message| message.header()) else { continue };
-        for data in if header.revision() > 0 { vec![&data[..]] } else { header.replacements() } {
+        // The envelope is either a replacement itself, or a correction that carries replacements.
+        let versions = if header.revision() > 0 { vec![&data[..]] } else { header.replacements() };
+        for data in versions {
             let Some(message) = read(data) else { continue };
             let key = (message.time(), Reverse(message.header().revision()));
             replacements.insert(replacements.partition_point(|other| other.0 > key), (key, data.to_vec()));
@@ -337,8 +337,6 @@ fn accept_previewed(received: &mut Received, shared: &mut Shared, cx: &mut Conte
 
 /// Returns the timestamp that a message claims, without verifying it.
 fn time_of(room: &Room, data: &[u8], shared: &Shared) -> Timestamp {
-    match shared.membership.privacy().keys.has(room) {
-        true => shared.membership.privacy().keys.time_of(room, data).unwrap_or_default(),
-        false => envelope::time_of(data),
-    }
+    let keys = &shared.membership.privacy().keys;
+    if keys.has(room) { keys.time_of(room, data).unwrap_or_default() } else { envelope::time_of(data) }
 }

@@ -35,11 +35,8 @@ impl Recovery {
     /// [`Link::most`].
     pub(super) fn link(&self, room: &Room, peer: &PeerId, most: usize, shared: &Shared) -> Link {
         // A keeper cannot decrypt line numbers, so it sends no request by numbers.
-        let order = shared
-            .log
-            .logged(room)
-            .filter(|_| !shared.membership.privacy().is_kept(room))
-            .map(|state| &state.order);
+        let is_keeper = shared.membership.privacy().is_kept(room);
+        let order = if is_keeper { None } else { shared.log.logged(room).map(|state| &state.order) };
         let checkpoint = order.and_then(|order| order.ledger.checkpoint(peer));
         let request = order.map(|order| {
             numbers::encode_request(
@@ -57,6 +54,7 @@ impl Recovery {
         }
     }
 }
+
 /// Queries the log for an errand, or answers it at once. If the room was left or the request is malformed, the errand is
 /// dropped, which ends its exchange.
 pub(crate) fn run_errand(errand: Errand, shared: &mut Shared) -> Option<()> {
@@ -73,7 +71,9 @@ pub(crate) fn run_errand(errand: Errand, shared: &mut Shared) -> Option<()> {
         Need::Lines(ref wants, most) => Some(numbers::decode_wants(wants, most, now)?),
         Need::Window { mut window, most, is_rest, .. } if has_disk || is_rest => {
             let since = shared.log.history().since(shared.clocks.time());
-            window.terms.iter_mut().for_each(|terms| terms.since = terms.since.max(since));
+            if let Some(terms) = &mut window.terms {
+                terms.since = terms.since.max(since);
+            }
             Some(Query::Window { window, most: most.min(limits::HISTORY_SYNC_BYTES), is_rest })
         }
         Need::Wants(_) | Need::Window { .. } => None,
