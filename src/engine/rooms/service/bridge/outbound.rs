@@ -92,29 +92,29 @@ impl Outbound {
         if ledger.is_ending || ledger.crossings.get(Crossing::HUB).is_some() {
             return;
         }
-        note_lateness(&mut ledger.crossings, appended, offset);
-        let data = post.message.as_ref().and_then(|message| message.content.data());
-        let values =
-            data.into_iter().flat_map(|data| data.values()).filter(|value| leaf::is_downward(value.subject));
-        // Lost lines may have been for any leaf.
-        let gap = (lost > 0).then(|| (leaf::ALL, offset - u64::from(lost), lost, false));
-        let is_retained = data.is_some_and(|data| data.is_retained);
-        let commands =
-            values.map(|value| (value.subject, offset, post.lines, !is_retained && value.qos != 0));
-        let mut is_command = false;
-        for (subject, offset, lines, is_counted) in gap.into_iter().chain(commands) {
+        let mut add_command = |subject: &str, offset: u64, lines: u32, is_counted: bool| {
             let scope = scope_hash(subject);
             index.add_command(scope, offset, lines);
-            ledger.crossings.on_command(
-                offset,
-                (leaf::scope(subject) != leaf::ALL).then_some(scope),
-                is_counted,
-            );
-            // An old retained value has taken no offset, and a leaf could not say that it has passed the value.
+            let leaf_scope = (leaf::scope(subject) != leaf::ALL).then_some(scope);
+            ledger.crossings.on_command(offset, leaf_scope, is_counted);
+            // An old retained value has taken no offset, and a leaf could not report that it has passed the value.
             ledger.counts.length = ledger.counts.length.max(offset + 1);
-            is_command = true;
+        };
+        if lost > 0 {
+            // Lost lines may have been for any leaf.
+            add_command(leaf::ALL, offset - u64::from(lost), lost, false);
         }
-        if is_command {
+        let mut has_command = false;
+        if let Some(data) = post.message.as_ref().and_then(|message| message.content.data()) {
+            for value in data.values().filter(|value| leaf::is_downward(value.subject)) {
+                add_command(value.subject, offset, post.lines, !data.is_retained && value.qos != 0);
+                has_command = true;
+            }
+            if has_command && !data.is_retained {
+                note_lateness(&mut ledger.crossings, appended, offset);
+            }
+        }
+        if lost > 0 || has_command {
             shared.log.commit_ledger(room, shared.clocks.now());
         }
     }
@@ -301,15 +301,9 @@ fn offset_of(entry: &Entry) -> Option<u64> {
     entry.offset.map(|(offset, _)| offset)
 }
 
-/// Notes whether the unretained commands of a post have come after later messages of their author.
+/// Records whether a post with unretained commands has arrived after later messages of its author.
 fn note_lateness(crossings: &mut Crossings, appended: &Appended, offset: u64) {
     let post = &appended.post;
-    let data = post.message.as_ref().and_then(|message| message.content.data());
-    if !data
-        .is_some_and(|data| !data.is_retained && data.values().any(|value| leaf::is_downward(value.subject)))
-    {
-        return;
-    }
     // Version 0.2 does not number its lines, so their order is not promised.
     if appended.is_late && post.place.run != 0 {
         crossings.late.get_or_insert_default().on_late(offset, offset + u64::from(post.lines));
