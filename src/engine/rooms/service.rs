@@ -297,34 +297,36 @@ impl Rooms {
 
     /// Passes each answer of the log to the part that has made the query.
     fn route_answers(&mut self) {
-        while let Some((ref room, asker, found)) = self.shared.log.next_answer() {
-            match asker {
-                Asker::Exchange(errand, end) => recovery::supply(*errand, Some(found), end, &mut self.shared),
-                Asker::Reader(page) => self.readers.on_page(page, found, &self.shared),
-                Asker::Broker(request) if features::MQTT.is_built => {
+        while let Some((ref room, requester, found)) = self.shared.log.next_answer() {
+            match requester {
+                Requester::Exchange(errand, end) => {
+                    recovery::supply(*errand, Some(found), end, &mut self.shared)
+                }
+                Requester::Reader(page) => self.readers.on_page(page, found, &self.shared),
+                Requester::Broker(request) if features::MQTT.is_built => {
                     readers::answer_log_request(&request, &found, &self.shared)
                 }
-                Asker::Input(answer) if features::CONTROL.is_built => {
+                Requester::Input(answer) if features::CONTROL.is_built => {
                     self.shared.log.answer_input(!found.entries.is_empty(), &answer)
                 }
                 _ if !features::HISTORY.is_built => {}
-                Asker::Listing(listing, answer) => {
+                Requester::Listing(listing, answer) => {
                     listing::on_listing_page(room, listing, &found, answer, &mut self.shared)
                 }
-                Asker::Search(mut search, answer) => {
+                Requester::Search(mut search, answer) => {
                     search.next = search::scan_page(room, &mut search, &found, &self.shared);
                     reply(&answer, Ok(Answer::Search(search)));
                 }
-                Asker::Backlog { is_chat, end } => {
+                Requester::Backlog { is_chat, end } => {
                     self.readers.on_stored_backlog(room, found, is_chat, end, &mut self.shared)
                 }
-                Asker::Lookup(lookup) => lookup::on_lookup(room, lookup, &found, &mut self.shared),
-                Asker::Bridge(page) => self.outbound.with(|outbound| outbound.on_page(*page, found)),
-                Asker::Prefixes(offset) => self
+                Requester::Lookup(lookup) => lookup::on_lookup(room, lookup, &found, &mut self.shared),
+                Requester::Bridge(page) => self.outbound.with(|outbound| outbound.on_page(*page, found)),
+                Requester::Prefixes(offset) => self
                     .outbound
                     .with(|outbound| _ = outbound.prefixes.on_page(room, offset, &found, &mut self.shared)),
-                Asker::StrayEdits => self.stray_edits.on_page(room, &found, &self.shared),
-                Asker::Ledger | Asker::Input(_) | Asker::Broker(_) => {}
+                Requester::StrayEdits => self.stray_edits.on_page(room, &found, &self.shared),
+                Requester::Ledger | Requester::Input(_) | Requester::Broker(_) => {}
             }
         }
     }
@@ -543,7 +545,7 @@ impl Rooms {
             self.references.note_stored(room, entry, &self.shared);
         }
         if let Some(offset) = restored.replay_from {
-            self.shared.membership.faces().rewind(room, offset);
+            self.shared.membership.event_bus().rewind(room, offset);
         }
         for data in restored.replacements.iter().rev() {
             recovered::accept_version(room, data, &mut self.shared, cx);
@@ -574,7 +576,7 @@ impl Rooms {
 }
 
 /// The part that gets the answer to a query of the log, with what it needs to continue.
-pub(crate) enum Asker {
+pub(crate) enum Requester {
     /// An exchange, with the ledger's checkpoint at the time of the query.
     Exchange(Box<Errand>, Checkpoint),
     /// A reader that is behind.
@@ -601,9 +603,9 @@ pub(crate) enum Asker {
     Ledger,
 }
 
-impl Asker {
+impl Requester {
     /// Returns the earliest time of arrival of the messages that are wanted.
     fn since(&self) -> Steady {
-        if let Asker::Reader(page) = self { page.since } else { Steady::MIN }
+        if let Requester::Reader(page) = self { page.since } else { Steady::MIN }
     }
 }

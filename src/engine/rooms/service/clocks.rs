@@ -113,15 +113,15 @@ impl Clocks {
     }
 
     /// Dates a message whose age a neighbour has reported. The report may have travelled for up to
-    /// `under_way` milliseconds.
-    pub(super) fn date_told(&self, mut said: Dating, shown_ms: u64, under_way: Steady) -> Dating {
+    /// `travel_ms` milliseconds.
+    pub(super) fn date_by_age(&self, mut said: Dating, shown_ms: u64, travel_ms: Steady) -> Dating {
         let at = self.steady_at(shown_ms);
         if said.is_exact && self.agrees(shown_ms, said.at) {
             said.is_dated = true;
         }
         // The shown time can make the message older: by the travel time, or by more if the reported age is
         // inexact and both clocks are confirmed.
-        if at >= said.at - under_way || said.is_dated && !said.is_exact && self.hybrid.is_confirmed() {
+        if at >= said.at - travel_ms || said.is_dated && !said.is_exact && self.hybrid.is_confirmed() {
             said.at = said.at.min(at);
         }
         said

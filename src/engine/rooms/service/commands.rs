@@ -127,12 +127,12 @@ impl Rooms {
     /// Handles a request to reply to, edit or delete a line. A first call finds the line, and a second call sends the message.
     pub(crate) fn revise(
         &mut self,
-        wish: LineWish,
+        request: LineWish,
         mode: SendMode,
         client: (u32, Sender<Result<Answer, Refusal>>),
         cx: &mut Context<'_>,
     ) {
-        self.sending.revise(wish, mode, client, &mut self.shared, cx);
+        self.sending.revise(request, mode, client, &mut self.shared, cx);
         self.route(cx);
     }
 

@@ -124,8 +124,8 @@ impl Confirmations {
     /// Updates a lagging neighbour after an exchange. A node with 0.2 reports no progress, so it has caught up when an exchange
     /// had nothing to send to it.
     pub(super) fn on_progress(&mut self, ended: &Ended, sending: &Sending, shared: &Shared) {
-        let is_meant = |other: &&mut Lagging| other.room == ended.room && other.peer == ended.peer;
-        let Some(lagging) = self.lagging.iter_mut().find(is_meant) else { return };
+        let is_match = |other: &&mut Lagging| other.room == ended.room && other.peer == ended.peer;
+        let Some(lagging) = self.lagging.iter_mut().find(is_match) else { return };
         let progress = ended.window.progress;
         let State::Behind(until) = lagging.state else { return };
         let passed =

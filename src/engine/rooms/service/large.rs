@@ -2,7 +2,7 @@
 //! *body*, which travels separately. The node takes the references from here, and passes them to the store
 //! that fetches and keeps bodies.
 
-use super::{privacy::recall_post, shared::Shared};
+use super::{privacy::decode_post, shared::Shared};
 use crate::{
     base::{
         features,
@@ -72,7 +72,7 @@ impl References {
 
     /// Collects a stored message, if it has a large value.
     pub(super) fn note_stored(&mut self, room: &Room, entry: &Entry, shared: &Shared) {
-        let post = recall_post(&shared.membership.privacy().keys, room, entry, Origin::Earlier);
+        let post = decode_post(&shared.membership.privacy().keys, room, entry, Origin::Earlier);
         self.references.extend(post.and_then(|post| reference(room, &post, entry.arrived, shared)));
     }
 

@@ -5,9 +5,9 @@ use async_channel::Sender;
 use libp2p::PeerId;
 
 use super::{
-    Asker,
+    Requester,
     presentation::{lines_of, quote_within},
-    privacy::recall_post,
+    privacy::decode_post,
     shared::Shared,
 };
 use crate::{
@@ -31,7 +31,7 @@ pub(crate) struct Listing {
     /// The number of lines that the client has asked for.
     limit: usize,
     /// The hard bound on the lines of the page: `limit` plus the allowed surplus.
-    most: usize,
+    max_lines: usize,
     /// The key of the entry before which the next query continues.
     before: (u64, Timestamp, MessageId),
     /// The lines collected so far, the latest first.
@@ -53,7 +53,7 @@ pub(super) fn list_stored(
 ) {
     shared.want_history(room);
     let listing = Box::new(listing(before, limit, wanted, shared));
-    shared.log.query(room, listing.query(), Asker::Listing(listing, answer));
+    shared.log.query(room, listing.query(), Requester::Listing(listing, answer));
 }
 
 /// Handles the disk's answer to the query of a listing, and asks for more if the page is not full.
@@ -64,10 +64,10 @@ pub(super) fn on_listing_page(
     answer: Sender<Result<Answer, Refusal>>,
     shared: &mut Shared,
 ) {
-    match list_on(room, &mut listing, found, shared) {
+    match add_entries(room, &mut listing, found, shared) {
         Some(messages) => reply(&answer, Ok(Answer::History(room.clone(), messages))),
         None if answer.is_closed() => {}
-        None => shared.log.query(room, listing.query(), Asker::Listing(listing, answer)),
+        None => shared.log.query(room, listing.query(), Requester::Listing(listing, answer)),
     }
 }
 
@@ -76,7 +76,7 @@ pub(super) fn on_listing_page(
 pub(super) fn payloads(room: &Room, subjects: &[u64], shared: &Shared) -> Answer {
     let payload = |subject: &u64| {
         let entry = shared.log.history().last(room, *subject)?;
-        let post = recall_post(&shared.membership.privacy().keys, room, entry, Origin::Earlier)?;
+        let post = decode_post(&shared.membership.privacy().keys, room, entry, Origin::Earlier)?;
         Some(post.message?.content.data()?.bytes.clone())
     };
     Answer::Payloads(subjects.iter().map(|subject| payload(subject).unwrap_or_default()).collect())
@@ -109,14 +109,14 @@ pub(super) fn latest(
             Earlier::Last(_) => history.retained_page(room, listing.before),
             _ => history.answer(room, &listing.query(), Steady::MIN),
         };
-        if let Some(messages) = list_on(room, &mut listing, &found, shared) {
+        if let Some(messages) = add_entries(room, &mut listing, &found, shared) {
             return messages;
         }
     }
 }
 
 /// Adds the answer to a listing's query to the listing. Returns the page, unless that needs another query.
-fn list_on(room: &Room, listing: &mut Listing, found: &Found, shared: &Shared) -> Option<Vec<Message>> {
+fn add_entries(room: &Room, listing: &mut Listing, found: &Found, shared: &Shared) -> Option<Vec<Message>> {
     let mut wants_more = true;
     'entries: for entry in &found.entries {
         listing.before = entry.page_key();
@@ -155,7 +155,7 @@ fn listing(
         wanted: wanted.clone(),
         has_attachments,
         limit,
-        most: if is_exact { limit } else { limit.saturating_add(surplus) },
+        max_lines: if is_exact { limit } else { limit.saturating_add(surplus) },
         before: (before.unwrap_or(u64::MAX), Timestamp::default(), [0; _]),
         lines: Vec::new(),
         counted: 0,
@@ -165,9 +165,9 @@ fn listing(
 
 impl Listing {
     /// Adds the next older line, or returns `false` if the page is full. A page is full when it has `limit` counted lines and
-    /// the rest of their oldest millisecond, or `most` lines in all.
+    /// the rest of their oldest millisecond, or `max_lines` lines in all.
     fn take(&mut self, line: Message) -> bool {
-        if self.lines.len() >= self.most || self.counted >= self.limit && line.time_ms < self.oldest_ms {
+        if self.lines.len() >= self.max_lines || self.counted >= self.limit && line.time_ms < self.oldest_ms {
             return false;
         }
         // A program written for 0.2 does not see large values, and would mistake a page of them for the end

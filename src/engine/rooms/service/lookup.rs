@@ -4,7 +4,7 @@
 use async_channel::Sender;
 
 use super::{
-    Asker,
+    Requester,
     presentation::{lines_of, may_have},
     shared::Shared,
 };
@@ -23,30 +23,30 @@ type Reply = Sender<Result<Answer, Refusal>>;
 
 /// A search for a line, from the latest one backwards.
 pub(crate) struct Lookup {
-    wish: LineWish,
+    request: LineWish,
     answer: Reply,
     /// The key of the entry before which the search continues.
     before: (u64, Timestamp, MessageId),
     /// Whether a line has matched, but is by another author. That decides which refusal the user gets.
-    has_met_other: bool,
+    has_matched_other: bool,
     /// See [`FoundLine::corrections`].
     corrections: u32,
 }
 
 /// Starts the search for the line of a request. `answer` gets the line or a refusal.
-pub(super) fn look_up(wish: LineWish, corrections: u32, answer: Reply, shared: &mut Shared) {
-    let room = match shared.membership.named(wish.room.clone()) {
+pub(super) fn look_up(request: LineWish, corrections: u32, answer: Reply, shared: &mut Shared) {
+    let room = match shared.membership.named(request.room.clone()) {
         Ok(room) => room,
         Err(refusal) => return reply(&answer, Err(refusal)),
     };
     let before = (u64::MAX, Timestamp::END, [0; _]);
-    let mut lookup = Box::new(Lookup { wish, answer, before, has_met_other: false, corrections });
+    let mut lookup = Box::new(Lookup { request, answer, before, has_matched_other: false, corrections });
     if shared.log.has_disk() {
-        return shared.log.query(&room, lookup.query(), Asker::Lookup(lookup));
+        return shared.log.query(&room, lookup.query(), Requester::Lookup(lookup));
     }
     loop {
         let found = shared.log.history().answer(&room, &lookup.query(), Steady::MIN);
-        if look_on(&room, &mut lookup, &found, shared) {
+        if search_page(&room, &mut lookup, &found, shared) {
             return;
         }
     }
@@ -54,15 +54,15 @@ pub(super) fn look_up(wish: LineWish, corrections: u32, answer: Reply, shared: &
 
 /// Handles the disk's answer to the query of a lookup, and asks for the next page if that is needed.
 pub(super) fn on_lookup(room: &Room, mut lookup: Box<Lookup>, found: &Found, shared: &mut Shared) {
-    let is_answered = look_on(room, &mut lookup, found, shared);
+    let is_answered = search_page(room, &mut lookup, found, shared);
     if !is_answered && !lookup.answer.is_closed() {
-        shared.log.query(room, lookup.query(), Asker::Lookup(lookup));
+        shared.log.query(room, lookup.query(), Requester::Lookup(lookup));
     }
 }
 
 /// Searches a page. Returns whether the lookup is answered.
-fn look_on(room: &Room, lookup: &mut Lookup, found: &Found, shared: &Shared) -> bool {
-    let LineWish { name, deed, .. } = &lookup.wish;
+fn search_page(room: &Room, lookup: &mut Lookup, found: &Found, shared: &Shared) -> bool {
+    let LineWish { name, deed, .. } = &lookup.request;
     for entry in &found.entries {
         lookup.before = entry.page_key();
         let Some(data) = &entry.data else { continue };
@@ -75,11 +75,11 @@ fn look_on(room: &Room, lookup: &mut Lookup, found: &Found, shared: &Shared) -> 
         let mut lines = lines_of(room, entry, &Earlier::Conversation, true, shared).into_iter();
         let Some(message) = lines.rfind(|line| name.fits(line)) else { continue };
         let is_own = message.author == Some(shared.membership.local());
-        let is_meant = match deed {
+        let is_match = match deed {
             Deed::Reply(_) => !is_own || *name != LineName::Latest,
             Deed::Edit(_) | Deed::Delete => is_own,
         };
-        if is_meant {
+        if is_match {
             let line = FoundLine {
                 room: room.clone(),
                 message,
@@ -89,13 +89,13 @@ fn look_on(room: &Room, lookup: &mut Lookup, found: &Found, shared: &Shared) -> 
             reply(&lookup.answer, Ok(Answer::Found(Box::new(line))));
             return true;
         }
-        lookup.has_met_other = *name != LineName::Latest;
+        lookup.has_matched_other = *name != LineName::Latest;
     }
     if found.next.is_none() {
-        let why = if lookup.has_met_other {
+        let why = if lookup.has_matched_other {
             Refusal::NotAuthor(name.to_string())
         } else {
-            Refusal::NoSuchMessage(room.clone(), lookup.wish.describe())
+            Refusal::NoSuchMessage(room.clone(), lookup.request.describe())
         };
         reply(&lookup.answer, Err(why));
     }

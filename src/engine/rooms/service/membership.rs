@@ -162,18 +162,18 @@ impl Membership {
         for peer in neighbours {
             self.events.push_back(MemberEvent::Neighbour { room: room.clone(), peer, is_spare: false });
             self.outlet.push(RoomEvent::Neighbour(room.clone(), peer));
-            self.faces().emit(Event::MemberJoined { room: room.clone(), peer, nick: None });
+            self.event_bus().emit(Event::MemberJoined { room: room.clone(), peer, nick: None });
         }
         if !is_closed {
-            self.warn_of(room, is_private);
+            self.warn_if_unintended(room, is_private);
         }
         Ok(is_private)
     }
 
     /// Warns the user if a room that was just joined may not be the intended one.
-    fn warn_of(&mut self, room: &Room, is_private: bool) {
+    fn warn_if_unintended(&mut self, room: &Room, is_private: bool) {
         if self.is_keyless(room) {
-            self.outlet.tell(self.privacy.why_closed(room).to_string());
+            self.outlet.notify(self.privacy.why_closed(room).to_string());
         }
         if let Some(warning) = self.privacy.twin_warning(room, self.joined.order()) {
             self.outlet.report(warning);
@@ -222,7 +222,7 @@ impl Membership {
     /// Reports to the user why a room of the configuration cannot be joined.
     pub(super) fn report_refusal(&mut self, why: Refusal) {
         match why {
-            Refusal::NotAdmitted(why) => self.outlet.tell(why),
+            Refusal::NotAdmitted(why) => self.outlet.notify(why),
             why => self.outlet.report(why.to_string()),
         }
     }
@@ -233,7 +233,7 @@ impl Membership {
         for room in self.joined.order() {
             rooms.push((room.clone(), self.is_private(room)));
         }
-        self.faces().set_rooms(rooms, self.privacy.check_default(self.order()).err());
+        self.event_bus().set_rooms(rooms, self.privacy.check_default(self.order()).err());
         self.show_own_names();
     }
 
@@ -389,7 +389,7 @@ impl Membership {
     /// Sets this node's state as a leaf, and passes a change on to the frontends.
     pub(crate) fn set_leaf(&mut self, leaf: Option<LeafRoom>) {
         if self.leaf != leaf {
-            self.faces().set_leaf(leaf.clone());
+            self.event_bus().set_leaf(leaf.clone());
             self.leaf = leaf;
         }
     }
@@ -416,12 +416,12 @@ impl Membership {
 
     /// Gives the MQTT server the states of all links in its room.
     pub(crate) fn report_links(&self, links: Vec<LinkState>) {
-        self.faces().set_links(links);
+        self.event_bus().set_links(links);
     }
 
     /// Returns the bus on which the frontends get their events.
-    pub(super) fn faces(&self) -> &EventBus {
-        self.outlet.faces()
+    pub(super) fn event_bus(&self) -> &EventBus {
+        self.outlet.event_bus()
     }
 
     pub(super) fn joined(&self) -> &JoinedRooms {

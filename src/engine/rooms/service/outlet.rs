@@ -24,7 +24,7 @@ impl Outlet {
         Outlet { event_bus, events: VecDeque::new(), problems: Vec::new(), logs_problems }
     }
 
-    pub(super) fn faces(&self) -> &EventBus {
+    pub(super) fn event_bus(&self) -> &EventBus {
         &self.event_bus
     }
 
@@ -46,12 +46,12 @@ impl Outlet {
         if self.logs_problems && !self.problems.contains(&problem) {
             logs::warn!("{problem}");
         }
-        self.tell(problem);
+        self.notify(problem);
     }
 
     /// Queues a warning for the frontends without logging it, as for an active fault. The frontends may not
     /// have subscribed yet, so the event waits for the next poll.
-    pub(super) fn tell(&mut self, problem: String) {
+    pub(super) fn notify(&mut self, problem: String) {
         if !self.problems.contains(&problem) {
             self.problems.push(problem);
         }

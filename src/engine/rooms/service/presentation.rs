@@ -1,7 +1,7 @@
 //! Turns stored messages into what frontends show: with current names, with quotes, and without the messages
 //! of muted peers. The readers, the listings of the history and the searches all use it.
 
-use super::{privacy::recall_post, shared::Shared};
+use super::{privacy::decode_post, shared::Shared};
 use crate::{
     base::{
         features,
@@ -74,7 +74,7 @@ pub(super) fn lines_of(
     shared: &Shared,
 ) -> Vec<Message> {
     let mut lines = Vec::new();
-    let Some(mut post) = recall_post(&shared.membership.privacy().keys, room, entry, Origin::Earlier) else {
+    let Some(mut post) = decode_post(&shared.membership.privacy().keys, room, entry, Origin::Earlier) else {
         return lines;
     };
     present(room, &mut post, shared);
@@ -108,7 +108,7 @@ fn quote(room: &Room, line: LineRef, reply: Timestamp, shared: &Shared) -> Optio
         entry.is_chat() && may_have(entry, &line.id) && [0, entry.shown_ms()].contains(&line.time_ms)
     };
     near.take(QUERY_ENTRIES).filter(is_candidate).find_map(|entry| {
-        let mut post = recall_post(&shared.membership.privacy().keys, room, entry, Origin::Earlier)?;
+        let mut post = decode_post(&shared.membership.privacy().keys, room, entry, Origin::Earlier)?;
         // A quote has no quote of its own.
         if let Some(links) = &mut post.message.as_mut()?.links {
             links.reply = None;

@@ -377,22 +377,22 @@ fn read(
 }
 
 /// Decodes a stored message. Its signature is not checked, since it was valid when it was stored.
-pub(super) fn recall(private: &PrivateRooms, room: &Room, data: &[u8]) -> Option<Envelope> {
+pub(super) fn decode_stored(private: &PrivateRooms, room: &Room, data: &[u8]) -> Option<Envelope> {
     read(private, room, data, Source::Memory).ok().map(|(message, _)| message.trust())
 }
 
 /// Decodes a stored message into a post for readers.
-pub(super) fn recall_post(
+pub(super) fn decode_post(
     private: &PrivateRooms,
     room: &Room,
     entry: &Entry,
     origin: Origin,
 ) -> Option<Post> {
-    recall_with_header(private, room, entry, origin).map(|(post, _)| post)
+    decode_post_with_header(private, room, entry, origin).map(|(post, _)| post)
 }
 
-/// Like [`recall_post`], and also returns the message's header.
-pub(super) fn recall_with_header(
+/// Like [`decode_post`], and also returns the message's header.
+pub(super) fn decode_post_with_header(
     private: &PrivateRooms,
     room: &Room,
     entry: &Entry,

@@ -108,7 +108,7 @@ pub(super) struct Batch {
     /// Whether the client wants no IDs in the answer.
     pub(super) is_brief: bool,
     /// Whether the batch holds the line that the outbox is sending.
-    pub(super) is_kept: bool,
+    pub(super) is_from_outbox: bool,
     /// The messages that are not sent yet.
     pub(super) lines: VecDeque<Line>,
     /// The line that the messages reply to or correct.
@@ -237,7 +237,7 @@ impl Publisher {
         if features::PRIVATE.is_built && CodeGuard::has_code(bytes, &target.privacy().keys.code_heads()) {
             return Err(Refusal::RecoveryCode);
         }
-        self.check_rest(target, content)
+        self.check_except_codes(target, content)
     }
 
     /// Returns the indices of the lines that contain a recovery code or a part of one. `stops` is set if the
@@ -261,7 +261,11 @@ impl Publisher {
 
     /// Checks a message's size and kind, and that it leaks no secret. The caller has already searched its bytes for recovery
     /// codes.
-    pub(super) fn check_rest(&mut self, target: &Target<'_>, content: &Content) -> Result<(), Refusal> {
+    pub(super) fn check_except_codes(
+        &mut self,
+        target: &Target<'_>,
+        content: &Content,
+    ) -> Result<(), Refusal> {
         let size = content.size();
         if size == 0 {
             return Err(Refusal::EmptyText);

@@ -13,7 +13,7 @@ use std::time::Instant;
 
 use self::backlog::Backlog;
 pub(super) use self::{log_pages::answer_log_request, pages::Page, retained::list_retained};
-use super::{Context, presentation::present, privacy::recall_post, shared::Shared};
+use super::{Context, presentation::present, privacy::decode_post, shared::Shared};
 use crate::{
     base::{
         features,
@@ -91,7 +91,10 @@ impl Readers {
         };
         let mut delivery =
             Delivery { room, appended: &appended, mark: end, now, age, may_precede, event: None };
-        shared.membership.faces().each_reader(&mut |feeds, queue| delivery.offer_to(feeds, queue, is_ending));
+        shared
+            .membership
+            .event_bus()
+            .each_reader(&mut |feeds, queue| delivery.offer_to(feeds, queue, is_ending));
     }
 
     /// Puts the new version of an edited or deleted line into the pages and the backlog that wait to be shown.
@@ -147,7 +150,7 @@ impl Readers {
             feed.is_paused = true;
             self.pauses.get_or_insert(room.clone(), shared.clocks.now() + HISTORY_FIRST);
         }
-        shared.membership.faces().follow(client, feed);
+        shared.membership.event_bus().follow(client, feed);
         shared.log.hurry_commit();
         Ok(Answer::Following(room, cursor))
     }
@@ -204,9 +207,9 @@ impl Readers {
         end: u64,
         shared: &mut Shared,
     ) {
-        let is_meant =
+        let is_match =
             |entry: &Entry| entry.is_chat() == is_chat && entry.offset.is_some_and(|offset| offset.0 < end);
-        for entry in found.entries.into_iter().rev().filter(is_meant) {
+        for entry in found.entries.into_iter().rev().filter(is_match) {
             self.add_to_backlog(room, &entry, shared);
             // The names of the latest authors are looked up in memory.
             shared.log.cache(room, entry);
@@ -215,7 +218,7 @@ impl Readers {
 
     /// Adds a stored message to the backlog, unless the message has expired.
     fn add_to_backlog(&mut self, room: &Room, entry: &Entry, shared: &Shared) {
-        let Some(mut post) = recall_post(&shared.membership.privacy().keys, room, entry, Origin::Earlier)
+        let Some(mut post) = decode_post(&shared.membership.privacy().keys, room, entry, Origin::Earlier)
         else {
             return;
         };
@@ -242,7 +245,7 @@ impl Readers {
             for messages in
                 backlog.finish(shared.clocks.time()).into_iter().filter(|messages| !messages.is_empty())
             {
-                shared.membership.faces().emit(Event::History(messages));
+                shared.membership.event_bus().emit(Event::History(messages));
             }
         }
     }
@@ -261,7 +264,7 @@ fn report_gap(room: &Room, post: &Post, count: u32, is_ending: bool, shared: &Sh
         _ => logs::info!("{count} messages of {peer} in '{room}' did not arrive: {why}"),
     }
     cx.metrics.lost(room, count);
-    shared.membership.faces().emit(Event::Gap {
+    shared.membership.event_bus().emit(Event::Gap {
         room: room.clone(),
         peer: Some(peer),
         nick: post.nick.clone(),
@@ -272,7 +275,7 @@ fn report_gap(room: &Room, post: &Post, count: u32, is_ending: bool, shared: &Sh
 
 /// Gives new start points to the readers that are still connected from before this node left a room.
 pub(super) fn rejoin_readers(room: &Room, shared: &mut Shared) {
-    shared.membership.faces().clone().each_feed(room, &mut |feed| {
+    shared.membership.event_bus().clone().each_feed(room, &mut |feed| {
         let start = if feed.is_follower() { Start::Cursor(feed.cursor().clone()) } else { Start::Now };
         if let Some(start_point) = start_point(room, start.with_late_if(feed.cursor().wants_late), shared) {
             feed.rejoin(start_point);

@@ -218,7 +218,7 @@ impl Recovery {
             }
             let Sweep { from, needed, terms, halvings, has_pushed: only_fetches, is_optional, .. } =
                 shared.exchanges.schedule.sweep(&room, peer);
-            let halvings = halvings.max(if shared.log.is_short() { SHORT_HALVINGS } else { 0 });
+            let halvings = halvings.max(if shared.log.is_low_on_memory() { SHORT_HALVINGS } else { 0 });
             if is_optional
                 && let Some(topic) = shared.membership.subscription(&room)
                 && !cx.mesh.take_unconfirmed(&peer, topic)
@@ -362,9 +362,9 @@ impl Recovery {
     /// unknown subset. The values are then compared only just after a neighbour has arrived, or each exchange
     /// would send the difference again.
     fn has_last(&self, room: &Room, window: &Window, now: Instant, shared: &Shared) -> bool {
-        let are_few = shared.log.history().retained(room).len() <= RETAINED_SUBJECTS;
+        let has_few_values = shared.log.history().retained(room).len() <= RETAINED_SUBJECTS;
         window.terms.is_some()
-            || window.from == Timestamp::default() && (are_few || now < self.met + HISTORY_YOUNG)
+            || window.from == Timestamp::default() && (has_few_values || now < self.met + HISTORY_YOUNG)
     }
 
     /// Queues the envelopes that an exchange has fetched, for their validation.
@@ -402,7 +402,7 @@ impl Recovery {
         let members = shared.membership.members(room)?;
         let has_served = shared.log.note_compared(ended, latest_old, &shared.clocks);
         let is_last = shared.exchanges.schedule.on_ended(ended, latest_old, now);
-        shared.log.in_order(room, |order| tell_order(order, received, is_last, now), &shared.clocks);
+        shared.log.in_order(room, |order| update_order(order, received, is_last, now), &shared.clocks);
         if has_news {
             // These sweeps are spaced out, so that frequent new messages do not keep the members comparing
             // all the time.
@@ -506,7 +506,7 @@ fn own_terms(room: &Room, shared: &Shared) -> Terms {
 
 /// Reports to the ordering stage how an exchange has ended. `is_last` is set if the neighbour has nothing
 /// more to send.
-fn tell_order(order: &mut Order, received: &Received, is_last: bool, now: Instant) {
+fn update_order(order: &mut Order, received: &Received, is_last: bool, now: Instant) {
     let &Received { ref ended, latest, has_news, .. } = received;
     let is_complete = ended.result.is_ok() && !ended.is_cut() && !ended.window.is_fetching;
     // An exchange that a peer begins must not prolong the wait for missing lines unless it brings something.

@@ -21,10 +21,10 @@ use libp2p::PeerId;
 use self::store::Store;
 pub(super) use self::{rooms::LoggedRoom, store::Restored};
 use super::{
-    Asker, Context,
+    Context, Requester,
     clocks::Clocks,
     membership::Membership,
-    privacy::{Privacy, recall},
+    privacy::{Privacy, decode_stored},
 };
 use crate::{
     base::{
@@ -65,13 +65,13 @@ pub(crate) struct RoomLog {
     /// Events for the other parts, which [`Rooms`](super::Rooms) passes on after each step.
     events: VecDeque<LogEvent>,
     /// Answers to queries, which `Rooms` also passes on after each step.
-    answers: VecDeque<(Room, Asker, Found)>,
+    answers: VecDeque<(Room, Requester, Found)>,
     /// The history's part of the memory budget.
     share: Share,
     /// Whether the memory of the process is full, so that missed messages are fetched in small parts.
-    is_short: bool,
+    is_low_on_memory: bool,
     /// The earliest time for the next warning about evicted retained values.
-    quiet: Instant,
+    next_eviction_report: Instant,
     faults: FaultList,
 }
 
@@ -116,8 +116,8 @@ impl RoomLog {
             events: VecDeque::new(),
             answers: VecDeque::new(),
             share: Share::default(),
-            is_short: false,
-            quiet: now,
+            is_low_on_memory: false,
+            next_eviction_report: now,
             faults: settings.faults.clone(),
         };
         (log, steady)
@@ -148,9 +148,9 @@ impl RoomLog {
     pub(super) fn push(&mut self, room: &Room, post: Post, is_new: bool, clocks: &Clocks) {
         // An unnumbered post counts only if it is new and has lines. Nothing shows whether a known one was
         // appended already.
-        let is_void = post.place.run == 0 && !(is_new && post.message.is_some());
+        let is_ignored = post.place.run == 0 && !(is_new && post.message.is_some());
         self.look_up_run(room, &post);
-        if is_void {
+        if is_ignored {
             return;
         }
         let Some(state) = self.rooms.get_mut(room) else { return };
@@ -159,12 +159,12 @@ impl RoomLog {
         let is_holding = state.order.bytes() > 0;
 
         self.append_ready(room, clocks);
-        let most = limits::ORDER_BYTES.max(self.keep().bytes / limits::ORDER_SHARE);
-        let most = if self.is_short { most / 2 } else { most };
+        let max_bytes = limits::ORDER_BYTES.max(self.keep().bytes / limits::ORDER_SHARE);
+        let max_bytes = if self.is_low_on_memory { max_bytes / 2 } else { max_bytes };
         // All rooms share one budget for held posts. Above the budget, the room that holds most has to
         // release some.
         while is_holding
-            && self.rooms.values().map(|state| state.order.bytes()).sum::<usize>() > most
+            && self.rooms.values().map(|state| state.order.bytes()).sum::<usize>() > max_bytes
             && let Some((room, state)) = self.rooms.iter_mut().max_by_key(|(_, state)| state.order.bytes())
         {
             state.order.relieve(clocks.now());
@@ -399,7 +399,7 @@ impl RoomLog {
     /// Forgets the messages of the authors that the operator has denied.
     pub(super) fn deny(&mut self, authors: &[PeerId], privacy: &Privacy, now: Instant) {
         self.history.drop_data(|room: &Room, data: &[u8]| {
-            recall(&privacy.keys, room, data).is_some_and(|message| authors.contains(&message.author))
+            decode_stored(&privacy.keys, room, data).is_some_and(|message| authors.contains(&message.author))
         });
         if let Some(store) = self.store_mut() {
             store.deny(authors, now);
@@ -412,7 +412,7 @@ impl RoomLog {
 
     /// Adapts the size of the history to the memory that the process uses.
     pub(super) fn on_memory(&mut self, usage: &Usage) {
-        self.is_short = usage.pressure() == Pressure::Full;
+        self.is_low_on_memory = usage.pressure() == Pressure::Full;
         let RoomLog { history, share, .. } = self;
         if let Some(bytes) = share.follow(usage, MESSAGES, &|| history.message_cost()) {
             history.allow(bytes);
@@ -421,10 +421,10 @@ impl RoomLog {
 
     /// Reports evicted retained values as a fault, unless that was done a moment ago.
     pub(super) fn report_evictions(&mut self, now: Instant) {
-        if now >= self.quiet
+        if now >= self.next_eviction_report
             && let count @ 1.. = std::mem::take(&mut self.history.evicted)
         {
-            self.quiet = now + RETAINED_REPORT;
+            self.next_eviction_report = now + RETAINED_REPORT;
             let message = format!(
                 "{count} retained values were evicted to make room for later ones; raise --keep-bytes"
             );
@@ -482,7 +482,7 @@ impl RoomLog {
     pub(super) fn next_timeout(&self, now: Instant) -> Option<Instant> {
         let orders = self.rooms.values().filter_map(|state| state.order.next_timeout());
         let disk = self.store().and_then(|store| store.next_timeout(now));
-        orders.chain(disk).chain((self.history.evicted > 0).then_some(self.quiet)).min()
+        orders.chain(disk).chain((self.history.evicted > 0).then_some(self.next_eviction_report)).min()
     }
 }
 

@@ -3,7 +3,7 @@
 
 use async_channel::Sender;
 
-use super::{Asker, presentation::lines_of, shared::Shared};
+use super::{Requester, presentation::lines_of, shared::Shared};
 use crate::{
     base::model::{Room, cursor::author_of, words::Words},
     engine::{
@@ -36,7 +36,7 @@ pub(super) fn scan(mut search: Box<Search>, answer: Sender<Result<Answer, Refusa
     };
     search.room = Some(room.clone());
     let before = search.next.unwrap_or(Bookmark::before(0)).before;
-    shared.log.query(&room, Query::Page { before, is_chat: true }, Asker::Search(search, answer));
+    shared.log.query(&room, Query::Page { before, is_chat: true }, Requester::Search(search, answer));
 }
 
 /// Adds the hits of a page to the search. Returns where the search continues, or `None` at the end of the

@@ -141,7 +141,7 @@ impl Sending {
         let mut checked = VecDeque::with_capacity(lines.len());
         let Some((publisher, target)) = self.target(&room, shared) else { return };
         for line in lines {
-            match publisher.check_rest(&target, &line.0) {
+            match publisher.check_except_codes(&target, &line.0) {
                 Ok(()) => checked.push_back(line),
                 Err(why) if answer.is_none() => reply_if_asked(line.1, Err(why)),
                 Err(why) => {
@@ -157,7 +157,7 @@ impl Sending {
             client,
             is_impatient: mode.is_impatient,
             is_brief: mode.is_brief,
-            is_kept: false,
+            is_from_outbox: false,
             began: shared.clocks.now(),
             ids: Vec::with_capacity(checked.len()),
             lines: checked,
@@ -255,14 +255,14 @@ impl Sending {
         shared: &mut Shared,
         cx: &mut Context<'_>,
     ) -> Result<(), Refusal> {
-        let Batch { room, client, is_queued, is_kept, lines, draft, outgoing: kept, .. } = batch;
+        let Batch { room, client, is_queued, is_from_outbox, lines, draft, outgoing: kept, .. } = batch;
         let give_up = shared.clocks.now() + PUBLISH_PATIENCE;
         if lines.is_empty() {
             return Ok(());
         }
         let exclusion = shared.membership.exclusion(room, &shared.clocks);
         let is_asking = self.writers.awaits_version(room, &lines[0].0, shared);
-        let may_pass = is_asking
+        let may_resolve_soon = is_asking
             || exclusion.is_some_and(|why| shared.membership.may_end_soon(room, why, &shared.clocks));
         let (publisher, mut target) =
             self.target(room, shared).ok_or_else(|| Refusal::NotInRoom(room.clone()))?;
@@ -279,7 +279,7 @@ impl Sending {
         };
         // Wait for a version, an owner or a change of the key. After a change the envelope is sealed again,
         // since a removed device has the old key.
-        if may_pass && target.now < outgoing.give_up || target.privacy().keys.is_changing_key(room) {
+        if may_resolve_soon && target.now < outgoing.give_up || target.privacy().keys.is_changing_key(room) {
             *kept = Some(outgoing);
             return Ok(());
         }
@@ -297,10 +297,10 @@ impl Sending {
             Ok(id) => id,
             // Queued lines and the lines of a series need no peer now: peers fetch them from the history, and
             // put them in order.
-            Err(error) if is_for_later(room, &outgoing, *is_queued, &error, shared, cx) => {
+            Err(error) if may_queue(room, &outgoing, *is_queued, &error, shared, cx) => {
                 shared.compare_room(room, shared.clocks.now() + limits::HISTORY_PACE);
                 // The outbox has a copy of its own lines.
-                queue(room, (*is_queued && !*is_kept).then_some(*client), &outgoing, shared)
+                queue(room, (*is_queued && !*is_from_outbox).then_some(*client), &outgoing, shared)
             }
             Err(error) if may_wait(&error, batch.is_impatient) && shared.clocks.now() < outgoing.give_up => {
                 *kept = Some(outgoing);
@@ -554,7 +554,7 @@ fn queue(
 /// Whether a message needs no peer: another client or a leaf of this node reads it, or the node stays and retains it.
 fn is_wanted_here(client: u32, room: &Room, body: &Body, shared: &Shared) -> bool {
     let is_visited = shared.membership.is_visited(room);
-    shared.membership.faces().has_other_listener(client, room, is_visited)
+    shared.membership.event_bus().has_other_listener(client, room, is_visited)
         || body.retained() != 0 && !is_visited
         || is_for_leaves(room, body, shared)
 }
@@ -575,7 +575,7 @@ fn may_wait(error: &SendError, is_impatient: bool) -> bool {
 }
 
 /// Whether a message that gossip has refused is accepted anyway, for members to fetch from the history.
-fn is_for_later(
+fn may_queue(
     room: &Room,
     outgoing: &Outgoing,
     is_queued: bool,

@@ -57,7 +57,7 @@ impl Shared {
             let state = self.membership.joined().get(room);
             let mut may_wait =
                 state.is_some_and(|state| state.members().neighbours() > 1 + state.presence.senders().len());
-            self.membership.faces().each_feed(room, &mut |feed| {
+            self.membership.event_bus().each_feed(room, &mut |feed| {
                 if feed.is_follower() {
                     may_wait = false;
                 }

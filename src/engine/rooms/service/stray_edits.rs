@@ -6,7 +6,7 @@
 //! the deletion for the stray edits that it finds.
 
 use super::{
-    Asker, Context,
+    Context, Requester,
     recovery::Recovery,
     sending::{NO_CLIENT, Sending},
     shared::Shared,
@@ -141,7 +141,7 @@ impl StrayEdits {
             let draft = Some(Draft::Correction(Box::new(change)));
             sending.send_linked(Some(room), (lines, draft), mode, (NO_CLIENT, None), shared, cx);
         } else if let Some((room, query)) = self.next_query() {
-            shared.log.query(&room, query, Asker::StrayEdits);
+            shared.log.query(&room, query, Requester::StrayEdits);
         }
     }
 

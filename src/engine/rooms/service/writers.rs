@@ -83,7 +83,7 @@ impl Writers {
         self.inquire(room, subject, shared);
         let Some(writer) = self.rooms.get_mut(room) else { return false };
         writer.seen = shared.log.history().version(room, subject);
-        let Some(inquiry) = writer.inquiry.as_ref().filter(|one| one.subject == subject) else {
+        let Some(inquiry) = writer.inquiry.as_ref().filter(|inquiry| inquiry.subject == subject) else {
             return false;
         };
         writer.seen = writer.seen.max(inquiry.version);
@@ -96,13 +96,14 @@ impl Writers {
         let Some(writer) = self.rooms.get_mut(room) else { return };
         let now = shared.clocks.now();
         let until = now + limits::INQUIRY_PATIENCE;
-        let is_recent = |one: &Inquiry| one.subject == subject && now < one.began + limits::INQUIRY_VALID;
+        let is_recent =
+            |inquiry: &Inquiry| inquiry.subject == subject && now < inquiry.began + limits::INQUIRY_VALID;
         if writer.is_informed || writer.inquiry.as_ref().is_some_and(is_recent) {
             return;
         }
         writer.silent.retain(|(_, until)| now < *until);
         let may_know =
-            |peer: &PeerId| !state.is_sender(peer) && writer.silent.iter().all(|(one, _)| one != peer);
+            |peer: &PeerId| !state.is_sender(peer) && writer.silent.iter().all(|(other, _)| other != peer);
         let peers: Vec<_> =
             state.members().iter_neighbours().copied().filter(may_know).take(limits::INQUIRY_PEERS).collect();
         if peers.is_empty() {
@@ -154,11 +155,11 @@ impl Writers {
         let has_receiver = || {
             shared.membership.subscription(room).is_some_and(|topic| mesh.receivers(topic).next().is_some())
         };
-        let has_company = shared.membership.receiving_neighbours(room) > 0
+        let has_peer = shared.membership.receiving_neighbours(room) > 0
             || shared.membership.has_keeper(room) && has_receiver();
-        let has_parted = !has_company && writer.met.is_some();
+        let has_lost_peers = !has_peer && writer.met.is_some();
         let now = shared.clocks.now();
-        writer.met = has_company.then(|| writer.met.unwrap_or(now));
+        writer.met = has_peer.then(|| writer.met.unwrap_or(now));
         writer.is_informed = writer.met.is_some_and(|met| {
             writer.is_informed
                 || state.has_history
@@ -166,7 +167,7 @@ impl Writers {
                     && state.order.is_settled()
                     && (!shared.exchanges.schedule.has_work(room) || now >= met + limits::HISTORY_TIMEOUT)
         });
-        writer.is_informed || has_parted
+        writer.is_informed || has_lost_peers
     }
 
     /// Gives up an inquiry whose time is over. Returns whether there was one.
@@ -177,14 +178,14 @@ impl Writers {
     /// Returns when [`Self::expire`] has something to do.
     pub(super) fn next_timeout(&self) -> Option<Instant> {
         let inquiries = self.rooms.values().filter_map(|writer| writer.inquiry.as_ref());
-        inquiries.filter(|one| !one.awaited.is_empty()).map(|one| one.until).min()
+        inquiries.filter(|inquiry| !inquiry.awaited.is_empty()).map(|inquiry| inquiry.until).min()
     }
 }
 
 impl Writer {
     fn on_answer(&mut self, peer: PeerId, subject: u64, answer: io::Result<Version>, now: Instant) {
-        let is_meant = |one: &&mut Inquiry| one.subject == subject && one.awaited.contains(&peer);
-        let Some(inquiry) = self.inquiry.as_mut().filter(is_meant) else { return };
+        let is_match = |inquiry: &&mut Inquiry| inquiry.subject == subject && inquiry.awaited.contains(&peer);
+        let Some(inquiry) = self.inquiry.as_mut().filter(is_match) else { return };
         inquiry.awaited.retain(|other| *other != peer);
         match answer.map_err(|e| e.kind()) {
             Ok(version) => {
@@ -201,7 +202,7 @@ impl Writer {
 
     /// Gives up the inquiry if its time is over and answers are missing. Returns whether that was so.
     fn expire(&mut self, now: Instant) -> bool {
-        let is_overdue = |one: &&mut Inquiry| one.until <= now && !one.awaited.is_empty();
+        let is_overdue = |inquiry: &&mut Inquiry| inquiry.until <= now && !inquiry.awaited.is_empty();
         let Some(inquiry) = self.inquiry.as_mut().filter(is_overdue) else { return false };
         while let Some(peer) = inquiry.awaited.pop() {
             self.silent.push((peer, now + limits::INQUIRY_PAUSE));

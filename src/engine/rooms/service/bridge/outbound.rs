@@ -21,7 +21,7 @@ use crate::{
             ledger::crossings::{Crossing, Crossings, scope_hash},
             query::{Found, Query},
         },
-        service::{Asker, privacy::recall_post, shared::Shared},
+        service::{Requester, privacy::decode_post, shared::Shared},
     },
 };
 
@@ -67,7 +67,7 @@ impl Outbound {
         let index = self.indexes.get_or_insert(room.clone(), Index::default());
         if index.log != ledger.id {
             *index = Index::new(ledger.id, offset);
-            for post in shared.log.history().retained(room).filter_map(|entry| recall(room, entry, shared)) {
+            for post in shared.log.history().retained(room).filter_map(|entry| decode(room, entry, shared)) {
                 add_value(index, room, &post, shared);
             }
         }
@@ -255,7 +255,7 @@ impl Outbound {
         let Some(state) = shared.log.logged(room) else { return false };
         let ledger = &state.order.ledger;
         let page = BridgePage { log: ledger.id, offsets: offset..ledger.counts.length, entries: Vec::new() };
-        shared.log.query(room, Query::FromOffset(offset), Asker::Bridge(Box::new(page)));
+        shared.log.query(room, Query::FromOffset(offset), Requester::Bridge(Box::new(page)));
         self.is_asking = true;
         true
     }
@@ -274,8 +274,8 @@ impl Outbound {
     }
 }
 
-fn recall(room: &Room, entry: &Entry, shared: &Shared) -> Option<Post> {
-    recall_post(&shared.membership.privacy().keys, room, entry, Origin::Earlier)
+fn decode(room: &Room, entry: &Entry, shared: &Shared) -> Option<Post> {
+    decode_post(&shared.membership.privacy().keys, room, entry, Origin::Earlier)
 }
 
 /// Adds a post to the index, if it is a retained value.
@@ -327,7 +327,7 @@ fn note_delay(index: &mut Index, room: &Room, post: &Post, offset: u64, shared: 
 fn lines_of(far: &FarEnd, entry: &Entry, shared: &Shared) -> Vec<BridgedLine> {
     let mut lines = Vec::new();
     let first = entry.offsets().start;
-    let message = recall(&far.room, entry, shared)
+    let message = decode(&far.room, entry, shared)
         .and_then(|post| post.message)
         .filter(|message| !message.content.is_chat());
     let Some(data) = message.as_ref().and_then(|message| message.content.data()) else { return lines };

@@ -17,7 +17,7 @@ use crate::{
             query::{Found, Query},
         },
         limits,
-        service::{Asker, privacy::recall_post, shared::Shared},
+        service::{Requester, privacy::decode_post, shared::Shared},
     },
 };
 
@@ -45,7 +45,7 @@ impl PrefixTracker {
         }
         let offset = used(room, shared)?.next_to_search()?;
         if is_readable(shared) && self.asking.insert(room.clone()) {
-            shared.log.query(room, Query::FromOffset(offset), Asker::Prefixes(offset));
+            shared.log.query(room, Query::FromOffset(offset), Requester::Prefixes(offset));
         }
         Some(())
     }
@@ -100,7 +100,7 @@ impl PrefixTracker {
     ) -> Vec<u64> {
         let mut keys = Vec::new();
         let private = &shared.membership.privacy().keys;
-        for post in entries.filter_map(|entry| recall_post(private, room, entry, Origin::Earlier)) {
+        for post in entries.filter_map(|entry| decode_post(private, room, entry, Origin::Earlier)) {
             keys.extend(prefixes_of(&post).map(|prefix| self.key_of(prefix)));
         }
         keys

@@ -62,8 +62,10 @@ impl Confirmations {
         if ended.sweep.is_none() || cx.mesh.acknowledges(&peer) && !is_keeper {
             return;
         }
-        let is_meant = |one: &&mut Handover| one.confirmation.room == ended.room && one.began <= ended.began;
-        for handover in self.handovers.iter_mut().filter(is_meant) {
+        let is_match = |handover: &&mut Handover| {
+            handover.confirmation.room == ended.room && handover.began <= ended.began
+        };
+        for handover in self.handovers.iter_mut().filter(is_match) {
             let is_visitor = match ended.result.as_ref().map_err(std::io::Error::kind) {
                 Ok(()) if !has_span(ended, handover.span) => continue,
                 Ok(()) if ended.wants_last || is_keeper => {
@@ -115,13 +117,13 @@ impl Confirmations {
             }
         }
         for mut handover in std::mem::take(&mut self.handovers) {
-            let has_hope = pursue(&mut handover, shared, cx);
+            let should_wait = poll_handover(&mut handover, shared, cx);
             let Handover { confirmation: Confirmation { room, answer, .. }, span, missing, .. } = &handover;
             if *missing == 0
                 || shared.membership.joined().contains_key(room) && !shared.membership.is_visited(room)
             {
                 self.confirmations.push(handover.confirmation);
-            } else if has_hope {
+            } else if should_wait {
                 self.handovers.push(handover);
             } else {
                 let why = format!(
@@ -136,14 +138,15 @@ impl Confirmations {
 }
 
 /// Counts the unacknowledged lines, and asks the receivers if that is due. Returns whether to wait longer.
-fn pursue(handover: &mut Handover, shared: &mut Shared, cx: &mut Context<'_>) -> bool {
+fn poll_handover(handover: &mut Handover, shared: &mut Shared, cx: &mut Context<'_>) -> bool {
     let room = &handover.confirmation.room.clone();
     let now = shared.clocks.now();
     let Some(state) = shared.membership.joined().get(room) else { return false };
     let Some(topic) = state.topic() else { return false };
     let receivers: Vec<PeerId> = cx.mesh.receivers(topic).copied().collect();
-    handover.candidates.retain(|one| {
-        receivers.contains(&one.peer) && !(one.is_visitor && state.members().has_spoken(&one.peer))
+    handover.candidates.retain(|candidate| {
+        receivers.contains(&candidate.peer)
+            && !(candidate.is_visitor && state.members().has_spoken(&candidate.peer))
     });
     if handover.candidates.iter().any(|candidate| candidate.due <= now) {
         state.note_received(handover.span, cx.mesh);
@@ -204,8 +207,8 @@ fn has_span(ended: &Ended, span: Span) -> bool {
     let is_same_run = progress.next.shares_run(span.first);
     let has_passed = is_same_run && progress.next.number >= span.first.after(span.lines).number;
     let has_gap = is_same_run && progress.gap_end > span.first.number;
-    let is_level = ended.until == Timestamp::END
+    let is_in_sync = ended.until == Timestamp::END
         && !ended.has_pushed
         && ended.sweep.is_some_and(|sweep| !sweep.has_pushed);
-    !has_gap && (has_passed || is_level)
+    !has_gap && (has_passed || is_in_sync)
 }

@@ -70,11 +70,11 @@ impl Received {
         let room = &ended.room;
         let clocks = &shared.clocks;
         let encoded_ages = ended.by_numbers.iter().flat_map(|outcome| &outcome.datings);
-        let mut told = encoded_ages.map(|age| numbers::decode_dating(*age, clocks.steady()));
+        let mut reported = encoded_ages.map(|age| numbers::decode_dating(*age, clocks.steady()));
         let mut dated: Vec<_> = ended
             .envelopes
             .drain(..)
-            .map(|data| (time_of(room, &data, shared), (data, told.next())))
+            .map(|data| (time_of(room, &data, shared), (data, reported.next())))
             .collect();
         dated.sort_by_key(|(time, _)| *time);
         let recent = clocks.time().back(limits::SPREADING);
@@ -118,11 +118,11 @@ impl Intake {
                 return;
             }
         }
-        match self.accept_old(received, shared, cx) {
+        match self.accept_fetched(received, shared, cx) {
             Ok(is_new) => {
                 received.has_news |= is_new;
                 if is_new && received.latest >= shared.clocks.time().back(HISTORY_YOUNG) {
-                    tell_gossip(received, shared, cx);
+                    notify_gossip(received, shared, cx);
                 }
                 received.done += 1;
             }
@@ -146,7 +146,7 @@ impl Intake {
     ///
     /// # Errors
     /// The envelope is malformed or forged, so an honest peer would not have stored it.
-    fn accept_old(
+    fn accept_fetched(
         &mut self,
         received: &mut Received,
         shared: &mut Shared,
@@ -156,7 +156,7 @@ impl Intake {
             ended: Ended { peer, room, began, envelopes, .. }, paces, done, datings, lasted, ..
         } = received;
         let data = &envelopes[*done];
-        let told = datings[*done];
+        let reported = datings[*done];
         let id = message_id(data);
         if shared.membership.privacy().is_kept(room) {
             // A failure is not held against the neighbour: an honest member may have messages under an
@@ -164,21 +164,25 @@ impl Intake {
             return Ok(validate_kept(room, data, (id, Source::Neighbour), cx.stats, shared).is_ok());
         }
 
-        let (envelope, header, is_last_only) = match open_old(room, (id, data), told.is_some(), shared, cx) {
-            Ok(Some(opened)) if opened.0.body.is_said() => opened,
-            Ok(_) => return Ok(false),
-            // An honest neighbour may not recognise weak keys, or may read messages that this node cannot.
-            Err(OpenError::WeakKey | OpenError::Version(_) | OpenError::Unreadable) => {
-                self.note_unread(room, data, peer, told.is_some(), shared);
-                return Ok(false);
-            }
-            Err(error) => {
-                let counter =
-                    if error == OpenError::Forged { &mut cx.stats.forged } else { &mut cx.stats.malformed };
-                *counter = counter.wrapping_add(1);
-                return Err(error);
-            }
-        };
+        let (envelope, header, is_last_only) =
+            match open_fetched(room, (id, data), reported.is_some(), shared, cx) {
+                Ok(Some(opened)) if opened.0.body.is_said() => opened,
+                Ok(_) => return Ok(false),
+                // An honest neighbour may not recognise weak keys, or may read messages that this node cannot.
+                Err(OpenError::WeakKey | OpenError::Version(_) | OpenError::Unreadable) => {
+                    self.note_unread(room, data, peer, reported.is_some(), shared);
+                    return Ok(false);
+                }
+                Err(error) => {
+                    let counter = if error == OpenError::Forged {
+                        &mut cx.stats.forged
+                    } else {
+                        &mut cx.stats.malformed
+                    };
+                    *counter = counter.wrapping_add(1);
+                    return Err(error);
+                }
+            };
         accept_replacements(room, &header, shared, cx);
         let author = &envelope.author;
         let time = envelope.time;
@@ -187,8 +191,8 @@ impl Intake {
         let is_ignored = shared.membership.moderation().denies(author) || !may_send;
         let mut entry = Entry::of(&envelope, &header, id, data);
         let shown_ms = entry.shown_ms();
-        entry.said = match told {
-            Some(said) => shared.clocks.date_told(said, shown_ms, *lasted),
+        entry.said = match reported {
+            Some(said) => shared.clocks.date_by_age(said, shown_ms, *lasted),
             None => shared.clocks.date_by_time(shown_ms),
         };
         entry.arrived = shared.clocks.steady();
@@ -224,7 +228,7 @@ impl Intake {
         }
         // A neighbour that compares by numbers does not repeat the message, since the checkpoint moves past it.
         if !is_by_numbers {
-            refuse(room, data, peer, shared);
+            remember_unwanted(room, data, peer, shared);
         }
     }
 }
@@ -234,7 +238,7 @@ impl Intake {
 ///
 /// Returns `None` if the message is known or its time is out of range. If it is another version of a known
 /// line, that version is applied first.
-fn open_old(
+fn open_fetched(
     room: &Room,
     (id, data): (MessageId, &[u8]),
     has_age: bool,
@@ -271,7 +275,7 @@ fn open_old(
 
 /// Notifies gossip of the message that was just fetched, since a copy may still arrive there and has to be
 /// forwarded.
-fn tell_gossip(received: &Received, shared: &Shared, cx: &mut Context<'_>) {
+fn notify_gossip(received: &Received, shared: &Shared, cx: &mut Context<'_>) {
     let Ended { room, peer, envelopes, .. } = &received.ended;
     let id = message_id(&envelopes[received.done]);
     cx.mesh.on_overtaken(&id, shared.clocks.now());
@@ -284,7 +288,7 @@ fn tell_gossip(received: &Received, shared: &Shared, cx: &mut Context<'_>) {
 
 /// Stores only the ID of an unreadable message that members do not want, so that the neighbour does not send
 /// it again.
-fn refuse(room: &Room, data: &[u8], from: &PeerId, shared: &mut Shared) {
+fn remember_unwanted(room: &Room, data: &[u8], from: &PeerId, shared: &mut Shared) {
     let keys = &shared.membership.privacy().keys;
     if keys.get(room).is_some_and(|access| !access.may_be_of_fork(data, shared.clocks.time()))
         && let Some(time) = keys.time_of(room, data)

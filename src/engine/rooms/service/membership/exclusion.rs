@@ -152,7 +152,7 @@ impl Membership {
         let hold = self.privacy.keys.hold(room);
         let has_begun = state.own_status.set_held(hold.is_some(), now);
         if has_begun && let Some(hold) = hold {
-            self.outlet.faces().emit(Event::Problem(Exclusion::Held(hold).why(room)));
+            self.outlet.event_bus().emit(Event::Problem(Exclusion::Held(hold).why(room)));
         }
         let invitation = self.privacy.keys.get(room).and_then(|access| access.own_invitation());
         let has_moved = state.own_status.set_invitation(invitation);

@@ -37,7 +37,7 @@ impl Membership {
     /// Gives terminals the words that mention their user.
     pub(super) fn show_own_names(&self) {
         if features::EDITOR.is_built {
-            self.faces().set_own_names([Some(self.nick().clone()), self.person_of(&self.local)]);
+            self.event_bus().set_own_names([Some(self.nick().clone()), self.person_of(&self.local)]);
         }
     }
 

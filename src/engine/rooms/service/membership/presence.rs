@@ -111,8 +111,8 @@ impl Membership {
             let neighbour = state.presence.on_neighbour(peer, is_sender, clocks.now());
             if neighbour == Neighbour::New {
                 let evicted = state.presence.take_evicted();
-                self.outlet.faces().emit(Event::MemberJoined { room: room.clone(), peer, nick: None });
-                on_evicted(self.outlet.faces(), &room, evicted);
+                self.outlet.event_bus().emit(Event::MemberJoined { room: room.clone(), peer, nick: None });
+                on_evicted(self.outlet.event_bus(), &room, evicted);
             }
             let is_spare = neighbour == Neighbour::Spare;
             self.outlet.push(RoomEvent::Neighbour(room.clone(), peer));
@@ -179,7 +179,7 @@ impl Membership {
                     .members(room)
                     .is_some_and(|members| members.has_just_failed(author, clocks.now())) => {}
             Body::Said(_) | Body::Here(..) => {
-                self.on_member(room, *author, Sign { nick, is_chat: body.is_said(), from }, clocks);
+                self.on_member_message(room, *author, Sign { nick, is_chat: body.is_said(), from }, clocks);
                 self.privacy.keys.on_heard(room, author, nick);
                 if let Some(presence) = self.presence_mut(room) {
                     presence.on_header(envelope, header, clocks.time());
@@ -219,19 +219,19 @@ impl Membership {
     }
 
     /// Records a member's message, and notifies the frontends if the member is new or has a new nickname.
-    fn on_member(&mut self, room: &Room, peer: PeerId, sign: Sign<'_>, clocks: &Clocks) {
+    fn on_member_message(&mut self, room: &Room, peer: PeerId, sign: Sign<'_>, clocks: &Clocks) {
         let nick = sign.nick.clone();
         let Some(presence) = self.presence_mut(room) else { return };
         match presence.on_message(peer, sign, clocks.now()) {
             MemberChange::Joined => {
                 let evicted = presence.take_evicted();
                 let nick = self.shown_name(room, &peer, Some(nick));
-                self.faces().emit(Event::MemberJoined { room: room.clone(), peer, nick });
-                on_evicted(self.faces(), room, evicted);
+                self.event_bus().emit(Event::MemberJoined { room: room.clone(), peer, nick });
+                on_evicted(self.event_bus(), room, evicted);
             }
             MemberChange::Renamed => {
                 if let Some(nick) = self.shown_name(room, &peer, Some(nick)) {
-                    self.faces().emit(Event::MemberRenamed { room: room.clone(), peer, nick });
+                    self.event_bus().emit(Event::MemberRenamed { room: room.clone(), peer, nick });
                 }
             }
             MemberChange::None => {}
@@ -253,7 +253,7 @@ impl Membership {
         // A broker is shown by its nickname, since one person may have several brokers.
         let name = (is_broker && !self.moderation.is_muted(author))
             .then(|| self.names.nick_in(room, author, nick.clone(), &self.joined, &self.privacy));
-        self.faces().emit(Event::Broker(*author, name));
+        self.event_bus().emit(Event::Broker(*author, name));
     }
 
     /// Records that the user is typing. Returns whether a typing mark is due.
@@ -283,7 +283,7 @@ impl Membership {
         {
             if is_due && self.has_typing && !is_muted {
                 let nick = self.shown_name(room, author, Some(nick.clone()));
-                self.faces().emit(Event::RoomTyping { room: room.clone(), peer: *author, nick });
+                self.event_bus().emit(Event::RoomTyping { room: room.clone(), peer: *author, nick });
             }
             return if is_due { Ok(()) } else { Err(Validation::Ignored) };
         }
@@ -358,9 +358,14 @@ impl Membership {
 
     /// Removes the members that have been silent for long, if that is due.
     pub(crate) fn expire(&mut self, now: Instant, clocks: &Clocks) {
-        let faces = self.outlet.faces();
+        let event_bus = self.outlet.event_bus();
         let mut on_left = |room: &Room, peer| {
-            faces.emit(Event::MemberLeft { room: room.clone(), peer, nick: None, reason: Departure::Failure })
+            event_bus.emit(Event::MemberLeft {
+                room: room.clone(),
+                peer,
+                nick: None,
+                reason: Departure::Failure,
+            })
         };
         if self.joined.expire(now, &mut on_left) {
             for (room, state) in self.joined.iter() {
@@ -397,7 +402,7 @@ impl Membership {
             }
             self.privacy.keys.release(&room, &|other| *other != peer);
             if !(self.is_ending && matches!(reason, Departure::Failure)) {
-                self.faces().emit(Event::MemberLeft { room, peer, nick, reason });
+                self.event_bus().emit(Event::MemberLeft { room, peer, nick, reason });
             }
         }
     }

@@ -50,7 +50,7 @@ impl<'a> RosterEditor<'a> {
     /// Gives a device a name in the roster.
     pub(crate) fn rename(&mut self, room: &Room, peer: &PeerId, name: &RosterName) -> Result<(), Refusal> {
         let roster = self.membership.roster(room, self.clocks)?;
-        let device = present(&roster, peer)?;
+        let device = current_device(&roster, peer)?;
         if device.is_ephemeral {
             self.membership.privacy.keys.owned(room)?;
             return Err(Refusal::Private(format!(
@@ -191,7 +191,7 @@ impl<'a> RosterEditor<'a> {
 }
 
 /// Finds a device that is neither removed nor a keeper.
-fn present<'a>(roster: &'a Roster, peer: &PeerId) -> Result<&'a Device, Refusal> {
+fn current_device<'a>(roster: &'a Roster, peer: &PeerId) -> Result<&'a Device, Refusal> {
     roster
         .devices
         .iter()

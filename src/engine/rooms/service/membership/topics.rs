@@ -65,7 +65,7 @@ impl Membership {
     pub(crate) fn poll_private(&mut self, now: Instant, mesh: &mut Router, clocks: &Clocks) {
         self.review_expiries(clocks);
         self.privacy.keys.poll(clocks.time(), now);
-        report_ownership_changes(&mut self.privacy.keys, self.outlet.faces());
+        report_ownership_changes(&mut self.privacy.keys, self.outlet.event_bus());
         for state in self.joined.values_mut() {
             state.subscription.poll(&self.codecs, mesh, now);
         }
@@ -80,7 +80,7 @@ impl Membership {
         self.show_own_names();
         match event {
             PrivateEvent::Opened => {
-                self.faces().emit(Event::RoomOpened(room.clone()));
+                self.event_bus().emit(Event::RoomOpened(room.clone()));
                 self.on_key(&room, now, clocks, cx);
             }
             PrivateEvent::NewKey => self.on_key(&room, now, clocks, cx),
@@ -96,7 +96,7 @@ impl Membership {
                 self.events.push_back(MemberEvent::MayPublish(room));
             }
             PrivateEvent::Closed(why) => {
-                self.faces().emit(Event::Problem(why));
+                self.event_bus().emit(Event::Problem(why));
                 self.on_closed(&room, now, clocks, cx);
             }
         }
@@ -172,13 +172,13 @@ impl Membership {
         self.privacy.keys.store().map(StateFile::written)
     }
 
-    /// Sends `result` to `asker` once the file `stored` is written, so that success means that the change is
+    /// Sends `result` to `requester` once the file `stored` is written, so that success means that the change is
     /// stored.
     pub(crate) fn answer_when_stored(
         &mut self,
         stored: Stored,
         result: Result<Answer, Refusal>,
-        asker: Sender<Result<Answer, Refusal>>,
+        requester: Sender<Result<Answer, Refusal>>,
     ) {
         self.privacy.save_names();
         let none = StateFile::default();
@@ -188,7 +188,7 @@ impl Membership {
         };
         file.when_written(Box::new(move |failure| {
             // The client may be gone.
-            let _ = asker.try_send(match failure {
+            let _ = requester.try_send(match failure {
                 Some(why) => not_stored(result, why),
                 None => result,
             });

@@ -61,8 +61,8 @@ impl Backlog {
     fn cut(&mut self, now: Timestamp) {
         // `left` has the byte budgets of past chat, future chat, past data and future data. `last` counts how many retained
         // values may still stay beyond those budgets.
-        let most = limits::EARLIER_BYTES;
-        let mut left = [most, most / 2, most, most / 2];
+        let max_bytes = limits::EARLIER_BYTES;
+        let mut left = [max_bytes, max_bytes / 2, max_bytes, max_bytes / 2];
         let mut last = RETAINED_SUBJECTS;
         self.messages.reverse();
         self.messages.retain(|message| {

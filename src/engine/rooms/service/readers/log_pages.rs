@@ -14,7 +14,7 @@ use crate::{
                 Entry,
                 query::{Found, Query},
             },
-            service::{Asker, presentation::present, privacy::recall_post, shared::Shared},
+            service::{Requester, presentation::present, privacy::decode_post, shared::Shared},
         },
     },
 };
@@ -24,10 +24,10 @@ const PAGE_BYTES: usize = 64 * 1024;
 
 /// Starts the query for the page that the server has asked for, if there is one.
 pub(super) fn start_query(shared: &mut Shared) {
-    if let Some(request) = shared.membership.faces().take_log_request() {
+    if let Some(request) = shared.membership.event_bus().take_log_request() {
         let room = request.room.clone();
         let query = Query::FromOffset(request.offsets.start);
-        shared.log.query(&room, query, Asker::Broker(Box::new(request)));
+        shared.log.query(&room, query, Requester::Broker(Box::new(request)));
     }
 }
 
@@ -60,7 +60,7 @@ pub(crate) fn answer_log_request(request: &LogRequest, found: &Found, shared: &S
 /// Decodes a stored entry for the server. Returns `None` if the entry has no offset or no message to show.
 fn recall_envelope(room: &Room, entry: &Entry, shared: &Shared) -> Option<WholeEnvelope> {
     let (offset, origin) = entry.offset?;
-    let mut post = recall_post(&shared.membership.privacy().keys, room, entry, origin)?;
+    let mut post = decode_post(&shared.membership.privacy().keys, room, entry, origin)?;
     present(room, &mut post, shared);
     Some(WholeEnvelope {
         rank: post.standing.rank,

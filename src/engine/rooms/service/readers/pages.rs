@@ -40,7 +40,7 @@ use crate::{
             },
             limits,
             order::Order,
-            service::{Asker, presentation::present, privacy::recall_post, shared::Shared},
+            service::{Requester, presentation::present, privacy::decode_post, shared::Shared},
         },
     },
 };
@@ -109,7 +109,7 @@ impl Readers {
         let mut pages = std::mem::take(&mut self.pages);
         let mut queries = Vec::new();
         pages.retain(|page| page.reader.strong_count() > 0);
-        shared.membership.faces().catch_up(&mut |feed, queue| {
+        shared.membership.event_bus().catch_up(&mut |feed, queue| {
             let own = pages.iter().position(|page| page.reader.as_ptr() == Arc::as_ptr(&feed.token));
             feed.give_first_gap(queue);
             let was_paused = feed.is_paused;
@@ -143,7 +143,7 @@ impl Readers {
         });
         self.pages = pages;
         for (room, query, page) in queries {
-            shared.log.query(&room, query, Asker::Reader(page));
+            shared.log.query(&room, query, Requester::Reader(page));
         }
     }
 
@@ -151,7 +151,7 @@ impl Readers {
     pub(crate) fn on_page(&mut self, page: Page, found: Found, shared: &Shared) {
         // The reader's queue may be too full for the page now. The reader has to wake the node when that
         // changes.
-        shared.membership.faces().each_feed(&page.room, &mut |feed| {
+        shared.membership.event_bus().each_feed(&page.room, &mut |feed| {
             if page.reader.as_ptr() == Arc::as_ptr(&feed.token) {
                 feed.is_waiting = false;
             }
@@ -219,7 +219,7 @@ fn read_page(feed: &mut Feed, queue: &mut Queue, mut page: Page, order: &Order, 
         if is_wanted
             && offsets.end > bookmark
             && let Some((_, origin)) = entry.offset
-            && let Some(mut post) = recall_post(&shared.membership.privacy().keys, room, entry, origin)
+            && let Some(mut post) = decode_post(&shared.membership.privacy().keys, room, entry, origin)
         {
             if !page.is_detour
                 && let Some(query) = detour(feed, entry, &order.ledger)
@@ -237,7 +237,7 @@ fn read_page(feed: &mut Feed, queue: &mut Queue, mut page: Page, order: &Order, 
             let is_late = !page.is_detour && order.ledger.was_overtaken(entry.run(), offsets.start);
             let age = shared.log.age_of(room, &post, &shared.clocks);
             if feed.cursor().position(line.end.author, post.place.run).is_none() {
-                tell_of_unseen_starts(feed, queue, bookmark, order, shared);
+                report_unseen_starts(feed, queue, bookmark, order, shared);
             }
             let appended = &Appended { offset: Some(offsets.start), is_late, ..post.into() };
             let may_precede = &|author, run, other| order.ledger.run_order.may_precede(author, run, other);
@@ -298,7 +298,7 @@ fn read_to(feed: &mut Feed, queue: &mut Queue, end: u64, order: &Order, shared: 
         return;
     }
     feed.end_skip();
-    tell_of_unseen_starts(feed, queue, end, order, shared);
+    report_unseen_starts(feed, queue, end, order, shared);
     for run in order.ledger.runs() {
         if let Some(head) = head_for(feed, run, order, shared) {
             feed.is_paused = feed.missing(&head) > 0 && awaits_earlier(feed, &head, shared);
@@ -320,7 +320,7 @@ fn read_to(feed: &mut Feed, queue: &mut Queue, end: u64, order: &Order, shared: 
 fn skip_to(feed: &mut Feed, queue: &mut Queue, end: u64, order: &Order, shared: &Shared) {
     let start = feed.bookmark.unwrap_or_default();
     feed.skip_to(end, order.ledger.forgotten_end);
-    tell_of_unseen_starts(feed, queue, start, order, shared);
+    report_unseen_starts(feed, queue, start, order, shared);
     for run in order.ledger.runs() {
         if let Some(Heard { offset, number, said_by }) = run.heard
             && (start..end).contains(&offset)
@@ -346,7 +346,7 @@ fn skip_to(feed: &mut Feed, queue: &mut Queue, end: u64, order: &Order, shared: 
 
 /// Reports to a follower the unseen starts that this node has learnt of up to the bookmark. `read` is the
 /// offset for the follower's cursor.
-fn tell_of_unseen_starts(feed: &mut Feed, queue: &mut Queue, read: u64, order: &Order, shared: &Shared) {
+fn report_unseen_starts(feed: &mut Feed, queue: &mut Queue, read: u64, order: &Order, shared: &Shared) {
     for run in order.ledger.runs() {
         if let Some(unseen) = run.unseen
             && Some(unseen.offset) <= feed.bookmark

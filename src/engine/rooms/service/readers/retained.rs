@@ -12,7 +12,7 @@ use crate::{
         rooms::{
             history::Entry,
             limits,
-            service::{presentation::present, privacy::recall_post, shared::Shared},
+            service::{presentation::present, privacy::decode_post, shared::Shared},
         },
     },
 };
@@ -35,7 +35,7 @@ pub(super) fn give_retained(feed: &mut Feed, queue: &mut Queue, shared: &Shared)
         }
         !queue.is_fed()
     };
-    let walk = walk_on(room, before, &mut give, shared);
+    let walk = continue_walk(room, before, &mut give, shared);
     feed.on_walked(walk, queue);
     walk.bookmark.is_none()
 }
@@ -54,13 +54,18 @@ pub(crate) fn list_retained(room: Room, walk: Option<Walk>, shared: &mut Shared)
         }
         true
     };
-    let walk = walk_on(&room, walk, &mut collect, shared);
+    let walk = continue_walk(&room, walk, &mut collect, shared);
     Ok(Answer::Retained(messages, Box::new(walk)))
 }
 
 /// Passes the next retained values and deletions to `take`, until it returns `false` or this turn's work is
 /// done. Returns how far the walk has come.
-fn walk_on(room: &Room, mut walk: Walk, take: &mut dyn FnMut(Post, &Entry) -> bool, shared: &Shared) -> Walk {
+fn continue_walk(
+    room: &Room,
+    mut walk: Walk,
+    take: &mut dyn FnMut(Post, &Entry) -> bool,
+    shared: &Shared,
+) -> Walk {
     let history = shared.log.history();
     let mut work = 0;
     for entry in history.retained_behind(room, &walk.begin(history.serial)) {
@@ -68,7 +73,7 @@ fn walk_on(room: &Room, mut walk: Walk, take: &mut dyn FnMut(Post, &Entry) -> bo
         work += 1;
         if walk.has(entry.serial, history.serial)
             && let Some(mut post) =
-                recall_post(&shared.membership.privacy().keys, room, entry, Origin::Earlier)
+                decode_post(&shared.membership.privacy().keys, room, entry, Origin::Earlier)
         {
             present(room, &mut post, shared);
             if let Some(Content::Data(data)) = post.message.as_mut().map(|message| &mut message.content) {

@@ -25,7 +25,7 @@ use crate::{
             },
             limits,
             order::Order,
-            service::{Asker, shared::Shared},
+            service::{Requester, shared::Shared},
         },
     },
 };
@@ -79,7 +79,7 @@ pub(crate) fn run_errand(errand: Errand, shared: &mut Shared) -> Option<()> {
         Need::Wants(_) | Need::Window { .. } => None,
     };
     match query {
-        Some(query) => shared.log.query(room, query, Asker::Exchange(Box::new(errand), end)),
+        Some(query) => shared.log.query(room, query, Requester::Exchange(Box::new(errand), end)),
         None => supply(errand, None, end, shared),
     }
     Some(())

@@ -32,7 +32,7 @@ pub(super) struct LoneValue {
     /// When the value was written, by two clocks that nobody can set.
     written: (Instant, Steady),
     /// Whether the node had no value of the subject at that time.
-    was_blind: bool,
+    had_no_value: bool,
     /// The rival value that readers disregard. The decision holds even if the clock is set afterwards.
     overruled: Mutex<MessageId>,
 }
@@ -70,7 +70,7 @@ impl RoomLog {
                 data,
                 client,
                 written,
-                was_blind: seen.0 == 0,
+                had_no_value: seen.0 == 0,
                 overruled: Mutex::default(),
             });
         }
@@ -114,7 +114,7 @@ impl RoomLog {
             let is_ahead = rival.shown_ms() > history.now.ahead(CLOCK_FOLLOWED).ms();
             rival.author() == author_of(&self.local)
                 || rival.shown_ms() < history.now.back(age).ms()
-                || is_ahead && own.was_blind && age < limits::LONE_RECENT
+                || is_ahead && own.had_no_value && age < limits::LONE_RECENT
         };
         let Some(rival) = history.last(room, own.subject).filter(|last| last.id != own.id) else {
             return false;

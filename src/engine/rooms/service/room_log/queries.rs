@@ -27,7 +27,7 @@ use crate::{
                 ledger::crossings::Crossings,
                 query::{Found, Query},
             },
-            service::{Asker, clocks::Clocks},
+            service::{Requester, clocks::Clocks},
         },
     },
 };
@@ -57,7 +57,7 @@ impl RoomLog {
     ) {
         match self.logged(room).and_then(|state| state.inputs.of(client)) {
             Some(input) if input.body.is_none_or(has_body) => {
-                self.query(room, input.query(author_of(&self.local)), Asker::Input(answer));
+                self.query(room, input.query(author_of(&self.local)), Requester::Input(answer));
             }
             input => self.answer_input(input.is_none(), &answer),
         }
@@ -125,8 +125,8 @@ impl RoomLog {
     }
 
     /// Whether the memory of the process is full.
-    pub(crate) fn is_short(&self) -> bool {
-        self.is_short
+    pub(crate) fn is_low_on_memory(&self) -> bool {
+        self.is_low_on_memory
     }
 
     /// Returns how long a room keeps its chat (`is_chat`) or its other messages.
@@ -139,7 +139,7 @@ impl RoomLog {
     /// Whether a message has been stored for longer than the room's age limit.
     pub(crate) fn is_expired(&self, room: &Room, entry: &Entry, clocks: &Clocks) -> bool {
         // Steady time stands still while the node is off, so a confirmed wall clock may show that the entry is older.
-        let by_wall = clocks.date_told(entry.said, entry.shown_ms(), 0).at - entry.said.at;
+        let by_wall = clocks.date_by_age(entry.said, entry.shown_ms(), 0).at - entry.said.at;
         entry.arrived + by_wall < clocks.steady() - millis(self.age(room, entry.is_chat()))
     }
 
@@ -189,7 +189,7 @@ impl RoomLog {
         let by_author = Some(Duration::from_millis(reading.ms().saturating_sub(post.time.ms())))
             .filter(|age| *age < HISTORY_YOUNG);
         clocks
-            .date_told(post.said, post.time.shown_ms(post.lead), 0)
+            .date_by_age(post.said, post.time.shown_ms(post.lead), 0)
             .age(clocks.steady())
             .max(by_author.unwrap_or_default())
     }
@@ -201,30 +201,36 @@ impl RoomLog {
             state.order.ledger.forgotten_end > 0 && state.order.ledger.get(run).is_none()
         };
         if self.store().is_some() && post.place.number > 0 && self.logged(room).is_some_and(is_forgotten) {
-            self.query(room, Query::Runs(vec![run]), Asker::Ledger);
+            self.query(room, Query::Runs(vec![run]), Requester::Ledger);
         }
     }
 
     /// Starts a query. Its answer comes from [`Self::next_answer`].
-    pub(crate) fn query(&mut self, room: &Room, query: Query, asker: Asker) {
+    pub(crate) fn query(&mut self, room: &Room, query: Query, requester: Requester) {
         let Some(Some(store)) = self.store.get_mut() else {
-            return self.answers.push_back((room.clone(), asker, self.find(room, &query, Steady::MIN)));
+            return self.answers.push_back((room.clone(), requester, self.find(room, &query, Steady::MIN)));
         };
-        let since = asker.since();
+        let since = requester.since();
         store.flush(room, &self.rooms);
-        store.archive.ask(room, query.clone(), since, (room.clone(), query, asker));
+        store.archive.ask(room, query.clone(), since, (room.clone(), query, requester));
     }
 
-    pub(crate) fn next_answer(&mut self) -> Option<(Room, Asker, Found)> {
+    pub(crate) fn next_answer(&mut self) -> Option<(Room, Requester, Found)> {
         self.answers.pop_front()
     }
 
     /// Queues the disk's answer to a query. `found` is `None` if the disk cannot be read, and the memory then answers instead.
-    pub(super) fn on_disk_answer(&mut self, room: &Room, query: &Query, asker: Asker, found: Option<Found>) {
+    pub(super) fn on_disk_answer(
+        &mut self,
+        room: &Room,
+        query: &Query,
+        requester: Requester,
+        found: Option<Found>,
+    ) {
         let Some(Some(store)) = self.store.get() else { return };
         // A search fails instead, since the user would mistake the hits in memory for those of the whole
         // history.
-        if let Asker::Search(_, answer) = &asker
+        if let Requester::Search(_, answer) = &requester
             && found.is_none()
         {
             let why = "the history on disk cannot be read; 'warren status' says what to do";
@@ -245,7 +251,7 @@ impl RoomLog {
             None => self.find(room, query, Steady::MIN),
         };
         store.update(room, &mut found.entries);
-        self.answers.push_back((room.clone(), asker, found));
+        self.answers.push_back((room.clone(), requester, found));
     }
 
     /// Answers a query from memory, with the messages that have arrived since a time.

@@ -39,9 +39,9 @@ use crate::{
             },
             private::Source,
             service::{
-                Asker, Context,
+                Context, Requester,
                 clocks::Clocks,
-                privacy::{Privacy, recall_post, recall_with_header},
+                privacy::{Privacy, decode_post, decode_post_with_header},
             },
         },
     },
@@ -50,7 +50,7 @@ use crate::{
 
 /// The state that only a node with a history on disk has.
 pub(super) struct Store {
-    pub(super) archive: Archive<(Room, Query, Asker), Waiter>,
+    pub(super) archive: Archive<(Room, Query, Requester), Waiter>,
     /// Maximum size of the database in bytes, or `None` if the database could not be opened.
     pub(super) bytes: Option<u64>,
     /// See [`RoomLog::missing_disk`].
@@ -443,7 +443,11 @@ impl RoomLog {
                 (!is_late).then_some(length.saturating_sub((length as f64 * share) as u64));
             for is_chat in [true, false] {
                 let before = (u64::MAX, Timestamp::END, [u8::MAX; _]);
-                self.query(room, Query::Page { before, is_chat }, Asker::Backlog { is_chat, end: length });
+                self.query(
+                    room,
+                    Query::Page { before, is_chat },
+                    Requester::Backlog { is_chat, end: length },
+                );
             }
             waiting = stored;
         }
@@ -452,13 +456,15 @@ impl RoomLog {
             let is_stored =
                 |entry: &&Entry| matches!(entry.offset, Some((offset, Origin::Earlier)) if offset <= length);
             for entry in Vec::from_iter(self.history.retained(room).filter(is_stored).cloned()) {
-                if let Some(post) = recall_post(&privacy.keys, room, &entry, Origin::Earlier) {
+                if let Some(post) = decode_post(&privacy.keys, room, &entry, Origin::Earlier) {
                     self.append(room, Appended { is_late: true, ..post.into() }, clocks);
                 }
             }
         }
         for entry in waiting {
-            if let Some((post, header)) = recall_with_header(&privacy.keys, room, &entry, Origin::Earlier) {
+            if let Some((post, header)) =
+                decode_post_with_header(&privacy.keys, room, &entry, Origin::Earlier)
+            {
                 // The first line of a run may have waited for the end of the previous run.
                 self.post_endings(room, &post, &header.endings, clocks);
                 self.push(room, post, true, clocks);
@@ -474,8 +480,8 @@ impl RoomLog {
     fn take_news(&mut self, mut mesh: Option<&mut Router>) {
         while let Some(news) = self.store_mut().and_then(|store| store.archive.next_news()) {
             match (news, &mut mesh) {
-                (News::Found((room, query, asker), found), _) => {
-                    self.on_disk_answer(&room, &query, asker, found)
+                (News::Found((room, query, requester), found), _) => {
+                    self.on_disk_answer(&room, &query, requester, found)
                 }
                 (News::Stored(Waiter::Answer(to, answer), failure), _) => {
                     reply(&to, failure.map_or(*answer, |why| Err(Refusal::NotStored(why))));

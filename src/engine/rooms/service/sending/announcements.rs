@@ -120,7 +120,7 @@ impl Sending {
                     }
                     Err(e) => {
                         let trouble = format!("--publish failed in '{room}': {e}");
-                        shared.membership.faces().emit(Event::Problem(trouble));
+                        shared.membership.event_bus().emit(Event::Problem(trouble));
                     }
                 }
             }

@@ -63,7 +63,7 @@ impl Sending {
         tray.reason = tray.reason.or(obstacle);
         tray.lines.push(line);
         let view = Box::new(tray.view(tray.lines.len() - 1));
-        shared.membership.faces().emit(Event::Line(view.clone()));
+        shared.membership.event_bus().emit(Event::Line(view.clone()));
         self.poll_outbox(shared, cx);
         let Some(outbox) = self.outbox.get_mut() else { return };
         // A line that was signed at once is being written already.
@@ -143,9 +143,9 @@ impl Sending {
                 Err(Refusal::NotWaiting("the line is sent, and a member may have it; delete it instead")),
             );
         }
-        let view = finish(tray, at, LineState::Dropped, shared.membership.faces());
+        let view = finish(tray, at, LineState::Dropped, shared.membership.event_bus());
         outbox.rewrite();
-        shared.membership.faces().emit(Event::Withdrawn(view.content.text().0.into()));
+        shared.membership.event_bus().emit(Event::Withdrawn(view.content.text().0.into()));
         outbox.answer_when_written(Answer::Line(view), true, answer);
     }
 
@@ -154,13 +154,13 @@ impl Sending {
     pub(crate) fn drop_lines(&mut self, room: &Room, shared: &Shared) -> bool {
         let Some(outbox) = self.outbox.get_mut() else { return false };
         let trays = outbox.trays.len();
-        if self.publisher.batch.take_if(|batch| batch.is_kept && batch.room == *room).is_some() {
+        if self.publisher.batch.take_if(|batch| batch.is_from_outbox && batch.room == *room).is_some() {
             outbox.take_back(shared.clocks.now());
         }
         while let Some(at) = outbox.trays.iter().position(|tray| tray.to.room == *room) {
             let mut tray = outbox.trays.remove(at);
             while !tray.lines.is_empty() {
-                finish(&mut tray, 0, LineState::Dropped, shared.membership.faces());
+                finish(&mut tray, 0, LineState::Dropped, shared.membership.event_bus());
             }
             outbox.rewrite();
         }
@@ -173,7 +173,7 @@ impl Sending {
         outbox.trays.retain(|tray| !tray.lines.is_empty());
         let count = outbox.trays.len();
         if outbox.review_disk(shared.clocks.now()) {
-            self.publisher.batch.take_if(|batch| batch.is_kept);
+            self.publisher.batch.take_if(|batch| batch.is_from_outbox);
             outbox.take_back(shared.clocks.now());
         } else if outbox.current.is_some() && outbox.writing.is_none() {
             self.retry(shared, cx);
@@ -199,7 +199,7 @@ impl Sending {
         tray.reason = reason;
         if has_changed && reason.is_some() {
             for line in 0..tray.lines.len() {
-                shared.membership.faces().emit(Event::Line(Box::new(tray.view(line))));
+                shared.membership.event_bus().emit(Event::Line(Box::new(tray.view(line))));
             }
         }
         while !self.is_blocked(shared) && matches!(obstacle, None | Some(ALONE)) {
@@ -217,7 +217,7 @@ impl Sending {
         cx: &mut Context<'_>,
     ) -> Option<()> {
         let outbox = self.outbox.get_mut()?;
-        let faces = shared.membership.faces();
+        let event_bus = shared.membership.event_bus();
         let is_held = outbox.held.is_some();
         let is_due = |line: &Line| line.envelope().is_none() && !(is_held && line.is_in_file());
         let tray = outbox.trays.get_mut(at).filter(|tray| tray.pause.is_none())?;
@@ -225,7 +225,7 @@ impl Sending {
         let first = tray.lines.iter().position(is_due)?;
         // Without a member, a correction still takes effect here, and a program that listens here still gets its line.
         let is_wanted = !is_alone
-            || tray.lines.last()?.client.is_some_and(|client| faces.has_other_program(client, &room));
+            || tray.lines.last()?.client.is_some_and(|client| event_bus.has_other_program(client, &room));
         let at = if is_wanted {
             first
         } else {
@@ -244,7 +244,7 @@ impl Sending {
             }
             // The node no longer has the key of the line to correct.
             Some((_, Err(_))) => {
-                finish(tray, at, LineState::Dropped, faces);
+                finish(tray, at, LineState::Dropped, event_bus);
                 outbox.save();
                 return Some(());
             }
@@ -256,7 +256,7 @@ impl Sending {
             is_queued: true,
             is_impatient: false,
             is_brief: false,
-            is_kept: true,
+            is_from_outbox: true,
             lines: [(line.content.clone(), None)].into(),
             draft,
             outgoing: None,
@@ -278,14 +278,14 @@ impl Sending {
             Some(Sent { at: shared.clocks.now(), place: sealed.header.place, time: sealed.time, misses: 0 });
         tray.lines[at].corrected = Vec::new();
         tray.ask_soon(shared.clocks.now());
-        shared.membership.faces().emit(Event::Line(Box::new(tray.view(at))));
+        shared.membership.event_bus().emit(Event::Line(Box::new(tray.view(at))));
         Some(())
     }
 
     /// Writes the outbox at shutdown. A line that was about to be sent waits for the next start.
     pub(crate) async fn save_outbox(&mut self, shared: &Shared) {
         let Some(outbox) = self.outbox.get_mut() else { return };
-        self.publisher.batch.take_if(|batch| batch.is_kept);
+        self.publisher.batch.take_if(|batch| batch.is_from_outbox);
         outbox.take_back(shared.clocks.now());
         outbox.flush().await;
         if !outbox.file.is_on_disk() {
@@ -382,9 +382,9 @@ fn obstacle(to: &Destination, mesh: &Router, shared: &Shared) -> Option<&'static
 }
 
 /// Removes a line from its tray, and reports its final state to the frontends.
-pub(super) fn finish(tray: &mut Tray, at: usize, state: LineState, faces: &EventBus) -> Box<OutboxLine> {
+pub(super) fn finish(tray: &mut Tray, at: usize, state: LineState, event_bus: &EventBus) -> Box<OutboxLine> {
     let view = Box::new(OutboxLine { state, ..tray.view(at) });
     tray.lines.remove(at);
-    faces.emit(Event::Line(view.clone()));
+    event_bus.emit(Event::Line(view.clone()));
     view
 }

@@ -78,7 +78,7 @@ impl Sending {
             return None;
         }
         let runs = numbers::decode_receipts(runs, own, steady);
-        review(outbox, room, shared.membership.faces(), &|sent, _| {
+        review(outbox, room, shared.membership.event_bus(), &|sent, _| {
             let span = Span { first: sent.place, lines: 1 };
             let is_listed = runs.iter().any(|run| run.id.1 == sent.place.run && run.had.missing(span) == 0);
             if is_listed { Finding::Received } else { Finding::Nothing }
@@ -86,9 +86,9 @@ impl Sending {
         Some(())
     }
 
-    /// Works out from a finished exchange which outbox lines are delivered or lost. `is_level` is set if the
+    /// Works out from a finished exchange which outbox lines are delivered or lost. `has_served` is set if the
     /// neighbour was sent all that it wants.
-    pub(crate) fn note_exchanged(&mut self, ended: &Ended, is_level: bool, shared: &Shared) -> Option<()> {
+    pub(crate) fn note_exchanged(&mut self, ended: &Ended, has_served: bool, shared: &Shared) -> Option<()> {
         let outbox = self.outbox.get_mut()?;
         let room = &ended.room;
         let terms = ended.window.terms;
@@ -108,13 +108,13 @@ impl Sending {
         let has_no_history = ended.result.as_ref().is_err_and(|e| e.kind() == ErrorKind::Unsupported)
             && state.members().is_neighbour(&ended.peer);
         let stays = ended.wants_last || terms.is_none_or(|terms| terms.is_keeper);
-        if !(has_no_history || ended.result.is_ok() && is_level && stays) {
+        if !(has_no_history || ended.result.is_ok() && has_served && stays) {
             return None;
         }
         let history = shared.log.history();
         let time = shared.clocks.time();
         let since = history.since(time).max(terms.map_or(time.back(HISTORY_AGE), |terms| terms.since));
-        review(outbox, room, shared.membership.faces(), &|sent, envelope| {
+        review(outbox, room, shared.membership.event_bus(), &|sent, envelope| {
             if sent.at > ended.began {
                 return Finding::Nothing;
             }
@@ -136,7 +136,12 @@ impl Sending {
 }
 
 /// Calls `examine` for each sent line of a room and its envelope, and updates the outbox by the finding.
-fn review(outbox: &mut Outbox, room: &Room, faces: &EventBus, examine: &dyn Fn(&mut Sent, &[u8]) -> Finding) {
+fn review(
+    outbox: &mut Outbox,
+    room: &Room,
+    event_bus: &EventBus,
+    examine: &dyn Fn(&mut Sent, &[u8]) -> Finding,
+) {
     let mut has_changed = false;
     for tray in outbox.trays.iter_mut().filter(|tray| tray.to.room == *room) {
         let mut at = 0;
@@ -149,9 +154,9 @@ fn review(outbox: &mut Outbox, room: &Room, faces: &EventBus, examine: &dyn Fn(&
                     at += 1;
                     continue;
                 }
-                Finding::Received => drop(finish(tray, at, LineState::Delivered, faces)),
+                Finding::Received => drop(finish(tray, at, LineState::Delivered, event_bus)),
                 Finding::Lost if line.can_be_repeated() => line.set_envelope(&[]),
-                Finding::Lost => drop(finish(tray, at, LineState::Dropped, faces)),
+                Finding::Lost => drop(finish(tray, at, LineState::Dropped, event_bus)),
             }
             has_changed = true;
             tray.asked = 0;

@@ -35,21 +35,21 @@ impl Sending {
     /// repeats the request with `found` set, and that call sends the message.
     pub(crate) fn revise(
         &mut self,
-        mut wish: LineWish,
+        mut request: LineWish,
         mode: SendMode,
         (client, answer): (u32, Reply),
         shared: &mut Shared,
         cx: &mut Context<'_>,
     ) {
-        let Some(found) = wish.found.take() else {
-            let is_amended = self.amend_unsent(&wish, &answer, shared).is_some();
+        let Some(found) = request.found.take() else {
+            let is_amended = self.amend_unsent(&request, &answer, shared).is_some();
             if !is_amended {
-                look_up(wish, self.publisher.corrections, answer, shared);
+                look_up(request, self.publisher.corrections, answer, shared);
             }
             return;
         };
         let room = Some(found.room.clone());
-        let (words, text) = match wish.deed {
+        let (words, text) = match request.deed {
             Deed::Reply(text) => {
                 let mode = SendMode { reply: Some(found.line()), ..mode };
                 return self.send_lines(
@@ -85,7 +85,7 @@ impl Sending {
     pub(super) fn on_corrected(&mut self, room: &Room, change: &Change, shared: &mut Shared) {
         self.publisher.corrections = self.publisher.corrections.wrapping_add(1);
         if let Body::Said(Content::Text(text) | Content::Action(text)) = &change.envelope.body {
-            shared.membership.faces().emit(Event::Withdrawn(text.clone()));
+            shared.membership.event_bus().emit(Event::Withdrawn(text.clone()));
         }
         if change.is_first_deletion() {
             shared.log.suspect_stray_edits(room, change.line.time_ms);
@@ -136,18 +136,18 @@ impl Sending {
     /// text. Returns `None` if the request is a reply, or names another line.
     fn amend_unsent(
         &mut self,
-        wish: &LineWish,
+        request: &LineWish,
         answer: &Sender<Result<Answer, Refusal>>,
         shared: &mut Shared,
     ) -> Option<()> {
-        let room = shared.membership.named(wish.room.clone()).ok()?;
+        let room = shared.membership.named(request.room.clone()).ok()?;
         let outbox = self.outbox.get()?;
-        let fits = |line: &Line| wish.name.fits_text(line.content.text().0);
+        let fits = |line: &Line| request.name.fits_text(line.content.text().0);
         let mut lines = outbox.trays.iter().filter(|tray| tray.to.room == room).flat_map(|tray| &tray.lines);
         let line = lines.rfind(|line| line.envelope().is_none() && line.corrects.is_none() && fits(line))?;
         let id = line.id;
         let before = line.content.text().0.to_owned();
-        let content = match (&wish.deed, &line.content) {
+        let content = match (&request.deed, &line.content) {
             (Deed::Reply(_), _) => return None,
             (Deed::Delete, _) => {
                 self.unsend(None, Some(id), answer.clone(), shared);
@@ -164,8 +164,8 @@ impl Sending {
         let (tray, at) = outbox.find(id)?;
         tray.lines[at].replace(content, &[]);
         let view = Box::new(tray.view(at));
-        shared.membership.faces().emit(Event::Line(view.clone()));
-        shared.membership.faces().emit(Event::Withdrawn(before.clone()));
+        shared.membership.event_bus().emit(Event::Line(view.clone()));
+        shared.membership.event_bus().emit(Event::Withdrawn(before.clone()));
         outbox.rewrite();
         outbox.answer_when_written(
             Answer::Revised { answer: Answer::Line(view).into(), original: before },
@@ -183,7 +183,7 @@ impl Sending {
             .find(|line| line.envelope().is_none() && line.corrects.is_some_and(|other| other.id == of.id))?
             .id;
         let (tray, at) = outbox.find(id)?;
-        finish(tray, at, LineState::Dropped, shared.membership.faces());
+        finish(tray, at, LineState::Dropped, shared.membership.event_bus());
         outbox.rewrite();
         Some(())
     }

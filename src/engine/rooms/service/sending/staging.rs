@@ -129,7 +129,7 @@ impl Sending {
         shared: &mut Shared,
     ) -> Option<Vec<(Body, SealedMessage)>> {
         let mut envelopes: Vec<(Body, SealedMessage)> = Vec::new();
-        while let Some((data, count)) = pack(alike_muted(room, lines, shared)) {
+        while let Some((data, count)) = pack(equally_muted_prefix(room, lines, shared)) {
             let body = Body::Said(Content::Data(data));
             let earlier = envelopes.iter().rfind(|(other, _)| other.retained() == body.retained());
             let seen: Version = earlier
@@ -226,8 +226,8 @@ fn pack(lines: &[Arrival]) -> Option<(Data, usize)> {
     let mut records = Vec::new();
     let mut count = 0;
     for (line, _) in lines.iter().take_while(|(line, _)| !line.is_single()) {
-        let most = if count == 0 { limits::BRIDGED_RECORD_BYTES } else { limits::BRIDGED_BATCH_BYTES };
-        if records.len() + line.value().size() + count * limits::TAKEN_BYTES > most {
+        let max_bytes = if count == 0 { limits::BRIDGED_RECORD_BYTES } else { limits::BRIDGED_BATCH_BYTES };
+        if records.len() + line.value().size() + count * limits::TAKEN_BYTES > max_bytes {
             break;
         }
         line.value().write(&mut records);
@@ -247,7 +247,7 @@ fn pack(lines: &[Arrival]) -> Option<(Data, usize)> {
 
 /// Returns the longest prefix of `lines` in which all lines or none are of muted leaves. Frontends hide only
 /// whole envelopes.
-fn alike_muted<'a>(room: &Room, lines: &'a [Arrival], shared: &Shared) -> &'a [Arrival] {
+fn equally_muted_prefix<'a>(room: &Room, lines: &'a [Arrival], shared: &Shared) -> &'a [Arrival] {
     let is_muted = |(line, _): &Arrival| shared.membership.moderation().is_of_muted_leaf(room, &line.subject);
     lines.chunk_by(|one, next| is_muted(one) == is_muted(next)).next().unwrap_or_default()
 }

@@ -104,7 +104,7 @@ fn the_log_holds_a_message_until_the_one_before_it_has_come() {
 fn the_readers_get_a_gap_before_the_message_behind_it() {
     with_rooms(|rooms, cx| {
         let author = PeerId::random();
-        let reader = rooms.membership().faces().subscribe(CONTROL_EVENT_BYTES, CLIENT);
+        let reader = rooms.membership().event_bus().subscribe(CONTROL_EVENT_BYTES, CLIENT);
         rooms.follow(None, Start::Now, false, CLIENT).expect("the node is in a room");
         let appended = Appended { gap: 3, offset: Some(3), ..post(author, 3, &rooms.shared).into() };
         rooms.readers.deliver(&room(), appended, 4, &rooms.shared, cx);
@@ -149,9 +149,9 @@ fn send(
     cx: &mut Context<'_>,
 ) -> (usize, Option<Refusal>) {
     let lines = texts.iter().map(|text| (Content::Text((*text).into()), None)).collect();
-    let (asker, answer) = async_channel::bounded(1);
+    let (requester, answer) = async_channel::bounded(1);
     let mode = SendMode { is_chained, is_queued: true, ..SendMode::default() };
-    rooms.sending.send_lines(None, lines, mode, (CLIENT, Some(asker)), &mut rooms.shared, cx);
+    rooms.sending.send_lines(None, lines, mode, (CLIENT, Some(requester)), &mut rooms.shared, cx);
     let Ok(Ok(Answer::SentLines { ids, refusal, .. })) = answer.try_recv() else { panic!("no answer") };
     (ids.len(), refusal.map(|refusal| *refusal))
 }
