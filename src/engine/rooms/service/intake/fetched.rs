@@ -128,7 +128,7 @@ impl Intake {
             }
             Err(error) => {
                 let ended = &mut received.ended;
-                logs::info!("{} sends what is no message of '{}': {error}", ended.peer, ended.room);
+                logs::info!("{} sent an invalid message for '{}': {error}", ended.peer, ended.room);
                 // With this error, the neighbour is not asked again.
                 ended.result = Err(std::io::ErrorKind::Unsupported.into());
                 received.done = ended.envelopes.len();
