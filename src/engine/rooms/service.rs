@@ -187,7 +187,8 @@ impl Rooms {
         }
     }
 
-    /// Sets the current time. The node calls this before each event, since the rooms read no clock themselves.
+    /// Sets the current time. The node calls this before each event, since the rooms read no clock
+    /// themselves.
     pub(crate) fn set_clocks(&mut self, wall: SystemTime, now: Instant) {
         debug_assert!(self.shared.log.is_drained(), "each step ends with routing its events");
         self.shared.clocks.set(wall, now);
@@ -432,7 +433,8 @@ impl Rooms {
         }
     }
 
-    /// Catches up after this machine has slept: owners may have changed keys, and messages may have been missed.
+    /// Catches up after this machine has slept: owners may have changed keys, and messages may have been
+    /// missed.
     pub fn on_wake(&mut self, now: Instant) {
         self.shared.clocks.on_wake(now);
         self.shared.compare_all();

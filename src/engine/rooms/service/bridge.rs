@@ -147,7 +147,8 @@ impl Bridge<'_> {
         if log.has_failed() && membership.leaf(room).is_none() {
             return Some("the history cannot be written");
         }
-        // Until a commit has the ID of this start, a crash would leave the far end with a position that means nothing.
+        // Until a commit has the ID of this start, a crash would leave the far end with a position that means
+        // nothing.
         let is_unstored = log.stored_length(room).is_none();
         if is_unstored && !log.has_failed() {
             self.shared.log.commit_ledger(room, self.shared.clocks.now());

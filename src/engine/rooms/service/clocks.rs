@@ -133,7 +133,8 @@ impl Clocks {
         time > self.hybrid.now().ahead(limits::CLOCK_AHEAD)
     }
 
-    /// Whether a timestamp is close to the present. That decides only how patiently the body of a large value is sought.
+    /// Whether a timestamp is close to the present. That decides only how patiently the body of a large value
+    /// is sought.
     pub(crate) fn seems_young(&self, time: Timestamp) -> bool {
         time.is_near(self.hybrid.time(), HISTORY_YOUNG)
     }
@@ -160,7 +161,8 @@ impl SteadyClock {
         self.first + self.slept + millis(now.saturating_duration_since(self.started))
     }
 
-    /// Adds the time for which the machine has slept. The uptime counts that time, but an [`Instant`] does not.
+    /// Adds the time for which the machine has slept. The uptime counts that time, but an [`Instant`] does
+    /// not.
     fn on_wake(&mut self, now: Instant) {
         if let Some((before, after)) = self.uptime.zip(uptime()) {
             // Both uptimes are whole seconds, so one second is taken off for the rounding.

@@ -1,5 +1,5 @@
-//! The methods of `Rooms` that the rest of the node calls for commands and queries. Each forwards to the part that owns the
-//! state.
+//! The methods of `Rooms` that the rest of the node calls for commands and queries. Each forwards to the part
+//! that owns the state.
 
 use async_channel::Sender;
 use libp2p::PeerId;
@@ -103,7 +103,8 @@ impl Rooms {
         self.shared.membership.admissions_mut().on_paired(room, guest, self.shared.clocks.now());
     }
 
-    /// Applies new settings for whose messages this node accepts, and forgets the stored messages of denied authors.
+    /// Applies new settings for whose messages this node accepts, and forgets the stored messages of denied
+    /// authors.
     pub(crate) fn configure_authors(&mut self, settings: &Settings<'_>) {
         if features::MODERATION.is_built {
             self.shared.membership.configure_authors(settings, &self.shared.clocks);
@@ -111,7 +112,8 @@ impl Rooms {
         }
     }
 
-    /// Publishes several messages. If they share the answer channel in `client`, sending stops at the first refusal.
+    /// Publishes several messages. If they share the answer channel in `client`, sending stops at the first
+    /// refusal.
     pub(crate) fn send_lines(
         &mut self,
         room: Option<Room>,
@@ -124,7 +126,8 @@ impl Rooms {
         self.route(cx);
     }
 
-    /// Handles a request to reply to, edit or delete a line. A first call finds the line, and a second call sends the message.
+    /// Handles a request to reply to, edit or delete a line. A first call finds the line, and a second call
+    /// sends the message.
     pub(crate) fn revise(
         &mut self,
         request: LineWish,
@@ -297,7 +300,8 @@ impl Rooms {
         self.shared.log.on_memory(usage);
     }
 
-    /// Whether a message is older than the room's age limit. The claim's ID is zero if only the body is known.
+    /// Whether a message is older than the room's age limit. The claim's ID is zero if only the body is
+    /// known.
     pub(crate) fn has_expired(&self, room: &Room, claim: &Claim) -> bool {
         self.clocks().steady() - claim.arrived > millis(self.log().age(room, claim.is_attachment))
     }

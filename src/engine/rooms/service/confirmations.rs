@@ -29,7 +29,8 @@ use crate::{
 /// The clients that wait for a confirmation, and the neighbours that delay it.
 #[derive(Default)]
 pub(super) struct Confirmations {
-    /// Confirmations in rooms where this node only sends. They move to `confirmations` once a receiver has their lines.
+    /// Confirmations in rooms where this node only sends. They move to `confirmations` once a receiver has
+    /// their lines.
     handovers: Vec<Handover>,
     confirmations: Vec<Confirmation>,
     /// The lagging neighbours, at most [`limits::LAGGING`] for each joined room.
@@ -65,7 +66,8 @@ enum State {
     Stalled,
     /// The neighbour reads again, but may lack lines of this node before this number.
     Behind(u32),
-    /// The neighbour has delivered or given up all those lines. Its latest gap ends at `gap_end`, which is 0 without a gap.
+    /// The neighbour has delivered or given up all those lines. Its latest gap ends at `gap_end`, which is 0
+    /// without a gap.
     Passed { gap_end: u32 },
 }
 
@@ -121,8 +123,8 @@ impl Confirmations {
         self.lagging.extract_if(.., |other| other.room == *room && other.peer == *peer).next()
     }
 
-    /// Updates a lagging neighbour after an exchange. A node with 0.2 reports no progress, so it has caught up when an exchange
-    /// had nothing to send to it.
+    /// Updates a lagging neighbour after an exchange. A node with 0.2 reports no progress, so it has caught
+    /// up when an exchange had nothing to send to it.
     pub(super) fn on_progress(&mut self, ended: &Ended, sending: &Sending, shared: &Shared) {
         let is_match = |other: &&mut Lagging| other.room == ended.room && other.peer == ended.peer;
         let Some(lagging) = self.lagging.iter_mut().find(is_match) else { return };
@@ -154,7 +156,8 @@ impl Confirmations {
             if lagging.state == State::Stalled && !cx.mesh.is_peer_stalled(&peer) {
                 lagging.state = State::Behind(sending.place(room).number);
                 lagging.active = now;
-                // If no more lines follow, only an announcement shows the neighbour that the last ones are missing.
+                // If no more lines follow, only an announcement shows the neighbour that the last ones are
+                // missing.
                 if let Some(announcer) = shared.membership.announcer(room) {
                     announcer.answer(now, limits::ORDER_TICK);
                 }
@@ -197,7 +200,8 @@ impl Confirmations {
                 State::Behind(end) | State::Passed { gap_end: end } if end <= *first => continue,
                 State::Passed { .. } => "the history no longer had them; raise --keep-bytes",
                 _ if is_late || shared.clocks.now() >= lagging.active + limits::CONFIRM_PATIENCE => {
-                    // A member waits longer than this before it gives up the lines that this node has dropped.
+                    // A member waits longer than this before it gives up the lines that this node has
+                    // dropped.
                     let has_dropped = shared.log.reach(room).whole_since_ms > Some(lagging.from.ms());
                     if has_dropped && lagging.state != State::Stalled {
                         "it is far behind, and the history no longer has all recent lines; raise --keep-bytes"

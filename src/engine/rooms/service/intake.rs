@@ -93,7 +93,8 @@ impl Intake {
         true
     }
 
-    /// Validates an envelope, and returns its author. A valid and new envelope goes on to [`accept_within_rate`].
+    /// Validates an envelope, and returns its author. A valid and new envelope goes on to
+    /// [`accept_within_rate`].
     fn validate(
         &mut self,
         room: &Room,
@@ -102,7 +103,8 @@ impl Intake {
         shared: &mut Shared,
         cx: &mut Context<'_>,
     ) -> Result<Option<PeerId>, Validation> {
-        // A copy that arrives late, when gossipsub has forgotten the first one, is not worth a check of the signature.
+        // A copy that arrives late, when gossipsub has forgotten the first one, is not worth a check of the
+        // signature.
         let is_known = |message: &Unverified| {
             self.replay.has(&message.author(), message.time())
                 || shared.log.has_had(room, message, &delivery.id)
@@ -157,7 +159,8 @@ impl Intake {
                 }
                 Freshness::Duplicate => (&mut cx.stats.duplicate, Validation::Known),
                 Freshness::Stale => {
-                    // A stale line may be genuine. An exchange then fetches it by its number, which is safe against replays.
+                    // A stale line may be genuine. An exchange then fetches it by its number, which is safe
+                    // against replays.
                     if place.run != 0 && envelope.body.is_said() {
                         shared.exchanges.request(
                             room,
@@ -207,7 +210,8 @@ impl Intake {
         {
             freshness = self.replay.restart(*author, *time, arrival);
         }
-        // A request for an echo is answered even in a stale message, since two members may each find the other stale.
+        // A request for an echo is answered even in a stale message, since two members may each find the
+        // other stale.
         if shared.echoes.on_tokens(room, &local, &header.echoes, id, shared.clocks.now())
             && let Some(announcer) = shared.membership.announcer(room)
         {
@@ -223,8 +227,9 @@ impl Intake {
                 }
             }
             Freshness::Stale => {
-                // Either clock may be wrong. An announcement asks the author for an echo, and gives it the time if it
-                // has none. The announcement is not hurried, since two members may each find the other stale for long.
+                // Either clock may be wrong. An announcement asks the author for an echo, and gives it the
+                // time if it has none. The announcement is not hurried, since two members may each find the
+                // other stale for long.
                 shared.echoes.ask(room, author, shared.clocks.now());
                 if let Some(presence) = shared.membership.presence_mut(room) {
                     presence.answer_by_chance(shared.clocks.now());
@@ -342,7 +347,8 @@ fn accept_live(
     shared.acknowledge(room, &author, cx.mesh);
 }
 
-/// Validates a message as a keeper, which cannot decrypt it: a member must have made the message, and it must be new.
+/// Validates a message as a keeper, which cannot decrypt it: a member must have made the message, and it must
+/// be new.
 fn validate_kept(
     room: &Room,
     data: &[u8],

@@ -55,8 +55,8 @@ impl Rooms {
         Ok(())
     }
 
-    /// Keeps a configured room that cannot be joined in the list, as a closed room. Otherwise lines that are typed for it would
-    /// go to the next room.
+    /// Keeps a configured room that cannot be joined in the list, as a closed room. Otherwise lines that are
+    /// typed for it would go to the next room.
     pub(crate) fn hold(&mut self, room: &Room, why: Refusal, cx: &mut Context<'_>) -> Result<(), Refusal> {
         self.shared.membership.report_refusal(why);
         if self.shared.membership.joined().contains_key(room) || self.shared.membership.is_founded(room) {
@@ -80,7 +80,8 @@ impl Rooms {
         Ok(())
     }
 
-    /// Enters a room that this node is not in, if that is allowed. With `is_closed`, the room is listed but not subscribed to.
+    /// Enters a room that this node is not in, if that is allowed. With `is_closed`, the room is listed but
+    /// not subscribed to.
     fn enter(&mut self, room: &Room, is_closed: bool, cx: &mut Context<'_>) -> Result<(), Refusal> {
         let Shared { membership, log, clocks, .. } = &mut self.shared;
         let is_private = membership.enter(room, is_closed, clocks, cx)?;
@@ -123,8 +124,8 @@ impl Rooms {
         }
     }
 
-    /// Leaves a room. A closed private room is forgotten at once. Any other private room that this node does not own is
-    /// forgotten when the user leaves it a second time.
+    /// Leaves a room. A closed private room is forgotten at once. Any other private room that this node does
+    /// not own is forgotten when the user leaves it a second time.
     pub(crate) fn leave_room(&mut self, room: &Room, cx: &mut Context<'_>) -> Result<(), Refusal> {
         let had_lines = self.sending.drop_lines(room, &self.shared);
         let mut result = self.part(room, cx);
@@ -140,7 +141,8 @@ impl Rooms {
         if had_lines { Ok(()) } else { result }
     }
 
-    /// Leaves a room, but keeps its keys. The history on disk is kept too, unless the node has only visited the room.
+    /// Leaves a room, but keeps its keys. The history on disk is kept too, unless the node has only visited
+    /// the room.
     pub(crate) fn part(&mut self, room: &Room, cx: &mut Context<'_>) -> Result<(), Refusal> {
         if !self.shared.membership.joined().contains_key(room) {
             return Err(Refusal::NotInRoom(room.clone()));
@@ -175,7 +177,8 @@ impl Rooms {
 
     /// Joins the private room of an invitation.
     ///
-    /// Returns the room's local name, which differs from `name` if this node already knows the room under another.
+    /// Returns the room's local name, which differs from `name` if this node already knows the room under
+    /// another.
     pub(crate) fn accept_secret(
         &mut self,
         name: &Room,
@@ -205,8 +208,9 @@ impl Rooms {
         }
     }
 
-    /// Makes an invitation and returns its secret, or `None` for a public room. With a `role`, a new room is founded as
-    /// private. The invitation has the given `terms`, and is optionally for a named person or device.
+    /// Makes an invitation and returns its secret, or `None` for a public room. With a `role`, a new room is
+    /// founded as private. The invitation has the given `terms`, and is optionally for a named person or
+    /// device.
     pub(crate) fn invite_as(
         &mut self,
         name: &Room,
@@ -240,7 +244,8 @@ impl Rooms {
     /// Joins a private room, and founds it first if this node has none of that name.
     pub(crate) fn found(&mut self, name: &Room, cx: &mut Context<'_>) -> Result<(), Refusal> {
         let was_keyless = self.shared.membership.is_keyless(name);
-        // This node has lost the key of a private room. Founding it again would make a different room, without the members.
+        // This node has lost the key of a private room. Founding it again would make a different room,
+        // without the members.
         if was_keyless && self.shared.membership.privacy().is_known(name) {
             return Err(self.shared.membership.privacy().why_closed(name));
         }

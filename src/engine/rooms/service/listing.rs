@@ -1,5 +1,5 @@
-//! Answers a client's request for a page of a room's history. A program asks for the next page by the time of its oldest
-//! message, so a page may exceed its limit in order not to end within a millisecond.
+//! Answers a client's request for a page of a room's history. A program asks for the next page by the time of
+//! its oldest message, so a page may exceed its limit in order not to end within a millisecond.
 
 use async_channel::Sender;
 use libp2p::PeerId;
@@ -164,8 +164,8 @@ fn listing(
 }
 
 impl Listing {
-    /// Adds the next older line, or returns `false` if the page is full. A page is full when it has `limit` counted lines and
-    /// the rest of their oldest millisecond, or `max_lines` lines in all.
+    /// Adds the next older line, or returns `false` if the page is full. A page is full when it has `limit`
+    /// counted lines and the rest of their oldest millisecond, or `max_lines` lines in all.
     fn take(&mut self, line: Message) -> bool {
         if self.lines.len() >= self.max_lines || self.counted >= self.limit && line.time_ms < self.oldest_ms {
             return false;

@@ -1,5 +1,5 @@
-//! Finds the line that a user wants to reply to, edit or delete, for `Sending::revise`. The history is searched page by page,
-//! on the disk if the node has one.
+//! Finds the line that a user wants to reply to, edit or delete, for `Sending::revise`. The history is
+//! searched page by page, on the disk if the node has one.
 
 use async_channel::Sender;
 

@@ -124,7 +124,8 @@ fn quote(room: &Room, line: LineRef, reply: Timestamp, shared: &Shared) -> Optio
     })
 }
 
-/// Completes the quotes in a page of the history from the page itself, since the memory has only the latest lines.
+/// Completes the quotes in a page of the history from the page itself, since the memory has only the latest
+/// lines.
 pub(super) fn quote_within(lines: &mut [Message]) {
     for at in 0..lines.len() {
         let (earlier, rest) = lines.split_at_mut(at);
@@ -137,8 +138,8 @@ pub(super) fn quote_within(lines: &mut [Message]) {
     }
 }
 
-/// Whether an entry may hold the line with an ID, and so is worth decoding. The IDs of a batch's lines differ only in the last
-/// two bytes. An edited line has its original ID inside the envelope.
+/// Whether an entry may hold the line with an ID, and so is worth decoding. The IDs of a batch's lines differ
+/// only in the last two bytes. An edited line has its original ID inside the envelope.
 pub(super) fn may_have(entry: &Entry, id: &MessageId) -> bool {
     entry.revision > 0 || entry.id[..30] == id[..30]
 }

@@ -129,7 +129,8 @@ impl Privacy {
         self.is_unreviewed = true;
     }
 
-    /// Takes the next event of a private room. After an event, the room's members and faults may have changed.
+    /// Takes the next event of a private room. After an event, the room's members and faults may have
+    /// changed.
     #[inline]
     pub(super) fn next_event(&mut self) -> Option<(Room, PrivateEvent)> {
         let event = self.keys.next_event()?;

@@ -1,5 +1,6 @@
-//! Turns this node's messages into envelopes, for `Sending`. `Publisher` checks a message for size and leaked secrets, *seals*
-//! it (numbers, signs and, in a private room, encrypts it), and hands it to gossip. It also holds the batch that is being sent.
+//! Turns this node's messages into envelopes, for `Sending`. `Publisher` checks a message for size and leaked
+//! secrets, *seals* it (numbers, signs and, in a private room, encrypts it), and hands it to gossip. It also
+//! holds the batch that is being sent.
 
 use std::{collections::VecDeque, time::Instant};
 
@@ -47,7 +48,8 @@ pub(super) struct Publisher {
     card: Vec<u8>,
     /// The signer for plain rooms, which have bare text instead of envelopes.
     plain: Option<Signer>,
-    /// The batch that is being sent. Further messages wait until it is done, which is the back-pressure on clients.
+    /// The batch that is being sent. Further messages wait until it is done, which is the back-pressure on
+    /// clients.
     pub(super) batch: Option<Box<Batch>>,
     /// The clients whose latest command has sent all of its lines, the latest first.
     pub(super) chains: Vec<u32>,
@@ -58,7 +60,8 @@ pub(super) struct Publisher {
     batch_texts: Vec<Room>,
     /// When a client of this node sent the latest message.
     latest_sent: Option<Instant>,
-    /// Keeps invitations to private rooms out of public ones. All clients share it: a script may start one for each line.
+    /// Keeps invitations to private rooms out of public ones. All clients share it: a script may start one
+    /// for each line.
     invitations: Collector,
     /// Keeps recovery codes out of public rooms, and out of the chat of private ones.
     codes: CodeGuard,
@@ -116,7 +119,8 @@ pub(super) struct Batch {
     /// The sealed envelope with the first of `lines`, while it waits to be sent.
     pub(super) outgoing: Option<Outgoing>,
     pub(super) began: Instant,
-    /// The channel for one answer to the whole batch, which reports `ids` and `refusal`. `None` if each line has its own.
+    /// The channel for one answer to the whole batch, which reports `ids` and `refusal`. `None` if each line
+    /// has its own.
     pub(super) answer: Option<Sender<Result<Answer, Refusal>>>,
     pub(super) ids: Vec<MessageId>,
     pub(super) refusal: Option<Box<Refusal>>,
@@ -231,7 +235,8 @@ impl Publisher {
         self.latest_sent.is_some_and(|sent| now < sent + DELIVERY)
     }
 
-    /// Checks a single message. Unlike `find_codes`, this does not detect a recovery code that is split over lines.
+    /// Checks a single message. Unlike `find_codes`, this does not detect a recovery code that is split over
+    /// lines.
     pub(super) fn check(&mut self, target: &Target<'_>, content: &Content) -> Result<(), Refusal> {
         let bytes = searched(content, target.privacy().is_private(target.room));
         if features::PRIVATE.is_built && CodeGuard::has_code(bytes, &target.privacy().keys.code_heads()) {
@@ -259,8 +264,8 @@ impl Publisher {
         !refused.is_empty()
     }
 
-    /// Checks a message's size and kind, and that it leaks no secret. The caller has already searched its bytes for recovery
-    /// codes.
+    /// Checks a message's size and kind, and that it leaks no secret. The caller has already searched its
+    /// bytes for recovery codes.
     pub(super) fn check_except_codes(
         &mut self,
         target: &Target<'_>,
@@ -289,7 +294,8 @@ impl Publisher {
         self.check_secret(target, text).map_err(|e| Refusal::Publish(e.to_string()))
     }
 
-    /// Packs the first of `lines` into the body of one envelope. Returns the body, and how many lines it carries.
+    /// Packs the first of `lines` into the body of one envelope. Returns the body, and how many lines it
+    /// carries.
     pub(super) fn pack(&self, target: &Target<'_>, lines: &VecDeque<Line>, is_linked: bool) -> (Body, usize) {
         let first = &lines[0].0;
         let is_batched = lines.len() > 1
@@ -325,7 +331,8 @@ impl Publisher {
             target;
         let Some(topic) = membership.privacy().topic(room) else { return Ok(None) };
         let time = clock.tick();
-        // The first line begins a new run, so that a reader that was there earlier knows that it should get the whole run.
+        // The first line begins a new run, so that a reader that was there earlier knows that it should get
+        // the whole run.
         let is_first = run.place.run == 0 || run.place.number == 0 && body.is_said();
         // Timestamps must rise within a run, so a clock that was set back begins a new run.
         let is_set_back = time < run.sealed;
@@ -395,7 +402,8 @@ impl Publisher {
         Some(SealedMessage { data: target.encrypt(&Body::Unknown(kind), time, data).ok()?, time, header })
     }
 
-    /// Seals a retained value again if this node has meanwhile learnt of a version that the value does not exceed.
+    /// Seals a retained value again if this node has meanwhile learnt of a version that the value does not
+    /// exceed.
     pub(super) fn refresh(&self, target: &mut Target<'_>, mut outgoing: Outgoing) -> Outgoing {
         if (1..=target.seen.0).contains(&outgoing.sealed.header.version.0)
             && let Ok(Some(sealed)) = self.seal(target, &outgoing.body, None)
@@ -459,7 +467,8 @@ fn is_named_by_code(data: &Data) -> bool {
 /// Returns the bytes of a message that are searched for secrets.
 fn searched(content: &Content, is_private: bool) -> &[u8] {
     match content.data() {
-        // Values of a series are not searched: a refusal would stall the series, and by default only private rooms have one.
+        // Values of a series are not searched: a refusal would stall the series, and by default only private
+        // rooms have one.
         Some(data) if !is_private && data.series.is_empty() && !data.is_large() => &data.bytes,
         _ => content.text().0.as_bytes(),
     }
@@ -490,7 +499,8 @@ impl Target<'_> {
         }
         // An owner may have changed the key while this node was away.
         let is_confirmed = privacy.keys.is_confirmed(room);
-        // A line needs a proven member, not just a subscriber. Keepers give no such proof, so their rooms are exempt.
+        // A line needs a proven member, not just a subscriber. Keepers give no such proof, so their rooms are
+        // exempt.
         let has_keeper = || privacy.keys.get(room).is_some_and(Access::has_keeper);
         if is_confirmed && (!body.is_said() || state.receiving_neighbours() > 0 || has_keeper()) {
             Ok(topic)

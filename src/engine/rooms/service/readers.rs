@@ -97,7 +97,8 @@ impl Readers {
             .each_reader(&mut |feeds, queue| delivery.offer_to(feeds, queue, is_ending));
     }
 
-    /// Puts the new version of an edited or deleted line into the pages and the backlog that wait to be shown.
+    /// Puts the new version of an edited or deleted line into the pages and the backlog that wait to be
+    /// shown.
     pub(super) fn on_replaced(&mut self, room: &Room, mut post: Post, entry: &Entry, shared: &Shared) {
         for page in &mut self.pages {
             page.update(room, entry);
@@ -139,7 +140,8 @@ impl Readers {
         let is_from_other_log = start_point.is_from_other_log;
         let mut feed = Feed::follow(room.clone(), start_point, walk, state.order.ledger.counts.length);
         if shared.membership.leaf(&room).is_some() {
-            // A leaf has no neighbour to fetch from, and its hub does not repeat what an earlier start has acknowledged.
+            // A leaf has no neighbour to fetch from, and its hub does not repeat what an earlier start has
+            // acknowledged.
             if is_from_other_log && !shared.log.has_disk() {
                 let peer = Some(shared.membership.local());
                 let nick = leaf::HUB.parse().ok();
@@ -251,8 +253,8 @@ impl Readers {
     }
 }
 
-/// Reports that `count` lines before a post are lost, unless the post's author has no name to show. `is_ending` is
-/// set if this node is leaving the room.
+/// Reports that `count` lines before a post are lost, unless the post's author has no name to show.
+/// `is_ending` is set if this node is leaving the room.
 fn report_gap(room: &Room, post: &Post, count: u32, is_ending: bool, shared: &Shared, cx: &mut Context<'_>) {
     if post.nick.is_none() {
         return;

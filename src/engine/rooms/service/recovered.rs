@@ -40,7 +40,8 @@ pub(super) struct Fetch {
     pub(super) was_live: bool,
 }
 
-/// Stores a valid fetched message, and gives its post to the ordering stage. Returns whether the message is new.
+/// Stores a valid fetched message, and gives its post to the ordering stage. Returns whether the message is
+/// new.
 pub(super) fn post_recovered(
     room: &Room,
     mut post: Post,
@@ -56,8 +57,8 @@ pub(super) fn post_recovered(
     let was_shown = post.place.run == 0 && post.time >= now.back(since_join) && was_live;
     let young = if post.is_of_series() { since_join } else { since_join.min(HISTORY_YOUNG) };
     let is_young = |later: Steady| post.said.age(shared.clocks.steady() + later) <= young;
-    // A young line is delivered like a live one, and not as history. A neighbour could claim any age for a replay, so the
-    // author's timestamp has to fit too, unless the author itself has sent the line.
+    // A young line is delivered like a live one, and not as history. A neighbour could claim any age for a
+    // replay, so the author's timestamp has to fit too, unless the author itself has sent the line.
     if is_young(0) && is_only_late(&post, since_join, now, shared)
         || post.said.is_exact && is_young(lasted) && (is_from_author || state.order.vouches_for(&post))
     {
@@ -127,7 +128,8 @@ pub(super) fn accept_version(
 }
 
 /// Whether a post is merely late: its time shows that it was written a moment ago, and after this node
-/// joined. For a series, any time since the join counts. `since_join` is how long this node has been in the room.
+/// joined. For a series, any time since the join counts. `since_join` is how long this node has been in the
+/// room.
 fn is_only_late(post: &Post, since_join: Duration, now: Timestamp, shared: &Shared) -> bool {
     let since = if post.is_of_series() {
         now.back(since_join)
@@ -137,8 +139,8 @@ fn is_only_late(post: &Post, since_join: Duration, now: Timestamp, shared: &Shar
     (since.ms()..=now.ahead(HISTORY_YOUNG).ms()).contains(&post.time.shown_ms(post.lead))
 }
 
-/// Returns the latest timestamp at which this node may have joined a room that it has been in for `since_join`. The
-/// node may have shown earlier messages before its restart.
+/// Returns the latest timestamp at which this node may have joined a room that it has been in for
+/// `since_join`. The node may have shown earlier messages before its restart.
 fn latest_arrival(since_join: Duration, shared: &Shared) -> Timestamp {
     let lag = if shared.clocks.hybrid().is_borrowed() { BORROWED_TIME_LAG } else { Duration::ZERO };
     shared.clocks.time().back(since_join).ahead(lag)

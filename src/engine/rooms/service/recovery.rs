@@ -51,7 +51,8 @@ use crate::{
     net::{connections::limits::ROOM_LINKS, gossip::Router, protocols::StreamEvent},
 };
 
-/// How long this node puts off an exchange of its own while [`is_withheld`] holds. A key is confirmed within a few round trips.
+/// How long this node puts off an exchange of its own while [`is_withheld`] holds. A key is confirmed within
+/// a few round trips.
 const WITHHELD_RETRY: Duration = Duration::from_millis(100);
 
 /// Maximum number of exchanges that wait while [`is_withheld`] holds. A further peer is refused, and tries
@@ -72,7 +73,8 @@ pub(super) struct Recovery {
     withheld: Vec<WithheldCall>,
     /// The exchanges whose envelopes are yet to be validated, the oldest first.
     received: VecDeque<Received>,
-    /// The channel on which the tasks of exchanges ask for data from the log. Each task has at most one errand open.
+    /// The channel on which the tasks of exchanges ask for data from the log. Each task has at most one
+    /// errand open.
     errands: (Sender<Errand>, Receiver<Errand>),
     /// The errand that has woken the node.
     errand: Option<Errand>,
@@ -208,7 +210,8 @@ impl Recovery {
             && let Some((room, peer)) = shared.exchanges.next_due(shared.clocks.now())
         {
             let is_there = shared.membership.joined().get(&room).is_some_and(|state| {
-                // A mere subscriber counts too: in a private room, the exchange may be its proof of membership.
+                // A mere subscriber counts too: in a private room, the exchange may be its proof of
+                // membership.
                 let mut subscribers = state.topic().into_iter().flat_map(|topic| cx.mesh.subscribers(topic));
                 state.members().is_neighbour(&peer) || subscribers.any(|other| *other == peer)
             });
@@ -240,8 +243,8 @@ impl Recovery {
                 only_fetches,
                 ..Window::default()
             };
-            // A reduced window also bounds what is fetched, since the neighbour may have as many bytes again that this node
-            // lacks.
+            // A reduced window also bounds what is fetched, since the neighbour may have as many bytes again
+            // that this node lacks.
             let most = if halvings > 0 { window.step() } else { usize::MAX };
             if is_there
                 && let Some(offer) =
@@ -308,8 +311,8 @@ impl Recovery {
         let window = hello.window();
         let mut offer = self.offer(&room, peer, window, pass, shared)?;
         offer.own.window.terms = window.terms.map(|_| own_terms(&room, shared));
-        // A member page compares by time alone. After a long absence it needs old chat, so a room that keeps its chat for ever
-        // offers all of it.
+        // A member page compares by time alone. After a long absence it needs old chat, so a room that keeps
+        // its chat for ever offers all of it.
         if features::HISTORY.is_built
             && window.terms.is_none()
             && shared.log.age(&room, true) == Duration::MAX
@@ -320,7 +323,8 @@ impl Recovery {
         Some((room, offer, link))
     }
 
-    /// Builds this node's side of an exchange. The offer only names a window, whose messages the exchange reads later.
+    /// Builds this node's side of an exchange. The offer only names a window, whose messages the exchange
+    /// reads later.
     fn offer(
         &self,
         room: &Room,
@@ -333,8 +337,8 @@ impl Recovery {
         let history = shared.log.history();
         let time = shared.clocks.time();
         let mut since = history.since(time).max(state.since(time, shared.clocks.now()));
-        // Members with 0.4 ignore budgets when they compare unnumbered messages. The offer leaves out the period that a full
-        // history has dropped, or they would send those messages again.
+        // Members with 0.4 ignore budgets when they compare unnumbered messages. The offer leaves out the
+        // period that a full history has dropped, or they would send those messages again.
         if state.order.ledger.checkpoint(peer).is_some()
             && let Some(ms) = shared.log.reach(room).whole_since_ms
         {
@@ -468,7 +472,8 @@ pub(super) fn poll_order(room: &Room, mesh: &Router, shared: &mut Shared) {
     }
 }
 
-/// Whether this node has just fetched all that its neighbours have of a room, or has waited long enough for one.
+/// Whether this node has just fetched all that its neighbours have of a room, or has waited long enough for
+/// one.
 pub(super) fn has_just_caught_up(room: &Room, mesh: &Router, shared: &Shared) -> bool {
     let Some(state) = shared.log.logged(room).filter(|state| !state.has_caught_up) else { return false };
     let schedule = &shared.exchanges.schedule;

@@ -180,7 +180,8 @@ impl RoomLog {
         }
     }
 
-    /// Stores the offset of a released post, and queues the post for [`Readers::deliver`](super::Readers::deliver).
+    /// Stores the offset of a released post, and queues the post for
+    /// [`Readers::deliver`](super::Readers::deliver).
     fn append(&mut self, room: &Room, appended: Appended, clocks: &Clocks) {
         let post = &appended.post;
         if let Some((message, offset)) = post.message.as_ref().zip(appended.offset) {
@@ -262,8 +263,8 @@ impl RoomLog {
         }
     }
 
-    /// Appends a retained value that has outlasted the messages around it, and so bypasses the ordering stage. Returns whether
-    /// it becomes the current value of its subject.
+    /// Appends a retained value that has outlasted the messages around it, and so bypasses the ordering
+    /// stage. Returns whether it becomes the current value of its subject.
     pub(super) fn append_retained(
         &mut self,
         room: &Room,
@@ -336,7 +337,8 @@ impl RoomLog {
         }
         entry.arrived = clocks.steady();
         let is_last = self.retain(room, &entry, now);
-        // The disk write does not depend on `put`, which also refuses entries that the memory has just dropped.
+        // The disk write does not depend on `put`, which also refuses entries that the memory has just
+        // dropped.
         let is_known = self.history.is_message(room, entry.time, &entry.id);
         let lines = entry.lines;
         let has_no_post = post.is_none_or(|post| post.message.is_none());

@@ -1,5 +1,5 @@
-//! Searches a room's chat for words, one page of the history per command. The client sends the `Search` back to continue. There
-//! is no index, since that would hold the words of private rooms in the clear.
+//! Searches a room's chat for words, one page of the history per command. The client sends the `Search` back
+//! to continue. There is no index, since that would hold the words of private rooms in the clear.
 
 use async_channel::Sender;
 

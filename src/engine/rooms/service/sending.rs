@@ -85,8 +85,8 @@ impl Sending {
         }
     }
 
-    /// Publishes messages that are ready together. The answer comes when they are on their way, which may be after this call.
-    /// If they share one `answer`, sending stops at the first refusal.
+    /// Publishes messages that are ready together. The answer comes when they are on their way, which may be
+    /// after this call. If they share one `answer`, sending stops at the first refusal.
     pub(super) fn send_lines(
         &mut self,
         room: Option<Room>,
@@ -170,8 +170,8 @@ impl Sending {
         self.retry(shared, cx);
     }
 
-    /// Removes the lines that have parts of recovery codes. If all lines share an answer, the later lines are removed too, and
-    /// the refusal is returned.
+    /// Removes the lines that have parts of recovery codes. If all lines share an answer, the later lines are
+    /// removed too, and the refusal is returned.
     fn refuse_codes(
         &mut self,
         room: &Room,
@@ -197,8 +197,9 @@ impl Sending {
         self.publisher.refuses_direct(text, shared.membership.privacy(), shared.clocks.now())
     }
 
-    /// Marks a client's latest command as unfinished until [`Self::extend_chain`]. Returns whether the previous command has
-    /// sent all its lines. A *chained* command is dropped otherwise, so that its lines cannot overtake the unsent ones.
+    /// Marks a client's latest command as unfinished until [`Self::extend_chain`]. Returns whether the
+    /// previous command has sent all its lines. A *chained* command is dropped otherwise, so that its lines
+    /// cannot overtake the unsent ones.
     fn break_chain(&mut self, client: u32) -> bool {
         let chains = &mut self.publisher.chains;
         let Some(at) = chains.iter().position(|other| *other == client) else { return false };
@@ -212,7 +213,8 @@ impl Sending {
         self.publisher.chains.truncate(limits::CHAINS);
     }
 
-    /// Tries to publish the next envelope of the waiting batch. Each call sends only one, so that other events have their turn.
+    /// Tries to publish the next envelope of the waiting batch. Each call sends only one, so that other
+    /// events have their turn.
     pub(super) fn retry(&mut self, shared: &mut Shared, cx: &mut Context<'_>) {
         if self.is_staging() {
             return;
@@ -382,7 +384,8 @@ impl Sending {
         let entry = Entry::of(&envelope, &sealed.header, id, &sealed.data);
         let post = shared.clocks.live_post(envelope, &sealed.header, id, origin);
         shared.log.store_post(room, &post, entry, &shared.clocks);
-        // A node that only sends need not record that its run has begun, since a receiver confirms each of its lines.
+        // A node that only sends need not record that its run has begun, since a receiver confirms each of
+        // its lines.
         if post.place.number == 0 && !shared.membership.visits().sends_only(room) {
             self.endings.begin(room, &post, shared.log.is_synced());
         }
@@ -405,7 +408,8 @@ impl Sending {
         shared.post(room, post, true, cx);
     }
 
-    /// Seals the waiting envelope again, because the room has a new key or another message has taken the envelope's number.
+    /// Seals the waiting envelope again, because the room has a new key or another message has taken the
+    /// envelope's number.
     pub(super) fn reseal(&mut self, room: &Room, shared: &mut Shared) {
         if let Some((publisher, mut target)) = self.target(room, shared) {
             publisher.reseal(&mut target);
@@ -474,7 +478,8 @@ impl Sending {
         if !self.writers.review(room, cx.mesh, shared) {
             return;
         }
-        // The count bounds the loop, since a value that is repeated while the node is alone returns to the list.
+        // The count bounds the loop, since a value that is repeated while the node is alone returns to the
+        // list.
         for _ in 0..shared.log.lone_count(room) {
             if self.publisher.batch.is_none()
                 && let Some((data, client)) = shared.log.take_lone(room, &shared.clocks)
@@ -505,8 +510,9 @@ impl Sending {
     }
 }
 
-/// Removes the first `count` lines from a batch, after they were sent in the envelope with the ID `envelope`. A
-/// line with an answer channel of its own is answered, and the IDs of the others are collected in the batch.
+/// Removes the first `count` lines from a batch, after they were sent in the envelope with the ID `envelope`.
+/// A line with an answer channel of its own is answered, and the IDs of the others are collected in the
+/// batch.
 fn answer_sent_lines(batch: &mut Batch, count: usize, envelope: MessageId, shared: &mut Shared) {
     for (index, (_, answer)) in batch.lines.drain(..count).enumerate() {
         let id = line_id(envelope, index);
@@ -551,7 +557,8 @@ fn queue(
     message_id(&sealed.data)
 }
 
-/// Whether a message needs no peer: another client or a leaf of this node reads it, or the node stays and retains it.
+/// Whether a message needs no peer: another client or a leaf of this node reads it, or the node stays and
+/// retains it.
 fn is_wanted_here(client: u32, room: &Room, body: &Body, shared: &Shared) -> bool {
     let is_visited = shared.membership.is_visited(room);
     shared.membership.event_bus().has_other_listener(client, room, is_visited)

@@ -26,10 +26,11 @@ pub(crate) struct Shared {
     pub(super) clocks: Clocks,
     pub(super) membership: Membership,
     pub(super) log: RoomLog,
-    /// The schedule and the streams of history exchanges. Any part may request an exchange, and `Recovery` carries it out.
+    /// The schedule and the streams of history exchanges. Any part may request an exchange, and `Recovery`
+    /// carries it out.
     pub(super) exchanges: Exchanges,
-    /// The open challenges by which the author of a stale message proves that the message is no replay. The intake
-    /// opens and checks them, and this node's announcements carry them.
+    /// The open challenges by which the author of a stale message proves that the message is no replay. The
+    /// intake opens and checks them, and this node's announcements carry them.
     pub(super) echoes: Echoes,
 }
 
@@ -68,7 +69,8 @@ impl Shared {
         }
     }
 
-    /// Drops the content of a valid message. Its ID and numbers are stored, so that neighbours do not send it again.
+    /// Drops the content of a valid message. Its ID and numbers are stored, so that neighbours do not send it
+    /// again.
     pub(super) fn ignore(&mut self, mut post: Post, room: &Room, cx: &mut Context<'_>) {
         cx.stats.ignored = cx.stats.ignored.wrapping_add(post.lines.max(1));
         logs::debug!("a message of {} is ignored", post.author);
@@ -93,7 +95,8 @@ impl Shared {
         is_new
     }
 
-    /// Compares a room with all neighbours from the beginning, because this node wants messages that it has skipped.
+    /// Compares a room with all neighbours from the beginning, because this node wants messages that it has
+    /// skipped.
     pub(super) fn compare_anew(&mut self, room: &Room) {
         self.log.rewind(room, &self.clocks);
         self.compare_room(room, self.clocks.now());

@@ -1,9 +1,10 @@
-//! Removes the texts of earlier edits that remain in the history after this node has deleted a line. `Rooms` polls the search.
+//! Removes the texts of earlier edits that remain in the history after this node has deleted a line. `Rooms`
+//! polls the search.
 //!
-//! A line lists the corrections that have edited it, and deleting the line replaces those corrections too. If the author was
-//! restored from a backup or has lost its history, its list may lack some: the **stray edits**. Only the author can sign their
-//! replacements. So a node searches its history after it has deleted a line or has fetched a correction of its own, and repeats
-//! the deletion for the stray edits that it finds.
+//! A line lists the corrections that have edited it, and deleting the line replaces those corrections too. If
+//! the author was restored from a backup or has lost its history, its list may lack some: the **stray
+//! edits**. Only the author can sign their replacements. So a node searches its history after it has deleted
+//! a line or has fetched a correction of its own, and repeats the deletion for the stray edits that it finds.
 
 use super::{
     Context, Requester,
@@ -82,7 +83,8 @@ impl StrayEdits {
             .map(|search| (search.room.clone(), Query::Page { before: search.before, is_chat: true }))
     }
 
-    /// Examines a message of this node. An edit is collected, and a deleted line gets a new deletion for its collected edits.
+    /// Examines a message of this node. An edit is collected, and a deleted line gets a new deletion for its
+    /// collected edits.
     fn on_message(&mut self, header: &Header, envelope: &Envelope) -> Option<()> {
         let search = self.search.as_mut()?;
         let links = header.decode_links()?;
@@ -115,7 +117,8 @@ impl StrayEdits {
         }
     }
 
-    /// Whether [`Self::poll`] has something to do. Fetched messages come first, since a deletion may be among them.
+    /// Whether [`Self::poll`] has something to do. Fetched messages come first, since a deletion may be among
+    /// them.
     pub(super) fn is_due(&self, sending: &Sending, recovery: &Recovery, shared: &Shared) -> bool {
         features::HAS_EDITING && self.has_work() && !sending.is_blocked(shared) && !recovery.has_received()
     }

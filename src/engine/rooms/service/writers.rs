@@ -1,6 +1,6 @@
-//! Finds the version that a new retained value has to exceed in order to replace the room's current value. `Sending` asks
-//! before it sends such a value. If this node has not yet fetched the room's values, it first asks some neighbours for the
-//! subject's version, which is an *inquiry*.
+//! Finds the version that a new retained value has to exceed in order to replace the room's current value.
+//! `Sending` asks before it sends such a value. If this node has not yet fetched the room's values, it first
+//! asks some neighbours for the subject's version, which is an *inquiry*.
 
 use std::{io, time::Instant};
 
@@ -76,7 +76,8 @@ impl Writers {
         self.rooms.get(room).is_none_or(|writer| writer.met.is_none())
     }
 
-    /// Updates [`Self::seen`] for a message. Returns whether the message has to wait for the neighbours' answers.
+    /// Updates [`Self::seen`] for a message. Returns whether the message has to wait for the neighbours'
+    /// answers.
     pub(super) fn awaits_version(&mut self, room: &Room, content: &Content, shared: &Shared) -> bool {
         let Some(data) = content.data().filter(|data| data.is_retained) else { return false };
         let subject = data.subject.hash();
@@ -123,8 +124,8 @@ impl Writers {
         self.inquiries.wait().await;
     }
 
-    /// Handles a neighbour's question or answer, if one has come. `waiting` is the room of the batch that is being sent.
-    /// Returns whether an answer has come, so that the batch is worth another try.
+    /// Handles a neighbour's question or answer, if one has come. `waiting` is the room of the batch that is
+    /// being sent. Returns whether an answer has come, so that the batch is worth another try.
     pub(super) fn take_step(&mut self, waiting: Option<&Room>, shared: &Shared) -> bool {
         match self.inquiries.step.get_mut().take() {
             Some(Step::Asked(caller, Question { room: topic, subject, proof }, stream)) => {

@@ -34,7 +34,8 @@ pub(super) struct Index {
     commands: BTreeMap<(u32, u64), u32>,
     /// The bytes of each retained value, by scope and subject. The history may have dropped some.
     values: BTreeMap<(u32, u64), u32>,
-    /// The scope, offset and subject of each retained value that this node sends. A later value may have replaced it.
+    /// The scope, offset and subject of each retained value that this node sends. A later value may have
+    /// replaced it.
     outgoing: BTreeSet<(u32, u64, u64)>,
     /// The number of entries in `values` and `outgoing` after they were last pruned.
     pruned: usize,
@@ -85,7 +86,8 @@ impl Index {
 
     /// Forgets the values that the history has dropped or replaced, whenever their number has doubled.
     ///
-    /// `offset_of` returns `None` for a subject without a retained value, and otherwise that value's offset if it has one.
+    /// `offset_of` returns `None` for a subject without a retained value, and otherwise that value's offset
+    /// if it has one.
     pub(super) fn prune(&mut self, offset_of: &dyn Fn(u64) -> Option<Option<u64>>) {
         if self.values.len() + self.outgoing.len() > 2 * self.pruned {
             self.values.retain(|(_, subject), _| offset_of(*subject).is_some());
@@ -104,7 +106,8 @@ impl Index {
         self.outgoing.insert((scope, offset, subject));
     }
 
-    /// Returns the offsets and subjects of a scope's outgoing values at some offsets, in the order of the log.
+    /// Returns the offsets and subjects of a scope's outgoing values at some offsets, in the order of the
+    /// log.
     pub(super) fn outgoing_values(
         &self,
         scope: u32,

@@ -97,7 +97,8 @@ impl Outbound {
             index.add_command(scope, offset, lines);
             let leaf_scope = (leaf::scope(subject) != leaf::ALL).then_some(scope);
             ledger.crossings.on_command(offset, leaf_scope, is_counted);
-            // An old retained value has taken no offset, and a leaf could not report that it has passed the value.
+            // An old retained value has taken no offset, and a leaf could not report that it has passed the
+            // value.
             ledger.counts.length = ledger.counts.length.max(offset + 1);
         };
         if lost > 0 {
@@ -157,7 +158,8 @@ impl Outbound {
             let mut found = lines_of(far, entry, shared);
             found.retain(|line| line.end > offset);
             if let Some(end) = self.end_of_late(far, entry, offsets.end, shared) {
-                // A hub's own late commands were never acknowledged, or the gap for its crash or restore stands for them.
+                // A hub's own late commands were never acknowledged, or the gap for its crash or restore
+                // stands for them.
                 let is_own = entry.author() == author_of(&shared.membership.local());
                 if !is_own && found.iter().any(BridgedLine::is_queued_command) {
                     lines.push_back(BridgedLine::gap(0, end));
@@ -207,7 +209,8 @@ impl Outbound {
         lines_of(far, entries.last()?, shared).pop()
     }
 
-    /// Adds the far end's retained values at the first of these offsets that has any. Returns the offset after them.
+    /// Adds the far end's retained values at the first of these offsets that has any. Returns the offset
+    /// after them.
     pub(super) fn read_retained(
         &self,
         far: &FarEnd,

@@ -1,8 +1,10 @@
-//! Confirms the lines of a node that is in a room only to send. Nobody can fetch lines from such a node after it has left, so
-//! its client waits until a *receiver* has them: a member that stays or reads. That wait is a *handover*.
+//! Confirms the lines of a node that is in a room only to send. Nobody can fetch lines from such a node after
+//! it has left, so its client waits until a *receiver* has them: a member that stays or reads. That wait is a
+//! *handover*.
 //!
-//! A receiver acknowledges lines as they arrive (`net/gossip/router/senders.rs`). Older versions, browsers and keepers do not,
-//! so the sender compares histories with them. A comparison also resends the lines that were lost with a connection.
+//! A receiver acknowledges lines as they arrive (`net/gossip/router/senders.rs`). Older versions, browsers
+//! and keepers do not, so the sender compares histories with them. A comparison also resends the lines that
+//! were lost with a connection.
 
 use std::{io::ErrorKind, time::Instant};
 
@@ -47,8 +49,8 @@ struct Candidate {
 }
 
 impl Confirmations {
-    /// After an exchange, repeats this node's acknowledgement, which may have been lost. If the peer sends no acknowledgements,
-    /// the result of the exchange stands in for them.
+    /// After an exchange, repeats this node's acknowledgement, which may have been lost. If the peer sends no
+    /// acknowledgements, the result of the exchange stands in for them.
     pub(crate) fn acknowledge_by_exchange(
         &mut self,
         ended: &Ended,
@@ -73,8 +75,8 @@ impl Confirmations {
                     continue;
                 }
                 Ok(()) => true,
-                // The peer has no history, or is too busy to compare. But it has read the request, which was sent after the
-                // lines.
+                // The peer has no history, or is too busy to compare. But it has read the request, which was
+                // sent after the lines.
                 Err(ErrorKind::Unsupported | ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset)
                     if state.members().is_neighbour(&peer) && !cx.mesh.has_own_unsent() =>
                 {

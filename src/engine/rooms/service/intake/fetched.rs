@@ -46,7 +46,8 @@ pub(crate) struct Received {
     pub(crate) ended: Ended,
     /// How many envelopes have been validated so far.
     done: usize,
-    /// The latest timestamp among the envelopes. If more numbered lines are to come, only numbered ones count.
+    /// The latest timestamp among the envelopes. If more numbered lines are to come, only numbered ones
+    /// count.
     pub(crate) latest: Timestamp,
     /// Whether any envelope was new to this node.
     pub(crate) has_news: bool,
@@ -168,7 +169,8 @@ impl Intake {
             match open_fetched(room, (id, data), reported.is_some(), shared, cx) {
                 Ok(Some(opened)) if opened.0.body.is_said() => opened,
                 Ok(_) => return Ok(false),
-                // An honest neighbour may not recognise weak keys, or may read messages that this node cannot.
+                // An honest neighbour may not recognise weak keys, or may read messages that this node
+                // cannot.
                 Err(OpenError::WeakKey | OpenError::Version(_) | OpenError::Unreadable) => {
                     self.note_unread(room, data, peer, reported.is_some(), shared);
                     return Ok(false);
@@ -226,7 +228,8 @@ impl Intake {
         if !self.unread.contains(room) {
             self.unread.push(room.clone());
         }
-        // A neighbour that compares by numbers does not repeat the message, since the checkpoint moves past it.
+        // A neighbour that compares by numbers does not repeat the message, since the checkpoint moves past
+        // it.
         if !is_by_numbers {
             remember_unwanted(room, data, peer, shared);
         }
@@ -264,7 +267,8 @@ fn open_fetched(
         cx.stats.stale = cx.stats.stale.wrapping_add(1);
         return Ok(None);
     }
-    // In a private room, a member could encrypt another member's envelope again and again, each time with a new ID.
+    // In a private room, a member could encrypt another member's envelope again and again, each time with a
+    // new ID.
     let is_twin = !was_here && privacy.is_confidential(room) && history.has_of(room, time, &author);
     if is_twin || !privacy.admitted(room, &author, admission.as_ref(), header.written(time)) {
         return Err(OpenError::Unreadable);

@@ -1,5 +1,6 @@
-//! Remembers this node's own status in one private room, so that `Membership` can tell when a new notice of the
-//! owners changes that status. A *hold* is a state in which writing is unsafe, such as a dispute between owners.
+//! Remembers this node's own status in one private room, so that `Membership` can tell when a new notice of
+//! the owners changes that status. A *hold* is a state in which writing is unsafe, such as a dispute between
+//! owners.
 
 use std::time::Instant;
 

@@ -1,10 +1,11 @@
 //! Tracks who is online in one room, and schedules this node's own announcements there.
 //!
-//! An *announcement* is the message by which a member says that it is online. A *neighbour* is a member to which
-//! this node is connected. A member has a *pulse* if both it and this node run with `--offline-after`.
+//! An *announcement* is the message by which a member says that it is online. A *neighbour* is a member to
+//! which this node is connected. A member has a *pulse* if both it and this node run with `--offline-after`.
 //!
-//! `Membership` feeds [`Presence`] with subscriptions, messages and lost connections, and reports the resulting
-//! changes. `rooms/members/suspicion.rs` decides when a silent member is gone. This module does no I/O.
+//! `Membership` feeds [`Presence`] with subscriptions, messages and lost connections, and reports the
+//! resulting changes. `rooms/members/suspicion.rs` decides when a silent member is gone. This module does no
+//! I/O.
 
 use std::time::{Duration, Instant};
 
@@ -105,9 +106,9 @@ impl Presence {
         } else {
             Neighbour::Known
         };
-        // A new member gets an announcement at once, since no other peer may be there to send one. A known member
-        // probably knows this node, and is answered only by chance. Answering each would take 38 announcements a
-        // second among 1,000 members (`warren-bench sim`).
+        // A new member gets an announcement at once, since no other peer may be there to send one. A known
+        // member probably knows this node, and is answered only by chance. Answering each would take 38
+        // announcements a second among 1,000 members (`warren-bench sim`).
         if neighbour == Neighbour::New && !was_full
             || neighbour != Neighbour::Spare && self.is_chosen_to_answer()
         {
@@ -128,8 +129,9 @@ impl Presence {
         change
     }
 
-    /// Records what a header reveals of its author: whether it runs 0.1 or 0.2 and, in an announcement, its clock
-    /// and its pulse. Those releases number no lines, and do not answer a [`MissingMark`]. `time` is this node's.
+    /// Records what a header reveals of its author: whether it runs 0.1 or 0.2 and, in an announcement, its
+    /// clock and its pulse. Those releases number no lines, and do not answer a [`MissingMark`]. `time` is
+    /// this node's.
     pub(crate) fn on_header(&mut self, envelope: &Envelope, header: &Header, time: Timestamp) {
         let author = &envelope.author;
         let is_numbered = header.place.run != 0;
@@ -168,8 +170,8 @@ impl Presence {
         self.members.expire(now)
     }
 
-    /// Records that this node has announced itself. Returns whether the node was cut off before, and so has to
-    /// ask who is there.
+    /// Records that this node has announced itself. Returns whether the node was cut off before, and so has
+    /// to ask who is there.
     pub(crate) fn on_announced(&mut self, now: Instant) -> bool {
         self.announcer.done(now);
         self.members.take_cut_off()
@@ -177,8 +179,8 @@ impl Presence {
 
     /// Schedules the announcement that answers a newcomer.
     ///
-    /// In a small room every member answers, and in a large room a few do. Members with a pulse have to know each
-    /// other, so all of them answer, one after the other.
+    /// In a small room every member answers, and in a large room a few do. Members with a pulse have to know
+    /// each other, so all of them answer, one after the other.
     pub(crate) fn answer_newcomer(&mut self, now: Instant) {
         let has_pulse = self.offline_after.is_some();
         let count = self.members.len();
@@ -283,8 +285,8 @@ impl Presence {
 
     /// Postpones the next announcement if this node has a pulse and all members have failed.
     ///
-    /// This node may then be the one that receives nothing. An announcement would make it seem online again, so
-    /// the next announcement waits until a member is heard.
+    /// This node may then be the one that receives nothing. An announcement would make it seem online again,
+    /// so the next announcement waits until a member is heard.
     pub(crate) fn on_failed_removed(&mut self, now: Instant) {
         if self.offline_after.is_some() && self.members.is_empty() {
             self.announcer.postpone(now);
@@ -311,8 +313,8 @@ impl Presence {
         self.members.take_doubted_neighbours()
     }
 
-    /// Sets the least time that members with a pulse get to answer. This node's own answers become rarer by the
-    /// factor by which that time exceeds `--offline-after`.
+    /// Sets the least time that members with a pulse get to answer. This node's own answers become rarer by
+    /// the factor by which that time exceeds `--offline-after`.
     pub(crate) fn set_patience(&mut self, patience: OfflineAfter) {
         let factor = patience.seconds() / self.offline_after.unwrap_or(patience).seconds();
         self.members.set_patience(patience);

@@ -1,8 +1,8 @@
 //! Subscribes to the gossip topic of one room, for `Membership`.
 //!
-//! The topic of a private room changes with the room's key. [`Subscription`] then keeps the former topic for a
-//! while, for the members that lack the new key. [`Codecs`] registers an *abridger* for each topic: a codec with
-//! which a connection leaves out the parts of a message that the other end knows.
+//! The topic of a private room changes with the room's key. [`Subscription`] then keeps the former topic for
+//! a while, for the members that lack the new key. [`Codecs`] registers an *abridger* for each topic: a codec
+//! with which a connection leaves out the parts of a message that the other end knows.
 
 use std::{sync::Arc, time::Instant};
 

@@ -1,8 +1,8 @@
 //! Chooses the time against which invitations to private rooms are checked, for `Membership`.
 //!
-//! A wrong clock must not lock out a guest. An invitation that a pairing has just delivered therefore counts as
-//! new whatever the clock shows, and an invitation that was refused as expired is tried again when the clock is
-//! corrected.
+//! A wrong clock must not lock out a guest. An invitation that a pairing has just delivered therefore counts
+//! as new whatever the clock shows, and an invitation that was refused as expired is tried again when the
+//! clock is corrected.
 
 use std::time::Instant;
 
@@ -25,8 +25,8 @@ pub(crate) struct Admissions {
     /// The guests of the latest pairings, which may include this node, and until when their invitations count
     /// as new.
     paired: Vec<(RoomId, PeerId, Instant)>,
-    /// Invitations from the configuration that have expired by this node's clock. Each joined room has at most
-    /// one.
+    /// Invitations from the configuration that have expired by this node's clock. Each joined room has at
+    /// most one.
     refused: Vec<(Room, Secret)>,
 }
 
@@ -41,16 +41,16 @@ impl Admissions {
         self.paired.push((room, guest, now + PAIRED_WAIT));
     }
 
-    /// Returns the time against which this node checks its own invitation. Just after a pairing that time is 0,
-    /// so that no invitation has expired.
+    /// Returns the time against which this node checks its own invitation. Just after a pairing that time is
+    /// 0, so that no invitation has expired.
     pub(crate) fn time_as_guest(&self, room: &RoomId, clocks: &Clocks) -> Timestamp {
         if self.is_paired(room, &self.local, clocks.now()) { Timestamp::default() } else { clocks.time() }
     }
 
     /// Returns the time against which a peer's invitation is checked. `proof` shows that invitation.
     ///
-    /// The time comes from the hybrid clock, which does not go back when the system clock loses its time. Just
-    /// after a pairing it is 0, unless the invitation makes the guest an owner.
+    /// The time comes from the hybrid clock, which does not go back when the system clock loses its time.
+    /// Just after a pairing it is 0, unless the invitation makes the guest an owner.
     pub(super) fn time_for_guest(
         &self,
         access: Option<&Access>,
@@ -74,7 +74,8 @@ impl Admissions {
         self.refused.push((room.clone(), secret.clone()));
     }
 
-    /// Takes the refused invitations that are valid at `time`, and forgets the ones that are no longer needed.
+    /// Takes the refused invitations that are valid at `time`, and forgets the ones that are no longer
+    /// needed.
     pub(super) fn take_valid(
         &mut self,
         time: Timestamp,

@@ -144,9 +144,9 @@ impl Membership {
             || self.joined.get(room).is_some_and(|state| state.own_status.has_recent_hold(clocks.now()))
     }
 
-    /// Acts on changes of this node's own status in a private room. The user is notified when a hold begins. If
-    /// the node has moved to another invitation, it announces itself at once, so that members know of the new
-    /// invitation before the old one expires.
+    /// Acts on changes of this node's own status in a private room. The user is notified when a hold begins.
+    /// If the node has moved to another invitation, it announces itself at once, so that members know of the
+    /// new invitation before the old one expires.
     pub(super) fn review_own_status(&mut self, room: &Room, now: Instant) {
         let Some(state) = self.joined.get_mut(room) else { return };
         let hold = self.privacy.keys.hold(room);

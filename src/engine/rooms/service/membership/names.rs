@@ -108,7 +108,8 @@ impl Names {
         if features::PRIVATE.is_built {
             if let Some(name) = privacy.roster_name(room, peer) {
                 let person = name.person();
-                // A contact of the same name is no impostor if the roster has it as a device of the same person.
+                // A contact of the same name is no impostor if the roster has it as a device of the same
+                // person.
                 let is_other_person = |contact| {
                     privacy.roster_name(room, &contact).is_none_or(|other| !other.is_of(person.as_str()))
                 };

@@ -1,5 +1,5 @@
-//! The methods of `Membership` that name and mute peers, for commands and frontends. `names.rs` decides which name
-//! is shown, and `Moderation` keeps the muted and the denied peers.
+//! The methods of `Membership` that name and mute peers, for commands and frontends. `names.rs` decides which
+//! name is shown, and `Moderation` keeps the muted and the denied peers.
 
 use libp2p::PeerId;
 
@@ -29,7 +29,8 @@ impl Membership {
         self.announce_soon(clocks.now());
     }
 
-    /// Records this node's nickname in a private room, where it may become a part of the device's roster name.
+    /// Records this node's nickname in a private room, where it may become a part of the device's roster
+    /// name.
     pub(crate) fn introduce_self(&mut self, room: &Room) {
         self.privacy.keys.on_heard(room, &self.local, self.names.nick());
     }
@@ -46,7 +47,8 @@ impl Membership {
         self.joined.values().find_map(|state| state.members().member(peer)?.nick.clone())
     }
 
-    /// Returns what the user calls a peer: its contact name, or else its name in a roster, or else its nickname.
+    /// Returns what the user calls a peer: its contact name, or else its name in a roster, or else its
+    /// nickname.
     #[inline]
     pub(crate) fn name_of(&self, peer: &PeerId) -> Option<Nick> {
         let listed = || Some(self.device_name(peer)?.whole().clone());
@@ -58,8 +60,8 @@ impl Membership {
         self.names.name_in_any_room(peer, nick, &self.joined, &self.privacy)
     }
 
-    /// Returns the name to show for a peer in a room. A muted peer gets none, since it could use its nickname as
-    /// a message.
+    /// Returns the name to show for a peer in a room. A muted peer gets none, since it could use its nickname
+    /// as a message.
     pub(crate) fn shown_name(&self, room: &Room, peer: &PeerId, nick: Option<Nick>) -> Option<Nick> {
         let nick = nick?;
         if self.moderation.is_muted(peer) {

@@ -1,6 +1,6 @@
-//! Serves the commands that change the *roster* of a private room, which is its list of devices and invitations.
-//! [`RosterEditor`] names and removes devices, revokes invitations, and regains a room by its recovery code. It
-//! checks each request, and has `PrivateRooms` sign the change.
+//! Serves the commands that change the *roster* of a private room, which is its list of devices and
+//! invitations. [`RosterEditor`] names and removes devices, revokes invitations, and regains a room by its
+//! recovery code. It checks each request, and has `PrivateRooms` sign the change.
 
 use libp2p::PeerId;
 
@@ -162,7 +162,8 @@ impl<'a> RosterEditor<'a> {
         Ok(roster)
     }
 
-    /// Makes this node an owner, and overrules all other owners. With `renews_code`, returns a new recovery code.
+    /// Makes this node an owner, and overrules all other owners. With `renews_code`, returns a new recovery
+    /// code.
     pub(crate) fn recover(
         &mut self,
         room: &Room,

@@ -172,8 +172,8 @@ impl Membership {
         self.privacy.keys.store().map(StateFile::written)
     }
 
-    /// Sends `result` to `requester` once the file `stored` is written, so that success means that the change is
-    /// stored.
+    /// Sends `result` to `requester` once the file `stored` is written, so that success means that the change
+    /// is stored.
     pub(crate) fn answer_when_stored(
         &mut self,
         stored: Stored,

@@ -9,7 +9,8 @@ use crate::{
     engine::rooms::{history::limits::RETAINED_SUBJECTS, limits, service::presentation::quote_within},
 };
 
-/// Messages from before the node joined, or from long ago, sorted by time. Only the latest are kept, since a person reads them.
+/// Messages from before the node joined, or from long ago, sorted by time. Only the latest are kept, since a
+/// person reads them.
 #[derive(Default)]
 pub(super) struct Backlog {
     messages: Vec<Message>,
@@ -57,10 +58,11 @@ impl Backlog {
         }
     }
 
-    /// Keeps the latest chat, the latest data, and retained values. Messages dated in the future get half as many bytes.
+    /// Keeps the latest chat, the latest data, and retained values. Messages dated in the future get half as
+    /// many bytes.
     fn cut(&mut self, now: Timestamp) {
-        // `left` has the byte budgets of past chat, future chat, past data and future data. `last` counts how many retained
-        // values may still stay beyond those budgets.
+        // `left` has the byte budgets of past chat, future chat, past data and future data. `last` counts how
+        // many retained values may still stay beyond those budgets.
         let max_bytes = limits::EARLIER_BYTES;
         let mut left = [max_bytes, max_bytes / 2, max_bytes, max_bytes / 2];
         let mut last = RETAINED_SUBJECTS;

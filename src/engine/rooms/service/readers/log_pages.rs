@@ -19,7 +19,8 @@ use crate::{
     },
 };
 
-/// Bytes of messages after which a page ends. The server has one page at a time, and a session's queue takes about as much.
+/// Bytes of messages after which a page ends. The server has one page at a time, and a session's queue takes
+/// about as much.
 const PAGE_BYTES: usize = 64 * 1024;
 
 /// Starts the query for the page that the server has asked for, if there is one.

@@ -263,8 +263,9 @@ fn read_page(feed: &mut Feed, queue: &mut Queue, mut page: Page, order: &Order, 
     Next::Later
 }
 
-/// Whether a resumed reader has to wait before a post, because earlier lines may still be fetched. A node that was stopped
-/// while it caught up has stored the lines after a hole, and may have appended them before the reader was back.
+/// Whether a resumed reader has to wait before a post, because earlier lines may still be fetched. A node
+/// that was stopped while it caught up has stored the lines after a hole, and may have appended them before
+/// the reader was back.
 fn awaits_earlier(feed: &Feed, post: &Post, shared: &Shared) -> bool {
     let Some(state) = shared.log.logged(&feed.room).filter(|state| !state.has_caught_up) else {
         return false;
@@ -289,7 +290,8 @@ fn awaits_earlier(feed: &Feed, post: &Post, shared: &Shared) -> bool {
     feed.missing(post) > 0 || leaves_run && is_asking
 }
 
-/// Moves a reader to the offset `end`, before which the history has nothing more. At the end of the log, reports the last gaps.
+/// Moves a reader to the offset `end`, before which the history has nothing more. At the end of the log,
+/// reports the last gaps.
 fn read_to(feed: &mut Feed, queue: &mut Queue, end: u64, order: &Order, shared: &Shared) {
     if feed.bookmark < Some(end) {
         skip_to(feed, queue, end, order, shared);
@@ -305,8 +307,8 @@ fn read_to(feed: &mut Feed, queue: &mut Queue, end: u64, order: &Order, shared: 
             if feed.is_paused {
                 return;
             }
-            // `skip_to` reports a crash at the run's `end_offset`. A late line moves that offset, so the crash is checked here
-            // too.
+            // `skip_to` reports a crash at the run's `end_offset`. A late line moves that offset, so the
+            // crash is checked here too.
             let is_cut = run.end == End::Unknown
                 && feed.cursor().position(run.id().0, run.id().1).is_some()
                 && feed.start_point().is_some_and(|start_point| run.end_offset > start_point.offset);

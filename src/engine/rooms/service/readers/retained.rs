@@ -1,5 +1,5 @@
-//! Gives a room's retained values to a reader or a client, a bounded part at a time so that the node is not blocked. A `Walk`
-//! records how far the recipient has come.
+//! Gives a room's retained values to a reader or a client, a bounded part at a time so that the node is not
+//! blocked. A `Walk` records how far the recipient has come.
 
 use crate::{
     base::model::{

@@ -55,8 +55,8 @@ impl Recovery {
     }
 }
 
-/// Queries the log for an errand, or answers it at once. If the room was left or the request is malformed, the errand is
-/// dropped, which ends its exchange.
+/// Queries the log for an errand, or answers it at once. If the room was left or the request is malformed,
+/// the errand is dropped, which ends its exchange.
 pub(crate) fn run_errand(errand: Errand, shared: &mut Shared) -> Option<()> {
     let room = &errand.room.clone();
     let now = shared.clocks.steady();
@@ -85,8 +85,8 @@ pub(crate) fn run_errand(errand: Errand, shared: &mut Shared) -> Option<()> {
     Some(())
 }
 
-/// Answers an errand. `found` is the result of its query, if it needed one. `end` is the ledger's checkpoint at the time of
-/// that query.
+/// Answers an errand. `found` is the result of its query, if it needed one. `end` is the ledger's checkpoint
+/// at the time of that query.
 pub(crate) fn supply(
     Errand { room, peer, need, answer }: Errand,
     found: Option<Found>,
@@ -119,7 +119,8 @@ pub(crate) fn supply(
             };
             supply.own.cost = shared.log.reach(&room).bytes;
             if !is_rest {
-                // A peer that compares by time would refuse messages from the far future, and be sent them at each exchange.
+                // A peer that compares by time would refuse messages from the far future, and be sent them at
+                // each exchange.
                 supply.own.leave_out_after(shared.clocks.hybrid().now().ahead(limits::CLOCK_AHEAD));
             }
             // The unnumbered lines at the start of a sweep do not show whether the sweep continues.
@@ -142,7 +143,8 @@ fn wants(room: &Room, peer: &PeerId, runs: &[u8], shared: &Shared) -> Option<Vec
         let needed = order.needed(&LineInfo::first(run.id.0, run.id.1, said));
         Interest { had: order.ledger.get(run.id).map(|run| &run.had), needed, since }
     });
-    // Lines of runs that the ledger may have forgotten are not requested, since they could be delivered twice.
+    // Lines of runs that the ledger may have forgotten are not requested, since they could be delivered
+    // twice.
     for want in &mut wants {
         let floor = order.ledger.floor(want.run, want.numbers.start);
         if floor > want.since {

@@ -1,5 +1,5 @@
-//! The methods by which other parts read the log and its limits. The answer to a `Query` is queued for `Rooms` to pass on:
-//! within the same step if it comes from memory, and later if it comes from the disk.
+//! The methods by which other parts read the log and its limits. The answer to a `Query` is queued for
+//! `Rooms` to pass on: within the same step if it comes from memory, and later if it comes from the disk.
 
 use std::time::Duration;
 
@@ -138,12 +138,14 @@ impl RoomLog {
 
     /// Whether a message has been stored for longer than the room's age limit.
     pub(crate) fn is_expired(&self, room: &Room, entry: &Entry, clocks: &Clocks) -> bool {
-        // Steady time stands still while the node is off, so a confirmed wall clock may show that the entry is older.
+        // Steady time stands still while the node is off, so a confirmed wall clock may show that the entry
+        // is older.
         let by_wall = clocks.date_by_age(entry.said, entry.shown_ms(), 0).at - entry.said.at;
         entry.arrived + by_wall < clocks.steady() - millis(self.age(room, entry.is_chat()))
     }
 
-    /// Whether a message has arrived before. The ledger knows numbered lines, and the history knows the other messages.
+    /// Whether a message has arrived before. The ledger knows numbered lines, and the history knows the other
+    /// messages.
     pub(crate) fn has_had(&self, room: &Room, message: &Unverified, id: &MessageId) -> bool {
         match (message.place_of_lines(), self.rooms.get(room)) {
             (Some(place), Some(state)) => state.order.ledger.has(author_of(&message.author()), place),
@@ -219,7 +221,8 @@ impl RoomLog {
         self.answers.pop_front()
     }
 
-    /// Queues the disk's answer to a query. `found` is `None` if the disk cannot be read, and the memory then answers instead.
+    /// Queues the disk's answer to a query. `found` is `None` if the disk cannot be read, and the memory then
+    /// answers instead.
     pub(super) fn on_disk_answer(
         &mut self,
         room: &Room,
@@ -262,7 +265,8 @@ impl RoomLog {
         }
     }
 
-    /// Completes the disk's answer with the messages that are only in memory, because writing to the disk has failed.
+    /// Completes the disk's answer with the messages that are only in memory, because writing to the disk has
+    /// failed.
     fn add_unstored(&self, room: &Room, query: &Query, mut found: Found, store: &Store) -> Found {
         let counts = store.archive.counts(room);
         let committed = store.archive.committed;

@@ -34,7 +34,8 @@ use crate::{
     },
 };
 
-/// The log's state of one joined room. Other parts read it, and reach its ordering stage only through [`RoomLog::in_order`].
+/// The log's state of one joined room. Other parts read it, and reach its ordering stage only through
+/// [`RoomLog::in_order`].
 pub(crate) struct LoggedRoom {
     pub(crate) order: Order,
     pub(crate) joined: Instant,
@@ -91,7 +92,8 @@ impl RoomLog {
         let mut order = Order::new(clocks.steady(), clocks.now());
         let now = clocks.now();
         order.listening.local = Some(self.local);
-        // Delete the history of a public room of the same name, so that it is not sent to the private room's members.
+        // Delete the history of a public room of the same name, so that it is not sent to the private room's
+        // members.
         if has_key && self.store().is_some_and(|store| store.has_public(room)) {
             self.forget(room, now);
         }
@@ -127,7 +129,8 @@ impl RoomLog {
             order.ledger.is_public = true;
         }
         let (first, first_ms) = *order.ledger.joined.get_or_insert((steady, ms));
-        // Only the wall clock has counted the time for which the node was off. It is ignored if it has gone back.
+        // Only the wall clock has counted the time for which the node was off. It is ignored if it has gone
+        // back.
         let by_wall = ms.checked_sub(first_ms).map(|since| steady - since.cast_signed());
         order.listening.start = first.min(by_wall.unwrap_or(first));
         order.listening.horizon = order.listening.horizon.min(first).min(by_wall.unwrap_or(-LONGEST));
@@ -165,8 +168,8 @@ impl RoomLog {
         }
     }
 
-    /// Registers a reader, so that the ordering stage waits for the lines that the reader would miss. Returns the reader's
-    /// start point, and whether neighbours have to be asked for older lines than before.
+    /// Registers a reader, so that the ordering stage waits for the lines that the reader would miss. Returns
+    /// the reader's start point, and whether neighbours have to be asked for older lines than before.
     pub(crate) fn add_reader(
         &mut self,
         room: &Room,

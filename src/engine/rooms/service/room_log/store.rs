@@ -59,7 +59,8 @@ pub(super) struct Store {
     pub(super) is_cut: bool,
     /// The ledgers of the rooms that the disk has, and that this node is not in.
     pub(super) parked: FlatMap<Room, Ledger>,
-    /// For each room that the node has not joined since its start: the messages without an offset, and those with large values.
+    /// For each room that the node has not joined since its start: the messages without an offset, and those
+    /// with large values.
     unopened: FlatMap<Room, [Vec<Entry>; 2]>,
     /// Joined rooms whose stored messages the readers have yet to get, each with the length of its log at the
     /// join. The flag is set if the database became available only after the join.
@@ -89,7 +90,8 @@ pub(super) enum Waiter {
 /// The stored data of a room that was just joined, as far as other parts need it.
 #[derive(Default)]
 pub(crate) struct Restored {
-    /// The offset from which clients that want all history get its messages, at the first join since the start.
+    /// The offset from which clients that want all history get its messages, at the first join since the
+    /// start.
     pub(crate) replay_from: Option<u64>,
     /// The messages with large values.
     pub(crate) large: Vec<Entry>,
@@ -158,7 +160,8 @@ impl Store {
         let StoredRoom { room, length, changes, .. } = stored;
         let mut ledger = Ledger::restore(Counts { length, changes }, &stored.state, stored.runs);
         ledger.disk_floors = stored.floors;
-        // A stored message without an offset may have arrived again meanwhile. Readers have then got the copy in memory.
+        // A stored message without an offset may have arrived again meanwhile. Readers have then got the copy
+        // in memory.
         let (arrived, waiting): (Vec<Entry>, Vec<Entry>) = stored
             .waiting
             .into_iter()
@@ -217,7 +220,8 @@ impl Store {
         }
     }
 
-    /// Brings an answer of the disk up to date: a replacement may have come after the query, or may not be written.
+    /// Brings an answer of the disk up to date: a replacement may have come after the query, or may not be
+    /// written.
     pub(super) fn update(&self, room: &Room, entries: &mut [Entry]) {
         for (_, version) in self.replacements.iter().filter(|(other, _)| other == room) {
             for entry in entries.iter_mut() {

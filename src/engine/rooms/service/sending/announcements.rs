@@ -91,7 +91,8 @@ impl Sending {
     /// Publishes the texts of `--publish` in the first room, once a member is there.
     pub(crate) fn publish_first(&mut self, room: &Room, shared: &mut Shared, cx: &mut Context<'_>) {
         let has_neighbour = shared.membership.receiving_neighbours(room) > 0;
-        // An unsure clock delays the texts only until the first announcement, which calls this function again.
+        // An unsure clock delays the texts only until the first announcement, which calls this function
+        // again.
         let is_ready = has_neighbour
             && !self.is_staging()
             && shared.membership.privacy().keys.is_confirmed(room)
@@ -150,7 +151,8 @@ impl Sending {
         }
     }
 
-    /// Posts the endings of this node's earlier runs to its own log, so that local readers learn which of its lines are lost.
+    /// Posts the endings of this node's earlier runs to its own log, so that local readers learn which of its
+    /// lines are lost.
     pub(crate) fn post_own_endings(&self, room: &Room, shared: &mut Shared) {
         let time = shared.clocks.time();
         let said = Dating {

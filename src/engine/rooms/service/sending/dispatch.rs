@@ -223,7 +223,8 @@ impl Sending {
         let tray = outbox.trays.get_mut(at).filter(|tray| tray.pause.is_none())?;
         let room = tray.to.room.clone();
         let first = tray.lines.iter().position(is_due)?;
-        // Without a member, a correction still takes effect here, and a program that listens here still gets its line.
+        // Without a member, a correction still takes effect here, and a program that listens here still gets
+        // its line.
         let is_wanted = !is_alone
             || tray.lines.last()?.client.is_some_and(|client| event_bus.has_other_program(client, &room));
         let at = if is_wanted {

@@ -37,13 +37,14 @@ enum Finding {
 }
 
 impl Sending {
-    /// Schedules an exchange with a random receiver for the tray at index `at`, if one is due. A tray has one room's outbox
-    /// lines.
+    /// Schedules an exchange with a random receiver for the tray at index `at`, if one is due. A tray has one
+    /// room's outbox lines.
     pub(super) fn ask_for_receipts(&mut self, at: usize, mesh: &Router, shared: &mut Shared) -> Option<()> {
         let (Outbox { trays, questions, .. }, now) = (self.outbox.get_mut()?, shared.clocks.now());
         let tray = trays.get_mut(at)?;
         tray.question.take_if(|due| *due <= now)?;
-        // The rate limit does not apply while further lines wait for these receipts, or a long paste fills the tray.
+        // The rate limit does not apply while further lines wait for these receipts, or a long paste fills
+        // the tray.
         let is_urgent = tray.pause.is_some() || tray.lines.len() > limits::LINES / 2;
         if !limits::QUESTIONS.admit(questions, now) && !is_urgent {
             tray.question = Some(now + limits::RETRY);
@@ -86,8 +87,8 @@ impl Sending {
         Some(())
     }
 
-    /// Works out from a finished exchange which outbox lines are delivered or lost. `has_served` is set if the
-    /// neighbour was sent all that it wants.
+    /// Works out from a finished exchange which outbox lines are delivered or lost. `has_served` is set if
+    /// the neighbour was sent all that it wants.
     pub(crate) fn note_exchanged(&mut self, ended: &Ended, has_served: bool, shared: &Shared) -> Option<()> {
         let outbox = self.outbox.get_mut()?;
         let room = &ended.room;
@@ -104,7 +105,8 @@ impl Sending {
             .joined()
             .get(room)
             .filter(|state| ended.sweep.is_some() && !state.is_sender(&ended.peer))?;
-        // A neighbour without a history refuses the exchange. But it has then read the request, which was sent after the line.
+        // A neighbour without a history refuses the exchange. But it has then read the request, which was
+        // sent after the line.
         let has_no_history = ended.result.as_ref().is_err_and(|e| e.kind() == ErrorKind::Unsupported)
             && state.members().is_neighbour(&ended.peer);
         let stays = ended.wants_last || terms.is_none_or(|terms| terms.is_keeper);

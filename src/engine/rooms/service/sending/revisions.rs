@@ -1,5 +1,5 @@
-//! Sends the user's replies, edits and deletions. A line that is still unsent is changed in the outbox. For any other line,
-//! this node publishes a *correction*, which carries the line's replacement.
+//! Sends the user's replies, edits and deletions. A line that is still unsent is changed in the outbox. For
+//! any other line, this node publishes a *correction*, which carries the line's replacement.
 
 use async_channel::Sender;
 
@@ -75,7 +75,8 @@ impl Sending {
             line.corrected = found.data.to_vec();
             return self.keep_line(&found.room, line, answer, shared, cx);
         }
-        // The correction is queued, so that the old text is removed from this node even if no member is online.
+        // The correction is queued, so that the old text is removed from this node even if no member is
+        // online.
         let mode = SendMode { is_queued: shared.check_queue(&found.room).is_ok(), ..SendMode::default() };
         let lines = vec![(Content::Action(words), Some(answer))];
         self.send_linked(room, (lines, draft), mode, (client, None), shared, cx);
@@ -90,7 +91,8 @@ impl Sending {
         if change.is_first_deletion() {
             shared.log.suspect_stray_edits(room, change.line.time_ms);
         }
-        // A keeper cannot unpack a correction. An exchange gives it the replacement, so that latecomers get that with the line.
+        // A keeper cannot unpack a correction. An exchange gives it the replacement, so that latecomers get
+        // that with the line.
         if shared.membership.has_keeper(room) {
             shared.compare_room(room, shared.clocks.now() + limits::HISTORY_PACE);
         }
@@ -175,7 +177,8 @@ impl Sending {
         Some(())
     }
 
-    /// Drops a line's unsigned correction from the outbox before a new one is added, since both would be the same revision.
+    /// Drops a line's unsigned correction from the outbox before a new one is added, since both would be the
+    /// same revision.
     fn drop_correction(&mut self, of: LineRef, shared: &Shared) -> Option<()> {
         let outbox = self.outbox.get_mut()?;
         let mut lines = outbox.trays.iter().flat_map(|tray| &tray.lines);

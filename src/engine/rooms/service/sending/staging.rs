@@ -58,7 +58,8 @@ pub(super) struct Staging {
     outcome: Option<Outcome>,
 }
 
-/// Envelopes that wait for their commit. They have the next numbers of the run, so no other line is sealed meanwhile.
+/// Envelopes that wait for their commit. They have the next numbers of the run, so no other line is sealed
+/// meanwhile.
 struct Staged {
     room: Room,
     envelopes: Vec<(Body, SealedMessage)>,
