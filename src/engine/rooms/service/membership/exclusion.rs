@@ -50,11 +50,11 @@ impl Exclusion {
                  another member, or use 'warren recover'"
             ),
             Exclusion::Held(Hold::Dispute) => format!(
-                "nothing is sent in '{room}', and its members have no rights here, since two owners claim the room and one \
+                "nothing is sent in '{room}', and its members have no permissions here, since two owners claim the room and one \
                  may be a thief; use 'warren recover' with the recovery code, or move to a new room"
             ),
             Exclusion::Held(Hold::CodeDispute) => format!(
-                "nothing is sent in '{room}', and its members have no rights here, since its recovery code was replaced \
+                "nothing is sent in '{room}', and its members have no permissions here, since its recovery code was replaced \
                  twice and one of the new codes may be a thief's; to end this dispute, join with a new invitation from an \
                  owner whom you trust, while that owner is online"
             ),
