@@ -1,5 +1,5 @@
-//! The methods of `Rooms` that the rest of the node calls for commands and queries. Each forwards to the part that owns the
-//! state.
+//! The methods of `Rooms` that the rest of the node calls for commands and queries. Each forwards to the part
+//! that owns the state.
 
 use async_channel::Sender;
 use libp2p::PeerId;
@@ -41,10 +41,10 @@ impl Rooms {
     }
 
     pub(crate) fn edit_rosters(&mut self) -> RosterEditor<'_> {
-        self.shared.membership.edit_rosters(&mut self.shared.clocks)
+        RosterEditor::new(&mut self.shared.membership, &mut self.shared.clocks)
     }
 
-    /// `None`: this build has no leaves.
+    /// Borrows what the link between a hub and a leaf needs. Returns `None` if this build has no leaves.
     pub(crate) fn bridge(&mut self) -> Option<Bridge<'_>> {
         Some(Bridge {
             shared: &mut self.shared,
@@ -65,41 +65,46 @@ impl Rooms {
         &mut self.shared.clocks
     }
 
+    /// Changes this node's nickname in all rooms.
     pub fn set_nick(&mut self, nick: Nick) {
         self.shared.membership.set_nick(nick, &self.shared.clocks);
     }
 
-    /// The roster of a private room. If the room has shut this node out, this is the last roster that the node could read.
+    /// Returns the roster of a private room. If the room has shut this node out, this is the last roster that
+    /// the node could read.
     pub(crate) fn roster(&self, room: &Room) -> Result<Roster, Refusal> {
         self.shared.membership.roster(room, &self.shared.clocks)
     }
 
-    /// The rosters of the private rooms that this node is in and can read.
+    /// Returns the rosters of the private rooms that this node is in and can read.
     pub(crate) fn rosters(&self) -> Vec<Roster> {
         self.shared.membership.rosters(&self.shared.clocks)
     }
 
-    /// Reports the standing faults of the joined rooms, and of the clock.
+    /// Reports the active faults of the joined rooms and of the clock.
     pub(crate) fn review_faults(&self, faults: &FaultList) {
         self.shared.membership.review_faults(&self.shared.clocks, faults);
     }
 
-    /// Enforces the ends of ephemeral invitations now, and not only at the next poll.
+    /// Removes the holders of expired ephemeral invitations now, and not only at the next poll.
     pub(crate) fn review_expiries(&mut self) {
         self.shared.membership.review_expiries(&self.shared.clocks);
     }
 
-    /// A pairing has just given a peer an invitation to a room of this node.
+    /// Records that a pairing has just given a peer an invitation to a room of this node.
     pub(crate) fn on_guest_paired(&mut self, room: &Room, guest: PeerId) {
-        self.shared.membership.on_guest_paired(room, guest, &self.shared.clocks);
+        if let Some(access) = self.membership().private().get(room) {
+            self.on_paired(*access.id(), guest);
+        }
     }
 
-    /// A pairing has just given `guest` an invitation.
+    /// Records that a pairing has just given `guest` an invitation. The guest may be this node.
     pub(crate) fn on_paired(&mut self, room: RoomId, guest: PeerId) {
-        self.shared.membership.on_paired(room, guest, &self.shared.clocks);
+        self.shared.membership.admissions_mut().on_paired(room, guest, self.shared.clocks.now());
     }
 
-    /// Applies new settings for whose messages this node accepts, and forgets the stored messages of denied authors.
+    /// Applies new settings for whose messages this node accepts, and forgets the stored messages of denied
+    /// authors.
     pub(crate) fn configure_authors(&mut self, settings: &Settings<'_>) {
         if features::MODERATION.is_built {
             self.shared.membership.configure_authors(settings, &self.shared.clocks);
@@ -107,7 +112,8 @@ impl Rooms {
         }
     }
 
-    /// Publishes several messages. If they share the answer channel in `client`, sending stops at the first refusal.
+    /// Publishes several messages. If they share the answer channel in `client`, sending stops at the first
+    /// refusal.
     pub(crate) fn send_lines(
         &mut self,
         room: Option<Room>,
@@ -120,24 +126,25 @@ impl Rooms {
         self.route(cx);
     }
 
-    /// Handles a request to reply to, edit or delete a line. A first call finds the line, and a second call sends the message.
+    /// Handles a request to reply to, edit or delete a line. A first call finds the line, and a second call
+    /// sends the message.
     pub(crate) fn revise(
         &mut self,
-        wish: LineWish,
+        request: LineWish,
         mode: SendMode,
         client: (u32, Sender<Result<Answer, Refusal>>),
         cx: &mut Context<'_>,
     ) {
-        self.sending.revise(wish, mode, client, &mut self.shared, cx);
+        self.sending.revise(request, mode, client, &mut self.shared, cx);
         self.route(cx);
     }
 
-    /// Whether a direct message has a recovery code or a part of one.
+    /// Whether a direct message has to be refused, because it contains a recovery code or a part of one.
     pub(crate) fn refuses_direct(&mut self, text: &str) -> bool {
         features::PRIVATE.is_built && self.sending.refuses_direct(text, &self.shared)
     }
 
-    /// Tells a room that the user is typing, unless this node has just done that.
+    /// Notifies a room that the user is typing, unless this node has just done that.
     pub(crate) fn send_typing(&mut self, room: Room, cx: &mut Context<'_>) -> Result<Answer, Refusal> {
         self.sending.send_typing(room, &mut self.shared, cx)
     }
@@ -157,7 +164,7 @@ impl Rooms {
         self.sending.list_outbox()
     }
 
-    /// Takes back a line that has not left: the one with this ID, or else the latest of a room.
+    /// Withdraws an unsent line from the outbox: the line with this ID, or else the latest line of a room.
     pub(crate) fn unsend(
         &mut self,
         room: Option<Room>,
@@ -167,7 +174,8 @@ impl Rooms {
         self.sending.unsend(room, id, answer, &self.shared);
     }
 
-    /// Fails with the reason if a message that no receiver takes would be lost at once.
+    /// Checks that this node can queue a message for members to fetch later. Fails with the reason if a
+    /// message that no member receives now would be lost.
     pub(crate) fn check_queue(&self, room: &Room) -> Result<(), &'static str> {
         self.shared.check_queue(room)
     }
@@ -187,12 +195,13 @@ impl Rooms {
         self.sending.set_card(card);
     }
 
-    /// The number of this node's next line in a room.
+    /// Returns the number that this node's next line in a room will get.
     pub(crate) fn lines_sent(&self, room: &Room) -> u32 {
         self.sending.place(room).number
     }
 
-    /// A client follows a room from now on.
+    /// Makes a client a reader of a room from `start` on. With `has_last`, the client first gets the retained
+    /// values.
     pub(crate) fn follow(
         &mut self,
         room: Option<Room>,
@@ -216,7 +225,8 @@ impl Rooms {
         self.route_answers();
     }
 
-    /// The next retained values and deletions of a walk. Without a walk, the subjects of all retained values.
+    /// Returns the next retained values and deletions of a walk. Without a walk, returns the subjects of all
+    /// retained values.
     pub(crate) fn list_retained(&mut self, room: Room, walk: Option<Walk>) -> Result<Retained, Refusal> {
         readers::list_retained(room, walk, &mut self.shared)
     }
@@ -258,7 +268,7 @@ impl Rooms {
         self.route_answers();
     }
 
-    /// The bytes of the retained values of some subjects.
+    /// Returns the payloads of the retained values of some subjects.
     pub(crate) fn payloads(&self, room: &Room, subjects: &[u64]) -> Vec<Vec<u8>> {
         listing::payloads(room, subjects, &self.shared)
     }
@@ -268,7 +278,7 @@ impl Rooms {
         listing::visit_authors(visit, &self.shared);
     }
 
-    /// The histories of the joined rooms, and of other rooms in which queued lines wait.
+    /// Returns the extent of the history of each joined room, and of other rooms in which queued lines wait.
     pub(crate) fn reaches(&self) -> Vec<(Room, Reach)> {
         let joined = self.membership().order();
         joined
@@ -285,30 +295,34 @@ impl Rooms {
         !has_all && self.log().history().is_on() || !self.membership().private().is_confirmed(room)
     }
 
+    /// Adapts the size of the history to the memory that the process uses.
     pub(crate) fn on_memory(&mut self, usage: &Usage) {
         self.shared.log.on_memory(usage);
     }
 
-    /// Whether a message is older than the room's age limit. The claim's ID is zero if only the body is known.
+    /// Whether a message is older than the room's age limit. The claim's ID is zero if only the body is
+    /// known.
     pub(crate) fn has_expired(&self, room: &Room, claim: &Claim) -> bool {
         self.clocks().steady() - claim.arrived > millis(self.log().age(room, claim.is_attachment))
     }
 
-    /// Whether a message is the last value of its subject.
+    /// Whether a message is the current retained value of its subject.
     pub(crate) fn is_current(&self, room: &Room, claim: &Claim) -> bool {
         self.log().history().is_last(room, claim.time, &claim.id)
     }
 
-    /// Notes the large values among the retained ones that were read from disk, for [`Self::take_references`].
+    /// Collects the large values among the retained values that were read from disk, for
+    /// [`Self::take_references`].
     pub(crate) fn note_retained(&mut self, room: &Room) {
         self.references.note_retained(room, &self.shared);
     }
 
+    /// Takes the references to large values that have entered the log since the last call.
     pub(crate) fn take_references(&mut self) -> Vec<Reference> {
         self.references.take_references()
     }
 
-    /// The lines that were edited or deleted since the last call.
+    /// Takes the lines that were edited or deleted since the last call.
     pub(crate) fn take_replaced(&mut self) -> Vec<(Room, Referrer)> {
         self.references.take_replaced()
     }

@@ -1,7 +1,9 @@
-//! Tells a waiting client whether the neighbours have got its lines.
+//! Answers a waiting client, such as `warren pub`, once the neighbours have got its lines or are known not
+//! to.
 //!
-//! Gossip drops the queue of a neighbour that stops reading. Such a neighbour is *lagging*: when it reads again, an exchange
-//! sends it the dropped lines, and the client's answer waits for the result.
+//! Gossip drops the queue of a neighbour that stops reading. Such a neighbour is *lagging*: when it reads
+//! again, an *exchange* of histories sends it the dropped lines, and the client's answer waits for the
+//! result.
 
 mod handover;
 
@@ -24,9 +26,11 @@ use crate::{
     },
 };
 
+/// The clients that wait for a confirmation, and the neighbours that delay it.
 #[derive(Default)]
 pub(super) struct Confirmations {
-    /// Confirmations in rooms where this node only sends. They move to `confirmations` once a receiver has their lines.
+    /// Confirmations in rooms where this node only sends. They move to `confirmations` once a receiver has
+    /// their lines.
     handovers: Vec<Handover>,
     confirmations: Vec<Confirmation>,
     /// The lagging neighbours, at most [`limits::LAGGING`] for each joined room.
@@ -46,7 +50,7 @@ struct Confirmation {
 struct Lagging {
     room: Room,
     peer: PeerId,
-    /// All dropped messages were said after this time.
+    /// A time before which no dropped message was written.
     from: Timestamp,
     state: State,
     /// When the neighbour last made progress.
@@ -55,15 +59,16 @@ struct Lagging {
     passed: u32,
 }
 
+/// How far a lagging neighbour has caught up.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
+    /// The neighbour does not read.
     Stalled,
     /// The neighbour reads again, but may lack lines of this node before this number.
     Behind(u32),
-    /// The neighbour has delivered or given up all those lines. Its latest gap ends at `gap_end`, which is 0 without a gap.
-    Passed {
-        gap_end: u32,
-    },
+    /// The neighbour has delivered or given up all those lines. Its latest gap ends at `gap_end`, which is 0
+    /// without a gap.
+    Passed { gap_end: u32 },
 }
 
 impl Confirmations {
@@ -82,7 +87,7 @@ impl Confirmations {
                 let first = place.number.saturating_sub(lines);
                 let give_up = shared.clocks.now() + DELIVERY;
                 let confirmation = Confirmation { room, first, answer, give_up };
-                if shared.membership.joined().sends_only(&confirmation.room) && !shared.membership.is_plain()
+                if shared.membership.visits().sends_only(&confirmation.room) && !shared.membership.is_plain()
                 {
                     let span = Span { first: place.before(lines), lines: place.number - first };
                     self.handovers.push(Handover::new(confirmation, span, shared.clocks.now()));
@@ -95,10 +100,10 @@ impl Confirmations {
         }
     }
 
-    /// gossipsub has dropped the queue of a peer.
+    /// Marks a peer as lagging in all rooms where it receives, because gossipsub has dropped its queue.
     pub(super) fn on_stalled(&mut self, peer: PeerId, shared: &Shared) {
         for (room, state) in shared.membership.joined().iter() {
-            if !state.members.is_neighbour(&peer) || state.senders.contains(&peer) {
+            if !state.members().is_neighbour(&peer) || state.is_sender(&peer) {
                 continue;
             }
             let open =
@@ -118,11 +123,11 @@ impl Confirmations {
         self.lagging.extract_if(.., |other| other.room == *room && other.peer == *peer).next()
     }
 
-    /// Updates a lagging neighbour after an exchange. A node with 0.2 reports no progress, so it has caught up when an exchange
-    /// had nothing to send to it.
+    /// Updates a lagging neighbour after an exchange. A node with 0.2 reports no progress, so it has caught
+    /// up when an exchange had nothing to send to it.
     pub(super) fn on_progress(&mut self, ended: &Ended, sending: &Sending, shared: &Shared) {
-        let is_meant = |other: &&mut Lagging| other.room == ended.room && other.peer == ended.peer;
-        let Some(lagging) = self.lagging.iter_mut().find(is_meant) else { return };
+        let is_match = |other: &&mut Lagging| other.room == ended.room && other.peer == ended.peer;
+        let Some(lagging) = self.lagging.iter_mut().find(is_match) else { return };
         let progress = ended.window.progress;
         let State::Behind(until) = lagging.state else { return };
         let passed =
@@ -151,7 +156,8 @@ impl Confirmations {
             if lagging.state == State::Stalled && !cx.mesh.is_peer_stalled(&peer) {
                 lagging.state = State::Behind(sending.place(room).number);
                 lagging.active = now;
-                // If no more lines follow, only an announcement shows the neighbour that the last ones are missing.
+                // If no more lines follow, only an announcement shows the neighbour that the last ones are
+                // missing.
                 if let Some(announcer) = shared.membership.announcer(room) {
                     announcer.answer(now, limits::ORDER_TICK);
                 }
@@ -171,14 +177,15 @@ impl Confirmations {
         }
     }
 
-    /// When [`Self::poll`] has something to do. Waiting clients need a timer, since no event tells that a send queue has
-    /// emptied.
+    /// Returns when [`Self::poll`] has something to do. Waiting clients need a timer, since no event reports
+    /// that a send queue has emptied.
     pub(super) fn next_timeout(&self, shared: &Shared) -> Option<Instant> {
         (!self.confirmations.is_empty() || !self.handovers.is_empty())
             .then_some(shared.clocks.now() + DELIVERY_LOOK)
     }
 
-    /// The answer for a waiting client, or `None` if it is too early to tell.
+    /// Returns the answer for a waiting client, or `None` if it is too early to know. `has_unsent` is set
+    /// while gossip still has messages of this node to send.
     fn verdict(
         &self,
         confirmation: &Confirmation,
@@ -193,14 +200,13 @@ impl Confirmations {
                 State::Behind(end) | State::Passed { gap_end: end } if end <= *first => continue,
                 State::Passed { .. } => "the history no longer had them; raise --keep-bytes",
                 _ if is_late || shared.clocks.now() >= lagging.active + limits::CONFIRM_PATIENCE => {
-                    // A member waits longer than this before it gives up the lines that this node has dropped.
-                    match shared.log.reach(room).whole_since_ms > Some(lagging.from.ms()) {
-                        true if lagging.state != State::Stalled => {
-                            "it is far behind, and the history no longer has all recent lines; raise --keep-bytes"
-                        }
-                        _ => {
-                            "it stands still or is far behind, and fetches them later if a member still has them"
-                        }
+                    // A member waits longer than this before it gives up the lines that this node has
+                    // dropped.
+                    let has_dropped = shared.log.reach(room).whole_since_ms > Some(lagging.from.ms());
+                    if has_dropped && lagging.state != State::Stalled {
+                        "it is far behind, and the history no longer has all recent lines; raise --keep-bytes"
+                    } else {
+                        "it stands still or is far behind, and fetches them later if a member still has them"
                     }
                 }
                 _ => return None,
@@ -209,7 +215,9 @@ impl Confirmations {
             let nick = shared.membership.nick_of(&lagging.peer);
             let name = nick.as_ref().map_or("a member", |nick| nick.as_str());
             let sentence = format!("some lines have not reached {name} ({peer}): {why}");
-            verdict = verdict.map(|_| Err(Refusal::Undelivered(sentence)));
+            if verdict.is_some() {
+                verdict = Some(Err(Refusal::Undelivered(sentence)));
+            }
         }
         verdict
     }

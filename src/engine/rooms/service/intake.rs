@@ -1,5 +1,9 @@
-//! Decides which received messages are valid and new, and gives those to the log. `Rooms` calls this file for messages from
-//! gossip, and `intake/fetched.rs` for messages from a neighbour's history.
+//! Decides which received messages are valid and new, and gives those messages to the log. `Rooms` calls this
+//! file for messages from gossip, and `intake/fetched.rs` for messages from a neighbour's history.
+//!
+//! An *envelope* is a signed message as it travels, and a *post* is a validated envelope. A message is
+//! *stale* if its timestamp cannot rule out a replay. Its author is then asked for an *echo*, the answer to a
+//! challenge.
 
 mod fetched;
 
@@ -28,12 +32,14 @@ use crate::{
     net::gossip::RawMessage,
 };
 
+/// The filters against replayed and repeated messages.
 #[derive(Default)]
 pub(super) struct Intake {
     replay: Replay,
-    /// Messages of plain rooms that were shown.
+    /// The messages of plain rooms that were already shown.
     plain_seen: Seen,
-    /// The rooms in which a fetched message was unreadable. Their histories are compared again after the next notice.
+    /// The rooms in which a fetched message was unreadable. Their histories are compared again after the
+    /// owners' next notice, which may bring the key.
     unread: Vec<Room>,
 }
 
@@ -48,20 +54,20 @@ struct Delivery {
 }
 
 impl Intake {
-    /// Validates the next message that gossipsub has received. Returns whether there was one.
-    /// An envelope goes on to [`Self::validate`].
+    /// Validates the next message that gossipsub has received, and reports the result to gossipsub. Returns
+    /// whether there was a message.
     pub(super) fn take_gossip(&mut self, shared: &mut Shared, cx: &mut Context<'_>) -> bool {
         let Some(received) = cx.mesh.next_received() else { return false };
         let Some((room, source)) = shared.membership.joined().source_of(received.topic) else { return true };
         let from = received.from;
         let raw = received.message.raw();
         let id = *received.message.id();
-        let result = match shared.membership.is_plain() {
-            true => self.validate_plain(&room, &raw, &id, shared, cx),
-            false if shared.membership.privacy().is_kept(&room) => {
-                validate_kept(&room, raw.data, (id, source), cx.stats, shared)
-            }
-            false => self.validate(&room, raw.data, Delivery { from, id, source }, shared, cx),
+        let result = if shared.membership.is_plain() {
+            self.validate_plain(&room, &raw, &id, shared, cx)
+        } else if shared.membership.privacy().is_kept(&room) {
+            validate_kept(&room, raw.data, (id, source), cx.stats, shared)
+        } else {
+            self.validate(&room, raw.data, Delivery { from, id, source }, shared, cx)
         };
         match result {
             Ok(author) => {
@@ -70,12 +76,14 @@ impl Intake {
             }
             Err(validation) => {
                 cx.metrics.validated(&room, validation);
-                // Only an invalid message counts against the peer. Any other may be acceptable to other nodes.
+                // Only an invalid message counts against the peer. Other nodes may accept a message that
+                // failed for another reason.
                 if validation == Validation::Invalid {
                     logs::debug!("{from} forwarded an invalid message");
                     cx.mesh.reject(&received, shared.clocks.now());
                 } else if validation == Validation::Known && cx.mesh.take_overtaken(&id) {
-                    // An exchange has brought the message first, so gossip has yet to forward it.
+                    // A comparison of histories has brought the message first, so gossip has yet to forward
+                    // it.
                     let read = shared.membership.privacy().read(&room, raw.data, source);
                     let author = read.ok().map(|(message, _)| message.author());
                     cx.mesh.accept(received, author.as_ref(), shared.clocks.now());
@@ -85,7 +93,8 @@ impl Intake {
         true
     }
 
-    /// Validates an envelope, and returns its author. A valid and new envelope goes on to [`accept_within_rate`].
+    /// Validates an envelope, and returns its author. A valid and new envelope goes on to
+    /// [`accept_within_rate`].
     fn validate(
         &mut self,
         room: &Room,
@@ -94,7 +103,8 @@ impl Intake {
         shared: &mut Shared,
         cx: &mut Context<'_>,
     ) -> Result<Option<PeerId>, Validation> {
-        // A copy that arrives late, when gossipsub has forgotten the first one, is not worth a check of the signature.
+        // A copy that arrives late, when gossipsub has forgotten the first one, is not worth a check of the
+        // signature.
         let is_known = |message: &Unverified| {
             self.replay.has(&message.author(), message.time())
                 || shared.log.has_had(room, message, &delivery.id)
@@ -149,7 +159,8 @@ impl Intake {
                 }
                 Freshness::Duplicate => (&mut cx.stats.duplicate, Validation::Known),
                 Freshness::Stale => {
-                    // A stale line may be genuine. An exchange then fetches it by its number, which is safe against replays.
+                    // A stale line may be genuine. An exchange then fetches it by its number, which is safe
+                    // against replays.
                     if place.run != 0 && envelope.body.is_said() {
                         shared.exchanges.request(
                             room,
@@ -164,8 +175,8 @@ impl Intake {
         Err(validation)
     }
 
-    /// Checks that a message with a valid signature is no replay, and advances the hybrid clock. `from` is the address of the
-    /// peer that delivered the message. `is_live` says that this peer is the author.
+    /// Checks that a message with a valid signature is no replay, and advances the hybrid clock. `from` is
+    /// the address of the peer that delivered the message. `is_live` is set if that peer is the author.
     fn check_time(
         &mut self,
         envelope: &Envelope,
@@ -195,33 +206,42 @@ impl Intake {
         let Envelope { author, room, time, .. } = envelope;
         let mut freshness = self.replay.check(*author, *time, arrival);
         if freshness == Freshness::Stale
-            && shared.membership.echoes().is_answer(author, &header.echoes, shared.clocks.now())
+            && shared.echoes.is_answer(author, &header.echoes, shared.clocks.now())
         {
             freshness = self.replay.restart(*author, *time, arrival);
         }
-        // A request for an echo is answered even in a stale message, since two members may each find the other stale.
-        if shared.membership.echoes_mut().on_tokens(room, &local, &header.echoes, id, shared.clocks.now())
+        // A request for an echo is answered even in a stale message, since two members may each find the
+        // other stale.
+        if shared.echoes.on_tokens(room, &local, &header.echoes, id, shared.clocks.now())
             && let Some(announcer) = shared.membership.announcer(room)
         {
             announcer.hurry(shared.clocks.now(), limits::MISSING_ANSWER);
         }
         match freshness {
             Freshness::Fresh => {
-                shared.membership.echoes_mut().settle(room, author);
+                shared.echoes.settle(room, author);
                 shared.clocks.hybrid_mut().follow(envelope.time);
-                // The clock was far behind, and peers took this node's announcement for old: repeat it.
+                // The clock was far behind, so peers took this node's announcement for an old one. Repeat it.
                 if shared.clocks.hybrid().now().back(limits::STALE_AFTER) > before {
                     shared.membership.announce_soon(shared.clocks.now());
                 }
             }
-            // Either clock may be wrong. An announcement asks the author for an echo, and gives it the time if it has none.
-            Freshness::Stale => shared.membership.ask_for_echo(room, author, shared.clocks.now()),
+            Freshness::Stale => {
+                // Either clock may be wrong. An announcement asks the author for an echo, and gives it the
+                // time if it has none. The announcement is not hurried, since two members may each find the
+                // other stale for long.
+                shared.echoes.ask(room, author, shared.clocks.now());
+                if let Some(presence) = shared.membership.presence_mut(room) {
+                    presence.answer_by_chance(shared.clocks.now());
+                }
+            }
             Freshness::Duplicate => {}
         }
         freshness
     }
 
-    /// Validates a message of a plain room. Returns its author, if it has one.
+    /// Validates a message of a plain room, which is bare text instead of an envelope. Returns its author, if
+    /// it has one.
     fn validate_plain(
         &mut self,
         room: &Room,
@@ -239,7 +259,7 @@ impl Intake {
             }
             Ok((author, number)) => match std::str::from_utf8(raw.data) {
                 Ok(text) if self.plain_seen.insert(author, number) => {
-                    if !shared.membership.take_rate(&author, 1, &shared.clocks) {
+                    if !shared.membership.moderation_mut().take_rate(&author, 1, shared.clocks.now()) {
                         stats.ignored = stats.ignored.wrapping_add(1);
                         return Err(Validation::Ignored);
                     }
@@ -264,7 +284,7 @@ impl Intake {
         Err(validation)
     }
 
-    /// Whether gossip has brought the message of an author with a timestamp.
+    /// Whether gossip has already delivered the message with this author and timestamp.
     pub(super) fn has_seen(&self, author: &PeerId, time: Timestamp) -> bool {
         self.replay.has(author, time)
     }
@@ -280,9 +300,10 @@ fn accept_within_rate(
     cx: &mut Context<'_>,
 ) -> Result<(), Validation> {
     let room = &envelope.room.clone();
-    // Even above its rate, an author can take back a line.
+    // Even above its rate, an author can edit or delete a line.
     accept_replacements(room, header, shared, cx);
-    if !shared.membership.take_rate(&envelope.author, envelope.body.lines(), &shared.clocks) {
+    let moderation = shared.membership.moderation_mut();
+    if !moderation.take_rate(&envelope.author, envelope.body.lines(), shared.clocks.now()) {
         shared.ignore(shared.clocks.live_post(envelope, header, id, Origin::Gossip), room, cx);
         return Err(Validation::Ignored);
     }
@@ -290,8 +311,8 @@ fn accept_within_rate(
     Ok(())
 }
 
-/// Stores a new envelope, and gives its post to [`RoomLog::push`](super::RoomLog::push).
-/// `from`: the address of the peer that delivered the envelope.
+/// Stores a new envelope, and gives its post to [`RoomLog::push`](super::RoomLog::push). `from` is the
+/// address of the peer that delivered the envelope.
 fn accept_live(
     envelope: Envelope,
     header: &Header,
@@ -302,10 +323,14 @@ fn accept_live(
 ) {
     let room = &envelope.room.clone();
     let place = header.place;
-    // A new run shows that the member has restarted, perhaps without seeming to leave. It has to learn the names again.
+    // A new run of line numbers shows that the member has restarted, perhaps without seeming to leave. The
+    // member has to learn the others' names again.
     let run = shared.log.logged(room).map(|state| state.order.progress(&envelope.author).next.run);
-    if matches!(envelope.body, Body::Here(..)) && run.is_some_and(|run| run != 0 && run != place.run) {
-        shared.membership.answer_newcomer(room, shared.clocks.now());
+    if matches!(envelope.body, Body::Here(..))
+        && run.is_some_and(|run| run != 0 && run != place.run)
+        && let Some(presence) = shared.membership.presence_mut(room)
+    {
+        presence.answer_newcomer(shared.clocks.now());
     }
     if !shared.membership.on_envelope(&envelope, header, from, &shared.clocks, cx) {
         return;
@@ -322,7 +347,8 @@ fn accept_live(
     shared.acknowledge(room, &author, cx.mesh);
 }
 
-/// Validates a message as a keeper, which cannot decrypt it: a member must have made the message, and it must be new.
+/// Validates a message as a keeper, which cannot decrypt it: a member must have made the message, and it must
+/// be new.
 fn validate_kept(
     room: &Room,
     data: &[u8],
@@ -350,7 +376,7 @@ fn validate_kept(
     Ok(None)
 }
 
-/// Counts a message that cannot be read.
+/// Counts a message that cannot be read, and returns the result for gossipsub.
 fn reject(error: &OpenError, stats: &mut Stats) -> Validation {
     let (counter, validation) = match error {
         OpenError::Oversized(_) => (&mut stats.oversized, Validation::Invalid),

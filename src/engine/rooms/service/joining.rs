@@ -1,4 +1,8 @@
-//! The methods of `Rooms` that join, visit, found and leave a room. They set up and clear the room's state in every part.
+//! The methods of `Rooms` that join, visit, found and leave a room. They set up and clear the room's state in
+//! every part.
+//!
+//! A node *stays* in a room that the user has joined, and *visits* a room for as long as a client is
+//! connected. A private room is *closed* while this node cannot read it.
 
 use super::{Context, Rooms, readers::rejoin_readers, shared::Shared};
 use crate::{
@@ -13,23 +17,26 @@ use crate::{
 };
 
 impl Rooms {
-    /// The number of this node's messages for a room that no other member has.
+    /// Returns the number of this node's messages for a room that no other member has.
     pub(crate) fn only_copies(&self, room: &Room) -> u64 {
         self.shared.log.reach(room).queued + self.sending.unsigned_lines(room) as u64
     }
 
+    /// Joins a room in order to stay there. A visit to the room becomes a stay.
     pub(crate) fn join_room(&mut self, room: Room, cx: &mut Context<'_>) -> Result<(), Refusal> {
-        self.shared.membership.stay(&room);
-        match self.shared.membership.joined().contains_key(&room) {
-            true => _ = self.shared.want_history(&room),
-            false => self.enter(&room, false, cx)?,
+        self.shared.membership.visits_mut().clear(&room);
+        if self.shared.membership.joined().contains_key(&room) {
+            self.shared.want_history(&room);
+        } else {
+            self.enter(&room, false, cx)?;
         }
         let Shared { membership, log, clocks, .. } = &mut self.shared;
         log.listen_since_first_stay(&room, membership.is_private(&room), clocks);
         Ok(())
     }
 
-    /// Joins a room for as long as a client is connected. `sends_only`: the client reads nothing there.
+    /// Joins a room for as long as a client is connected. `sends_only` is set if the client reads nothing
+    /// there.
     pub(crate) fn visit_room(
         &mut self,
         room: Room,
@@ -42,24 +49,25 @@ impl Rooms {
             self.enter(&room, false, cx)?;
             self.shared.log.forgo_history(&room);
         }
-        if !is_joined || self.shared.membership.joined().is_visited(&room) {
-            self.shared.membership.add_visit(room, client, sends_only);
+        if !is_joined || self.shared.membership.is_visited(&room) {
+            self.shared.membership.visits_mut().add(room, client, sends_only);
         }
         Ok(())
     }
 
-    /// Keeps a configured room that cannot be joined in the list, as a closed room. Otherwise lines that are typed for it would
-    /// go to the next room.
+    /// Keeps a configured room that cannot be joined in the list, as a closed room. Otherwise lines that are
+    /// typed for it would go to the next room.
     pub(crate) fn hold(&mut self, room: &Room, why: Refusal, cx: &mut Context<'_>) -> Result<(), Refusal> {
         self.shared.membership.report_refusal(why);
-        match self.shared.membership.joined().contains_key(room) || self.shared.membership.is_founded(room) {
-            true => self.join_room(room.clone(), cx),
-            false => self.enter(room, true, cx),
+        if self.shared.membership.joined().contains_key(room) || self.shared.membership.is_founded(room) {
+            self.join_room(room.clone(), cx)
+        } else {
+            self.enter(room, true, cx)
         }
     }
 
-    /// Joins a private room for which this node has just got a key or an invitation. `was_keyless`: the node had neither
-    /// before, and may have the room in its list as a closed one.
+    /// Joins a private room for which this node has just got a key or an invitation. `was_keyless` is set if
+    /// the node had neither before, and so may have the room in its list as a closed one.
     fn join_private(&mut self, room: &Room, was_keyless: bool, cx: &mut Context<'_>) -> Result<(), Refusal> {
         self.shared.membership.privacy_mut().note_private(room);
         let order = self.shared.membership.order().to_vec();
@@ -72,7 +80,8 @@ impl Rooms {
         Ok(())
     }
 
-    /// Enters a room that this node is not in, if that is allowed. With `is_closed`, the room is listed but not subscribed to.
+    /// Enters a room that this node is not in, if that is allowed. With `is_closed`, the room is listed but
+    /// not subscribed to.
     fn enter(&mut self, room: &Room, is_closed: bool, cx: &mut Context<'_>) -> Result<(), Refusal> {
         let Shared { membership, log, clocks, .. } = &mut self.shared;
         let is_private = membership.enter(room, is_closed, clocks, cx)?;
@@ -85,8 +94,8 @@ impl Rooms {
         Ok(())
     }
 
-    /// Takes the files that could not be read at the start, and can be now. Returns the rooms that were left for that, which
-    /// the node has to join again.
+    /// Loads the files that could not be read at the start, but can be now. Returns the rooms that were left
+    /// in order to load their keys, which the node has to join again.
     pub(crate) fn take_returned(&mut self, cx: &mut Context<'_>) -> Vec<Room> {
         self.sending.take_returned();
         let membership = &mut self.shared.membership;
@@ -98,35 +107,42 @@ impl Rooms {
             membership.order().iter().filter(|room| membership.is_private(room)).cloned().collect();
         left.retain(|room| self.part(room, cx).is_ok());
         let privacy = self.shared.membership.privacy_mut();
-
-        Vec::from_iter(privacy.keys.names().cloned()).iter().for_each(|room| privacy.note_private(room));
+        let names: Vec<Room> = privacy.keys.names().cloned().collect();
+        for room in &names {
+            privacy.note_private(room);
+        }
         left
     }
 
     /// Leaves the rooms that only this client visited.
     pub fn end_visits(&mut self, client: u32, cx: &mut Context<'_>) {
-        while let Some(room) = self.shared.membership.end_visit(client) {
-            if !self.shared.membership.joined().is_visited(&room) {
+        while let Some(room) = self.shared.membership.visits_mut().end_one(client) {
+            if !self.shared.membership.is_visited(&room) {
                 // The room may have been left already.
                 let _ = self.part(&room, cx);
             }
         }
     }
 
-    /// Leaves a room. A closed private room is forgotten at once. Any other private room that this node does not own is
-    /// forgotten when the user leaves it a second time.
+    /// Leaves a room. A closed private room is forgotten at once. Any other private room that this node does
+    /// not own is forgotten when the user leaves it a second time.
     pub(crate) fn leave_room(&mut self, room: &Room, cx: &mut Context<'_>) -> Result<(), Refusal> {
         let had_lines = self.sending.drop_lines(room, &self.shared);
-        let left = self.part(room, cx);
-        let left =
-            if self.shared.membership.privacy_mut().forget(room, left.is_ok()) { Ok(()) } else { left };
+        let mut result = self.part(room, cx);
+        let is_forgotten = self.shared.membership.privacy_mut().forget(room, result.is_ok());
+        if is_forgotten {
+            result = Ok(());
+        }
         self.shared.membership.show_rooms();
-        let left = left.inspect(|()| self.shared.log.forget(room, self.shared.clocks.now()));
-        // Only an answer of success names the lines that were dropped.
-        if had_lines { Ok(()) } else { left }
+        if result.is_ok() {
+            self.shared.log.forget(room, self.shared.clocks.now());
+        }
+        // Only a successful answer reports the lines that were dropped.
+        if had_lines { Ok(()) } else { result }
     }
 
-    /// Leaves a room, but keeps its keys. The history on disk is kept too, unless the node has only visited the room.
+    /// Leaves a room, but keeps its keys. The history on disk is kept too, unless the node has only visited
+    /// the room.
     pub(crate) fn part(&mut self, room: &Room, cx: &mut Context<'_>) -> Result<(), Refusal> {
         if !self.shared.membership.joined().contains_key(room) {
             return Err(Refusal::NotInRoom(room.clone()));
@@ -152,6 +168,7 @@ impl Rooms {
         }
     }
 
+    /// Ends this node's run in a room, and gives the readers the posts that the ordering stage still holds.
     fn say_goodbye(&mut self, room: &Room, cx: &mut Context<'_>) {
         self.sending.end_run(room, &mut self.shared, cx);
         self.shared.log.end_order(room, &self.shared.clocks);
@@ -160,7 +177,8 @@ impl Rooms {
 
     /// Joins the private room of an invitation.
     ///
-    /// Returns the room's local name, which differs from `name` if this node already knows the room under another.
+    /// Returns the room's local name, which differs from `name` if this node already knows the room under
+    /// another.
     pub(crate) fn accept_secret(
         &mut self,
         name: &Room,
@@ -172,12 +190,13 @@ impl Rooms {
         }
         self.shared.membership.check_private(name)?;
         let was_keyless = self.shared.membership.is_keyless(name);
-        let time = self.shared.membership.time_as_guest(&secret.room, &self.shared.clocks);
+        let time = self.shared.membership.admissions_mut().time_as_guest(&secret.room, &self.shared.clocks);
         let here = self.shared.membership.privacy_mut().keys.redeem(name, secret, time)?;
         self.join_private(&here, was_keyless && here == *name, cx)?;
         Ok(here)
     }
 
+    /// Accepts the invitations that were refused as expired, if the clock has been corrected since.
     pub(super) fn retry_invitations(&mut self, cx: &mut Context<'_>) {
         if !features::PRIVATE.is_built {
             return;
@@ -189,8 +208,9 @@ impl Rooms {
         }
     }
 
-    /// Makes an invitation and returns its secret, or `None` for a public room. With a `role`, a new room is founded as
-    /// private. The invitation has the given `terms`, and is optionally for a named person or device.
+    /// Makes an invitation and returns its secret, or `None` for a public room. With a `role`, a new room is
+    /// founded as private. The invitation has the given `terms`, and is optionally for a named person or
+    /// device.
     pub(crate) fn invite_as(
         &mut self,
         name: &Room,
@@ -203,17 +223,19 @@ impl Rooms {
             return Err(Refusal::NotOwner(name.clone()));
         }
         if role.is_none() && !self.shared.membership.is_founded(name) {
-            return match guest {
-                _ if self.shared.membership.is_keyless(name) => {
-                    Err(self.shared.membership.privacy().why_closed(name))
-                }
-                None if !terms.are_chosen() => Ok(None),
-                _ => Err(Refusal::NotPrivate(name.clone())),
-            };
+            if self.shared.membership.is_keyless(name) {
+                return Err(self.shared.membership.privacy().why_closed(name));
+            }
+            if guest.is_some() || terms.are_chosen() {
+                return Err(Refusal::NotPrivate(name.clone()));
+            }
+            return Ok(None);
         }
         self.found(name, cx)?;
+        if let Some(guest) = guest {
+            self.edit_rosters().check_name(name, guest, None)?;
+        }
         let Shared { membership, clocks, .. } = &mut self.shared;
-        guest.map_or(Ok(()), |guest| membership.check_name(name, guest, None))?;
         membership.introduce_self(name);
         let role = role.unwrap_or(Role::Member);
         membership.privacy_mut().keys.invite_on(name, role, guest, terms, clocks.tick()).map(Some)
@@ -222,7 +244,8 @@ impl Rooms {
     /// Joins a private room, and founds it first if this node has none of that name.
     pub(crate) fn found(&mut self, name: &Room, cx: &mut Context<'_>) -> Result<(), Refusal> {
         let was_keyless = self.shared.membership.is_keyless(name);
-        // This node has lost the key of a private room. Founding it again would make a different room, without the members.
+        // This node has lost the key of a private room. Founding it again would make a different room,
+        // without the members.
         if was_keyless && self.shared.membership.privacy().is_known(name) {
             return Err(self.shared.membership.privacy().why_closed(name));
         }

@@ -1,13 +1,13 @@
-//! Answers a client's request for a page of a room's history. A program asks for the next page by the time of its oldest
-//! message, so a page may exceed its limit in order not to end within a millisecond.
+//! Answers a client's request for a page of a room's history. A program asks for the next page by the time of
+//! its oldest message, so a page may exceed its limit in order not to end within a millisecond.
 
 use async_channel::Sender;
 use libp2p::PeerId;
 
 use super::{
-    Asker,
+    Requester,
     presentation::{lines_of, quote_within},
-    privacy::recall_post,
+    privacy::decode_post,
     shared::Shared,
 };
 use crate::{
@@ -28,15 +28,17 @@ use crate::{
 pub(crate) struct Listing {
     wanted: Earlier,
     has_attachments: bool,
+    /// The number of lines that the client has asked for.
     limit: usize,
     /// The hard bound on the lines of the page: `limit` plus the allowed surplus.
-    most: usize,
-    /// The key of the entry before which the next query goes on.
+    max_lines: usize,
+    /// The key of the entry before which the next query continues.
     before: (u64, Timestamp, MessageId),
     /// The lines collected so far, the latest first.
     lines: Vec<Message>,
-    /// How many of `lines` count against the limit. `oldest_ms` is the time at which the page ends so far.
+    /// How many of `lines` count against the limit.
     counted: usize,
+    /// The time at which the page ends so far.
     oldest_ms: u64,
 }
 
@@ -51,10 +53,10 @@ pub(super) fn list_stored(
 ) {
     shared.want_history(room);
     let listing = Box::new(listing(before, limit, wanted, shared));
-    shared.log.query(room, listing.query(), Asker::Listing(listing, answer));
+    shared.log.query(room, listing.query(), Requester::Listing(listing, answer));
 }
 
-/// Takes the disk's answer to the query of a listing.
+/// Handles the disk's answer to the query of a listing, and asks for more if the page is not full.
 pub(super) fn on_listing_page(
     room: &Room,
     mut listing: Box<Listing>,
@@ -62,18 +64,19 @@ pub(super) fn on_listing_page(
     answer: Sender<Result<Answer, Refusal>>,
     shared: &mut Shared,
 ) {
-    match list_on(room, &mut listing, found, shared) {
+    match add_entries(room, &mut listing, found, shared) {
         Some(messages) => reply(&answer, Ok(Answer::History(room.clone(), messages))),
         None if answer.is_closed() => {}
-        None => shared.log.query(room, listing.query(), Asker::Listing(listing, answer)),
+        None => shared.log.query(room, listing.query(), Requester::Listing(listing, answer)),
     }
 }
 
-/// The bytes of the retained values of some subjects.
+/// Returns the payloads of the retained values of some subjects. A subject without a value has an empty
+/// payload.
 pub(super) fn payloads(room: &Room, subjects: &[u64], shared: &Shared) -> Vec<Vec<u8>> {
     let payload = |subject: &u64| {
         let entry = shared.log.history().last(room, *subject)?;
-        let post = recall_post(&shared.membership.privacy().keys, room, entry, Origin::Earlier)?;
+        let post = decode_post(&shared.membership.privacy().keys, room, entry, Origin::Earlier)?;
         Some(post.message?.content.data()?.bytes.clone())
     };
     subjects.iter().map(|subject| payload(subject).unwrap_or_default()).collect()
@@ -84,11 +87,14 @@ pub(super) fn visit_authors(visit: &mut dyn FnMut(&PeerId, Option<&Nick>), share
     let paging = Paging { has_attachments: false, is_exact: true };
     for room in shared.membership.joined().order() {
         for message in latest(room, None, HISTORY_SHOWN, (&Earlier::Conversation, paging), shared) {
-            message.author.iter().for_each(|author| visit(author, message.nick.as_ref()));
+            if let Some(author) = &message.author {
+                visit(author, message.nick.as_ref());
+            }
         }
     }
 }
 
+/// Returns the latest messages in memory from before a time, the oldest first.
 pub(super) fn latest(
     room: &Room,
     before: Option<u64>,
@@ -103,21 +109,28 @@ pub(super) fn latest(
             Earlier::Last(_) => history.retained_page(room, listing.before),
             _ => history.answer(room, &listing.query(), Steady::MIN),
         };
-        if let Some(messages) = list_on(room, &mut listing, &found, shared) {
+        if let Some(messages) = add_entries(room, &mut listing, &found, shared) {
             return messages;
         }
     }
 }
 
-/// Takes the answer to a listing's query. Returns the page, unless that needs another query.
-fn list_on(room: &Room, listing: &mut Listing, found: &Found, shared: &Shared) -> Option<Vec<Message>> {
-    let wants_more = found.entries.iter().all(|entry| {
+/// Adds the answer to a listing's query to the listing. Returns the page, unless that needs another query.
+fn add_entries(room: &Room, listing: &mut Listing, found: &Found, shared: &Shared) -> Option<Vec<Message>> {
+    let mut wants_more = true;
+    'entries: for entry in &found.entries {
         listing.before = entry.page_key();
         let lines = lines_of(room, entry, &listing.wanted, listing.has_attachments, shared);
-        let is_expired =
-            !matches!(listing.wanted, Earlier::Last(_)) && shared.log.is_expired(room, entry, &shared.clocks);
-        is_expired || lines.into_iter().rev().all(|line| listing.take(line))
-    });
+        if !matches!(listing.wanted, Earlier::Last(_)) && shared.log.is_expired(room, entry, &shared.clocks) {
+            continue;
+        }
+        for line in lines.into_iter().rev() {
+            if !listing.take(line) {
+                wants_more = false;
+                break 'entries;
+            }
+        }
+    }
     if wants_more && found.next.is_some() {
         return None;
     }
@@ -129,6 +142,7 @@ fn list_on(room: &Room, listing: &mut Listing, found: &Found, shared: &Shared) -
     Some(std::mem::take(&mut listing.lines))
 }
 
+/// Creates an empty listing of the messages before a time.
 fn listing(
     before: Option<u64>,
     limit: usize,
@@ -141,7 +155,7 @@ fn listing(
         wanted: wanted.clone(),
         has_attachments,
         limit,
-        most: if is_exact { limit } else { limit.saturating_add(surplus) },
+        max_lines: if is_exact { limit } else { limit.saturating_add(surplus) },
         before: (before.unwrap_or(u64::MAX), Timestamp::default(), [0; _]),
         lines: Vec::new(),
         counted: 0,
@@ -150,13 +164,14 @@ fn listing(
 }
 
 impl Listing {
-    /// Adds the next older line, or returns `false` if the page is full. A page is full when it has `limit` counted lines and
-    /// the rest of their oldest millisecond, or `most` lines in all.
+    /// Adds the next older line, or returns `false` if the page is full. A page is full when it has `limit`
+    /// counted lines and the rest of their oldest millisecond, or `max_lines` lines in all.
     fn take(&mut self, line: Message) -> bool {
-        if self.lines.len() >= self.most || self.counted >= self.limit && line.time_ms < self.oldest_ms {
+        if self.lines.len() >= self.max_lines || self.counted >= self.limit && line.time_ms < self.oldest_ms {
             return false;
         }
-        // A program of 0.2 does not see large values, and would take a page of them for the end of the history.
+        // A program written for 0.2 does not see large values, and would mistake a page of them for the end
+        // of the history.
         let is_counted = self.has_attachments || !line.content.data().is_some_and(Data::is_large);
         if is_counted || self.lines.len() < self.limit {
             self.oldest_ms = line.time_ms;

@@ -1,6 +1,7 @@
-//! Turns stored messages into what frontends show: with today's names, with quotes, and without what muted peers have said.
+//! Turns stored messages into what frontends show: with current names, with quotes, and without the messages
+//! of muted peers. The readers, the listings of the history and the searches all use it.
 
-use super::{privacy::recall_post, shared::Shared};
+use super::{privacy::decode_post, shared::Shared};
 use crate::{
     base::{
         features,
@@ -33,8 +34,10 @@ pub(super) fn present(room: &Room, post: &mut Post, shared: &Shared) {
         message.nick = post.nick.clone();
         if let Some(links) = &mut message.links {
             message.id = links.original.unwrap_or(message.id);
-            let reply = links.reply.filter(|_| features::HAS_EDITING);
-            links.quote = reply.and_then(|line| quote(room, line, post.time, shared));
+            links.quote = match links.reply {
+                Some(line) if features::HAS_EDITING => quote(room, line, post.time, shared),
+                _ => None,
+            };
         }
         if is_earlier {
             update_retained(message, post.time, shared);
@@ -49,10 +52,10 @@ fn is_of_muted_leaves(room: &Room, message: &Message, shared: &Shared) -> bool {
     features::LEAVES.is_built
         && message.taken_ms.is_some()
         && message.author == Some(membership.local())
-        && data.values().all(|value| membership.is_of_muted_leaf(room, value.subject))
+        && data.values().all(|value| membership.moderation().is_of_muted_leaf(room, value.subject))
 }
 
-/// Clears the retained flag of a value from the history, unless the value is still the last of its subject.
+/// Clears the retained flag of a value from the history, unless the value is still its subject's current one.
 fn update_retained(message: &mut Message, time: Timestamp, shared: &Shared) {
     if let Content::Data(data) = &mut message.content {
         // An empty value is a deletion.
@@ -61,7 +64,8 @@ fn update_retained(message: &mut Message, time: Timestamp, shared: &Shared) {
     }
 }
 
-/// The wanted lines of an envelope, the oldest first.
+/// Returns the wanted lines of a stored envelope, the oldest first. With `has_attachments`, an attachment is
+/// always wanted.
 pub(super) fn lines_of(
     room: &Room,
     entry: &Entry,
@@ -70,7 +74,7 @@ pub(super) fn lines_of(
     shared: &Shared,
 ) -> Vec<Message> {
     let mut lines = Vec::new();
-    let Some(mut post) = recall_post(&shared.membership.privacy().keys, room, entry, Origin::Earlier) else {
+    let Some(mut post) = decode_post(&shared.membership.privacy().keys, room, entry, Origin::Earlier) else {
         return lines;
     };
     present(room, &mut post, shared);
@@ -88,22 +92,27 @@ pub(super) fn lines_of(
     lines
 }
 
-/// An excerpt of a line, if the memory has it. `reply`: the timestamp of the line that quotes it.
+/// Returns an excerpt of a line, if the line is in memory. `reply` is the timestamp of the line that quotes
+/// it.
 fn quote(room: &Room, line: LineRef, reply: Timestamp, shared: &Shared) -> Option<Message> {
     let history = shared.log.history();
     let mut near = history.entries(room, Timestamp::from_ms(line.time_ms.min(Timestamp::END.ms())));
     if line.time_ms == 0 {
         // The reference has no time, so search the entries just before the reply.
         let earlier = near.len() - history.entries(room, reply).len();
-        earlier.checked_sub(QUERY_ENTRIES + 1).and_then(|count| near.nth(count));
+        if let Some(skipped) = earlier.checked_sub(QUERY_ENTRIES + 1) {
+            near.nth(skipped);
+        }
     }
     let is_candidate = |entry: &&Entry| {
         entry.is_chat() && may_have(entry, &line.id) && [0, entry.shown_ms()].contains(&line.time_ms)
     };
     near.take(QUERY_ENTRIES).filter(is_candidate).find_map(|entry| {
-        let mut post = recall_post(&shared.membership.privacy().keys, room, entry, Origin::Earlier)?;
+        let mut post = decode_post(&shared.membership.privacy().keys, room, entry, Origin::Earlier)?;
         // A quote has no quote of its own.
-        post.message.as_mut()?.links.iter_mut().for_each(|links| links.reply = None);
+        if let Some(links) = &mut post.message.as_mut()?.links {
+            links.reply = None;
+        }
         present(room, &mut post, shared);
         let mut found = None;
         post.message?.unpack(&mut |other| {
@@ -115,7 +124,8 @@ fn quote(room: &Room, line: LineRef, reply: Timestamp, shared: &Shared) -> Optio
     })
 }
 
-/// Completes the quotes in a page of the history from the page itself, since the memory has only the latest lines.
+/// Completes the quotes in a page of the history from the page itself, since the memory has only the latest
+/// lines.
 pub(super) fn quote_within(lines: &mut [Message]) {
     for at in 0..lines.len() {
         let (earlier, rest) = lines.split_at_mut(at);
@@ -128,12 +138,13 @@ pub(super) fn quote_within(lines: &mut [Message]) {
     }
 }
 
-/// Whether an entry may hold the line with an ID, and so is worth decoding. The IDs of a batch's lines differ only in the last
-/// two bytes. An edited line has its original ID inside the envelope.
+/// Whether an entry may hold the line with an ID, and so is worth decoding. The IDs of a batch's lines differ
+/// only in the last two bytes. An edited line has its original ID inside the envelope.
 pub(super) fn may_have(entry: &Entry, id: &MessageId) -> bool {
     entry.revision > 0 || entry.id[..30] == id[..30]
 }
 
+/// Shortens a message to the beginning of its first line.
 fn excerpt(line: &Message) -> Message {
     let whole = line.words();
     let mut text: String =

@@ -1,10 +1,15 @@
-//! Which rooms are private, and their keys. A name that was private never becomes a public room by accident: not when its key
-//! is lost, and not by a slip of the finger.
+//! Knows which rooms are private, and holds their keys, for `Membership`. It also decodes messages, which in
+//! a private room need the key.
+//!
+//! A name that was private never becomes a public room by accident: not when its key is lost, and not by a
+//! typing error. A private room is *closed* while this node cannot read it, and *keyless* if the node has not
+//! even an invitation.
 
 use std::time::Instant;
 
 use libp2p::{PeerId, identity::Keypair};
 
+use super::clocks::Clocks;
 use crate::{
     base::{
         features,
@@ -12,6 +17,8 @@ use crate::{
             Room, Timestamp,
             names::look,
             post::{Origin, Post},
+            recovery_code::CodeGuard,
+            roster_name::RosterName,
         },
     },
     engine::{
@@ -22,36 +29,41 @@ use crate::{
             history::Entry,
             known_names::KnownNames,
             noted_names::NotedNames,
-            private::{Access, Admission, PrivateRooms, Source},
+            private::{Access, Admission, FrameError, PrivateEvent, PrivateRooms, Source},
         },
         settings::is_lobby,
     },
     net::protocols::Streams,
 };
 
+/// The private rooms, and the names that are known to be private or public.
 pub(crate) struct Privacy {
     pub(super) keys: PrivateRooms,
-    /// A private room has reported an event that the node has not heard of.
-    pub(super) has_changed: bool,
-    /// The standing faults of the rooms may have changed.
-    pub(super) is_unreviewed: bool,
+    /// Whether a private room has had an event since the last [`Self::take_list_change`].
+    has_changed: bool,
+    /// Whether the faults of the rooms may have changed since the last [`Self::take_unreviewed`].
+    is_unreviewed: bool,
+    /// The stored list of which names are private and which are public.
     names: KnownNames,
+    /// The names of the private rooms as they are noted for commands. They can outlast the keys.
     noted: NotedNames,
     /// Joined rooms that were private when this node joined them.
     joined: Vec<Room>,
     /// The room of the MQTT server, unless it may be public. No public room of that name is ever joined.
     never_public: Option<Room>,
-    /// No public room at all is joined.
+    /// Whether this node refuses to join any public room.
     forbids_public: bool,
-    /// An option or a `join` has named the lobby, so the user means to speak there.
-    pub(super) is_lobby_named: bool,
+    /// Whether an option or a `join` has named the lobby, so that the user means to write there.
+    is_lobby_named: bool,
 }
 
 impl Privacy {
     pub(super) fn new(settings: &Settings<'_>, key: &Keypair, streams: &Streams) -> Self {
         let keys = PrivateRooms::from_settings(settings, key, streams);
         let mut names = KnownNames::open(settings.private_file, settings.owns_files, &settings.faults);
-        keys.names().for_each(|name| names.note(name, true));
+        for name in keys.names() {
+            names.note(name, true);
+        }
         let never_public = settings.never_public.cloned();
         let noted = NotedNames::open(&settings.name_notes, settings.owns_files, |name| {
             names.is_private(name).is_some()
@@ -69,7 +81,7 @@ impl Privacy {
         }
     }
 
-    /// Returns whether a room is private, if it may be joined.
+    /// Checks that a room may be joined, and returns whether it is private.
     pub(super) fn check_join(&self, room: &Room) -> Result<bool, Refusal> {
         if self.is_private(room) {
             return Ok(true);
@@ -81,8 +93,8 @@ impl Privacy {
         if self.forbids_public { Err(Refusal::NoPublicRooms(room.clone())) } else { Ok(false) }
     }
 
-    /// Whether a command that names no room may use the first of the `joined` ones. A user who has a private room, and has
-    /// never asked for the lobby, does not mean the strangers there.
+    /// Checks that a command which names no room may use the first of the `joined` rooms. A user who has a
+    /// private room, and has never asked for the lobby, does not mean to write to the strangers there.
     pub(super) fn check_default(&self, joined: &[Room]) -> Result<(), Refusal> {
         let is_in_lobby = joined.first().is_some_and(|room| is_lobby(room) && !self.is_private(room));
         if !is_in_lobby || self.is_lobby_named || !self.has_any() {
@@ -98,6 +110,11 @@ impl Privacy {
         Err(Refusal::WhichRoom(list.join(", ")))
     }
 
+    /// Records whether an option or a `join` has named the lobby.
+    pub(super) fn set_lobby_named(&mut self, is_named: bool) {
+        self.is_lobby_named = is_named;
+    }
+
     pub(super) fn on_joined(&mut self, room: &Room, is_private: bool, now: Instant) {
         if is_private {
             self.joined.push(room.clone());
@@ -110,6 +127,34 @@ impl Privacy {
         self.joined.retain(|other| other != room);
         self.keys.on_left(room);
         self.is_unreviewed = true;
+    }
+
+    /// Takes the next event of a private room. After an event, the room's members and faults may have
+    /// changed.
+    #[inline]
+    pub(super) fn next_event(&mut self) -> Option<(Room, PrivateEvent)> {
+        let event = self.keys.next_event()?;
+        self.has_changed = true;
+        self.is_unreviewed = true;
+        Some(event)
+    }
+
+    /// Returns whether a private room has had an event since the last call.
+    pub(super) fn take_list_change(&mut self) -> bool {
+        std::mem::take(&mut self.has_changed)
+    }
+
+    /// Returns whether a room was joined or left, or has had an event, since the last call.
+    pub(super) fn take_unreviewed(&mut self) -> bool {
+        std::mem::take(&mut self.is_unreviewed)
+    }
+
+    /// Lists newcomers, and closes or shortens invitations, in the rooms that this node owns.
+    pub(super) fn tidy(&mut self, clocks: &Clocks) {
+        self.keys.tidy(clocks.time());
+        if features::PRIVATE.is_built && clocks.hybrid().is_confirmed() {
+            self.keys.shorten_invitations(clocks.time());
+        }
     }
 
     /// Whether this node is in a room that was private when it joined.
@@ -136,12 +181,13 @@ impl Privacy {
         self.names.private().chain(&self.noted.lost).next().is_some() || self.keys.doubt().is_some()
     }
 
+    /// Remembers that a room is private, after this node has got a key or an invitation for it.
     pub(super) fn note_private(&mut self, room: &Room) {
         self.noted.forget(room);
         self.names.note(room, true);
     }
 
-    /// The user leaves a room. Returns whether a private one is forgotten with that.
+    /// Handles the user's command to leave a room. Returns whether a private room is forgotten as a result.
     pub(super) fn forget(&mut self, room: &Room, was_joined: bool) -> bool {
         if self.noted.forget(room) {
             // Otherwise the next start would inherit the name again.
@@ -152,7 +198,7 @@ impl Privacy {
         (self.keys.forget(room, was_joined) || self.is_keyless(room)) && self.names.forget(room)
     }
 
-    /// Whether only invited peers read a room.
+    /// Whether a room is private, so that only invited peers read it.
     pub(super) fn is_private(&self, room: &Room) -> bool {
         self.keys.has(room)
             || self.names.is_private(room) == Some(true)
@@ -160,22 +206,25 @@ impl Privacy {
             || self.noted.lost.contains(room)
     }
 
-    /// Whether a room counts as private although this node has nothing that could open it.
+    /// Whether a room counts as private although this node has neither a key nor an invitation for it.
     pub(super) fn is_keyless(&self, room: &Room) -> bool {
         self.is_private(room) && !self.keys.has(room)
     }
 
-    /// Why a name that is not known to be private must not be taken for a public room either.
+    /// Fails if a name of unknown privacy may be private, because this node may have private rooms that it
+    /// does not know.
     fn check_public(&self, room: &Room) -> Result<(), Refusal> {
-        match self.keys.doubt().filter(|_| self.names.is_private(room).is_none()) {
-            Some(why) => {
-                Err(Refusal::NotAdmitted(format!("'{room}' may be a private room, and stays closed: {why}")))
-            }
-            None => Ok(()),
+        if let Some(why) = self.keys.doubt()
+            && self.names.is_private(room).is_none()
+        {
+            return Err(Refusal::NotAdmitted(format!(
+                "'{room}' may be a private room, and stays closed: {why}"
+            )));
         }
+        Ok(())
     }
 
-    /// Why nothing can be said in a private room.
+    /// Returns the refusal for writing in a closed room.
     pub(super) fn why_closed(&self, room: &Room) -> Refusal {
         if !self.is_keyless(room) {
             return self.keys.why_refused(room).map_or(Refusal::Closed(room.clone()), Refusal::NotAdmitted);
@@ -187,7 +236,19 @@ impl Privacy {
         })
     }
 
-    /// A warning if a public room has a name that looks like that of a private one. `new` is one of the two.
+    /// Returns the refusal for a command that needs the roster of a room which has none.
+    pub(super) fn why_no_roster(&self, room: &Room) -> Refusal {
+        if !self.is_private(room) {
+            Refusal::NotPrivate(room.clone())
+        } else if self.is_kept(room) {
+            Refusal::NotAdmitted(FrameError::Keeper.to_string())
+        } else {
+            self.why_closed(room)
+        }
+    }
+
+    /// Returns a warning if the name of a public room looks like the name of a private room. `new` is one of
+    /// the two.
     pub(super) fn twin_warning(&self, new: &Room, joined: &[Room]) -> Option<String> {
         let new_look = look(new.as_str());
         let mut warning = None;
@@ -202,29 +263,57 @@ impl Privacy {
         warning
     }
 
-    /// The user has joined a room, and not only visits it.
+    /// Remembers that a room is public, unless it is private. Call it when the user has joined the room, and
+    /// not for a visit.
     pub(super) fn note_public(&mut self, room: &Room) {
         if !self.is_private(room) {
             self.names.note(room, false);
         }
     }
 
-    /// The name of a room on the wire. `None`: it is private, and closed.
+    /// Returns the name of a room on the wire, or `None` if the room is private and closed.
     pub(super) fn topic(&self, room: &Room) -> Option<Room> {
         // A room whose key is gone does not become a public one.
         if self.is_keyless(room) { None } else { self.keys.topic(room) }
     }
 
-    /// Whether neighbours have to prove that they are members.
+    /// Whether neighbours in a room have to prove that they are members. That is so in a private room, except
+    /// at a keeper.
     pub(super) fn is_confidential(&self, room: &Room) -> bool {
         self.keys.has(room) && !self.is_kept(room)
     }
 
-    /// Whether this node keeps a room that it cannot read.
+    /// Whether this node is a *keeper* of a room: it stores the room's messages, but cannot read them.
     pub(super) fn is_kept(&self, room: &Room) -> bool {
         self.keys.get(room).is_some_and(Access::is_keeper)
     }
 
+    /// Returns the name that a room's roster gives a device.
+    pub(super) fn roster_name(&self, room: &Room, peer: &PeerId) -> Option<&RosterName> {
+        self.keys.get(room)?.name_of(peer)
+    }
+
+    /// Returns the roster name of a device in the first of the `joined` rooms that has one for it.
+    #[inline]
+    pub(super) fn device_name(&self, peer: &PeerId, joined: &[Room]) -> Option<&RosterName> {
+        if !features::PRIVATE.is_built {
+            return None;
+        }
+        joined.iter().find_map(|room| self.roster_name(room, peer))
+    }
+
+    /// Whether one of the `joined` rooms is private, and lists a peer or has it as an ephemeral member.
+    pub(super) fn lists(&self, peer: &PeerId, joined: &[Room]) -> bool {
+        joined.iter().any(|room| self.keys.get(room).is_some_and(|access| access.includes(peer)))
+    }
+
+    /// Whether a text contains a recovery code.
+    pub(super) fn has_code(&self, text: &str) -> bool {
+        features::PRIVATE.is_built && CodeGuard::has_code(text.as_bytes(), &self.keys.code_heads())
+    }
+
+    /// Decodes a message of a room, without checking its signature. Also returns its author's proof of an
+    /// invitation, if it has one.
     pub(super) fn read(
         &self,
         room: &Room,
@@ -234,12 +323,13 @@ impl Privacy {
         read(&self.keys, room, data, source)
     }
 
-    /// What is wrong with a signature. In a private room the keeper that forwards a message cannot see it.
+    /// Returns the error to report for a bad signature. In a private room the message counts as merely
+    /// unreadable, since a keeper that forwards it cannot see the signature.
     pub(super) fn signature_error(&self, room: &Room, error: OpenError) -> OpenError {
         if self.keys.has(room) { OpenError::Unreadable } else { error }
     }
 
-    /// Whether an author could speak in a room when it sent a message.
+    /// Whether an author was allowed to write in a room at `time`.
     pub(super) fn admitted(
         &self,
         room: &Room,
@@ -251,6 +341,7 @@ impl Privacy {
         !self.keys.has(room) || access.is_some_and(|access| access.admitted(author, admission, time))
     }
 
+    /// Loads the file of room names if it could not be read at the start, but can be now.
     pub(super) fn take_returned_names(&mut self) {
         self.names.take_returned();
     }
@@ -261,6 +352,7 @@ impl Privacy {
         self.noted.save(self.names.private(), self.keys.doubt().is_none());
     }
 
+    /// Writes the names if they have changed, and waits for the disk.
     pub(super) async fn flush_names(&mut self) {
         self.save_names();
         self.names.file.flush().await;
@@ -279,27 +371,29 @@ fn read(
     }
     let opened = private.read(room, data, source)?;
     let message = envelope::read(&opened.envelope).and_then(|message| message.of_room(&opened.topic, room));
-    // Keepers, which may have forwarded it, see neither.
+    // A mismatch counts as unreadable and not as invalid, since a keeper that forwards the message sees
+    // neither the inner room nor the inner time.
     let message = message.ok().filter(|message| message.time() == opened.time);
     Ok((message.ok_or(OpenError::Unreadable)?, opened.admission))
 }
 
-/// A message that this node remembers: it was valid.
-pub(super) fn recall(private: &PrivateRooms, room: &Room, data: &[u8]) -> Option<Envelope> {
+/// Decodes a stored message. Its signature is not checked, since it was valid when it was stored.
+pub(super) fn decode_stored(private: &PrivateRooms, room: &Room, data: &[u8]) -> Option<Envelope> {
     read(private, room, data, Source::Memory).ok().map(|(message, _)| message.trust())
 }
 
-/// The same for readers.
-pub(super) fn recall_post(
+/// Decodes a stored message into a post for readers.
+pub(super) fn decode_post(
     private: &PrivateRooms,
     room: &Room,
     entry: &Entry,
     origin: Origin,
 ) -> Option<Post> {
-    recall_with_header(private, room, entry, origin).map(|(post, _)| post)
+    decode_post_with_header(private, room, entry, origin).map(|(post, _)| post)
 }
 
-pub(super) fn recall_with_header(
+/// Like [`decode_post`], and also returns the message's header.
+pub(super) fn decode_post_with_header(
     private: &PrivateRooms,
     room: &Room,
     entry: &Entry,

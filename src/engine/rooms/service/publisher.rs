@@ -1,5 +1,6 @@
-//! Turns this node's messages into envelopes, for `Sending`. `Publisher` checks a message for size and leaked secrets, *seals*
-//! it (numbers, signs and, in a private room, encrypts it), and hands it to gossip. It also holds the batch that is being sent.
+//! Turns this node's messages into envelopes, for `Sending`. `Publisher` checks a message for size and leaked
+//! secrets, *seals* it (numbers, signs and, in a private room, encrypts it), and hands it to gossip. It also
+//! holds the batch that is being sent.
 
 use std::{collections::VecDeque, time::Instant};
 
@@ -34,28 +35,33 @@ use crate::{
             limits,
             plain::Signer,
             private::Access,
+            replay::Echoes,
         },
     },
     net::gossip::{PublishError, RawMessage, Router, TopicId},
 };
 
+/// This node's key, the guards against leaking secrets, and the batch that is being sent.
 pub(super) struct Publisher {
     key: Keypair,
     /// The encoded card of this node's mailbox, for announcements. It is empty without a mailbox.
     card: Vec<u8>,
     /// The signer for plain rooms, which have bare text instead of envelopes.
     plain: Option<Signer>,
-    /// The batch that is being sent. Further messages wait until it is done, which is the back-pressure on clients.
+    /// The batch that is being sent. Further messages wait until it is done, which is the back-pressure on
+    /// clients.
     pub(super) batch: Option<Box<Batch>>,
     /// The clients whose latest command has sent all of its lines, the latest first.
     pub(super) chains: Vec<u32>,
-    /// Counts the edits and deletions that this node has sent.
+    /// The number of edits and deletions that this node has sent. It shows whether a line may have changed
+    /// since a lookup.
     pub(super) corrections: u32,
     /// The rooms in which texts share envelopes.
     batch_texts: Vec<Room>,
     /// When a client of this node sent the latest message.
     latest_sent: Option<Instant>,
-    /// Keeps invitations to private rooms out of public ones. All clients share it: a script may start one for each line.
+    /// Keeps invitations to private rooms out of public ones. All clients share it: a script may start one
+    /// for each line.
     invitations: Collector,
     /// Keeps recovery codes out of public rooms, and out of the chat of private ones.
     codes: CodeGuard,
@@ -63,9 +69,9 @@ pub(super) struct Publisher {
     first_texts: Vec<String>,
 }
 
-/// The run in which this node numbers its lines in a room.
+/// This node's *run* in a room: the sequence of lines that it numbers from 0.
 pub(super) struct OwnRun {
-    /// The place of the next line. Its run is 0 until the first envelope is sealed.
+    /// The run's ID and the number of the next line. The ID is 0 until the first envelope is sealed.
     pub(super) place: Place,
     began: Instant,
     /// When the latest line was sealed.
@@ -74,17 +80,18 @@ pub(super) struct OwnRun {
     pub(super) sealed: Timestamp,
 }
 
-/// A joined room, with what the publisher needs of the other parts to speak there.
+/// A joined room, with what the publisher needs of the other parts to write there.
 pub(super) struct Target<'a> {
     pub(super) room: &'a Room,
     pub(super) state: &'a JoinedRoom,
     pub(super) membership: &'a Membership,
+    pub(super) echoes: &'a Echoes,
     pub(super) run: &'a mut OwnRun,
     /// The version that a retained value has to exceed.
     pub(super) seen: Version,
     /// When the lines were first published, if they have crossed between a hub and a leaf.
     pub(super) taken_ms: Vec<u64>,
-    /// This node's lines that no other member is known to have.
+    /// The number of this node's lines that no other member is known to have.
     pub(super) backlog: u64,
     pub(super) clock: &'a mut PersistentClock,
     pub(super) endings: &'a mut Endings,
@@ -96,38 +103,41 @@ pub(super) struct Target<'a> {
 pub(super) struct Batch {
     pub(super) room: Room,
     pub(super) client: u32,
-    /// The messages are accepted even if no receiver is online. Members fetch them from the history later.
+    /// Whether the messages are accepted even if no receiver is online. Members fetch them from the history
+    /// later.
     pub(super) is_queued: bool,
-    /// The messages do not wait for a peer that is expected back.
+    /// Whether the messages fail at once instead of waiting for a peer that is expected back.
     pub(super) is_impatient: bool,
-    /// The client wants no IDs.
+    /// Whether the client wants no IDs in the answer.
     pub(super) is_brief: bool,
-    /// The batch holds the line that the outbox is sending.
-    pub(super) is_kept: bool,
+    /// Whether the batch holds the line that the outbox is sending.
+    pub(super) is_from_outbox: bool,
     /// The messages that are not sent yet.
     pub(super) lines: VecDeque<Line>,
     /// The line that the messages reply to or correct.
     pub(super) draft: Option<Draft>,
-    /// The sealed envelope with the first of `lines`, while it waits to leave.
+    /// The sealed envelope with the first of `lines`, while it waits to be sent.
     pub(super) outgoing: Option<Outgoing>,
     pub(super) began: Instant,
-    /// The channel for one answer to the whole batch, which reports `ids` and `refusal`. `None` if each line has its own.
+    /// The channel for one answer to the whole batch, which reports `ids` and `refusal`. `None` if each line
+    /// has its own.
     pub(super) answer: Option<Sender<Result<Answer, Refusal>>>,
     pub(super) ids: Vec<MessageId>,
     pub(super) refusal: Option<Box<Refusal>>,
 }
 
-/// An envelope that waits until a peer has taken earlier ones, or until the only peer is back.
+/// An envelope that waits until a peer has accepted earlier envelopes, or until the only peer is back.
 pub(super) struct Outgoing {
     pub(super) body: Body,
     /// How many of the client's messages the envelope carries.
     pub(super) count: usize,
     /// The sealed form of `body`, which is kept from one try to the next.
     pub(super) sealed: SealedMessage,
+    /// When the envelope stops waiting.
     pub(super) give_up: Instant,
 }
 
-/// A message's data, and the time and the header that it names.
+/// The bytes of a message as they are published, with the timestamp and the header that they contain.
 pub(crate) struct SealedMessage {
     pub(super) data: Vec<u8>,
     pub(super) time: Timestamp,
@@ -200,6 +210,7 @@ impl Publisher {
         self.plain.is_some()
     }
 
+    /// Returns the body of the message by which this node announces that it is online.
     pub(super) fn announcement(&self, addrs: &[Multiaddr]) -> Body {
         Body::Here(addrs.to_vec(), self.card.clone())
     }
@@ -208,31 +219,34 @@ impl Publisher {
         std::mem::take(&mut self.first_texts)
     }
 
-    /// When the envelope that waits has its last try; `now` if the next one is to be sealed. `None`: no message waits.
+    /// Returns when the waiting envelope has its last try, or `now` if the next envelope is to be sealed.
+    /// Returns `None` if no message waits.
     pub(super) fn next_timeout(&self, now: Instant) -> Option<Instant> {
         self.batch.as_ref().map(|batch| batch.outgoing.as_ref().map_or(now, |outgoing| outgoing.give_up))
     }
 
-    /// A message of a client is on its way.
+    /// Records that a message of a client was just sent.
     pub(super) fn on_sent(&mut self, now: Instant) {
         self.latest_sent = Some(now);
     }
 
+    /// Whether a client's message was sent a moment ago, and may still be on its way.
     pub(super) fn has_just_sent(&self, now: Instant) -> bool {
         self.latest_sent.is_some_and(|sent| now < sent + DELIVERY)
     }
 
-    /// Checks a single message. Unlike `find_codes`, this does not detect a recovery code that is split over lines.
+    /// Checks a single message. Unlike `find_codes`, this does not detect a recovery code that is split over
+    /// lines.
     pub(super) fn check(&mut self, target: &Target<'_>, content: &Content) -> Result<(), Refusal> {
         let bytes = searched(content, target.privacy().is_private(target.room));
         if features::PRIVATE.is_built && CodeGuard::has_code(bytes, &target.privacy().keys.code_heads()) {
             return Err(Refusal::RecoveryCode);
         }
-        self.check_rest(target, content)
+        self.check_except_codes(target, content)
     }
 
-    /// The indices of the lines with a recovery code or a part of one. `stops`: the caller sends nothing after the first such
-    /// line.
+    /// Returns the indices of the lines that contain a recovery code or a part of one. `stops` is set if the
+    /// caller sends nothing after the first such line.
     pub(super) fn find_codes(&mut self, target: &Target<'_>, lines: &[Line], stops: bool) -> Vec<usize> {
         let is_private = target.privacy().is_private(target.room);
         let channel = match lines.first() {
@@ -243,17 +257,20 @@ impl Publisher {
         self.codes.refused(channel, &lines, &target.privacy().keys.code_heads(), stops, target.now)
     }
 
-    /// Whether a direct message has a recovery code or a part of one.
+    /// Whether a direct message has to be refused, because it contains a recovery code or a part of one.
     pub(super) fn refuses_direct(&mut self, text: &str, privacy: &Privacy, now: Instant) -> bool {
-        !self
-            .codes
-            .refused(Channel::Direct, &[text.as_bytes()], &privacy.keys.code_heads(), true, now)
-            .is_empty()
+        let refused =
+            self.codes.refused(Channel::Direct, &[text.as_bytes()], &privacy.keys.code_heads(), true, now);
+        !refused.is_empty()
     }
 
-    /// Checks a message's size and kind, and that it leaks no secret. The caller has already searched its bytes for recovery
-    /// codes.
-    pub(super) fn check_rest(&mut self, target: &Target<'_>, content: &Content) -> Result<(), Refusal> {
+    /// Checks a message's size and kind, and that it leaks no secret. The caller has already searched its
+    /// bytes for recovery codes.
+    pub(super) fn check_except_codes(
+        &mut self,
+        target: &Target<'_>,
+        content: &Content,
+    ) -> Result<(), Refusal> {
         let size = content.size();
         if size == 0 {
             return Err(Refusal::EmptyText);
@@ -277,18 +294,23 @@ impl Publisher {
         self.check_secret(target, text).map_err(|e| Refusal::Publish(e.to_string()))
     }
 
-    /// Packs the first of `lines` into the body of one envelope. Returns the body, and how many lines it carries.
+    /// Packs the first of `lines` into the body of one envelope. Returns the body, and how many lines it
+    /// carries.
     pub(super) fn pack(&self, target: &Target<'_>, lines: &VecDeque<Line>, is_linked: bool) -> (Body, usize) {
         let first = &lines[0].0;
         let is_batched = lines.len() > 1
             && !is_linked
             && (!first.is_chat() || !self.is_plain() && self.batch_texts.contains(target.room))
-            // Readers at 0.2 lose what they cannot take at once. Only a signature for each line keeps their node slow enough.
-            && !target.state.members.has_older(target.now);
-        let batch =
-            is_batched.then(|| Content::batch_of(&mut lines.iter().map(|line| &line.0), limits::BATCH_LINES));
-        let (content, count) = batch.flatten().unwrap_or_else(|| (first.clone(), 1));
-        (Body::Said(content), count)
+            // Readers with 0.2 lose what they cannot accept at once. Only a signature for each line keeps
+            // their node slow enough.
+            && !target.state.members().has_older(target.now);
+        if is_batched
+            && let Some((content, count)) =
+                Content::batch_of(&mut lines.iter().map(|line| &line.0), limits::BATCH_LINES)
+        {
+            return (Body::Said(content), count);
+        }
+        (Body::Said(first.clone()), 1)
     }
 
     /// In a public room, refuses a text that has an invitation to a private room, or a part of one.
@@ -309,10 +331,12 @@ impl Publisher {
             target;
         let Some(topic) = membership.privacy().topic(room) else { return Ok(None) };
         let time = clock.tick();
-        // The first line begins a new run, so that a reader that was there earlier knows that it should get the whole run.
+        // The first line begins a new run, so that a reader that was there earlier knows that it should get
+        // the whole run.
         let is_first = run.place.run == 0 || run.place.number == 0 && body.is_said();
         // Timestamps must rise within a run, so a clock that was set back begins a new run.
-        let is_set_back = time < std::mem::replace(&mut run.sealed, time);
+        let is_set_back = time < run.sealed;
+        run.sealed = time;
         // A run also ends before its numbers could overflow. An envelope has fewer than `TEXT_BYTES` lines.
         if is_first || is_set_back || run.place.after(TEXT_BYTES as u32).number == u32::MAX {
             endings.end(run.place, *steady);
@@ -323,8 +347,8 @@ impl Publisher {
         let mut header = Header { is_broker: membership.is_broker(room), place: run.place, ..dated };
         write_varints(&mut header.taken, taken_ms);
         if matches!(body, Body::Here(..)) {
-            header.echoes = membership.echoes().encode(room, *now);
-            header.offline_after = membership.joined().offline_after;
+            header.echoes = target.echoes.encode(room, *now);
+            header.offline_after = membership.joined().offline_after();
             if membership.is_private(room) {
                 header.release = env!("CARGO_PKG_VERSION").into();
                 header.backlog = *backlog;
@@ -344,7 +368,9 @@ impl Publisher {
         if run.place.number == 0 || !body.is_said() {
             header.endings = endings.encode(room, *steady);
         }
-        if let Some(draft) = draft.filter(|_| features::HAS_EDITING) {
+        if features::HAS_EDITING
+            && let Some(draft) = draft
+        {
             header.links = draft.encode(time, &header, &|line, header| {
                 let data = envelope::seal_at(&self.key, &topic, &line.nick, (line.time, header), &line.body)?;
                 target.encrypt(&line.body, line.time, data)
@@ -364,8 +390,10 @@ impl Publisher {
         kind: u32,
         peers: &[PeerId],
     ) -> Option<SealedMessage> {
-        let topic =
-            target.privacy().topic(target.room).filter(|_| !self.is_plain() && !target.clock.is_unsure())?;
+        let topic = target.privacy().topic(target.room)?;
+        if self.is_plain() || target.clock.is_unsure() {
+            return None;
+        }
         let time = target.clock.tick();
         let header = target.clock.header(time);
         let data =
@@ -374,7 +402,8 @@ impl Publisher {
         Some(SealedMessage { data: target.encrypt(&Body::Unknown(kind), time, data).ok()?, time, header })
     }
 
-    /// Seals a retained value again if this node has meanwhile learnt of a version that the value does not exceed.
+    /// Seals a retained value again if this node has meanwhile learnt of a version that the value does not
+    /// exceed.
     pub(super) fn refresh(&self, target: &mut Target<'_>, mut outgoing: Outgoing) -> Outgoing {
         if (1..=target.seen.0).contains(&outgoing.sealed.header.version.0)
             && let Ok(Some(sealed)) = self.seal(target, &outgoing.body, None)
@@ -435,10 +464,11 @@ fn is_named_by_code(data: &Data) -> bool {
         && (has_code(data.subject.as_str()) || data.large().is_some_and(|large| has_code(&large.name)))
 }
 
-/// The bytes of a message that are searched for secrets.
+/// Returns the bytes of a message that are searched for secrets.
 fn searched(content: &Content, is_private: bool) -> &[u8] {
     match content.data() {
-        // Values of a series are not searched: a refusal would stall the series, and by default only private rooms have one.
+        // Values of a series are not searched: a refusal would stall the series, and by default only private
+        // rooms have one.
         Some(data) if !is_private && data.series.is_empty() && !data.is_large() => &data.bytes,
         _ => content.text().0.as_bytes(),
     }
@@ -449,7 +479,7 @@ impl Target<'_> {
         self.membership.privacy()
     }
 
-    /// Encrypts a message of a private room.
+    /// Encrypts a message if the room is private.
     fn encrypt(&self, body: &Body, time: Timestamp, data: Vec<u8>) -> Result<Vec<u8>, SendError> {
         match self.privacy().keys.get(self.room) {
             Some(access) => {
@@ -459,26 +489,31 @@ impl Target<'_> {
         }
     }
 
-    /// The topic of a message and its name, if it may be published now.
+    /// Returns the topic for a message and the topic's name, if the message may be published now.
     fn may_publish(&self, body: &Body, mesh: &Router) -> Result<(TopicId, Room), SendError> {
-        let (Target { room, state, .. }, privacy) = (self, self.privacy());
-        let topic = state.topic.zip(privacy.topic(room)).ok_or(SendError::NoPeers)?;
+        let Target { room, state, .. } = self;
+        let privacy = self.privacy();
+        let topic = state.topic().zip(privacy.topic(room)).ok_or(SendError::NoPeers)?;
         if !privacy.is_confidential(room) {
             return Ok(topic);
         }
         // An owner may have changed the key while this node was away.
         let is_confirmed = privacy.keys.is_confirmed(room);
-        // A line needs a proven member, not just a subscriber. Keepers give no such proof, so their rooms are exempt.
+        // A line needs a proven member, not just a subscriber. Keepers give no such proof, so their rooms are
+        // exempt.
         let has_keeper = || privacy.keys.get(room).is_some_and(Access::has_keeper);
-        match is_confirmed && (!body.is_said() || state.receiving_neighbours() > 0 || has_keeper()) {
-            true => Ok(topic),
+        if is_confirmed && (!body.is_said() || state.receiving_neighbours() > 0 || has_keeper()) {
+            Ok(topic)
+        } else if mesh.receivers(topic.0).next().is_some() {
             // The subscribers may prove in a moment that they are members.
-            false if mesh.receivers(topic.0).next().is_some() => Err(SendError::Away),
-            false => Err(SendError::NoPeers),
+            Err(SendError::Away)
+        } else {
+            Err(SendError::NoPeers)
         }
     }
 
-    /// Why a message is not published. After a new key, members need a moment to subscribe to the new topic.
+    /// Converts an error of gossip. After a new key, members need a moment to subscribe to the new topic, so
+    /// they count as away and not as absent.
     fn publish_error(&self, error: PublishError) -> SendError {
         let is_expected =
             || self.privacy().is_confidential(self.room) && self.state.receiving_neighbours() > 0;

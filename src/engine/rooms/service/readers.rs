@@ -1,4 +1,8 @@
-//! Gives the log's posts to the readers: at once to those that keep up, and page by page to those that are behind.
+//! Gives the log's posts to the readers: at once to readers that keep up, and page by page to readers that
+//! are behind. `Rooms` calls it for each post that the log appends.
+//!
+//! A *post* is a validated message, and its *offset* is its position in this node's log of the room. A *feed*
+//! is the state of one reader in one room. A *follower* is a reader with a cursor, from which it can resume.
 
 mod backlog;
 mod log_pages;
@@ -9,7 +13,7 @@ use std::time::Instant;
 
 use self::backlog::Backlog;
 pub(super) use self::{log_pages::answer_log_request, pages::Page, retained::list_retained};
-use super::{Context, presentation::present, privacy::recall_post, shared::Shared};
+use super::{Context, presentation::present, privacy::decode_post, shared::Shared};
 use crate::{
     base::{
         features,
@@ -36,6 +40,7 @@ use crate::{
     },
 };
 
+/// The pages, backlogs and pauses of the readers that cannot simply get each new post.
 #[derive(Default)]
 pub(super) struct Readers {
     /// The next page for each reader that is behind.
@@ -47,8 +52,8 @@ pub(super) struct Readers {
 }
 
 impl Readers {
-    /// Reports the gap before an appended post, and calls [`Delivery::offer_to`] for each reader.
-    /// `end`: the offset just after the post.
+    /// Reports the gap before an appended post, and calls [`Delivery::offer_to`] for each reader. `end` is
+    /// the offset just after the post.
     pub(super) fn deliver(
         &mut self,
         room: &Room,
@@ -64,24 +69,12 @@ impl Readers {
         if appended.gap > 0 || post.message.is_some() && !post.is_earlier() {
             self.show_backlog(room, shared);
         }
-        // A gap of 0 lines is one of an unknown size.
-        let gaps =
-            [(appended.gap > 0).then_some(appended.gap), (post.is_cut && appended.is_heard).then_some(0)];
-        for count in gaps.into_iter().flatten().filter(|_| post.nick.is_some()) {
-            let peer = post.author;
-            let why = if is_ending { "this node leaves" } else { "no neighbour has them" };
-            match count {
-                0 => logs::info!("{peer} has crashed, and its last messages in '{room}' may be lost"),
-                _ => logs::info!("{count} messages of {peer} in '{room}' did not arrive: {why}"),
-            }
-            cx.metrics.lost(room, count);
-            shared.membership.faces().emit(Event::Gap {
-                room: room.clone(),
-                peer: Some(peer),
-                nick: post.nick.clone(),
-                count,
-                is_of_leaf: false,
-            });
+        if appended.gap > 0 {
+            report_gap(room, post, appended.gap, is_ending, shared, cx);
+        }
+        if post.is_cut && appended.is_heard {
+            // A gap of 0 lines has an unknown size.
+            report_gap(room, post, 0, is_ending, shared, cx);
         }
         let now = shared.clocks.time();
         match &post.message {
@@ -98,19 +91,26 @@ impl Readers {
         };
         let mut delivery =
             Delivery { room, appended: &appended, mark: end, now, age, may_precede, event: None };
-        shared.membership.faces().each_reader(&mut |feeds, queue| delivery.offer_to(feeds, queue, is_ending));
+        shared
+            .membership
+            .event_bus()
+            .each_reader(&mut |feeds, queue| delivery.offer_to(feeds, queue, is_ending));
     }
 
-    /// Puts the new version of an edited or deleted line into the pages and the backlog that wait to be shown.
+    /// Puts the new version of an edited or deleted line into the pages and the backlog that wait to be
+    /// shown.
     pub(super) fn on_replaced(&mut self, room: &Room, mut post: Post, entry: &Entry, shared: &Shared) {
-        self.pages.iter_mut().for_each(|page| page.update(room, entry));
+        for page in &mut self.pages {
+            page.update(room, entry);
+        }
         present(room, &mut post, shared);
         if let Some((backlog, message)) = self.backlogs.get_mut(room).zip(post.message) {
             backlog.replace(&message);
         }
     }
 
-    /// A client follows a room from now on. `own_run`: this node's present run in a room.
+    /// Makes a client a reader of a room from `start` on. With `has_last`, the client first gets the retained
+    /// values. `own_run` returns the ID of this node's current run in a room.
     pub(super) fn follow(
         &mut self,
         room: Option<Room>,
@@ -126,8 +126,9 @@ impl Readers {
         let start_point = start_point(&room, start, shared).ok_or(Refusal::NoRoom)?;
         let state = shared.log.logged(&room).ok_or(Refusal::NoRoom)?;
         let cursor = start_point.cursor.clone();
-        // The reader pauses if lines in the log could overtake earlier lines that this node has yet to fetch. Those are the
-        // node's own lines from before a restart, for which its new lines do not wait, or all lines from before a visit.
+        // The reader pauses if lines in the log could overtake earlier lines that this node has yet to fetch.
+        // Such lines are the node's own from before a restart, for which its new lines do not wait, or all
+        // lines from before a visit.
         let own = cursor
             .latest(author_of(&shared.membership.local()))
             .filter(|read| read.next.run != own_run(&room) && !start_point.is_native);
@@ -139,7 +140,8 @@ impl Readers {
         let is_from_other_log = start_point.is_from_other_log;
         let mut feed = Feed::follow(room.clone(), start_point, walk, state.order.ledger.counts.length);
         if shared.membership.leaf(&room).is_some() {
-            // A leaf has no neighbour to fetch from, and its hub does not repeat what an earlier start has acknowledged.
+            // A leaf has no neighbour to fetch from, and its hub does not repeat what an earlier start has
+            // acknowledged.
             if is_from_other_log && !shared.log.has_disk() {
                 let peer = Some(shared.membership.local());
                 let nick = leaf::HUB.parse().ok();
@@ -150,7 +152,7 @@ impl Readers {
             feed.is_paused = true;
             self.pauses.get_or_insert(room.clone(), shared.clocks.now() + HISTORY_FIRST);
         }
-        shared.membership.faces().follow(client, feed);
+        shared.membership.event_bus().follow(client, feed);
         shared.log.hurry_commit();
         Ok(Answer::Following(room, cursor))
     }
@@ -160,7 +162,8 @@ impl Readers {
         self.pauses.remove(room);
     }
 
-    /// Shows the backlogs that are complete, ends the pauses that are over, and gives the readers that are behind some more.
+    /// Shows the backlogs that are complete, lifts the pauses that are over, and gives more entries to the
+    /// readers that are behind.
     pub(super) fn poll(&mut self, shared: &mut Shared) {
         let schedule = &shared.exchanges.schedule;
         let now = shared.clocks.now();
@@ -183,7 +186,7 @@ impl Readers {
         }
     }
 
-    /// When [`Self::poll`] has something to do, unless a reader wakes the node.
+    /// Returns when [`Self::poll`] has something to do, unless a reader wakes the node earlier.
     pub(super) fn next_timeout(&self, shared: &Shared) -> Option<Instant> {
         let behind = shared
             .membership
@@ -196,7 +199,8 @@ impl Readers {
         self.pauses.values().copied().chain(ends.filter(|end| *end > shared.clocks.now())).min()
     }
 
-    /// The disk has found the latest messages of a room that was just joined. Those before the offset `end` go into the backlog.
+    /// Handles the latest messages that the disk has of a room that was just joined. The messages before the
+    /// offset `end` go into the backlog.
     pub(super) fn on_stored_backlog(
         &mut self,
         room: &Room,
@@ -205,9 +209,9 @@ impl Readers {
         end: u64,
         shared: &mut Shared,
     ) {
-        let is_meant =
+        let is_match =
             |entry: &Entry| entry.is_chat() == is_chat && entry.offset.is_some_and(|offset| offset.0 < end);
-        for entry in found.entries.into_iter().rev().filter(is_meant) {
+        for entry in found.entries.into_iter().rev().filter(is_match) {
             self.add_to_backlog(room, &entry, shared);
             // The names of the latest authors are looked up in memory.
             shared.log.cache(room, entry);
@@ -216,10 +220,13 @@ impl Readers {
 
     /// Adds a stored message to the backlog, unless the message has expired.
     fn add_to_backlog(&mut self, room: &Room, entry: &Entry, shared: &Shared) {
-        let post = recall_post(&shared.membership.privacy().keys, room, entry, Origin::Earlier);
-        let Some(mut post) = post.filter(|_| !shared.log.is_expired(room, entry, &shared.clocks)) else {
+        let Some(mut post) = decode_post(&shared.membership.privacy().keys, room, entry, Origin::Earlier)
+        else {
             return;
         };
+        if shared.log.is_expired(room, entry, &shared.clocks) {
+            return;
+        }
         present(room, &mut post, shared);
         if let Some(message) = post.message
             && shared.membership.joined().contains_key(room)
@@ -232,6 +239,7 @@ impl Readers {
         self.backlogs.get_or_insert(room.clone(), Backlog::default())
     }
 
+    /// Sends a room's backlog to the frontends, or drops it if this node only visits and wants no history.
     fn show_backlog(&mut self, room: &Room, shared: &Shared) {
         if let Some(backlog) = self.backlogs.remove(room)
             && shared.log.logged(room).is_some_and(|state| state.has_history)
@@ -239,14 +247,37 @@ impl Readers {
             for messages in
                 backlog.finish(shared.clocks.time()).into_iter().filter(|messages| !messages.is_empty())
             {
-                shared.membership.faces().emit(Event::History(messages));
+                shared.membership.event_bus().emit(Event::History(messages));
             }
         }
     }
 }
+
+/// Reports that `count` lines before a post are lost, unless the post's author has no name to show.
+/// `is_ending` is set if this node is leaving the room.
+fn report_gap(room: &Room, post: &Post, count: u32, is_ending: bool, shared: &Shared, cx: &mut Context<'_>) {
+    if post.nick.is_none() {
+        return;
+    }
+    let peer = post.author;
+    let why = if is_ending { "this node leaves" } else { "no neighbour has them" };
+    match count {
+        0 => logs::info!("{peer} has crashed, and its last messages in '{room}' may be lost"),
+        _ => logs::info!("{count} messages of {peer} in '{room}' did not arrive: {why}"),
+    }
+    cx.metrics.lost(room, count);
+    shared.membership.event_bus().emit(Event::Gap {
+        room: room.clone(),
+        peer: Some(peer),
+        nick: post.nick.clone(),
+        count,
+        is_of_leaf: false,
+    });
+}
+
 /// Gives new start points to the readers that are still connected from before this node left a room.
 pub(super) fn rejoin_readers(room: &Room, shared: &mut Shared) {
-    shared.membership.faces().clone().each_feed(room, &mut |feed| {
+    shared.membership.event_bus().clone().each_feed(room, &mut |feed| {
         let start = if feed.is_follower() { Start::Cursor(feed.cursor().clone()) } else { Start::Now };
         if let Some(start_point) = start_point(room, start.with_late_if(feed.cursor().wants_late), shared) {
             feed.rejoin(start_point);
@@ -254,6 +285,8 @@ pub(super) fn rejoin_readers(room: &Room, shared: &mut Shared) {
     });
 }
 
+/// Registers a reader with the log, and asks the neighbours again if the reader wants older lines than
+/// before.
 fn start_point(room: &Room, start: Start, shared: &mut Shared) -> Option<StartPoint> {
     let (start_point, wants_older) = shared.log.add_reader(room, start, &shared.clocks)?;
     if wants_older {

@@ -1,8 +1,9 @@
-//! Adds posts to the log that gossip has not brought directly: lines from a neighbour's history, and the
+//! Adds posts to the log that gossip has not delivered directly: lines from a neighbour's history, and the
 //! [replacements](crate::base::model::links) of edited or deleted lines. The intake is the main caller.
 //!
-//! The ledger has a replaced line's number, so an outdated version is never taken for a new line. The history keeps that
-//! version's ID, so a neighbour that compares by time sends it only once.
+//! The *ledger*, which records the lines that have arrived, has a replaced line's number. So an outdated
+//! version is never mistaken for a new line. The history keeps that version's ID, so a neighbour that
+//! compares by time sends it only once.
 
 use std::time::Duration;
 
@@ -33,11 +34,14 @@ use crate::{
 pub(super) struct Fetch {
     /// How long the exchange that brought the line has taken.
     pub(super) lasted: Steady,
+    /// Whether the neighbour that sent the line is its author.
     pub(super) is_from_author: bool,
-    /// Gossip has already brought the line, perhaps before this node left the room and came back.
+    /// Whether gossip has already delivered the line, perhaps before this node left the room and came back.
     pub(super) was_live: bool,
 }
-/// Stores a valid fetched message, and gives its post to the ordering stage. Returns whether the message is new.
+
+/// Stores a valid fetched message, and gives its post to the ordering stage. Returns whether the message is
+/// new.
 pub(super) fn post_recovered(
     room: &Room,
     mut post: Post,
@@ -47,15 +51,15 @@ pub(super) fn post_recovered(
     cx: &mut Context<'_>,
 ) -> bool {
     let Some(state) = shared.log.logged(room) else { return false };
-    let here = shared.clocks.now() - state.joined;
+    let since_join = shared.clocks.now() - state.joined;
     let now = shared.clocks.time();
     let bytes = entry.size();
-    let was_shown = post.place.run == 0 && post.time >= now.back(here) && was_live;
-    let young = if post.is_of_series() { here } else { here.min(HISTORY_YOUNG) };
+    let was_shown = post.place.run == 0 && post.time >= now.back(since_join) && was_live;
+    let young = if post.is_of_series() { since_join } else { since_join.min(HISTORY_YOUNG) };
     let is_young = |later: Steady| post.said.age(shared.clocks.steady() + later) <= young;
-    // A young line is delivered like a live one, and not as history. A neighbour could claim any age for a replay, so the
-    // author's timestamp has to fit too, unless the author itself has sent the line.
-    if is_young(0) && is_only_late(&post, here, now, shared)
+    // A young line is delivered like a live one, and not as history. A neighbour could claim any age for a
+    // replay, so the author's timestamp has to fit too, unless the author itself has sent the line.
+    if is_young(0) && is_only_late(&post, since_join, now, shared)
         || post.said.is_exact && is_young(lasted) && (is_from_author || state.order.vouches_for(&post))
     {
         post.origin = Origin::Recovered;
@@ -71,14 +75,15 @@ pub(super) fn post_recovered(
     is_stored
 }
 
-/// Takes the replacements of a valid correction.
+/// Applies the replacements that a valid correction carries.
 pub(super) fn accept_replacements(room: &Room, header: &Header, shared: &mut Shared, cx: &mut Context<'_>) {
     for data in header.replacements() {
         accept_version(room, data, shared, cx);
     }
 }
 
-/// Validates and applies a version of a line. An invalid version is no error, because older nodes pass it on unchecked.
+/// Validates and applies a version of a line. Returns `None` if the version is ignored. An invalid version is
+/// no error, because older nodes pass it on unchecked.
 pub(super) fn accept_version(
     room: &Room,
     data: &[u8],
@@ -111,27 +116,32 @@ pub(super) fn accept_version(
             cx.mesh.withdraw(&other.id);
         }
     }
-    if !was_here
-        && (author == shared.membership.local() || shared.membership.take_rate(&author, 1, &shared.clocks))
-    {
+    if was_here {
+        return Some(());
+    }
+    let is_within_rate = author == shared.membership.local()
+        || shared.membership.moderation_mut().take_rate(&author, 1, shared.clocks.now());
+    if is_within_rate {
         post_recovered(room, post, entry, Fetch::default(), shared, cx);
     }
     Some(())
 }
 
-/// Whether a post is merely late: its time shows that it was said a moment ago, and after this node joined. For a series, any
-/// time since the join counts. `here` is how long this node has been in the room.
-fn is_only_late(post: &Post, here: Duration, now: Timestamp, shared: &Shared) -> bool {
-    let since = match post.is_of_series() {
-        true => now.back(here),
-        false => now.back(HISTORY_YOUNG).max(latest_arrival(here, shared)),
+/// Whether a post is merely late: its time shows that it was written a moment ago, and after this node
+/// joined. For a series, any time since the join counts. `since_join` is how long this node has been in the
+/// room.
+fn is_only_late(post: &Post, since_join: Duration, now: Timestamp, shared: &Shared) -> bool {
+    let since = if post.is_of_series() {
+        now.back(since_join)
+    } else {
+        now.back(HISTORY_YOUNG).max(latest_arrival(since_join, shared))
     };
     (since.ms()..=now.ahead(HISTORY_YOUNG).ms()).contains(&post.time.shown_ms(post.lead))
 }
 
-/// The latest timestamp at which this node may have joined a room that it has been in for `here`. The node may have shown
-/// earlier messages before its restart.
-fn latest_arrival(here: Duration, shared: &Shared) -> Timestamp {
+/// Returns the latest timestamp at which this node may have joined a room that it has been in for
+/// `since_join`. The node may have shown earlier messages before its restart.
+fn latest_arrival(since_join: Duration, shared: &Shared) -> Timestamp {
     let lag = if shared.clocks.hybrid().is_borrowed() { BORROWED_TIME_LAG } else { Duration::ZERO };
-    shared.clocks.time().back(here).ahead(lag)
+    shared.clocks.time().back(since_join).ahead(lag)
 }

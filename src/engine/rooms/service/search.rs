@@ -1,9 +1,9 @@
-//! Searches a room's chat for words, one page of the history per command. The client sends the `Search` back to continue. There
-//! is no index, since that would hold the words of private rooms in the clear.
+//! Searches a room's chat for words, one page of the history per command. The client sends the `Search` back
+//! to continue. There is no index, since that would hold the words of private rooms in the clear.
 
 use async_channel::Sender;
 
-use super::{Asker, presentation::lines_of, shared::Shared};
+use super::{Requester, presentation::lines_of, shared::Shared};
 use crate::{
     base::model::{Room, cursor::author_of, words::Words},
     engine::{
@@ -36,10 +36,11 @@ pub(super) fn scan(mut search: Box<Search>, answer: Sender<Result<Answer, Refusa
     };
     search.room = Some(room.clone());
     let before = search.next.unwrap_or(Bookmark::before(0)).before;
-    shared.log.query(&room, Query::Page { before, is_chat: true }, Asker::Search(search, answer));
+    shared.log.query(&room, Query::Page { before, is_chat: true }, Requester::Search(search, answer));
 }
 
-/// Adds the hits of a page to the search. Returns where the search goes on, or `None` at the end of the history.
+/// Adds the hits of a page to the search. Returns where the search continues, or `None` at the end of the
+/// history.
 pub(super) fn scan_page(
     room: &Room,
     search: &mut Search,
@@ -67,14 +68,16 @@ pub(super) fn scan_page(
     found.next.map(|_| next)
 }
 
-/// Rules out most envelopes without decoding their author's key, which takes longer than all the rest.
+/// Whether an entry may contain the words. This rules out most envelopes without decoding their author's key,
+/// which takes longer than all the rest.
 fn may_match(room: &Room, entry: &Entry, words: &Words, shared: &Shared) -> bool {
-    let (Some(data), keys) = (&entry.data, &shared.membership.privacy().keys) else { return false };
-    match keys.has(room) {
-        _ if words.is_empty() => true,
-        true => {
-            keys.read(room, data, Source::Memory).is_ok_and(|opened| peek::has_words(&opened.envelope, words))
-        }
-        false => peek::has_words(data, words),
+    let Some(data) = &entry.data else { return false };
+    let keys = &shared.membership.privacy().keys;
+    if words.is_empty() {
+        true
+    } else if keys.has(room) {
+        keys.read(room, data, Source::Memory).is_ok_and(|opened| peek::has_words(&opened.envelope, words))
+    } else {
+        peek::has_words(data, words)
     }
 }

@@ -1,5 +1,10 @@
-//! Sends this node's messages. A client's lines are checked, sealed and given to gossip, and then enter the log like received
-//! lines. `Sending` decides when a line leaves, waits or is refused, and `Publisher` builds the envelopes.
+//! Sends this node's messages. A client's lines are checked, sealed and given to gossip, and then enter the
+//! log like received lines. `Sending` decides when a line is sent, waits or is refused, and `Publisher`
+//! builds the envelopes.
+//!
+//! To *seal* a message is to number and sign it, and in a private room to encrypt it. A *run* is the sequence
+//! of lines that this node has numbered from 0 in a room. A line is *queued* if it is accepted although no
+//! member receives it now, so that members fetch it from the history later.
 
 mod announcements;
 mod dispatch;
@@ -51,13 +56,17 @@ use crate::{
     },
 };
 
+/// The state of all that this node publishes.
 pub(super) struct Sending {
     publisher: Publisher,
-    /// The present run of this node in each joined room.
+    /// The current run of this node in each joined room.
     runs: FlatMap<Room, OwnRun>,
+    /// The record of how this node's earlier runs have ended, from which members learn of lost lines.
     endings: Endings,
+    /// The typed lines that wait until a member has them.
     outbox: Optional<Outbox, { features::OUTBOX.is_built as usize }>,
     writers: Writers,
+    /// The lines from a hub or a leaf that wait for their commit.
     staging: Optional<Staging, { features::LEAVES.is_built as usize }>,
 }
 
@@ -76,8 +85,8 @@ impl Sending {
         }
     }
 
-    /// Publishes messages that are ready together. The answer comes when they are on their way, which may be after this call.
-    /// If they share one `answer`, sending stops at the first refusal.
+    /// Publishes messages that are ready together. The answer comes when they are on their way, which may be
+    /// after this call. If they share one `answer`, sending stops at the first refusal.
     pub(super) fn send_lines(
         &mut self,
         room: Option<Room>,
@@ -104,8 +113,10 @@ impl Sending {
         let room = match admit_lines(room, mode, shared) {
             Ok(room) => room,
             Err(refusal) => {
-                let own = lines.into_iter().map(|line| line.1);
-                return own.chain([answer]).for_each(|to| reply_if_asked(to, Err(refusal.clone())));
+                for (_, own_answer) in lines {
+                    reply_if_asked(own_answer, Err(refusal.clone()));
+                }
+                return reply_if_asked(answer, Err(refusal));
             }
         };
         let is_dropped = mode.is_chained && !was_whole;
@@ -130,7 +141,7 @@ impl Sending {
         let mut checked = VecDeque::with_capacity(lines.len());
         let Some((publisher, target)) = self.target(&room, shared) else { return };
         for line in lines {
-            match publisher.check_rest(&target, &line.0) {
+            match publisher.check_except_codes(&target, &line.0) {
                 Ok(()) => checked.push_back(line),
                 Err(why) if answer.is_none() => reply_if_asked(line.1, Err(why)),
                 Err(why) => {
@@ -140,13 +151,13 @@ impl Sending {
             }
         }
         let batch = Batch {
-            // The link to the hub reads the lines from the log.
+            // A leaf's lines need no peer, since the link to the hub reads them from the log.
             is_queued: mode.is_queued || shared.membership.leaf(&room).is_some_and(|leaf| leaf.is_linked),
             room,
             client,
             is_impatient: mode.is_impatient,
             is_brief: mode.is_brief,
-            is_kept: false,
+            is_from_outbox: false,
             began: shared.clocks.now(),
             ids: Vec::with_capacity(checked.len()),
             lines: checked,
@@ -159,8 +170,8 @@ impl Sending {
         self.retry(shared, cx);
     }
 
-    /// Removes the lines that have parts of recovery codes. If all lines share an answer, the later lines are removed too, and
-    /// the refusal is returned.
+    /// Removes the lines that have parts of recovery codes. If all lines share an answer, the later lines are
+    /// removed too, and the refusal is returned.
     fn refuse_codes(
         &mut self,
         room: &Room,
@@ -174,45 +185,55 @@ impl Sending {
             lines.truncate(*refused.first()?);
             return Some(Box::new(Refusal::RecoveryCode));
         }
-        refused.iter().rev().for_each(|at| reply_if_asked(lines.remove(*at).1, Err(Refusal::RecoveryCode)));
+        for at in refused.into_iter().rev() {
+            let (_, answer) = lines.remove(at);
+            reply_if_asked(answer, Err(Refusal::RecoveryCode));
+        }
         None
     }
 
-    /// Whether a direct message has a recovery code or a part of one.
+    /// Whether a direct message has to be refused, because it contains a recovery code or a part of one.
     pub(super) fn refuses_direct(&mut self, text: &str, shared: &Shared) -> bool {
         self.publisher.refuses_direct(text, shared.membership.privacy(), shared.clocks.now())
     }
 
-    /// Marks a client's latest command as unfinished until [`Self::extend_chain`]. Returns whether the previous command has
-    /// sent all its lines. A *chained* command is dropped otherwise, so that its lines cannot overtake the unsent ones.
+    /// Marks a client's latest command as unfinished until [`Self::extend_chain`]. Returns whether the
+    /// previous command has sent all its lines. A *chained* command is dropped otherwise, so that its lines
+    /// cannot overtake the unsent ones.
     fn break_chain(&mut self, client: u32) -> bool {
         let chains = &mut self.publisher.chains;
-        chains.iter().position(|other| *other == client).map(|at| chains.remove(at)).is_some()
+        let Some(at) = chains.iter().position(|other| *other == client) else { return false };
+        chains.remove(at);
+        true
     }
 
-    /// Notes that all lines of a client's command are sent, so that a chained command may follow.
+    /// Records that all lines of a client's command are sent, so that a chained command may follow.
     fn extend_chain(&mut self, client: u32) {
         self.publisher.chains.insert(0, client);
         self.publisher.chains.truncate(limits::CHAINS);
     }
 
-    /// Tries to publish the next envelope of the waiting batch. Each call sends only one, so that other events have their turn.
+    /// Tries to publish the next envelope of the waiting batch. Each call sends only one, so that other
+    /// events have their turn.
     pub(super) fn retry(&mut self, shared: &mut Shared, cx: &mut Context<'_>) {
         if self.is_staging() {
             return;
         }
         let Some(mut batch) = self.publisher.batch.take() else { return };
         if let Err(refusal) = self.try_send(&mut batch, shared, cx) {
-            batch.lines.drain(..).for_each(|line| reply_if_asked(line.1, Err(refusal.clone())));
+            for (_, answer) in batch.lines.drain(..) {
+                reply_if_asked(answer, Err(refusal.clone()));
+            }
             batch.refusal = Some(Box::new(refusal));
         }
         if batch.lines.is_empty() && batch.refusal.is_none() && batch.answer.is_some() {
             self.extend_chain(batch.client);
         }
-        // A slow batch is cut short. The IDs in the answer tell the client how many lines were sent.
+        // A slow batch is cut short. The client learns from the IDs in the answer how many lines were sent.
         let is_overdue = batch.outgoing.is_none() && shared.clocks.now() > batch.began + SEND_LINES_TIME;
         if is_overdue && !batch.ids.is_empty() && !batch.lines.is_empty() {
-            (batch.lines, batch.refusal) = Default::default();
+            batch.lines.clear();
+            batch.refusal = None;
         }
         if batch.lines.is_empty() {
             self.outbox.with(|outbox| outbox.take_back(shared.clocks.now()));
@@ -228,21 +249,22 @@ impl Sending {
         self.publisher.batch = Some(batch);
     }
 
-    /// Publishes an envelope, or keeps it for later if a peer has to take earlier ones first or is to come back.
+    /// Publishes the next envelope of a batch. The envelope stays in the batch if a peer first has to accept
+    /// earlier envelopes, or is expected back.
     fn try_send(
         &mut self,
         batch: &mut Batch,
         shared: &mut Shared,
         cx: &mut Context<'_>,
     ) -> Result<(), Refusal> {
-        let Batch { room, client, is_queued, is_kept, lines, draft, outgoing: kept, ids, .. } = batch;
+        let Batch { room, client, is_queued, is_from_outbox, lines, draft, outgoing: kept, .. } = batch;
         let give_up = shared.clocks.now() + PUBLISH_PATIENCE;
         if lines.is_empty() {
             return Ok(());
         }
         let exclusion = shared.membership.exclusion(room, &shared.clocks);
         let is_asking = self.writers.awaits_version(room, &lines[0].0, shared);
-        let may_pass = is_asking
+        let may_resolve_soon = is_asking
             || exclusion.is_some_and(|why| shared.membership.may_end_soon(room, why, &shared.clocks));
         let (publisher, mut target) =
             self.target(room, shared).ok_or_else(|| Refusal::NotInRoom(room.clone()))?;
@@ -257,8 +279,9 @@ impl Sending {
                 }
             }
         };
-        // Wait for a version, an owner or a key change. A new key reseals the envelope, since a removed device has the old key.
-        if may_pass && target.now < outgoing.give_up || target.privacy().keys.is_changing_key(room) {
+        // Wait for a version, an owner or a change of the key. After a change the envelope is sealed again,
+        // since a removed device has the old key.
+        if may_resolve_soon && target.now < outgoing.give_up || target.privacy().keys.is_changing_key(room) {
             *kept = Some(outgoing);
             return Ok(());
         }
@@ -274,43 +297,39 @@ impl Sending {
         let Outgoing { body, sealed, .. } = &outgoing;
         let id = match publisher.hand_over(&target, sealed, body, cx) {
             Ok(id) => id,
-            // Queued lines and those of a series need no peer now: peers fetch them from the history, and put them in order.
-            Err(error) if is_for_later(room, &outgoing, *is_queued, &error, shared, cx) => {
+            // Queued lines and the lines of a series need no peer now: peers fetch them from the history, and
+            // put them in order.
+            Err(error) if may_queue(room, &outgoing, *is_queued, &error, shared, cx) => {
                 shared.compare_room(room, shared.clocks.now() + limits::HISTORY_PACE);
                 // The outbox has a copy of its own lines.
-                queue(room, (*is_queued && !*is_kept).then_some(*client), &outgoing, shared)
+                queue(room, (*is_queued && !*is_from_outbox).then_some(*client), &outgoing, shared)
             }
             Err(error) if may_wait(&error, batch.is_impatient) && shared.clocks.now() < outgoing.give_up => {
                 *kept = Some(outgoing);
                 return Ok(());
             }
-            // The message is of use at this node, and members that come later fetch it from the history.
+            // The message is of use at this node, and later members fetch it from the history.
             Err(SendError::NoPeers | SendError::Away) if is_wanted_here(*client, room, body, shared) => {
                 queue(room, None, &outgoing, shared)
             }
             Err(error) if batch.answer.is_some() => return Err(refusal_of(error, room)),
             Err(error) => {
                 let refusal = refusal_of(error, room);
-                // Only this envelope is refused: the next one may need no peer, or be no repeat.
-                lines.drain(..outgoing.count).for_each(|line| reply_if_asked(line.1, Err(refusal.clone())));
+                // Only this envelope is refused: the next one may need no peer, or may not be a duplicate.
+                for (_, answer) in lines.drain(..outgoing.count) {
+                    reply_if_asked(answer, Err(refusal.clone()));
+                }
                 return Ok(());
             }
         };
         self.on_handed_over(room, &outgoing.sealed, draft.as_ref(), shared, cx);
         self.on_sent(room, outgoing.body, &outgoing.sealed, (id, Origin::Client(*client)), shared, cx);
-        for (index, line) in lines.drain(..outgoing.count).enumerate() {
-            let id = line_id(id, index);
-            match line.1 {
-                None => ids.push(id),
-                own => {
-                    shared.log.answer_sent(own, Ok(Answer::Sent { room: room.clone(), id }), &shared.clocks)
-                }
-            }
-        }
+        answer_sent_lines(batch, outgoing.count, id, shared);
         Ok(())
     }
 
-    /// A client's envelope is published or queued. If it is a correction, it takes effect here, too.
+    /// Handles a client's envelope that was published or queued. If it is a correction, it takes effect at
+    /// this node, too.
     fn on_handed_over(
         &mut self,
         room: &Room,
@@ -329,13 +348,15 @@ impl Sending {
         self.on_line_sent(sealed, shared);
     }
 
-    /// Whether an envelope has to be stored before it leaves. A disk that hangs does not stop the chat.
+    /// Whether an envelope still waits for the outbox to store it. The wait is bounded, so that a disk that
+    /// hangs does not stop the chat.
     fn awaits_outbox(&mut self, outgoing: &Outgoing, shared: &Shared) -> bool {
         self.outbox.get_mut().is_some_and(|outbox| !outbox.has_stored(&outgoing.sealed.data))
             && shared.clocks.now() < outgoing.give_up
     }
 
-    /// A message of this node is accepted: it takes its numbers, is remembered, and is shown to the other clients.
+    /// Records an accepted message of this node: the run moves past its numbers, the log stores it, and the
+    /// other clients get it.
     fn on_sent(
         &mut self,
         room: &Room,
@@ -363,8 +384,9 @@ impl Sending {
         let entry = Entry::of(&envelope, &sealed.header, id, &sealed.data);
         let post = shared.clocks.live_post(envelope, &sealed.header, id, origin);
         shared.log.store_post(room, &post, entry, &shared.clocks);
-        // A node that only sends need not record that its run has begun, since a receiver confirms each of its lines.
-        if post.place.number == 0 && !shared.membership.joined().sends_only(room) {
+        // A node that only sends need not record that its run has begun, since a receiver confirms each of
+        // its lines.
+        if post.place.number == 0 && !shared.membership.visits().sends_only(room) {
             self.endings.begin(room, &post, shared.log.is_synced());
         }
         if post.place.number == 0 {
@@ -374,7 +396,7 @@ impl Sending {
         }
         if let Some(run) = self.runs.get_mut(room) {
             run.place = post.place.after(post.lines);
-            // A line that has waited for a slow peer can leave after the goodbye.
+            // A line that has waited for a slow peer can be sent after the goodbye.
             if shared.log.logged(room).is_some_and(|state| state.is_ending) {
                 self.endings.end(run.place, post.said.at);
             }
@@ -386,24 +408,26 @@ impl Sending {
         shared.post(room, post, true, cx);
     }
 
-    /// Seals the waiting envelope again, because the room has a new key or another message has taken the envelope's number.
+    /// Seals the waiting envelope again, because the room has a new key or another message has taken the
+    /// envelope's number.
     pub(super) fn reseal(&mut self, room: &Room, shared: &mut Shared) {
         if let Some((publisher, mut target)) = self.target(room, shared) {
             publisher.reseal(&mut target);
         }
     }
 
-    /// The publisher, and what it needs for a room that this node is in.
+    /// Borrows the publisher, and what it needs to write in a room. Returns `None` if the room is not joined.
     fn target<'a>(
         &'a mut self,
         room: &'a Room,
         shared: &'a mut Shared,
     ) -> Option<(&'a mut Publisher, Target<'a>)> {
-        let Shared { clocks, membership, log, .. } = shared;
+        let Shared { clocks, membership, log, echoes, .. } = shared;
         let target = Target {
             room,
             state: membership.joined().get(room)?,
             membership,
+            echoes,
             run: self.runs.get_mut(room)?,
             endings: &mut self.endings,
             seen: self.writers.seen(room),
@@ -421,6 +445,7 @@ impl Sending {
         self.publisher.batch.is_some() || shared.log.is_behind() || self.is_staging()
     }
 
+    /// Whether lines from a hub or a leaf wait for their commit. No other line may be sealed meanwhile.
     fn is_staging(&self) -> bool {
         self.staging.get().is_some_and(Staging::is_waiting)
     }
@@ -430,7 +455,7 @@ impl Sending {
         self.publisher.has_just_sent(shared.clocks.now())
     }
 
-    /// The place of this node's next line in a room.
+    /// Returns the run and the number of this node's next line in a room.
     pub(super) fn place(&self, room: &Room) -> Place {
         self.runs.get(room).map_or_else(Place::default, |run| run.place)
     }
@@ -447,12 +472,14 @@ impl Sending {
         }
     }
 
-    /// Sends again the *lone* values, which this node retained while it had no neighbour, if they have lost to older values.
+    /// Republishes the *lone* values, which this node retained while it had no neighbour, if they have lost
+    /// to older values.
     pub(super) fn repeat_lone(&mut self, room: &Room, shared: &mut Shared, cx: &mut Context<'_>) {
         if !self.writers.review(room, cx.mesh, shared) {
             return;
         }
-        // The count bounds the loop, since a value that is repeated while the node is alone returns to the list.
+        // The count bounds the loop, since a value that is repeated while the node is alone returns to the
+        // list.
         for _ in 0..shared.log.lone_count(room) {
             if self.publisher.batch.is_none()
                 && let Some((data, client)) = shared.log.take_lone(room, &shared.clocks)
@@ -463,7 +490,7 @@ impl Sending {
         }
     }
 
-    /// Sends what has waited long enough, and what the outbox has.
+    /// Sends the staged lines, the waiting batch and the outbox's lines, as far as they are due.
     pub(super) fn poll(&mut self, now: Instant, shared: &mut Shared, cx: &mut Context<'_>) {
         self.poll_staged(shared, cx);
         if self.writers.expire(shared.clocks.now())
@@ -474,20 +501,29 @@ impl Sending {
         self.poll_outbox(shared, cx);
     }
 
+    /// Returns when [`Self::poll`] has something to do.
     pub(super) fn next_timeout(&self, now: Instant) -> Option<Instant> {
         let outbox = self.outbox.get().and_then(Outbox::next_timeout);
         let batch = if self.is_staging() { None } else { self.publisher.next_timeout(now) };
-        [
-            batch,
-            self.staging.get().is_some_and(Staging::is_due).then_some(now),
-            self.writers.next_timeout(),
-            outbox,
-        ]
-        .into_iter()
-        .flatten()
-        .min()
+        let staged = self.staging.get().is_some_and(Staging::is_due).then_some(now);
+        [batch, staged, self.writers.next_timeout(), outbox].into_iter().flatten().min()
     }
 }
+
+/// Removes the first `count` lines from a batch, after they were sent in the envelope with the ID `envelope`.
+/// A line with an answer channel of its own is answered, and the IDs of the others are collected in the
+/// batch.
+fn answer_sent_lines(batch: &mut Batch, count: usize, envelope: MessageId, shared: &mut Shared) {
+    for (index, (_, answer)) in batch.lines.drain(..count).enumerate() {
+        let id = line_id(envelope, index);
+        if answer.is_some() {
+            shared.log.answer_sent(answer, Ok(Answer::Sent { room: batch.room.clone(), id }), &shared.clocks);
+        } else {
+            batch.ids.push(id);
+        }
+    }
+}
+
 /// Resolves the room for a client's messages, and checks that they can be queued if `mode` asks for that.
 fn admit_lines(room: Option<Room>, mode: SendMode, shared: &Shared) -> Result<Room, Refusal> {
     let room = shared.membership.named(room)?;
@@ -504,7 +540,8 @@ fn may_keep(room: &Room, lines: &[Line], shared: &Shared) -> bool {
         && !shared.membership.privacy().is_kept(room)
 }
 
-/// An envelope is accepted although no neighbour gets it now. Returns its ID.
+/// Accepts an envelope although no neighbour gets it now, and returns its ID. `client` is the client that has
+/// asked for queueing.
 fn queue(
     room: &Room,
     client: Option<u32>,
@@ -520,17 +557,22 @@ fn queue(
     message_id(&sealed.data)
 }
 
-/// Whether a message needs no peer: another client or a leaf of this node reads it, or the node stays and retains it.
+/// Whether a message needs no peer: another client or a leaf of this node reads it, or the node stays and
+/// retains it.
 fn is_wanted_here(client: u32, room: &Room, body: &Body, shared: &Shared) -> bool {
-    let is_visited = shared.membership.joined().is_visited(room);
-    shared.membership.faces().has_other_listener(client, room, is_visited)
+    let is_visited = shared.membership.is_visited(room);
+    shared.membership.event_bus().has_other_listener(client, room, is_visited)
         || body.retained() != 0 && !is_visited
         || is_for_leaves(room, body, shared)
 }
 
+/// Whether this node is a hub, and each value of a message goes to one of its leaves.
 fn is_for_leaves(room: &Room, body: &Body, shared: &Shared) -> bool {
-    let crossings = shared.log.crossings(room).filter(|all| features::LEAVES.is_built && all.has_leaves());
-    let (Some(crossings), Body::Said(Content::Data(data))) = (crossings, body) else { return false };
+    if !features::LEAVES.is_built {
+        return false;
+    }
+    let Some(crossings) = shared.log.crossings(room).filter(|all| all.has_leaves()) else { return false };
+    let Body::Said(Content::Data(data)) = body else { return false };
     data.values().all(|value| crossings.has_leaf_for(value.subject))
 }
 
@@ -540,7 +582,7 @@ fn may_wait(error: &SendError, is_impatient: bool) -> bool {
 }
 
 /// Whether a message that gossip has refused is accepted anyway, for members to fetch from the history.
-fn is_for_later(
+fn may_queue(
     room: &Room,
     outgoing: &Outgoing,
     is_queued: bool,
@@ -557,14 +599,15 @@ fn is_for_later(
         })
 }
 
-/// Has gossip track the acknowledgements for a sent post. If this node stays or reads, the post counts as acknowledged at once.
+/// Makes gossip track the acknowledgements for a sent post. If this node stays or reads, the post counts as
+/// acknowledged at once.
 fn expect_acknowledgement(room: &Room, post: &Post, shared: &Shared, cx: &mut Context<'_>) {
     let Some(spans) = shared.membership.subscription(room).and_then(|topic| cx.mesh.acknowledged(topic))
     else {
         return;
     };
     spans.set_run(post.place.run);
-    if !shared.membership.joined().sends_only(room) {
+    if !shared.membership.visits().sends_only(room) {
         spans.insert(Span { first: post.place, lines: post.lines });
     }
 }

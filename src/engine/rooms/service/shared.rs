@@ -1,5 +1,6 @@
-//! The state that intake, recovery, sending and the readers all borrow from `Rooms`, and the few operations that touch several
-//! of its parts.
+//! The state that intake, recovery, sending and the readers all borrow from `Rooms`, and the few operations
+//! that touch several of its parts. A *post* is a validated message on its way to the readers, and an
+//! *exchange* is a stream on which this node compares its history with a neighbour's.
 
 #[cfg(test)]
 mod tests;
@@ -14,7 +15,10 @@ use crate::{
         logs,
         model::{Room, post::Post},
     },
-    engine::rooms::history::{Class, Entry, Exchanges, Key, service::delay},
+    engine::rooms::{
+        history::{Class, Entry, Exchanges, Key, service::delay},
+        replay::Echoes,
+    },
     net::gossip::Router,
 };
 
@@ -22,40 +26,51 @@ pub(crate) struct Shared {
     pub(super) clocks: Clocks,
     pub(super) membership: Membership,
     pub(super) log: RoomLog,
-    /// The schedule and the streams of history exchanges. Any part may request an exchange, and `Recovery` carries it out.
+    /// The schedule and the streams of history exchanges. Any part may request an exchange, and `Recovery`
+    /// carries it out.
     pub(super) exchanges: Exchanges,
+    /// The open challenges by which the author of a stale message proves that the message is no replay. The
+    /// intake opens and checks them, and this node's announcements carry them.
+    pub(super) echoes: Echoes,
 }
 
 impl Shared {
-    /// Gives a valid post to the ordering stage, and acknowledges it. `is_new`: the post has not been here before.
+    /// Gives a valid post to the ordering stage, and acknowledges it. `is_new` is set if this node has not
+    /// had the post before.
     pub(super) fn post(&mut self, room: &Room, post: Post, is_new: bool, cx: &mut Context<'_>) {
         let author = post.author;
         self.log.push(room, post, is_new, &self.clocks);
         self.acknowledge(room, &author, cx.mesh);
     }
 
-    /// Tells an author which of its lines this node has, if the author is in the room only to send.
+    /// Acknowledges the lines that this node has of an author, if the author is in the room only to send.
     pub(super) fn acknowledge(&mut self, room: &Room, author: &PeerId, mesh: &mut Router) {
-        let state = self.membership.joined().get(room).filter(|state| state.senders.contains(author));
-        if let Some(topic) = state.and_then(|state| state.topic) {
+        let state = self.membership.joined().get(room).filter(|state| state.is_sender(author));
+        if let Some(topic) = state.and_then(|state| state.topic()) {
             self.log.acknowledge_when_stored(room, (author, topic), mesh, &self.clocks);
         }
     }
 
-    /// Lets the commit of a room's readings wait only if no cursor counts them, and a member besides their author has them too.
+    /// Hurries the deferred commit of a room's small values, unless the commit can safely wait. It can wait
+    /// if no reader's cursor counts the values, and a member besides their author has them too.
     pub(super) fn review_commit(&mut self, room: &Room) {
         if self.log.is_synced() {
             let state = self.membership.joined().get(room);
             let mut may_wait =
-                state.is_some_and(|state| state.members.neighbours() > 1 + state.senders.len());
-            self.membership.faces().each_feed(room, &mut |feed| may_wait &= !feed.is_follower());
+                state.is_some_and(|state| state.members().neighbours() > 1 + state.presence.senders().len());
+            self.membership.event_bus().each_feed(room, &mut |feed| {
+                if feed.is_follower() {
+                    may_wait = false;
+                }
+            });
             if !may_wait {
                 self.log.hurry_commit();
             }
         }
     }
 
-    /// Drops the content of a valid message. Its ID and numbers are stored, so that neighbours do not send it again.
+    /// Drops the content of a valid message. Its ID and numbers are stored, so that neighbours do not send it
+    /// again.
     pub(super) fn ignore(&mut self, mut post: Post, room: &Room, cx: &mut Context<'_>) {
         cx.stats.ignored = cx.stats.ignored.wrapping_add(post.lines.max(1));
         logs::debug!("a message of {} is ignored", post.author);
@@ -64,7 +79,8 @@ impl Shared {
             let key = Key { class, ..Key::new(&post.author, post.time, message.id) };
             self.log.store_post(room, &post, Entry::new(key, None), &self.clocks);
         }
-        // The emptied post is still put in order, so that its author's next message does not wait for it.
+        // The emptied post still goes to the ordering stage, so that its author's next message does not wait
+        // for it.
         if !self.membership.moderation().denies(&post.author) {
             self.post(room, post, false, cx);
         }
@@ -79,7 +95,8 @@ impl Shared {
         is_new
     }
 
-    /// Compares a room with all neighbours from the beginning, because this node wants messages that it has skipped.
+    /// Compares a room with all neighbours from the beginning, because this node wants messages that it has
+    /// skipped.
     pub(super) fn compare_anew(&mut self, room: &Room) {
         self.log.rewind(room, &self.clocks);
         self.compare_room(room, self.clocks.now());
@@ -87,14 +104,13 @@ impl Shared {
 
     /// Schedules an exchange with each neighbour in a room for the time `at`.
     pub(super) fn compare_room(&mut self, room: &Room, at: Instant) {
-        for peer in
-            self.membership.joined().get(room).into_iter().flat_map(|state| state.members.iter_neighbours())
-        {
+        let Some(members) = self.membership.members(room) else { return };
+        for peer in members.iter_neighbours() {
             self.exchanges.request(room, *peer, at);
         }
     }
 
-    /// Compares all rooms again after a sleep or a jump of the clock, which changes the messages that are young enough to
+    /// Compares all rooms again. A sleep or a jump of the clock changes which messages are young enough to
     /// fetch.
     pub(super) fn compare_all(&mut self) {
         for room in self.membership.order().to_vec() {
@@ -102,13 +118,14 @@ impl Shared {
         }
     }
 
-    /// Fails with the reason if a message that no receiver takes would be lost at once.
+    /// Checks that this node can queue a message for members to fetch later. Fails with the reason if a
+    /// message that no member receives now would be lost.
     pub(super) fn check_queue(&self, room: &Room) -> Result<(), &'static str> {
         if self.membership.is_plain() {
             Err("plain rooms have no history; start the node without --plain")
         } else if self.log.keep().bytes == 0 {
             Err("the node keeps no history; raise its --keep-bytes")
-        } else if self.membership.joined().is_visited(room) {
+        } else if self.membership.is_visited(room) {
             Err("the node only visits the room; join it first")
         } else {
             Ok(())

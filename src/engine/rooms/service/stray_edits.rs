@@ -1,12 +1,13 @@
-//! Removes the texts of earlier edits that remain in the history after this node has deleted a line. `Rooms` polls the search.
+//! Removes the texts of earlier edits that remain in the history after this node has deleted a line. `Rooms`
+//! polls the search.
 //!
-//! A line lists the corrections that have edited it, and deleting the line replaces those corrections too. If the author was
-//! restored from a backup or has lost its history, its list may lack some: the **stray edits**. Only the author can sign their
-//! replacements. So a node searches its history after it has deleted a line or has fetched a correction of its own, and repeats
-//! the deletion for the stray edits that it finds.
+//! A line lists the corrections that have edited it, and deleting the line replaces those corrections too. If
+//! the author was restored from a backup or has lost its history, its list may lack some: the **stray
+//! edits**. Only the author can sign their replacements. So a node searches its history after it has deleted
+//! a line or has fetched a correction of its own, and repeats the deletion for the stray edits that it finds.
 
 use super::{
-    Asker, Context,
+    Context, Requester,
     recovery::Recovery,
     sending::{NO_CLIENT, Sending},
     shared::Shared,
@@ -34,12 +35,13 @@ use crate::{
     },
 };
 
+/// The pending searches for stray edits, and the deletions that result from them.
 #[derive(Default)]
 pub(super) struct StrayEdits {
     /// The rooms to search, each with the shown time of the earliest line in question.
     due: Vec<(Room, u64)>,
     search: Option<Box<Search>>,
-    /// The history has yet to answer the search's query.
+    /// Whether the history has yet to answer the search's query.
     is_asking: bool,
     /// The deletions for the latest page, which wait for the publisher.
     deletions: Vec<Change>,
@@ -49,7 +51,7 @@ pub(super) struct StrayEdits {
 struct Search {
     room: Room,
     since_ms: u64,
-    /// The key of the entry before which the search goes on.
+    /// The key of the entry before which the search continues.
     before: (u64, Timestamp, MessageId),
     /// The edits whose original lines the search has not reached yet, each with its [`correction_item`].
     edits: Vec<(LineRef, Vec<u8>)>,
@@ -68,9 +70,11 @@ impl StrayEdits {
         !self.is_asking && (self.search.is_some() || !self.due.is_empty() || !self.deletions.is_empty())
     }
 
+    /// Returns the query for the next page, and begins the next search if none is running.
     fn next_query(&mut self) -> Option<(Room, Query)> {
         if self.search.is_none() {
-            let ((room, since_ms), before) = (self.due.pop()?, (u64::MAX, Timestamp::END, [0; _]));
+            let (room, since_ms) = self.due.pop()?;
+            let before = (u64::MAX, Timestamp::END, [0; _]);
             self.search = Some(Box::new(Search { room, since_ms, before, edits: Vec::new() }));
         }
         self.is_asking = true;
@@ -79,7 +83,8 @@ impl StrayEdits {
             .map(|search| (search.room.clone(), Query::Page { before: search.before, is_chat: true }))
     }
 
-    /// Examines a message of this node. An edit is collected, and a deleted line gets a new deletion for its collected edits.
+    /// Examines a message of this node. An edit is collected, and a deleted line gets a new deletion for its
+    /// collected edits.
     fn on_message(&mut self, header: &Header, envelope: &Envelope) -> Option<()> {
         let search = self.search.as_mut()?;
         let links = header.decode_links()?;
@@ -101,6 +106,7 @@ impl StrayEdits {
         Some(())
     }
 
+    /// Moves the search past a page, or finishes the search.
     fn on_page_end(&mut self, page: &Found) {
         self.is_asking = false;
         match (&mut self.search, page.next.and(page.entries.last())) {
@@ -110,7 +116,9 @@ impl StrayEdits {
             _ => self.search = None,
         }
     }
-    /// Whether [`Self::poll`] has something to do. Fetched messages come first, since a deletion may be among them.
+
+    /// Whether [`Self::poll`] has something to do. Fetched messages come first, since a deletion may be among
+    /// them.
     pub(super) fn is_due(&self, sending: &Sending, recovery: &Recovery, shared: &Shared) -> bool {
         features::HAS_EDITING && self.has_work() && !sending.is_blocked(shared) && !recovery.has_received()
     }
@@ -136,10 +144,11 @@ impl StrayEdits {
             let draft = Some(Draft::Correction(Box::new(change)));
             sending.send_linked(Some(room), (lines, draft), mode, (NO_CLIENT, None), shared, cx);
         } else if let Some((room, query)) = self.next_query() {
-            shared.log.query(&room, query, Asker::StrayEdits);
+            shared.log.query(&room, query, Requester::StrayEdits);
         }
     }
 
+    /// Examines this node's messages in the page that the history has returned.
     pub(super) fn on_page(&mut self, room: &Room, page: &Found, shared: &Shared) {
         let own = author_of(&shared.membership.local());
         for data in page.entries.iter().filter(|entry| entry.author() == own).flat_map(|entry| &entry.data) {

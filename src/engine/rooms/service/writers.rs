@@ -1,6 +1,6 @@
-//! Finds the version that a new retained value has to exceed in order to replace the room's current value. `Sending` asks
-//! before it sends such a value. If this node has not yet fetched the room's values, it first asks some neighbours for the
-//! subject's version, which is an *inquiry*.
+//! Finds the version that a new retained value has to exceed in order to replace the room's current value.
+//! `Sending` asks before it sends such a value. If this node has not yet fetched the room's values, it first
+//! asks some neighbours for the subject's version, which is an *inquiry*.
 
 use std::{io, time::Instant};
 
@@ -20,20 +20,21 @@ use crate::{
     net::gossip::Router,
 };
 
+/// This node's knowledge of the versions of retained values, for each joined room.
 pub(super) struct Writers {
     rooms: FlatMap<Room, Box<Writer>>,
     /// The streams on which versions are asked for.
     inquiries: Inquiries,
 }
 
-/// This node as a writer of retained values in one room.
+/// This node's state as a writer of retained values in one room.
 #[derive(Default)]
 struct Writer {
     /// The version that the value which is being sent has to exceed.
     seen: Version,
     /// Since when this node has had neighbours in the room. `None` while it is alone.
     met: Option<Instant>,
-    /// This node has fetched the neighbours' retained values since `met`, and so needs no inquiry.
+    /// Whether this node has fetched the neighbours' retained values since `met`, and so needs no inquiry.
     is_informed: bool,
     /// The latest inquiry.
     inquiry: Option<Inquiry>,
@@ -41,6 +42,7 @@ struct Writer {
     silent: Vec<(PeerId, Instant)>,
 }
 
+/// A question to some neighbours for the version of one subject's retained value.
 struct Inquiry {
     subject: u64,
     began: Instant,
@@ -64,48 +66,51 @@ impl Writers {
         self.rooms.remove(room);
     }
 
-    /// The version that the value which is being sent has to exceed.
+    /// Returns the version that the value which is being sent has to exceed.
     pub(super) fn seen(&self, room: &Room) -> Version {
         self.rooms.get(room).map_or_else(Version::default, |writer| writer.seen)
     }
 
+    /// Whether this node had no neighbour to learn values from at the latest [`Self::review`].
     pub(super) fn is_alone(&self, room: &Room) -> bool {
         self.rooms.get(room).is_none_or(|writer| writer.met.is_none())
     }
 
-    /// Updates [`Self::seen`] for a message. Returns whether the message has to wait for the neighbours' answers.
+    /// Updates [`Self::seen`] for a message. Returns whether the message has to wait for the neighbours'
+    /// answers.
     pub(super) fn awaits_version(&mut self, room: &Room, content: &Content, shared: &Shared) -> bool {
         let Some(data) = content.data().filter(|data| data.is_retained) else { return false };
         let subject = data.subject.hash();
         self.inquire(room, subject, shared);
         let Some(writer) = self.rooms.get_mut(room) else { return false };
         writer.seen = shared.log.history().version(room, subject);
-        let Some(inquiry) = writer.inquiry.as_ref().filter(|one| one.subject == subject) else {
+        let Some(inquiry) = writer.inquiry.as_ref().filter(|inquiry| inquiry.subject == subject) else {
             return false;
         };
         writer.seen = writer.seen.max(inquiry.version);
         !inquiry.awaited.is_empty()
     }
 
+    /// Asks some neighbours for a subject's version, unless this node is informed or has just asked.
     fn inquire(&mut self, room: &Room, subject: u64, shared: &Shared) {
-        let (Some(state), Some(writer)) = (shared.membership.joined().get(room), self.rooms.get_mut(room))
-        else {
-            return;
-        };
+        let Some(state) = shared.membership.joined().get(room) else { return };
+        let Some(writer) = self.rooms.get_mut(room) else { return };
         let now = shared.clocks.now();
-        let until = shared.clocks.now() + limits::INQUIRY_PATIENCE;
-        let is_recent = |one: &Inquiry| one.subject == subject && now < one.began + limits::INQUIRY_VALID;
+        let until = now + limits::INQUIRY_PATIENCE;
+        let is_recent =
+            |inquiry: &Inquiry| inquiry.subject == subject && now < inquiry.began + limits::INQUIRY_VALID;
         if writer.is_informed || writer.inquiry.as_ref().is_some_and(is_recent) {
             return;
         }
         writer.silent.retain(|(_, until)| now < *until);
         let may_know =
-            |peer: &PeerId| !state.senders.contains(peer) && writer.silent.iter().all(|(one, _)| one != peer);
+            |peer: &PeerId| !state.is_sender(peer) && writer.silent.iter().all(|(other, _)| other != peer);
         let peers: Vec<_> =
-            state.members.iter_neighbours().copied().filter(may_know).take(limits::INQUIRY_PEERS).collect();
-        let Some(topic) = shared.membership.privacy().topic(room).filter(|_| !peers.is_empty()) else {
+            state.members().iter_neighbours().copied().filter(may_know).take(limits::INQUIRY_PEERS).collect();
+        if peers.is_empty() {
             return;
-        };
+        }
+        let Some(topic) = shared.membership.privacy().topic(room) else { return };
         writer.inquiry =
             Some(Inquiry { subject, began: now, awaited: peers.clone(), until, version: Version(0) });
         for peer in peers {
@@ -119,8 +124,8 @@ impl Writers {
         self.inquiries.wait().await;
     }
 
-    /// Handles a neighbour's question or answer, if one has come. `waiting` is the room of the batch that is being sent.
-    /// Returns whether an answer has come, so that the batch is worth another try.
+    /// Handles a neighbour's question or answer, if one has come. `waiting` is the room of the batch that is
+    /// being sent. Returns whether an answer has come, so that the batch is worth another try.
     pub(super) fn take_step(&mut self, waiting: Option<&Room>, shared: &Shared) -> bool {
         match self.inquiries.step.get_mut().take() {
             Some(Step::Asked(caller, Question { room: topic, subject, proof }, stream)) => {
@@ -143,20 +148,19 @@ impl Writers {
         false
     }
 
-    /// Notes whether this node has fetched its neighbours' values. Returns whether to check the values that it wrote alone: the
-    /// fetch is done, or the last neighbour has just left.
+    /// Updates whether this node has fetched its neighbours' values. Returns whether the values that it wrote
+    /// while alone have to be checked, because the fetch is done or the last neighbour has just left.
     pub(super) fn review(&mut self, room: &Room, mesh: &Router, shared: &Shared) -> bool {
-        let (Some(writer), Some(state)) = (self.rooms.get_mut(room), shared.log.logged(room)) else {
-            return false;
-        };
+        let Some(writer) = self.rooms.get_mut(room) else { return false };
+        let Some(state) = shared.log.logged(room) else { return false };
         let has_receiver = || {
             shared.membership.subscription(room).is_some_and(|topic| mesh.receivers(topic).next().is_some())
         };
-        let has_company = shared.membership.receiving_neighbours(room) > 0
+        let has_peer = shared.membership.receiving_neighbours(room) > 0
             || shared.membership.has_keeper(room) && has_receiver();
-        let has_parted = !has_company && writer.met.is_some();
+        let has_lost_peers = !has_peer && writer.met.is_some();
         let now = shared.clocks.now();
-        writer.met = has_company.then(|| writer.met.unwrap_or(now));
+        writer.met = has_peer.then(|| writer.met.unwrap_or(now));
         writer.is_informed = writer.met.is_some_and(|met| {
             writer.is_informed
                 || state.has_history
@@ -164,25 +168,25 @@ impl Writers {
                     && state.order.is_settled()
                     && (!shared.exchanges.schedule.has_work(room) || now >= met + limits::HISTORY_TIMEOUT)
         });
-        writer.is_informed || has_parted
+        writer.is_informed || has_lost_peers
     }
 
-    /// Returns whether an inquiry has ended without some answers.
+    /// Gives up an inquiry whose time is over. Returns whether there was one.
     pub(super) fn expire(&mut self, now: Instant) -> bool {
         self.rooms.values_mut().any(|writer| writer.expire(now))
     }
 
-    /// When [`Self::expire`] has something to do.
+    /// Returns when [`Self::expire`] has something to do.
     pub(super) fn next_timeout(&self) -> Option<Instant> {
         let inquiries = self.rooms.values().filter_map(|writer| writer.inquiry.as_ref());
-        inquiries.filter(|one| !one.awaited.is_empty()).map(|one| one.until).min()
+        inquiries.filter(|inquiry| !inquiry.awaited.is_empty()).map(|inquiry| inquiry.until).min()
     }
 }
 
 impl Writer {
     fn on_answer(&mut self, peer: PeerId, subject: u64, answer: io::Result<Version>, now: Instant) {
-        let is_meant = |one: &&mut Inquiry| one.subject == subject && one.awaited.contains(&peer);
-        let Some(inquiry) = self.inquiry.as_mut().filter(is_meant) else { return };
+        let is_match = |inquiry: &&mut Inquiry| inquiry.subject == subject && inquiry.awaited.contains(&peer);
+        let Some(inquiry) = self.inquiry.as_mut().filter(is_match) else { return };
         inquiry.awaited.retain(|other| *other != peer);
         match answer.map_err(|e| e.kind()) {
             Ok(version) => {
@@ -192,14 +196,14 @@ impl Writer {
             Err(io::ErrorKind::Unsupported | io::ErrorKind::TimedOut) => {
                 self.silent.push((peer, now + limits::INQUIRY_PAUSE));
             }
-            // The peer was busy or its connection has ended, so it may be asked again at once.
+            // The peer was busy or its connection has closed, so it may be asked again at once.
             Err(_) => {}
         }
     }
 
-    /// Returns whether an inquiry has ended without some answers.
+    /// Gives up the inquiry if its time is over and answers are missing. Returns whether that was so.
     fn expire(&mut self, now: Instant) -> bool {
-        let is_overdue = |one: &&mut Inquiry| one.until <= now && !one.awaited.is_empty();
+        let is_overdue = |inquiry: &&mut Inquiry| inquiry.until <= now && !inquiry.awaited.is_empty();
         let Some(inquiry) = self.inquiry.as_mut().filter(is_overdue) else { return false };
         while let Some(peer) = inquiry.awaited.pop() {
             self.silent.push((peer, now + limits::INQUIRY_PAUSE));

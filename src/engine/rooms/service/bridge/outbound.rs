@@ -1,4 +1,6 @@
-//! Reads the lines that a hub sends to a leaf, or a leaf to its hub.
+//! Reads from the log the lines that a hub sends to a leaf, or a leaf to its hub, for `Bridge`. The other end
+//! of the link is the *far end*, and a line for leaves is a *command*. `Rooms` passes each appended post
+//! here, so that an index knows at which *offsets* of the log each leaf has commands.
 
 use std::{collections::VecDeque, ops::Range};
 
@@ -19,22 +21,25 @@ use crate::{
             ledger::crossings::{Crossing, Crossings, scope_hash},
             query::{Found, Query},
         },
-        service::{Asker, privacy::recall_post, shared::Shared},
+        service::{Requester, privacy::decode_post, shared::Shared},
     },
 };
 
+/// The indexes and the page of the log from which lines for far ends are read.
 #[derive(Default)]
 pub(crate) struct Outbound {
-    /// One for each room that has crossings.
+    /// An index for each room that has a hub or leaves.
     indexes: FlatMap<Room, Index>,
-    /// All leaves share one page, since most often they wait for the same command.
+    /// The latest page. All leaves share one page, since most often they wait for the same command.
     page: Option<BridgePage>,
+    /// Whether the log has yet to answer the query for a page.
     is_asking: bool,
     pub(crate) prefixes: PrefixTracker,
 }
 
 /// All entries that a log has at some offsets.
 pub(crate) struct BridgePage {
+    /// The ID of the ledger whose offsets these are.
     log: u64,
     offsets: Range<u64>,
     entries: Vec<Entry>,
@@ -52,14 +57,17 @@ pub(crate) enum Read {
 }
 
 impl Outbound {
-    /// The index of a room, if it has crossings. A new one has the commands from `offset` on.
+    /// Returns the index of a room, if the room has a hub or leaves. A new index has the commands from
+    /// `offset` on.
     pub(super) fn index(&mut self, room: &Room, offset: u64, shared: &Shared) -> Option<&mut Index> {
         let ledger = &shared.log.logged(room)?.order.ledger;
-        ledger.crossings.all.first()?;
+        if ledger.crossings.all.is_empty() {
+            return None;
+        }
         let index = self.indexes.get_or_insert(room.clone(), Index::default());
         if index.log != ledger.id {
             *index = Index::new(ledger.id, offset);
-            for post in shared.log.history().retained(room).filter_map(|entry| recall(room, entry, shared)) {
+            for post in shared.log.history().retained(room).filter_map(|entry| decode(room, entry, shared)) {
                 add_value(index, room, &post, shared);
             }
         }
@@ -70,51 +78,49 @@ impl Outbound {
         self.indexes.remove(room);
     }
 
-    /// Notes which leaves a new post is for, so that the commit of the post stores that, too.
-    pub(crate) fn on_appended(
-        &mut self,
-        room: &Room,
-        appended: &Appended,
-        end: u64,
-        shared: &mut Shared,
-    ) -> Option<()> {
+    /// Records which leaves a new post is for, so that the commit of the post stores that, too. `end` is the
+    /// offset just after the post.
+    pub(crate) fn on_appended(&mut self, room: &Room, appended: &Appended, end: u64, shared: &mut Shared) {
         let post = &appended.post;
         let lost = appended.lost_offsets();
         let offset = appended.offset.unwrap_or(end);
         self.prefixes.on_appended(room, post, shared);
-        let index = self.index(room, offset.saturating_sub(lost.into()), shared)?;
+        let Some(index) = self.index(room, offset.saturating_sub(lost.into()), shared) else { return };
         add_value(index, room, post, shared);
         note_delay(index, room, post, offset, shared);
-        let ledger = shared.log.ledger_mut(room)?;
+        let Some(ledger) = shared.log.ledger_mut(room) else { return };
         if ledger.is_ending || ledger.crossings.get(Crossing::HUB).is_some() {
-            return None;
+            return;
         }
-        note_lateness(&mut ledger.crossings, appended, offset);
-        let data = post.message.as_ref().and_then(|message| message.content.data());
-        let values =
-            data.into_iter().flat_map(|data| data.values()).filter(|value| leaf::is_downward(value.subject));
-        // Lost lines may have been for any leaf.
-        let gap = (lost > 0).then(|| (leaf::ALL, offset - u64::from(lost), lost, false));
-        let is_retained = data.is_some_and(|data| data.is_retained);
-        let commands =
-            values.map(|value| (value.subject, offset, post.lines, !is_retained && value.qos != 0));
-        let mut is_command = false;
-        for (subject, offset, lines, is_counted) in gap.into_iter().chain(commands) {
+        let mut add_command = |subject: &str, offset: u64, lines: u32, is_counted: bool| {
             let scope = scope_hash(subject);
             index.add_command(scope, offset, lines);
-            ledger.crossings.on_command(
-                offset,
-                (leaf::scope(subject) != leaf::ALL).then_some(scope),
-                is_counted,
-            );
-            // An old retained value has taken no offset, and a leaf could not say that it has passed the value.
+            let leaf_scope = (leaf::scope(subject) != leaf::ALL).then_some(scope);
+            ledger.crossings.on_command(offset, leaf_scope, is_counted);
+            // An old retained value has taken no offset, and a leaf could not report that it has passed the
+            // value.
             ledger.counts.length = ledger.counts.length.max(offset + 1);
-            is_command = true;
+        };
+        if lost > 0 {
+            // Lost lines may have been for any leaf.
+            add_command(leaf::ALL, offset - u64::from(lost), lost, false);
         }
-        is_command.then(|| shared.log.commit_ledger(room, shared.clocks.now()))
+        let mut has_command = false;
+        if let Some(data) = post.message.as_ref().and_then(|message| message.content.data()) {
+            for value in data.values().filter(|value| leaf::is_downward(value.subject)) {
+                add_command(value.subject, offset, post.lines, !data.is_retained && value.qos != 0);
+                has_command = true;
+            }
+            if has_command && !data.is_retained {
+                note_lateness(&mut ledger.crossings, appended, offset);
+            }
+        }
+        if lost > 0 || has_command {
+            shared.log.commit_ledger(room, shared.clocks.now());
+        }
     }
 
-    /// The first offset from `offset` on whose lines may be for the far end, retained or not.
+    /// Returns the first offset from `offset` on whose lines may be for the far end, retained or not.
     pub(super) fn next_wanted(&self, far: &FarEnd, offset: u64, shared: &Shared) -> Option<u64> {
         if far.is_hub() {
             return Some(offset);
@@ -124,7 +130,8 @@ impl Outbound {
         far.scopes.iter().filter_map(|scope| index.next_command(*scope, offset.max(due))).min()
     }
 
-    /// Adds the far end's lines at an offset to `lines`. Of the offsets that it skips, it takes only the retained values.
+    /// Adds the far end's lines at the start of `offsets` to `lines`. If the index shows no command there,
+    /// skips ahead, and adds only the retained values on the way.
     pub(super) fn read(
         &mut self,
         far: &FarEnd,
@@ -151,7 +158,8 @@ impl Outbound {
             let mut found = lines_of(far, entry, shared);
             found.retain(|line| line.end > offset);
             if let Some(end) = self.end_of_late(far, entry, offsets.end, shared) {
-                // A hub's own late commands were never acknowledged, or the gap for its crash or restore stands for them.
+                // A hub's own late commands were never acknowledged, or the gap for its crash or restore
+                // stands for them.
                 let is_own = entry.author() == author_of(&shared.membership.local());
                 if !is_own && found.iter().any(BridgedLine::is_queued_command) {
                     lines.push_back(BridgedLine::gap(0, end));
@@ -185,7 +193,8 @@ impl Outbound {
         Read::Until(end)
     }
 
-    /// If an entry is among late commands, returns how far a leaf can skip: to their end, its next retained value, or `limit`.
+    /// If an entry is among late commands, returns how far a leaf can skip: to the end of those commands, to
+    /// the leaf's next retained value, or to `limit`.
     fn end_of_late(&self, far: &FarEnd, entry: &Entry, limit: u64, shared: &Shared) -> Option<u64> {
         let Range { start, end } = entry.offsets();
         let last = shared.log.crossings(&far.room)?.late.as_ref()?.end_of_span(start)?;
@@ -194,13 +203,14 @@ impl Outbound {
         Some(retained.first().map_or(rest.end, |entry| entry.offsets().start))
     }
 
-    /// The line of a retained value that ends at an offset, unless another value has replaced it.
+    /// Returns the line of the retained value that ends at an offset, unless another value has replaced it.
     pub(super) fn retained_line(&self, far: &FarEnd, end: u64, shared: &Shared) -> Option<BridgedLine> {
         let entries = self.retained(far, end.checked_sub(1)?..end, shared);
         lines_of(far, entries.last()?, shared).pop()
     }
 
-    /// Adds the far end's retained values at the first of these offsets that has any. Returns the offset after them.
+    /// Adds the far end's retained values at the first of these offsets that has any. Returns the offset
+    /// after them.
     pub(super) fn read_retained(
         &self,
         far: &FarEnd,
@@ -220,7 +230,8 @@ impl Outbound {
         Some(end)
     }
 
-    /// The far end's retained values at the first of these offsets that has any. Only old values share an offset.
+    /// Returns the far end's retained values at the first of these offsets that has any. Only old values
+    /// share an offset.
     fn retained<'a>(&self, far: &FarEnd, offsets: Range<u64>, shared: &'a Shared) -> Vec<&'a Entry> {
         let Some(index) = self.indexes.get(&far.room) else { return Vec::new() };
         let mut found: Vec<&Entry> = Vec::new();
@@ -241,10 +252,13 @@ impl Outbound {
 
     /// Asks for the page at an offset. Returns `false` if another page is on its way.
     pub(super) fn ask(&mut self, room: &Room, offset: u64, shared: &mut Shared) -> bool {
-        let (Some(state), false) = (shared.log.logged(room), self.is_asking) else { return false };
+        if self.is_asking {
+            return false;
+        }
+        let Some(state) = shared.log.logged(room) else { return false };
         let ledger = &state.order.ledger;
         let page = BridgePage { log: ledger.id, offsets: offset..ledger.counts.length, entries: Vec::new() };
-        shared.log.query(room, Query::FromOffset(offset), Asker::Bridge(Box::new(page)));
+        shared.log.query(room, Query::FromOffset(offset), Requester::Bridge(Box::new(page)));
         self.is_asking = true;
         true
     }
@@ -253,6 +267,7 @@ impl Outbound {
         self.is_asking
     }
 
+    /// Handles the log's answer to [`Self::ask`].
     pub(crate) fn on_page(&mut self, mut page: BridgePage, found: Found) {
         if let Some(last) = found.next.and(found.entries.last()) {
             page.offsets.end = last.offsets().end;
@@ -262,10 +277,11 @@ impl Outbound {
     }
 }
 
-fn recall(room: &Room, entry: &Entry, shared: &Shared) -> Option<Post> {
-    recall_post(&shared.membership.privacy().keys, room, entry, Origin::Earlier)
+fn decode(room: &Room, entry: &Entry, shared: &Shared) -> Option<Post> {
+    decode_post(&shared.membership.privacy().keys, room, entry, Origin::Earlier)
 }
 
+/// Adds a post to the index, if it is a retained value.
 fn add_value(index: &mut Index, room: &Room, post: &Post, shared: &Shared) {
     let data = post.message.as_ref().and_then(|message| message.content.data());
     let Some(data) = data.filter(|data| data.is_retained) else { return };
@@ -288,15 +304,9 @@ fn offset_of(entry: &Entry) -> Option<u64> {
     entry.offset.map(|(offset, _)| offset)
 }
 
-/// Notes whether the unretained commands of a post have come after later messages of their author.
+/// Records whether a post with unretained commands has arrived after later messages of its author.
 fn note_lateness(crossings: &mut Crossings, appended: &Appended, offset: u64) {
     let post = &appended.post;
-    let data = post.message.as_ref().and_then(|message| message.content.data());
-    if !data
-        .is_some_and(|data| !data.is_retained && data.values().any(|value| leaf::is_downward(value.subject)))
-    {
-        return;
-    }
     // Version 0.2 does not number its lines, so their order is not promised.
     if appended.is_late && post.place.run != 0 {
         crossings.late.get_or_insert_default().on_late(offset, offset + u64::from(post.lines));
@@ -305,7 +315,7 @@ fn note_lateness(crossings: &mut Crossings, appended: &Appended, offset: u64) {
     }
 }
 
-/// Notes for how long a command with QoS 0 was on its way from its author to this hub.
+/// Records how long a command with QoS 0 was on its way from its author to this hub.
 fn note_delay(index: &mut Index, room: &Room, post: &Post, offset: u64, shared: &Shared) {
     let data = post.message.as_ref().and_then(|message| message.content.data());
     if data.is_some_and(|data| data.values().any(|value| value.qos == 0 && leaf::is_downward(value.subject)))
@@ -316,15 +326,16 @@ fn note_delay(index: &mut Index, room: &Room, post: &Post, offset: u64, shared: 
     }
 }
 
-/// The lines of an entry that are for the far end. A batch mixes subjects, so each line is checked.
+/// Returns the lines of an entry that are for the far end. A batch mixes subjects, so each line is checked.
 fn lines_of(far: &FarEnd, entry: &Entry, shared: &Shared) -> Vec<BridgedLine> {
     let mut lines = Vec::new();
     let first = entry.offsets().start;
-    let message = recall(&far.room, entry, shared)
+    let message = decode(&far.room, entry, shared)
         .and_then(|post| post.message)
         .filter(|message| !message.content.is_chat());
     let Some(data) = message.as_ref().and_then(|message| message.content.data()) else { return lines };
-    // The far end has to end on the value that has won. A large value that was replaced may no longer have its body.
+    // The far end's final value has to be the value that has won. A large value that was replaced may no
+    // longer have its body.
     if data.is_retained
         && let Some(winner) = shared.log.history().standing(&far.room, entry.subject, &entry.id).winner_offset
         && (winner <= first || data.is_large())
@@ -344,7 +355,8 @@ fn lines_of(far: &FarEnd, entry: &Entry, shared: &Shared) -> Vec<BridgedLine> {
     lines
 }
 
-/// Only the wall clock has counted the time for which the node was off.
+/// Returns the age of an entry. For an entry from before a restart the wall clock counts too, since only that
+/// clock has run while the node was off.
 fn age_ms(entry: &Entry, shared: &Shared) -> u64 {
     let is_from_before = !entry.said.is_exact && Timestamp::from_ms(entry.shown_ms()).is_plausible();
     let by_wall = if is_from_before { shared.clocks.time().ms().saturating_sub(entry.shown_ms()) } else { 0 };

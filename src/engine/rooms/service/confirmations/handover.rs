@@ -1,8 +1,10 @@
-//! Confirms the lines of a node that is in a room only to send. Nobody can fetch lines from such a node after it has left, so
-//! its client waits until a *receiver* has them: a member that stays or reads. That wait is a *handover*.
+//! Confirms the lines of a node that is in a room only to send. Nobody can fetch lines from such a node after
+//! it has left, so its client waits until a *receiver* has them: a member that stays or reads. That wait is a
+//! *handover*.
 //!
-//! A receiver acknowledges lines as they arrive (`crates/gossip/src/router/senders.rs`). Older versions, browsers and keepers do not,
-//! so the sender compares histories with them. A comparison also resends the lines that were lost with a connection.
+//! A receiver acknowledges lines as they arrive (`crates/gossip/src/router/senders.rs`). Older versions,
+//! browsers and keepers do not, so the sender compares histories with them. A comparison also resends the
+//! lines that were lost with a connection.
 
 use std::{io::ErrorKind, time::Instant};
 
@@ -22,7 +24,7 @@ use crate::{
     },
 };
 
-/// A client's lines, until receivers have them all.
+/// The wait until receivers have all lines of a client.
 pub(super) struct Handover {
     confirmation: Confirmation,
     span: Span,
@@ -37,17 +39,18 @@ pub(super) struct Handover {
     candidates: Vec<Candidate>,
 }
 
+/// A peer that has the lines, and counts as a receiver if it stays for a while.
 struct Candidate {
     peer: PeerId,
-    /// The peer counts as a receiver if it is still in the room at this time.
+    /// When the peer counts as a receiver, if it is still in the room.
     due: Instant,
-    /// The peer is known to be a visitor. A visitor that writes is taken to be there only to send.
+    /// Whether the peer is known to be a visitor. A visitor that writes is assumed to be there only to send.
     is_visitor: bool,
 }
 
 impl Confirmations {
-    /// After an exchange, repeats this node's acknowledgement, which may have been lost. If the peer sends no acknowledgements,
-    /// the result of the exchange stands in for them.
+    /// After an exchange, repeats this node's acknowledgement, which may have been lost. If the peer sends no
+    /// acknowledgements, the result of the exchange stands in for them.
     pub(crate) fn acknowledge_by_exchange(
         &mut self,
         ended: &Ended,
@@ -55,13 +58,16 @@ impl Confirmations {
         cx: &mut Context<'_>,
     ) {
         shared.acknowledge(&ended.room, &ended.peer, cx.mesh);
-        let (Some(state), peer) = (shared.membership.joined().get(&ended.room), ended.peer) else { return };
+        let Some(state) = shared.membership.joined().get(&ended.room) else { return };
+        let peer = ended.peer;
         let is_keeper = ended.window.terms.is_some_and(|terms| terms.is_keeper);
         if ended.sweep.is_none() || cx.mesh.acknowledges(&peer) && !is_keeper {
             return;
         }
-        let is_meant = |one: &&mut Handover| one.confirmation.room == ended.room && one.began <= ended.began;
-        for handover in self.handovers.iter_mut().filter(is_meant) {
+        let is_match = |handover: &&mut Handover| {
+            handover.confirmation.room == ended.room && handover.began <= ended.began
+        };
+        for handover in self.handovers.iter_mut().filter(is_match) {
             let is_visitor = match ended.result.as_ref().map_err(std::io::Error::kind) {
                 Ok(()) if !has_span(ended, handover.span) => continue,
                 Ok(()) if ended.wants_last || is_keeper => {
@@ -69,10 +75,10 @@ impl Confirmations {
                     continue;
                 }
                 Ok(()) => true,
-                // The peer has no history, or is too busy to compare. But it has read the request, which was sent after the
-                // lines.
+                // The peer has no history, or is too busy to compare. But it has read the request, which was
+                // sent after the lines.
                 Err(ErrorKind::Unsupported | ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset)
-                    if state.members.is_neighbour(&peer) && !cx.mesh.has_own_unsent() =>
+                    if state.members().is_neighbour(&peer) && !cx.mesh.has_own_unsent() =>
                 {
                     false
                 }
@@ -82,7 +88,7 @@ impl Confirmations {
         }
     }
 
-    /// A member has said goodbye. `was_reader`: the member was a neighbour, and has written no line.
+    /// Handles a member's goodbye. `was_reader` is set if the member was a neighbour and has written no line.
     pub(crate) fn on_goodbye(
         &mut self,
         room: &Room,
@@ -104,23 +110,22 @@ impl Confirmations {
         }
     }
 
-    /// Tells the neighbours in which rooms this node only sends, and ends the handovers that have succeeded or failed.
+    /// Notifies the neighbours in which rooms this node only sends, and completes the handovers that have
+    /// succeeded or failed.
     pub(super) fn poll_acknowledgements(&mut self, shared: &mut Shared, cx: &mut Context<'_>) {
         for (room, state) in shared.membership.joined().iter() {
-            state
-                .topic
-                .into_iter()
-                .for_each(|topic| cx.mesh.set_sends_only(topic, shared.membership.joined().sends_only(room)));
+            if let Some(topic) = state.topic() {
+                cx.mesh.set_sends_only(topic, shared.membership.visits().sends_only(room));
+            }
         }
         for mut handover in std::mem::take(&mut self.handovers) {
-            let has_hope = pursue(&mut handover, shared, cx);
+            let should_wait = poll_handover(&mut handover, shared, cx);
             let Handover { confirmation: Confirmation { room, answer, .. }, span, missing, .. } = &handover;
             if *missing == 0
-                || shared.membership.joined().contains_key(room)
-                    && !shared.membership.joined().is_visited(room)
+                || shared.membership.joined().contains_key(room) && !shared.membership.is_visited(room)
             {
                 self.confirmations.push(handover.confirmation);
-            } else if has_hope {
+            } else if should_wait {
                 self.handovers.push(handover);
             } else {
                 let why = format!(
@@ -133,23 +138,25 @@ impl Confirmations {
         }
     }
 }
+
 /// Counts the unacknowledged lines, and asks the receivers if that is due. Returns whether to wait longer.
-fn pursue(handover: &mut Handover, shared: &mut Shared, cx: &mut Context<'_>) -> bool {
+fn poll_handover(handover: &mut Handover, shared: &mut Shared, cx: &mut Context<'_>) -> bool {
     let room = &handover.confirmation.room.clone();
     let now = shared.clocks.now();
-    let Some((state, topic)) = shared.membership.joined().get(room).zip(shared.membership.subscription(room))
-    else {
-        return false;
-    };
+    let Some(state) = shared.membership.joined().get(room) else { return false };
+    let Some(topic) = state.topic() else { return false };
     let receivers: Vec<PeerId> = cx.mesh.receivers(topic).copied().collect();
-    handover.candidates.retain(|one| {
-        receivers.contains(&one.peer) && !(one.is_visitor && state.members.has_spoken(&one.peer))
+    handover.candidates.retain(|candidate| {
+        receivers.contains(&candidate.peer)
+            && !(candidate.is_visitor && state.members().has_spoken(&candidate.peer))
     });
     if handover.candidates.iter().any(|candidate| candidate.due <= now) {
         state.note_received(handover.span, cx.mesh);
     }
     let missing = cx.mesh.acknowledged(topic).map_or(handover.missing, |spans| spans.missing(handover.span));
-    if std::mem::replace(&mut handover.missing, missing) > missing || cx.mesh.has_own_unsent() {
+    let has_progressed = missing < handover.missing;
+    handover.missing = missing;
+    if has_progressed || cx.mesh.has_own_unsent() {
         handover.active = now;
     } else if handover.asked.is_none_or(|asked| now >= asked + limits::CONFIRM_AGAIN) {
         handover.asked = Some(now);
@@ -195,14 +202,15 @@ impl Handover {
     }
 }
 
-/// Whether the peer of an exchange that has succeeded has these lines: it says so, or it was sent all that it lacked.
+/// Whether the peer of a successful exchange has these lines: it reports so, or it was sent all that it
+/// lacked.
 fn has_span(ended: &Ended, span: Span) -> bool {
     let progress = ended.window.progress;
     let is_same_run = progress.next.shares_run(span.first);
     let has_passed = is_same_run && progress.next.number >= span.first.after(span.lines).number;
     let has_gap = is_same_run && progress.gap_end > span.first.number;
-    let is_level = ended.until == Timestamp::END
+    let is_in_sync = ended.until == Timestamp::END
         && !ended.has_pushed
         && ended.sweep.is_some_and(|sweep| !sweep.has_pushed);
-    !has_gap && (has_passed || is_level)
+    !has_gap && (has_passed || is_in_sync)
 }

@@ -1,5 +1,9 @@
-//! Validates the messages that an exchange has fetched from a neighbour, and gives the new ones to the log. `Rooms` calls
-//! `take_fetched` for one message at a time, so that a large history does not block the node.
+//! Validates the messages that an *exchange*, a comparison of histories, has fetched from a neighbour, and
+//! gives the new ones to the log. `Rooms` calls `take_fetched` for one message at a time, so that a large
+//! history does not block the node.
+//!
+//! A *replacement* is the new version of an edited or deleted line. Neighbours compare either *by numbers*,
+//! and then report each message's age, or *by time*.
 
 use std::cmp::Reverse;
 
@@ -42,19 +46,22 @@ pub(crate) struct Received {
     pub(crate) ended: Ended,
     /// How many envelopes have been validated so far.
     done: usize,
-    /// The latest timestamp among the envelopes. If more numbered lines are to come, only numbered ones count.
+    /// The latest timestamp among the envelopes. If more numbered lines are to come, only numbered ones
+    /// count.
     pub(crate) latest: Timestamp,
+    /// Whether any envelope was new to this node.
     pub(crate) has_news: bool,
+    /// How much each author has sent within this exchange, for the rate limit.
     paces: AuthorRates,
-    /// When each envelope was said, if the neighbour has told its age.
+    /// When each envelope was written, if the neighbour has reported its age.
     datings: Vec<Option<Dating>>,
     /// How long the exchange has taken.
     lasted: Steady,
-    /// Gossip is still spreading all of the envelopes.
+    /// Whether all envelopes are so recent that gossip is still spreading them.
     pub(crate) is_spreading: bool,
     /// How many envelopes were searched for replacements.
     previewed: usize,
-    /// The replacements that `preview` has found. The last one is due first.
+    /// The replacements that [`preview`] has found, in reverse order: the last one is applied first.
     replacements: Vec<Previewed>,
 }
 
@@ -63,12 +70,12 @@ impl Received {
     pub(crate) fn new(mut ended: Ended, shared: &Shared) -> Self {
         let room = &ended.room;
         let clocks = &shared.clocks;
-        let words = ended.by_numbers.iter().flat_map(|outcome| &outcome.datings);
-        let mut told = words.map(|word| numbers::decode_dating(*word, clocks.steady()));
+        let encoded_ages = ended.by_numbers.iter().flat_map(|outcome| &outcome.datings);
+        let mut reported = encoded_ages.map(|age| numbers::decode_dating(*age, clocks.steady()));
         let mut dated: Vec<_> = ended
             .envelopes
             .drain(..)
-            .map(|data| (time_of(room, &data, shared), (data, told.next())))
+            .map(|data| (time_of(room, &data, shared), (data, reported.next())))
             .collect();
         dated.sort_by_key(|(time, _)| *time);
         let recent = clocks.time().back(limits::SPREADING);
@@ -96,27 +103,33 @@ impl Received {
 }
 
 impl Intake {
-    /// Takes one step with the envelopes of an exchange, which costs about one check of a signature.
+    /// Performs the next step of validating an exchange's envelopes. A step costs about one check of a
+    /// signature.
     pub(crate) fn take_fetched(
         &mut self,
         received: &mut Received,
         shared: &mut Shared,
         cx: &mut Context<'_>,
     ) {
-        if features::HAS_EDITING && (preview(received, shared) || accept_previewed(received, shared, cx)) {
-            return;
+        if features::HAS_EDITING {
+            if preview(received, shared) {
+                return;
+            }
+            if accept_previewed(received, shared, cx) {
+                return;
+            }
         }
-        match self.accept_old(received, shared, cx) {
+        match self.accept_fetched(received, shared, cx) {
             Ok(is_new) => {
                 received.has_news |= is_new;
                 if is_new && received.latest >= shared.clocks.time().back(HISTORY_YOUNG) {
-                    tell_gossip(received, shared, cx);
+                    notify_gossip(received, shared, cx);
                 }
                 received.done += 1;
             }
             Err(error) => {
                 let ended = &mut received.ended;
-                logs::info!("{} sends what is no message of '{}': {error}", ended.peer, ended.room);
+                logs::info!("{} sent an invalid message for '{}': {error}", ended.peer, ended.room);
                 // With this error, the neighbour is not asked again.
                 ended.result = Err(std::io::ErrorKind::Unsupported.into());
                 received.done = ended.envelopes.len();
@@ -129,11 +142,12 @@ impl Intake {
         self.unread.extract_if(.., |other| other == room).count() > 0
     }
 
-    /// Validates the next message that a neighbour has sent, remembers it and posts it. Returns whether it is new.
+    /// Validates the next message that a neighbour has sent, stores it and posts it. Returns whether it is
+    /// new.
     ///
     /// # Errors
     /// The envelope is malformed or forged, so an honest peer would not have stored it.
-    fn accept_old(
+    fn accept_fetched(
         &mut self,
         received: &mut Received,
         shared: &mut Shared,
@@ -143,31 +157,34 @@ impl Intake {
             ended: Ended { peer, room, began, envelopes, .. }, paces, done, datings, lasted, ..
         } = received;
         let data = &envelopes[*done];
-        let told = datings[*done];
+        let reported = datings[*done];
         let id = message_id(data);
-        let count = |counter: &mut u32| *counter = counter.wrapping_add(1);
         if shared.membership.privacy().is_kept(room) {
-            // A failure is not held against the neighbour: an honest member may have messages of an earlier epoch.
+            // A failure is not held against the neighbour: an honest member may have messages under an
+            // earlier key.
             return Ok(validate_kept(room, data, (id, Source::Neighbour), cx.stats, shared).is_ok());
         }
 
-        let (envelope, header, is_last_only) = match open_old(room, (id, data), told.is_some(), shared, cx) {
-            Ok(Some(opened)) if opened.0.body.is_said() => opened,
-            Ok(_) => return Ok(false),
-            // An honest neighbour may not recognise weak keys, or may read messages that this node cannot.
-            Err(OpenError::WeakKey | OpenError::Version(_) | OpenError::Unreadable) => {
-                self.note_unread(room, data, peer, told.is_some(), shared);
-                return Ok(false);
-            }
-            Err(error) => {
-                count(if error == OpenError::Forged {
-                    &mut cx.stats.forged
-                } else {
-                    &mut cx.stats.malformed
-                });
-                return Err(error);
-            }
-        };
+        let (envelope, header, is_last_only) =
+            match open_fetched(room, (id, data), reported.is_some(), shared, cx) {
+                Ok(Some(opened)) if opened.0.body.is_said() => opened,
+                Ok(_) => return Ok(false),
+                // An honest neighbour may not recognise weak keys, or may read messages that this node
+                // cannot.
+                Err(OpenError::WeakKey | OpenError::Version(_) | OpenError::Unreadable) => {
+                    self.note_unread(room, data, peer, reported.is_some(), shared);
+                    return Ok(false);
+                }
+                Err(error) => {
+                    let counter = if error == OpenError::Forged {
+                        &mut cx.stats.forged
+                    } else {
+                        &mut cx.stats.malformed
+                    };
+                    *counter = counter.wrapping_add(1);
+                    return Err(error);
+                }
+            };
         accept_replacements(room, &header, shared, cx);
         let author = &envelope.author;
         let time = envelope.time;
@@ -176,9 +193,10 @@ impl Intake {
         let is_ignored = shared.membership.moderation().denies(author) || !may_send;
         let mut entry = Entry::of(&envelope, &header, id, data);
         let shown_ms = entry.shown_ms();
-        entry.said = told.map_or(shared.clocks.date_by_time(shown_ms), |said| {
-            shared.clocks.date_told(said, shown_ms, *lasted)
-        });
+        entry.said = match reported {
+            Some(said) => shared.clocks.date_by_age(said, shown_ms, *lasted),
+            None => shared.clocks.date_by_time(shown_ms),
+        };
         entry.arrived = shared.clocks.steady();
         let post = Post { said: entry.said, ..Post::new(envelope, &header, id, Origin::Earlier) };
         if is_last_only || shared.log.is_below_floor(room, &entry) {
@@ -197,7 +215,8 @@ impl Intake {
         Ok(post_recovered(room, post, entry, source, shared, cx))
     }
 
-    /// Notes a fetched message that this node cannot read now. A later notice may make the message readable.
+    /// Records a fetched message that this node cannot read now. A later notice of the owners may make it
+    /// readable.
     fn note_unread(
         &mut self,
         room: &Room,
@@ -209,17 +228,20 @@ impl Intake {
         if !self.unread.contains(room) {
             self.unread.push(room.clone());
         }
-        // A neighbour that compares by numbers does not repeat the message, since the checkpoint moves past it.
+        // A neighbour that compares by numbers does not repeat the message, since the checkpoint moves past
+        // it.
         if !is_by_numbers {
-            refuse(room, data, peer, shared);
+            remember_unwanted(room, data, peer, shared);
         }
     }
 }
-/// Decodes and verifies a fetched message. `has_age`: the neighbour has told the message's age. The returned flag says that the
-/// message counts only as a retained value.
+
+/// Decodes and verifies a fetched message. `has_age` is set if the neighbour has reported the message's age.
+/// The returned flag is set if the message counts only as a retained value.
 ///
-/// Returns `None` if the message is known or its time is out of range. Another version of a known line is applied first.
-fn open_old(
+/// Returns `None` if the message is known or its time is out of range. If it is another version of a known
+/// line, that version is applied first.
+fn open_fetched(
     room: &Room,
     (id, data): (MessageId, &[u8]),
     has_age: bool,
@@ -245,7 +267,8 @@ fn open_old(
         cx.stats.stale = cx.stats.stale.wrapping_add(1);
         return Ok(None);
     }
-    // In a private room, a member could encrypt another member's envelope again and again, each time with a new ID.
+    // In a private room, a member could encrypt another member's envelope again and again, each time with a
+    // new ID.
     let is_twin = !was_here && privacy.is_confidential(room) && history.has_of(room, time, &author);
     if is_twin || !privacy.admitted(room, &author, admission.as_ref(), header.written(time)) {
         return Err(OpenError::Unreadable);
@@ -254,37 +277,34 @@ fn open_old(
     Ok(Some((envelope, header, is_old || was_here)))
 }
 
-/// Tells gossip of the message that was just fetched, since a copy may still arrive there and has to be forwarded.
-fn tell_gossip(received: &Received, shared: &Shared, cx: &mut Context<'_>) {
+/// Notifies gossip of the message that was just fetched, since a copy may still arrive there and has to be
+/// forwarded.
+fn notify_gossip(received: &Received, shared: &Shared, cx: &mut Context<'_>) {
     let Ended { room, peer, envelopes, .. } = &received.ended;
     let id = message_id(&envelopes[received.done]);
     cx.mesh.on_overtaken(&id, shared.clocks.now());
-    if let Some(topic) = shared.membership.subscription(room).filter(|_| received.is_spreading) {
+    if received.is_spreading
+        && let Some(topic) = shared.membership.subscription(room)
+    {
         cx.mesh.on_recovered(peer, topic, &id);
     }
 }
 
-/// Remembers the ID of a message that members do not want, so that the neighbour does not send it again.
-fn refuse(room: &Room, data: &[u8], from: &PeerId, shared: &mut Shared) {
-    if shared
-        .membership
-        .privacy()
-        .keys
-        .get(room)
-        .is_some_and(|access| !access.may_be_of_fork(data, shared.clocks.time()))
-        && let Some(time) = shared
-            .membership
-            .privacy()
-            .keys
-            .time_of(room, data)
-            .filter(|time| !shared.clocks.is_future(*time))
+/// Stores only the ID of an unreadable message that members do not want, so that the neighbour does not send
+/// it again.
+fn remember_unwanted(room: &Room, data: &[u8], from: &PeerId, shared: &mut Shared) {
+    let keys = &shared.membership.privacy().keys;
+    if keys.get(room).is_some_and(|access| !access.may_be_of_fork(data, shared.clocks.time()))
+        && let Some(time) = keys.time_of(room, data)
+        && !shared.clocks.is_future(time)
     {
         shared.log.store_unread(room, Key::new(from, time, message_id(data)), None, &shared.clocks);
     }
 }
 
-/// Looks ahead for replacements in the next envelopes of an exchange, so that a deleted text is not shown. Keepers and older
-/// nodes, which tell no ages, send deleted lines along with their deletions. Returns `false` if no envelope was left to search.
+/// Looks ahead for replacements in the next envelopes of an exchange, so that a deleted text is not shown.
+/// Keepers and older nodes, which report no ages, send deleted lines along with their deletions. Returns
+/// `false` if no envelope was left to search.
 fn preview(received: &mut Received, shared: &Shared) -> bool {
     let Received { ended, previewed, datings, replacements, .. } = received;
     let unseen = (*previewed..datings.len()).filter(|at| datings[*at].is_none());
@@ -293,10 +313,12 @@ fn preview(received: &mut Received, shared: &Shared) -> bool {
     let mut count = 0;
     for at in unseen.take(HISTORY_PER_TURN) {
         *previewed = at + 1;
-        count = count + 1;
+        count += 1;
         let data = &ended.envelopes[at];
         let Some(header) = read(data).map(|message| message.header()) else { continue };
-        for data in if header.revision() > 0 { vec![&data[..]] } else { header.replacements() } {
+        // The envelope is either a replacement itself, or a correction that carries replacements.
+        let versions = if header.revision() > 0 { vec![&data[..]] } else { header.replacements() };
+        for data in versions {
             let Some(message) = read(data) else { continue };
             let key = (message.time(), Reverse(message.header().revision()));
             replacements.insert(replacements.partition_point(|other| other.0 > key), (key, data.to_vec()));
@@ -308,7 +330,7 @@ fn preview(received: &mut Received, shared: &Shared) -> bool {
     count > 0
 }
 
-/// Takes a previewed replacement, if one is due before the next envelope. Returns whether one was.
+/// Applies a previewed replacement, if one is due before the next envelope. Returns whether one was.
 fn accept_previewed(received: &mut Received, shared: &mut Shared, cx: &mut Context<'_>) -> bool {
     let room = &received.ended.room;
     let next = &received.ended.envelopes[received.done];
@@ -321,10 +343,8 @@ fn accept_previewed(received: &mut Received, shared: &mut Shared, cx: &mut Conte
     true
 }
 
-/// The timestamp that a message names, unchecked.
+/// Returns the timestamp that a message claims, without verifying it.
 fn time_of(room: &Room, data: &[u8], shared: &Shared) -> Timestamp {
-    match shared.membership.privacy().keys.has(room) {
-        true => shared.membership.privacy().keys.time_of(room, data).unwrap_or_default(),
-        false => envelope::time_of(data),
-    }
+    let keys = &shared.membership.privacy().keys;
+    if keys.has(room) { keys.time_of(room, data).unwrap_or_default() } else { envelope::time_of(data) }
 }

@@ -1,7 +1,8 @@
-//! Decides whether a private room admits an author, and explains to the user why this node itself may not write in a room. The
-//! intake asks the first question for each message, and sending asks the second.
+//! The methods of `Membership` that decide who may write in a private room. The intake asks for each message
+//! whether the room admits its author. Sending asks whether this node itself is excluded, and the reasons for
+//! that are also reported as faults.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use libp2p::PeerId;
 
@@ -10,7 +11,7 @@ use crate::{
     base::{
         faults::{FaultList, Kind, faults},
         features,
-        model::{Room, Secret, Timestamp, invitation::secret::RoomId},
+        model::{Room, Secret},
     },
     engine::{
         api::{Event, Refusal},
@@ -19,23 +20,25 @@ use crate::{
             service::clocks::Clocks,
         },
     },
-    net::gossip::limits::PUBLISH_PATIENCE,
 };
 
 /// Why this node does not write in a room that it can read.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Exclusion {
+    /// This node's invitation has expired before an owner listed the node.
     Expired,
     /// This node was an ephemeral member, and its invitation has expired.
     EphemeralExpired,
+    /// The roster has no free entry.
     Full,
-    /// Only the places of removed members are free. Members that run 0.2 or 0.3 count those as taken.
+    /// Only the entries of removed members are free. Members that run 0.2 or 0.3 count those entries as used.
     AwaitsOwner,
+    /// Writing is unsafe for now, as during a dispute between owners.
     Held(Hold),
 }
 
 impl Exclusion {
-    /// The explanation that the user is shown.
+    /// Returns the explanation for the user.
     pub(crate) fn why(self, room: &Room) -> String {
         match self {
             Exclusion::Held(Hold::Removal) => format!(
@@ -47,11 +50,11 @@ impl Exclusion {
                  another member, or use 'warren recover'"
             ),
             Exclusion::Held(Hold::Dispute) => format!(
-                "nothing is sent in '{room}', and its members have no rights here, since two owners claim the room and one \
+                "nothing is sent in '{room}', and its members have no permissions here, since two owners claim the room and one \
                  may be a thief; use 'warren recover' with the recovery code, or move to a new room"
             ),
             Exclusion::Held(Hold::CodeDispute) => format!(
-                "nothing is sent in '{room}', and its members have no rights here, since its recovery code was replaced \
+                "nothing is sent in '{room}', and its members have no permissions here, since its recovery code was replaced \
                  twice and one of the new codes may be a thief's; to end this dispute, join with a new invitation from an \
                  owner whom you trust, while that owner is online"
             ),
@@ -77,7 +80,8 @@ impl Exclusion {
 }
 
 impl Membership {
-    /// Whether an author may speak in a room.
+    /// Whether an author may write in a room. `admission` is the proof of an invitation that its message
+    /// carries.
     pub(crate) fn admits(
         &mut self,
         room: &Room,
@@ -88,7 +92,7 @@ impl Membership {
         if !self.privacy.keys.has(room) {
             return true;
         }
-        let time = self.time_for_guest(room, author, admission, clocks);
+        let time = self.admissions.time_for_guest(self.privacy.keys.get(room), author, admission, clocks);
         self.privacy.keys.admits(room, author, admission, time)
     }
 
@@ -102,23 +106,27 @@ impl Membership {
         })
     }
 
-    /// Checks that this node can have a private room of a name. It must not be in a public room of that name.
+    /// Checks that this node can have a private room of a name. The node must not be in a public room of that
+    /// name.
     pub(crate) fn check_private(&self, name: &Room) -> Result<(), Refusal> {
-        match (self.is_plain(), self.joined.contains_key(name)) {
-            (true, _) => Err(Refusal::PlainOnly),
-            (_, true) if !self.privacy.was_private(name) => Err(Refusal::NameTaken(name.clone())),
-            _ => Ok(()),
+        if self.is_plain() {
+            return Err(Refusal::PlainOnly);
         }
+        if self.joined.contains_key(name) && !self.privacy.was_private(name) {
+            return Err(Refusal::NameTaken(name.clone()));
+        }
+        Ok(())
     }
 
-    /// Why this node may not write in a room. Returns `None` if the room admits this node, is public, or is closed.
+    /// Returns why this node may not write in a room, or `None` if the room admits this node, is public, or
+    /// is closed.
     pub(crate) fn exclusion(&self, room: &Room, clocks: &Clocks) -> Option<Exclusion> {
         if let Some(hold) = self.privacy.keys.hold(room) {
             return Some(Exclusion::Held(hold));
         }
         let access = self.privacy.keys.get(room).filter(|access| access.awaits_listing())?;
         let (present, removed) = access.entries();
-        if access.has_invitation_expired(self.time_as_guest(access.id(), clocks)) {
+        if access.has_invitation_expired(self.admissions.time_as_guest(access.id(), clocks)) {
             Some(if access.is_ephemeral() { Exclusion::EphemeralExpired } else { Exclusion::Expired })
         } else if access.is_ephemeral() {
             None
@@ -129,28 +137,36 @@ impl Membership {
         }
     }
 
-    /// Whether an online owner may end an exclusion in a moment. Only then does a message wait, since it blocks all rooms.
+    /// Whether an online owner may lift an exclusion in a moment. A message waits only then, since a waiting
+    /// message blocks all rooms.
     pub(crate) fn may_end_soon(&self, room: &Room, exclusion: Exclusion, clocks: &Clocks) -> bool {
-        let held = self.joined.get(room).and_then(|state| state.held);
         exclusion == Exclusion::AwaitsOwner
-            || held.is_some_and(|since| clocks.now() < since + PUBLISH_PATIENCE)
+            || self.joined.get(room).is_some_and(|state| state.own_status.has_recent_hold(clocks.now()))
     }
 
-    /// Tells the user when a hold begins: a state in which writing is unsafe, such as a dispute between owners.
-    pub(super) fn review_hold(&mut self, room: &Room, clocks: &Clocks) {
-        let (Some(state), hold) = (self.joined.get_mut(room), self.privacy.keys.hold(room)) else { return };
-        if let Some(hold) = hold.filter(|_| state.held.is_none()) {
-            self.outlet.faces().emit(Event::Problem(Exclusion::Held(hold).why(room)));
+    /// Acts on changes of this node's own status in a private room. The user is notified when a hold begins.
+    /// If the node has moved to another invitation, it announces itself at once, so that members know of the
+    /// new invitation before the old one expires.
+    pub(super) fn review_own_status(&mut self, room: &Room, now: Instant) {
+        let Some(state) = self.joined.get_mut(room) else { return };
+        let hold = self.privacy.keys.hold(room);
+        let has_begun = state.own_status.set_held(hold.is_some(), now);
+        if has_begun && let Some(hold) = hold {
+            self.outlet.event_bus().emit(Event::Problem(Exclusion::Held(hold).why(room)));
         }
-        state.held = hold.map(|_| state.held.unwrap_or(clocks.now()));
+        let invitation = self.privacy.keys.get(room).and_then(|access| access.own_invitation());
+        let has_moved = state.own_status.set_invitation(invitation);
+        if has_moved {
+            state.presence.announcer_mut().hurry(now, Duration::ZERO);
+        }
     }
 
     /// Whether a room was joined or left, or has a new notice, since the last call.
     pub(crate) fn take_unreviewed(&mut self) -> bool {
-        std::mem::take(&mut self.privacy.is_unreviewed)
+        self.privacy.take_unreviewed()
     }
 
-    /// Reports the standing faults of the joined rooms, and of the clock.
+    /// Reports the active faults of the joined rooms and of the clock.
     pub(crate) fn review_faults(&self, clocks: &Clocks, faults: &FaultList) {
         let mut closed = Vec::new();
         let mut full = Vec::new();
@@ -162,13 +178,9 @@ impl Membership {
             if self.is_keyless(room) || self.privacy.keys.why_refused(room).is_some() {
                 closed.push((room.to_string(), self.privacy.why_closed(room).to_string()));
             } else if let Some(exclusion) = self.exclusion(room, clocks) {
-                let list = if matches!(
-                    exclusion,
-                    Exclusion::Expired | Exclusion::EphemeralExpired | Exclusion::Held(_)
-                ) {
-                    &mut closed
-                } else {
-                    &mut full
+                let list = match exclusion {
+                    Exclusion::Expired | Exclusion::EphemeralExpired | Exclusion::Held(_) => &mut closed,
+                    Exclusion::Full | Exclusion::AwaitsOwner => &mut full,
                 };
                 list.push((room.to_string(), exclusion.why(room)));
             } else if self.privacy.keys.get(room).is_some_and(|access| access.invites_in_vain()) {
@@ -191,32 +203,20 @@ impl Membership {
         faults!(faults, Kind::Clock).set(&"system clock", clocks.hybrid().fault().map(advice));
     }
 
-    /// A pairing has just given a peer an invitation to a room of this node.
-    pub(crate) fn on_guest_paired(&mut self, room: &Room, guest: PeerId, clocks: &Clocks) {
-        if let Some(access) = self.privacy.keys.get(room) {
-            self.on_paired(*access.id(), guest, clocks);
-        }
-    }
-
-    /// A pairing has just given `guest` an invitation.
-    pub(crate) fn on_paired(&mut self, room: RoomId, guest: PeerId, clocks: &Clocks) {
-        self.expiry.on_paired(room, guest, clocks.now());
-    }
-
     /// Remembers an invitation that seems expired, so that it is tried again if the clock is set back.
     pub(crate) fn retry_when_clock_is_set(&mut self, room: &Room, secret: &Secret) {
         if features::PRIVATE.is_built {
-            self.expiry.on_refused(room, secret);
+            self.admissions.on_refused(room, secret);
         }
     }
 
-    /// The invitations of [`Self::retry_when_clock_is_set`] that are worth another try now.
+    /// Takes the invitations of [`Self::retry_when_clock_is_set`] that are worth another try now.
     pub(crate) fn take_revived_invitations(&mut self, clocks: &Clocks) -> Vec<(Room, Secret)> {
         let is_needed = |room: &Room| self.joined.contains_key(room) && self.privacy.keys.get(room).is_none();
-        self.expiry.take_valid(clocks.time(), &is_needed)
+        self.admissions.take_valid(clocks.time(), &is_needed)
     }
 
-    /// Enforces the ends of ephemeral invitations.
+    /// Removes the holders of ephemeral invitations that have expired.
     pub(crate) fn review_expiries(&mut self, clocks: &Clocks) {
         if !features::PRIVATE.is_built {
             return;
@@ -228,66 +228,22 @@ impl Membership {
             steady: clocks.steady(),
         };
         for room in self.privacy.keys.review_expiries(&read_clock, clocks.now()) {
-            // This node has forgotten the holders, and learns of them only from their next messages.
-            if let Some(state) = self.joined.get_mut(&room) {
-                state.members.set_cut_off();
-                state.announcer.hurry(clocks.now(), Duration::ZERO);
+            // A corrected clock has made an invitation valid again. This node has forgotten its holders, and
+            // learns of them only from their next messages.
+            if let Some(presence) = self.presence_mut(&room) {
+                presence.ask_all_members(clocks.now());
             }
-        }
-    }
-
-    /// Announces this node at once if it has moved to another invitation, so that members know before the old one expires.
-    pub(super) fn announce_new_invitation(&mut self, room: &Room, clocks: &Clocks) {
-        let own = self.privacy.keys.get(room).and_then(|access| access.own_invitation());
-        let Some(state) = self.joined.get_mut(room) else { return };
-        let before = std::mem::replace(&mut state.own_invitation, own);
-        if before.zip(own).is_some_and(|(before, own)| before != own) {
-            state.announcer.hurry(clocks.now(), Duration::ZERO);
-        }
-    }
-
-    /// In the rooms that this node owns, lists newcomers, and ends or shortens invitations.
-    pub(super) fn tidy_private(&mut self, clocks: &Clocks) {
-        self.privacy.keys.tidy(clocks.time());
-        if features::PRIVATE.is_built && clocks.hybrid().is_confirmed() {
-            self.privacy.keys.shorten_invitations(clocks.time());
-        }
-    }
-
-    /// The time against which this node checks its own invitation. Just after a pairing it is 0, so that nothing has expired.
-    pub(crate) fn time_as_guest(&self, room: &RoomId, clocks: &Clocks) -> Timestamp {
-        if self.expiry.is_paired(room, &self.local, clocks.now()) {
-            Timestamp::default()
-        } else {
-            clocks.time()
-        }
-    }
-
-    /// The time against which a peer's invitation is checked. It comes from the hybrid clock, which does not go back when the
-    /// system clock loses its time.
-    fn time_for_guest(
-        &self,
-        room: &Room,
-        guest: &PeerId,
-        proof: Option<&Admission>,
-        clocks: &Clocks,
-    ) -> Timestamp {
-        match self.privacy.keys.get(room).zip(proof) {
-            Some((access, proof))
-                if self.expiry.is_paired(access.id(), guest, clocks.now()) && !access.is_for_owner(proof) =>
-            {
-                Timestamp::default()
-            }
-            _ => clocks.hybrid().now(),
         }
     }
 }
 
-/// The fault of a room whose recovery key is not verified. `is_sealed`: the notice seals the room's key to that unverified key.
+/// Describes the fault of a room whose recovery key is not verified. `is_sealed` is set if the notice seals
+/// the room's key to that unverified key.
 fn why_doubted(room: &Room, is_sealed: bool) -> String {
-    let harm = match is_sealed {
-        true => "a stranger may be able to read the room",
-        false => "the code does not open the room on a new machine",
+    let harm = if is_sealed {
+        "a stranger may be able to read the room"
+    } else {
+        "the code does not open the room on a new machine"
     };
     format!(
         "the key of the recovery code of '{room}' cannot be verified, so {harm}; to repair that, use 'warren recover \

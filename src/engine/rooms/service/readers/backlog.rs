@@ -1,5 +1,5 @@
-//! The *backlog* collects earlier messages of a room, which `Readers` then shows in one piece in frontends for people, such as
-//! the terminal. Pure.
+//! The *backlog* collects earlier messages of a room, which `Readers` then shows in one piece in frontends
+//! for people, such as the terminal. It does no I/O.
 
 use crate::{
     base::{
@@ -9,7 +9,8 @@ use crate::{
     engine::rooms::{history::limits::RETAINED_SUBJECTS, limits, service::presentation::quote_within},
 };
 
-/// Messages from before the node joined, or from long ago, sorted by time. Only the latest are kept, since a person reads them.
+/// Messages from before the node joined, or from long ago, sorted by time. Only the latest are kept, since a
+/// person reads them.
 #[derive(Default)]
 pub(super) struct Backlog {
     messages: Vec<Message>,
@@ -18,7 +19,7 @@ pub(super) struct Backlog {
 }
 
 impl Backlog {
-    /// Takes a later version of a line, and drops the earlier text from corrections and quotes.
+    /// Replaces a line with its later version, and drops the earlier text from corrections and quotes.
     pub(super) fn replace(&mut self, version: &Message) {
         for message in &mut self.messages {
             let corrects = |message: &Message| message.links.as_ref()?.corrects;
@@ -34,6 +35,7 @@ impl Backlog {
         }
     }
 
+    /// Adds each line of a message.
     pub(super) fn push(&mut self, message: &Message, now: Timestamp) {
         message.unpack(&mut |line| self.push_line(line, now));
     }
@@ -56,27 +58,34 @@ impl Backlog {
         }
     }
 
-    /// Keeps the latest chat, the latest data, and retained values. Messages dated in the future get half as many bytes.
+    /// Keeps the latest chat, the latest data, and retained values. Messages dated in the future get half as
+    /// many bytes.
     fn cut(&mut self, now: Timestamp) {
-        // `left` has the byte budgets of past chat, future chat, past data and future data. `last` counts how many retained
-        // values may still stay beyond those budgets.
-        let most = limits::EARLIER_BYTES;
-        let mut left = [most, most / 2, most, most / 2];
+        // `left` has the byte budgets of past chat, future chat, past data and future data. `last` counts how
+        // many retained values may still stay beyond those budgets.
+        let max_bytes = limits::EARLIER_BYTES;
+        let mut left = [max_bytes, max_bytes / 2, max_bytes, max_bytes / 2];
         let mut last = RETAINED_SUBJECTS;
         self.messages.reverse();
         self.messages.retain(|message| {
-            let data = message.content.data();
             let is_ahead = message.time_ms > now.ahead(limits::CLOCK_FOLLOWED).ms();
             let left = &mut left[2 * usize::from(!message.content.is_conversation()) + usize::from(is_ahead)];
             *left = left.saturating_sub(size(message));
-            last = last.saturating_sub(usize::from(*left == 0 && data.is_some_and(|data| data.is_retained)));
-            *left > 0 || last > 0 && data.is_some_and(|data| data.is_retained)
+            if *left > 0 {
+                return true;
+            }
+            if !message.content.data().is_some_and(|data| data.is_retained) {
+                return false;
+            }
+            last = last.saturating_sub(1);
+            last > 0
         });
         self.messages.reverse();
         self.bytes = 0;
     }
 }
 
+/// Estimates the bytes of memory that a message takes.
 fn size(message: &Message) -> usize {
     size_of::<Message>() + message.content.size()
 }

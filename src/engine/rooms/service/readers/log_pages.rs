@@ -1,4 +1,6 @@
 //! Reads parts of a room's log again for the MQTT server, whose sessions can be far behind the server itself.
+//! The server requests a range of *offsets*, which are positions in this node's log, and gets one page at a
+//! time.
 
 use crate::{
     base::model::Room,
@@ -12,20 +14,21 @@ use crate::{
                 Entry,
                 query::{Found, Query},
             },
-            service::{Asker, presentation::present, privacy::recall_post, shared::Shared},
+            service::{Requester, presentation::present, privacy::decode_post, shared::Shared},
         },
     },
 };
 
-/// Bytes of messages after which a page ends. The server has one page at a time, and a session's queue takes about as much.
+/// Bytes of messages after which a page ends. The server has one page at a time, and a session's queue takes
+/// about as much.
 const PAGE_BYTES: usize = 64 * 1024;
 
 /// Starts the query for the page that the server has asked for, if there is one.
 pub(super) fn start_query(shared: &mut Shared) {
-    if let Some(request) = shared.membership.faces().take_log_request() {
+    if let Some(request) = shared.membership.event_bus().take_log_request() {
         let room = request.room.clone();
         let query = Query::FromOffset(request.offsets.start);
-        shared.log.query(&room, query, Asker::Broker(Box::new(request)));
+        shared.log.query(&room, query, Requester::Broker(Box::new(request)));
     }
 }
 
@@ -51,13 +54,14 @@ pub(crate) fn answer_log_request(request: &LogRequest, found: &Found, shared: &S
         page.offsets.end = wanted.end;
         page.has_hole = true;
     }
-    // The server may have ended meanwhile.
+    // The server may have stopped meanwhile.
     let _ = request.answer.try_send(page);
 }
 
+/// Decodes a stored entry for the server. Returns `None` if the entry has no offset or no message to show.
 fn recall_envelope(room: &Room, entry: &Entry, shared: &Shared) -> Option<WholeEnvelope> {
     let (offset, origin) = entry.offset?;
-    let mut post = recall_post(&shared.membership.privacy().keys, room, entry, origin)?;
+    let mut post = decode_post(&shared.membership.privacy().keys, room, entry, origin)?;
     present(room, &mut post, shared);
     Some(WholeEnvelope {
         rank: post.standing.rank,

@@ -1,5 +1,11 @@
-//! Feeds the readers that are behind the end of the log, for `Readers::poll`. Such a reader has a *bookmark*, the offset at
-//! which it reads on. It gets stored entries page by page, and gaps for the lines that the history no longer has.
+//! Feeds the readers that are behind the end of the log, for `Readers::poll`. Such a reader has a *bookmark*,
+//! the offset at which it continues. It gets stored entries page by page, and gaps for the lines that the
+//! history no longer has.
+//!
+//! A *run* is the sequence of lines that an author has numbered since one start, and its *head* is a post
+//! without lines that shows how far the author has counted. The *ledger* records which lines of each run have
+//! arrived. An *unseen start* is the beginning of a run from before this node listened, which no neighbour
+//! had.
 
 use std::{
     collections::VecDeque,
@@ -34,28 +40,31 @@ use crate::{
             },
             limits,
             order::Order,
-            service::{Asker, presentation::present, privacy::recall_post, shared::Shared},
+            service::{Requester, presentation::present, privacy::decode_post, shared::Shared},
         },
     },
 };
 
 /// A part of the history for one reader.
 pub(crate) struct Page {
+    /// Identifies the reader by the token of its feed.
     reader: Weak<()>,
     room: Room,
     entries: VecDeque<Entry>,
     /// The length of the log when the page was asked for.
     log_length: u64,
-    /// More entries follow.
+    /// Whether more entries follow.
     has_more: bool,
-    /// The reader wants nothing that has arrived before this time.
+    /// The earliest time of arrival of the entries that the reader wants.
     pub(crate) since: Steady,
-    /// The page is a **detour**: its lines were appended late, and their author said them before the line at the bookmark.
+    /// Whether the page is a *detour*: its lines were appended late, but their author wrote them before the
+    /// line at the bookmark.
     is_detour: bool,
 }
 
-/// What a reader reads next.
+/// The next step for a reader.
 enum Next {
+    /// A page that is ready to be read.
     Page(Page),
     /// A page that a query has to fill.
     Query(Query, Page),
@@ -71,7 +80,9 @@ impl Page {
     /// Replaces a line of the page with its later version.
     pub(super) fn update(&mut self, room: &Room, version: &Entry) {
         if self.room == *room {
-            self.entries.iter_mut().for_each(|entry| entry.update(version));
+            for entry in &mut self.entries {
+                entry.update(version);
+            }
         }
     }
 
@@ -98,14 +109,15 @@ impl Readers {
         let mut pages = std::mem::take(&mut self.pages);
         let mut queries = Vec::new();
         pages.retain(|page| page.reader.strong_count() > 0);
-        shared.membership.faces().catch_up(&mut |feed, queue| {
+        shared.membership.event_bus().catch_up(&mut |feed, queue| {
             let own = pages.iter().position(|page| page.reader.as_ptr() == Arc::as_ptr(&feed.token));
             feed.give_first_gap(queue);
             let was_paused = feed.is_paused;
-            feed.is_paused &= self.pauses.contains_key(&feed.room);
-            feed.is_paused |=
+            let is_leaving =
                 feed.is_follower() && shared.log.logged(&feed.room).is_some_and(|state| state.is_ending);
-            if !give_retained(feed, queue, shared) || feed.is_paused || feed.is_waiting {
+            feed.is_paused = was_paused && self.pauses.contains_key(&feed.room) || is_leaving;
+            let has_retained = give_retained(feed, queue, shared);
+            if !has_retained || feed.is_paused || feed.is_waiting {
                 return;
             }
             let Some(state) = shared.log.logged(&feed.room) else { return feed.on_end(queue) };
@@ -113,15 +125,14 @@ impl Readers {
             let is_current = |page: &Page| {
                 !(page.is_detour && was_paused) || page.log_length > state.order.ledger.late_offset
             };
-            let next = own
-                .map(|at| pages.swap_remove(at))
-                .filter(is_current)
-                .map_or_else(|| next_page(feed, &state.order, shared), Next::Page);
-            match if let Next::Page(page) = next {
-                read_page(feed, queue, page, &state.order, shared)
-            } else {
-                next
-            } {
+            let mut next = match own.map(|at| pages.swap_remove(at)) {
+                Some(page) if is_current(&page) => Next::Page(page),
+                _ => next_page(feed, &state.order, shared),
+            };
+            if let Next::Page(page) = next {
+                next = read_page(feed, queue, page, &state.order, shared);
+            }
+            match next {
                 Next::Page(rest) => pages.push(rest),
                 Next::Later => {}
                 Next::Query(query, page) => {
@@ -131,21 +142,25 @@ impl Readers {
             }
         });
         self.pages = pages;
-        queries
-            .into_iter()
-            .for_each(|(room, query, page)| shared.log.query(&room, query, Asker::Reader(page)));
+        for (room, query, page) in queries {
+            shared.log.query(&room, query, Requester::Reader(page));
+        }
     }
 
-    /// The log has answered the query for a page.
+    /// Handles the log's answer to the query for a page.
     pub(crate) fn on_page(&mut self, page: Page, found: Found, shared: &Shared) {
-        // The reader's queue may be too full for the page now. It has to wake the node when that changes.
-        shared.membership.faces().each_feed(&page.room, &mut |feed| {
-            feed.is_waiting &= page.reader.as_ptr() != Arc::as_ptr(&feed.token)
+        // The reader's queue may be too full for the page now. The reader has to wake the node when that
+        // changes.
+        shared.membership.event_bus().each_feed(&page.room, &mut |feed| {
+            if page.reader.as_ptr() == Arc::as_ptr(&feed.token) {
+                feed.is_waiting = false;
+            }
         });
         self.pages.push(page.filled(found));
     }
 }
-/// The page at a reader's bookmark, or the query for it if the memory does not have it.
+
+/// Returns the page at a reader's bookmark, or the query for that page if it is not in memory.
 fn next_page(feed: &Feed, order: &Order, shared: &Shared) -> Next {
     let from = feed.bookmark.unwrap_or_default();
     let end = order.ledger.counts.length;
@@ -153,12 +168,17 @@ fn next_page(feed: &Feed, order: &Order, shared: &Shared) -> Next {
     if shared.log.has_disk() && from < end {
         // The memory is only a cache, so use its entries only as far as their offsets are contiguous.
         let mut next = from;
-        let follows =
-            |entry: &&Entry| entry.offsets().contains(&std::mem::replace(&mut next, entry.offsets().end));
-        let count = found.entries.iter().take_while(follows).count();
+        let mut count = 0;
+        for entry in &found.entries {
+            if !entry.offsets().contains(&next) {
+                break;
+            }
+            next = entry.offsets().end;
+            count += 1;
+        }
         if count == 0 {
-            // The query can skip entries that arrived well before the reader's start: no line arrives before it is said, and
-            // the margin covers the longest time for which a line is held.
+            // The query can skip entries that arrived well before the reader's start: no line arrives before
+            // it is written, and the margin covers the longest time for which a line is held.
             let since = feed
                 .start_point()
                 .filter(|start_point| !start_point.is_resumed && from == 0)
@@ -196,11 +216,14 @@ fn read_page(feed: &mut Feed, queue: &mut Queue, mut page: Page, order: &Order, 
         let is_gone = is_optional && shared.log.is_expired(room, entry, &shared.clocks);
         let mark = if page.is_detour { bookmark } else { offsets.end };
         let is_wanted = feed.wants(&line) && !is_gone;
-        let origin = entry.offset.filter(|_| is_wanted && offsets.end > bookmark).map(|(_, origin)| origin);
-        if let Some(mut post) =
-            origin.and_then(|origin| recall_post(&shared.membership.privacy().keys, room, entry, origin))
+        if is_wanted
+            && offsets.end > bookmark
+            && let Some((_, origin)) = entry.offset
+            && let Some(mut post) = decode_post(&shared.membership.privacy().keys, room, entry, origin)
         {
-            if let Some(query) = detour(feed, entry, &order.ledger).filter(|_| !page.is_detour) {
+            if !page.is_detour
+                && let Some(query) = detour(feed, entry, &order.ledger)
+            {
                 return Next::Query(
                     query,
                     Page { is_detour: true, ..Page::new(feed, order.ledger.counts.length) },
@@ -214,24 +237,25 @@ fn read_page(feed: &mut Feed, queue: &mut Queue, mut page: Page, order: &Order, 
             let is_late = !page.is_detour && order.ledger.was_overtaken(entry.run(), offsets.start);
             let age = shared.log.age_of(room, &post, &shared.clocks);
             if feed.cursor().position(line.end.author, post.place.run).is_none() {
-                tell_of_unseen_starts(feed, queue, bookmark, order, shared);
+                report_unseen_starts(feed, queue, bookmark, order, shared);
             }
             let appended = &Appended { offset: Some(offsets.start), is_late, ..post.into() };
             let may_precede = &|author, run, other| order.ledger.run_order.may_precede(author, run, other);
-            if !feed
-                .catch_up(&mut Delivery { room, appended, mark, now, age, may_precede, event: None }, queue)
-            {
+            let mut delivery = Delivery { room, appended, mark, now, age, may_precede, event: None };
+            if !feed.catch_up(&mut delivery, queue) {
                 return Next::Page(page);
             }
         } else if !is_wanted {
             feed.leave_out(line.end, now);
         }
-        has_moved |= !feed.wants(&line);
+        if !feed.wants(&line) {
+            has_moved = true;
+        }
         feed.bookmark = Some(mark);
         page.entries.pop_front();
     }
     if page.is_detour && !has_moved {
-        // The detour has given the reader nothing. Note that, or the same query would be repeated for ever.
+        // The detour has given the reader nothing. Record that, or the same query would be repeated for ever.
         feed.detoured = feed.bookmark.zip(Some(page.log_length));
     } else if !page.is_detour && !page.has_more {
         read_to(feed, queue, page.log_length, order, shared);
@@ -239,8 +263,9 @@ fn read_page(feed: &mut Feed, queue: &mut Queue, mut page: Page, order: &Order, 
     Next::Later
 }
 
-/// Whether a resumed reader has to wait before a post, because earlier lines may still be fetched. A node that was stopped
-/// while it caught up has stored the lines after a hole, and may have appended them before the reader was back.
+/// Whether a resumed reader has to wait before a post, because earlier lines may still be fetched. A node
+/// that was stopped while it caught up has stored the lines after a hole, and may have appended them before
+/// the reader was back.
 fn awaits_earlier(feed: &Feed, post: &Post, shared: &Shared) -> bool {
     let Some(state) = shared.log.logged(&feed.room).filter(|state| !state.has_caught_up) else {
         return false;
@@ -253,7 +278,8 @@ fn awaits_earlier(feed: &Feed, post: &Post, shared: &Shared) -> bool {
     }
     let author = author_of(&post.author);
     let schedule = &shared.exchanges.schedule;
-    // No number tells whether the end of a run is missing, so a node without neighbours does not wait long for that.
+    // No number shows whether the end of a run is missing, so a node without neighbours does not wait long
+    // for that end.
     let leaves_run = feed.cursor().latest(author).is_some_and(|read| {
         read.next.run != post.place.run
             && state.order.ledger.get((author, read.next.run)).is_none_or(|run| run.end == End::Open)
@@ -264,7 +290,8 @@ fn awaits_earlier(feed: &Feed, post: &Post, shared: &Shared) -> bool {
     feed.missing(post) > 0 || leaves_run && is_asking
 }
 
-/// Moves a reader to the offset `end`, before which the history has nothing more. At the end of the log, reports the last gaps.
+/// Moves a reader to the offset `end`, before which the history has nothing more. At the end of the log,
+/// reports the last gaps.
 fn read_to(feed: &mut Feed, queue: &mut Queue, end: u64, order: &Order, shared: &Shared) {
     if feed.bookmark < Some(end) {
         skip_to(feed, queue, end, order, shared);
@@ -273,15 +300,15 @@ fn read_to(feed: &mut Feed, queue: &mut Queue, end: u64, order: &Order, shared: 
         return;
     }
     feed.end_skip();
-    tell_of_unseen_starts(feed, queue, end, order, shared);
+    report_unseen_starts(feed, queue, end, order, shared);
     for run in order.ledger.runs() {
         if let Some(head) = head_for(feed, run, order, shared) {
             feed.is_paused = feed.missing(&head) > 0 && awaits_earlier(feed, &head, shared);
             if feed.is_paused {
                 return;
             }
-            // `skip_to` reports a crash at the run's `end_offset`. A late line moves that offset, so the crash is checked here
-            // too.
+            // `skip_to` reports a crash at the run's `end_offset`. A late line moves that offset, so the
+            // crash is checked here too.
             let is_cut = run.end == End::Unknown
                 && feed.cursor().position(run.id().0, run.id().1).is_some()
                 && feed.start_point().is_some_and(|start_point| run.end_offset > start_point.offset);
@@ -291,11 +318,11 @@ fn read_to(feed: &mut Feed, queue: &mut Queue, end: u64, order: &Order, shared: 
     feed.on_end(queue);
 }
 
-/// Moves a reader over offsets that the history does not have, and tells the reader of the runs that have ended there.
+/// Moves a reader over offsets that the history does not have, and reports the runs that have ended there.
 fn skip_to(feed: &mut Feed, queue: &mut Queue, end: u64, order: &Order, shared: &Shared) {
     let start = feed.bookmark.unwrap_or_default();
     feed.skip_to(end, order.ledger.forgotten_end);
-    tell_of_unseen_starts(feed, queue, start, order, shared);
+    report_unseen_starts(feed, queue, start, order, shared);
     for run in order.ledger.runs() {
         if let Some(Heard { offset, number, said_by }) = run.heard
             && (start..end).contains(&offset)
@@ -319,11 +346,14 @@ fn skip_to(feed: &mut Feed, queue: &mut Queue, end: u64, order: &Order, shared: 
     }
 }
 
-/// Tells a follower of the unseen starts that this node has learnt of up to the bookmark. `read` goes into the cursor's mark.
-fn tell_of_unseen_starts(feed: &mut Feed, queue: &mut Queue, read: u64, order: &Order, shared: &Shared) {
+/// Reports to a follower the unseen starts that this node has learnt of up to the bookmark. `read` is the
+/// offset for the follower's cursor.
+fn report_unseen_starts(feed: &mut Feed, queue: &mut Queue, read: u64, order: &Order, shared: &Shared) {
     for run in order.ledger.runs() {
-        let unseen = run.unseen.filter(|unseen| Some(unseen.offset) <= feed.bookmark);
-        if let Some(unseen) = unseen.filter(|unseen| feed.misses_start(&run.head(), unseen.until)) {
+        if let Some(unseen) = run.unseen
+            && Some(unseen.offset) <= feed.bookmark
+            && feed.misses_start(&run.head(), unseen.until)
+        {
             let mut first = presented_head(&feed.room, run, shared);
             first.place.number = unseen.lines;
             first.is_cut = run.end == End::Unknown && unseen.lines == run.next;
@@ -332,7 +362,7 @@ fn tell_of_unseen_starts(feed: &mut Feed, queue: &mut Queue, read: u64, order: &
     }
 }
 
-/// The head of a run, if a follower may have missed some of the run's lines.
+/// Returns the head of a run, if a follower may have missed some of the run's lines.
 fn head_for(feed: &Feed, run: &Run, order: &Order, shared: &Shared) -> Option<Post> {
     let start_point = feed.start_point()?;
     let is_news = (run.end_offset > start_point.offset || !start_point.is_native)
@@ -341,7 +371,7 @@ fn head_for(feed: &Feed, run: &Run, order: &Order, shared: &Shared) -> Option<Po
     (is_begun || is_news).then(|| presented_head(&feed.room, run, shared))
 }
 
-/// The head of a run, with its author's name as readers see it.
+/// Returns the head of a run, with its author's name as readers see it.
 fn presented_head(room: &Room, run: &Run, shared: &Shared) -> Post {
     let mut head = run.head();
     if features::HISTORY.is_built && head.nick.is_none() {
@@ -352,9 +382,11 @@ fn presented_head(room: &Room, run: &Run, shared: &Shared) -> Post {
     head
 }
 
-/// The query for the unread lines that an entry's author said before the entry, but that were appended after it.
+/// Returns the query for the unread lines that an entry's author wrote before the entry, but that were
+/// appended after it.
 fn detour(feed: &Feed, entry: &Entry, ledger: &Ledger) -> Option<Query> {
-    let (offsets, (author, own)) = (entry.offsets(), entry.run());
+    let offsets = entry.offsets();
+    let (author, own) = entry.run();
     let next_in = |run| feed.cursor().position(author, run).map(|read| read.next.number);
     let is_done =
         feed.detoured.is_some_and(|(at, until)| feed.bookmark == Some(at) && until > ledger.late_offset);
@@ -369,7 +401,8 @@ fn detour(feed: &Feed, entry: &Entry, ledger: &Ledger) -> Option<Query> {
     let is_earlier = |run: &&Run| {
         let id = run.id().1;
         let by_age = run.said <= entry.said.at;
-        // If the order of two runs is forgotten, a run counts as earlier only if both its ID and its age say so.
+        // If the order of two runs is forgotten, a run counts as earlier only if both its ID and its age
+        // agree on that.
         id == own || ledger.run_order.precedes(author, id, own).unwrap_or(id < own && by_age)
     };
     let later_runs = || ledger.runs().filter(|run| run.end_offset > offsets.end && run.id().0 == author);
@@ -383,18 +416,16 @@ fn detour(feed: &Feed, entry: &Entry, ledger: &Ledger) -> Option<Query> {
     for (_, run) in later_runs().filter(is_earlier).map(Run::id) {
         let fits = if run == own { own_fits } else { others_fit };
         let numbers = next_in(run).unwrap_or(0)..if run == own { entry.place.number } else { u32::MAX };
-        wants.extend((fits && !numbers.is_empty()).then_some(Want {
-            run: (author, run),
-            numbers,
-            is_chat: false,
-            since: Steady::MIN,
-        }));
+        if fits && !numbers.is_empty() {
+            wants.push(Want { run: (author, run), numbers, is_chat: false, since: Steady::MIN });
+        }
     }
     (!wants.is_empty()).then_some(Query::Lines { wants, after: Timestamp::default(), most: QUERY_BYTES })
 }
 
-/// Whether a client's cursor keeps an author's new positions while the reader passes some offsets. Otherwise a reader that
-/// resumes on the way would get the lines of a detour again where the log has them, so they are left to come late.
+/// Whether a client's cursor has the capacity to keep an author's new positions while the reader passes some
+/// offsets. Otherwise a reader that resumes on the way would get the lines of a detour again where the log
+/// has them, so those lines are delivered late instead.
 fn keeps_positions(cursor: &Cursor, author: Author, offsets: Range<u64>, ledger: &Ledger) -> bool {
     let mut own = 0;
     let mut others = 0;

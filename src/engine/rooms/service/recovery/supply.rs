@@ -1,5 +1,6 @@
-//! Supplies exchanges with data from the log. An exchange runs in a task of its own and cannot borrow the log, so it sends an
-//! *errand* to the node's loop. `run_errand` starts the query that the errand needs, and `supply` sends the result back.
+//! Supplies *exchanges*, in which neighbours compare their histories, with data from the log. An exchange
+//! runs in a task of its own and cannot borrow the log, so it sends an *errand* to the node's loop.
+//! `run_errand` starts the query that the errand needs, and `supply` sends the result back.
 
 use std::time::Duration;
 
@@ -24,20 +25,18 @@ use crate::{
             },
             limits,
             order::Order,
-            service::{Asker, shared::Shared},
+            service::{Requester, shared::Shared},
         },
     },
 };
 
 impl Recovery {
-    /// Builds the link through which an exchange with a peer sends its errands. `most`: see [`Link::most`].
+    /// Builds the link through which an exchange with a peer sends its errands. For `most`, see
+    /// [`Link::most`].
     pub(super) fn link(&self, room: &Room, peer: &PeerId, most: usize, shared: &Shared) -> Link {
         // A keeper cannot decrypt line numbers, so it sends no request by numbers.
-        let order = shared
-            .log
-            .logged(room)
-            .filter(|_| !shared.membership.privacy().is_kept(room))
-            .map(|state| &state.order);
+        let is_keeper = shared.membership.privacy().is_kept(room);
+        let order = if is_keeper { None } else { shared.log.logged(room).map(|state| &state.order) };
         let checkpoint = order.and_then(|order| order.ledger.checkpoint(peer));
         let request = order.map(|order| {
             numbers::encode_request(
@@ -55,8 +54,9 @@ impl Recovery {
         }
     }
 }
-/// Queries the log for an errand, or answers it at once. If the room was left or the request is malformed, the errand is
-/// dropped, which ends its exchange.
+
+/// Queries the log for an errand, or answers it at once. If the room was left or the request is malformed,
+/// the errand is dropped, which ends its exchange.
 pub(crate) fn run_errand(errand: Errand, shared: &mut Shared) -> Option<()> {
     let room = &errand.room.clone();
     let now = shared.clocks.steady();
@@ -71,20 +71,22 @@ pub(crate) fn run_errand(errand: Errand, shared: &mut Shared) -> Option<()> {
         Need::Lines(ref wants, most) => Some(numbers::decode_wants(wants, most, now)?),
         Need::Window { mut window, most, is_rest, .. } if has_disk || is_rest => {
             let since = shared.log.history().since(shared.clocks.time());
-            window.terms.iter_mut().for_each(|terms| terms.since = terms.since.max(since));
+            if let Some(terms) = &mut window.terms {
+                terms.since = terms.since.max(since);
+            }
             Some(Query::Window { window, most: most.min(limits::HISTORY_SYNC_BYTES), is_rest })
         }
         Need::Wants(_) | Need::Window { .. } => None,
     };
     match query {
-        Some(query) => shared.log.query(room, query, Asker::Exchange(Box::new(errand), end)),
+        Some(query) => shared.log.query(room, query, Requester::Exchange(Box::new(errand), end)),
         None => supply(errand, None, end, shared),
     }
     Some(())
 }
 
-/// Answers an errand. `found` is the result of its query, if it needed one. `end` is the ledger's checkpoint at the time of
-/// that query.
+/// Answers an errand. `found` is the result of its query, if it needed one. `end` is the ledger's checkpoint
+/// at the time of that query.
 pub(crate) fn supply(
     Errand { room, peer, need, answer }: Errand,
     found: Option<Found>,
@@ -117,10 +119,11 @@ pub(crate) fn supply(
             };
             supply.own.cost = shared.log.reach(&room).bytes;
             if !is_rest {
-                // A peer that compares by time would refuse messages from the far future, and be sent them at each exchange.
+                // A peer that compares by time would refuse messages from the far future, and be sent them at
+                // each exchange.
                 supply.own.leave_out_after(shared.clocks.hybrid().now().ahead(limits::CLOCK_AHEAD));
             }
-            // The unnumbered lines at the start of a sweep do not tell whether the sweep goes on.
+            // The unnumbered lines at the start of a sweep do not show whether the sweep continues.
             if has_last || !is_rest {
                 shared.exchanges.on_served(peer, &supply.own.window);
             }
@@ -140,7 +143,8 @@ fn wants(room: &Room, peer: &PeerId, runs: &[u8], shared: &Shared) -> Option<Vec
         let needed = order.needed(&LineInfo::first(run.id.0, run.id.1, said));
         Interest { had: order.ledger.get(run.id).map(|run| &run.had), needed, since }
     });
-    // Lines of runs that the ledger may have forgotten are not requested, since they could be delivered twice.
+    // Lines of runs that the ledger may have forgotten are not requested, since they could be delivered
+    // twice.
     for want in &mut wants {
         let floor = order.ledger.floor(want.run, want.numbers.start);
         if floor > want.since {
@@ -151,7 +155,8 @@ fn wants(room: &Room, peer: &PeerId, runs: &[u8], shared: &Shared) -> Option<Vec
     Some(numbers::encode_wants(&wants, order.ledger.checkpoint(peer).unwrap_or_default().after, now))
 }
 
-/// The time from which on this node wants lines. Even a visitor allows a margin, for the time that its request travels.
+/// Returns the time from which on this node wants lines. Even a visitor allows a margin, for the time that
+/// its request travels.
 fn horizon(room: &Room, order: &Order, shared: &Shared) -> Steady {
     let has_history = shared.log.logged(room).is_some_and(|state| state.has_history);
     let age = if has_history { shared.log.age(room, true) } else { Duration::ZERO };

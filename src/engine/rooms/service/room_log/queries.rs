@@ -1,5 +1,5 @@
-//! The methods by which other parts read the log and its limits. The answer to a `Query` is queued for `Rooms` to pass on:
-//! within the same step if it comes from memory, and later if it comes from the disk.
+//! The methods by which other parts read the log and its limits. The answer to a `Query` is queued for
+//! `Rooms` to pass on: within the same step if it comes from memory, and later if it comes from the disk.
 
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ use crate::{
                 ledger::crossings::Crossings,
                 query::{Found, Query},
             },
-            service::{Asker, clocks::Clocks},
+            service::{Requester, clocks::Clocks},
         },
     },
 };
@@ -37,16 +37,17 @@ impl RoomLog {
         &self.history
     }
 
-    /// Bytes of memory that the history of all rooms takes.
+    /// Returns the bytes of memory that the history of all rooms takes.
     pub(crate) fn history_bytes(&self) -> usize {
         self.history.bytes()
     }
 
+    /// Returns the limits on the history's age and size.
     pub(crate) fn keep(&self) -> Keep {
         self.history.keep()
     }
 
-    /// Answers whether the node still has all that a client has queued, and that no member has fetched.
+    /// Answers whether the node still has all lines that a client has queued and that no member has fetched.
     pub(crate) fn check_input(
         &mut self,
         room: &Room,
@@ -56,12 +57,13 @@ impl RoomLog {
     ) {
         match self.logged(room).and_then(|state| state.inputs.of(client)) {
             Some(input) if input.body.is_none_or(has_body) => {
-                self.query(room, input.query(author_of(&self.local)), Asker::Input(answer));
+                self.query(room, input.query(author_of(&self.local)), Requester::Input(answer));
             }
             input => self.answer_input(input.is_none(), &answer),
         }
     }
 
+    /// Sends the result of [`Self::check_input`]. `is_whole` is set if no line was dropped.
     pub(crate) fn answer_input(&self, is_whole: bool, answer: &Sender<Result<Answer, Refusal>>) {
         let bound = if self.has_disk() { "--keep-disk, or make room on its disk" } else { "--keep-bytes" };
         let why = format!(
@@ -70,16 +72,17 @@ impl RoomLog {
         reply(answer, if is_whole { Ok(Answer::Done) } else { Err(Refusal::NotStored(why)) });
     }
 
-    /// The `--keep-disk` that is in force. `None`: the default.
+    /// Returns the `--keep-disk` that is in force, or `None` for the default.
     pub(crate) fn disk_bytes(&self) -> Option<u64> {
         self.store().and_then(|store| store.bytes)
     }
 
-    /// Bytes of a room's messages that this node would keep.
+    /// Returns how many bytes of a room's messages this node would keep.
     pub(crate) fn budget(&self, room: &Room) -> u64 {
         self.store().and_then(|store| store.bytes).unwrap_or_else(|| self.history.budget(room) as u64)
     }
 
+    /// Returns the extent of a room's history, and the number of its queued lines.
     pub(crate) fn reach(&self, room: &Room) -> Reach {
         let stored = self.store().and_then(|store| store.archive.extent(room));
         let ledger =
@@ -92,7 +95,8 @@ impl RoomLog {
         }
     }
 
-    /// The length of a room's log that a crash would leave. `None`: this start has not stored the room yet.
+    /// Returns the length of a room's log that a crash would leave, or `None` if the room has not been stored
+    /// since this start.
     pub(crate) fn stored_length(&self, room: &Room) -> Option<u64> {
         match self.store() {
             Some(store) => store.archive.stored_length(room),
@@ -110,19 +114,22 @@ impl RoomLog {
         Some(self.logged(room)?.order.ledger.id)
     }
 
+    /// Returns this node's positions towards its hub or its leaves in a room.
     pub(crate) fn crossings(&self, room: &Room) -> Option<&Crossings> {
         Some(&self.logged(room)?.order.ledger.crossings)
     }
 
+    /// Whether an answer to a query waits for [`Self::next_answer`].
     pub(crate) fn has_answer(&self) -> bool {
         !self.answers.is_empty()
     }
 
-    pub(crate) fn is_short(&self) -> bool {
-        self.is_short
+    /// Whether the memory of the process is full.
+    pub(crate) fn is_low_on_memory(&self) -> bool {
+        self.is_low_on_memory
     }
 
-    /// For how long a room keeps its chat (`is_chat`) or its other messages.
+    /// Returns how long a room keeps its chat (`is_chat`) or its other messages.
     pub(crate) fn age(&self, room: &Room, is_chat: bool) -> Duration {
         let is_lasting =
             |store: &Store| store.archive.keep.age.is_none() && store.conversations.contains(room);
@@ -131,12 +138,14 @@ impl RoomLog {
 
     /// Whether a message has been stored for longer than the room's age limit.
     pub(crate) fn is_expired(&self, room: &Room, entry: &Entry, clocks: &Clocks) -> bool {
-        // Steady time stands still while the node is off, so a confirmed wall clock may show that the entry is older.
-        let by_wall = clocks.date_told(entry.said, entry.shown_ms(), 0).at - entry.said.at;
+        // Steady time stands still while the node is off, so a confirmed wall clock may show that the entry
+        // is older.
+        let by_wall = clocks.date_by_age(entry.said, entry.shown_ms(), 0).at - entry.said.at;
         entry.arrived + by_wall < clocks.steady() - millis(self.age(room, entry.is_chat()))
     }
 
-    /// Whether a message has arrived before. The ledger knows numbered lines, and the history knows the other messages.
+    /// Whether a message has arrived before. The ledger knows numbered lines, and the history knows the other
+    /// messages.
     pub(crate) fn has_had(&self, room: &Room, message: &Unverified, id: &MessageId) -> bool {
         match (message.place_of_lines(), self.rooms.get(room)) {
             (Some(place), Some(state)) => state.order.ledger.has(author_of(&message.author()), place),
@@ -144,9 +153,11 @@ impl RoomLog {
         }
     }
 
-    /// Whether a line may have been here in a run that this node has forgotten. Neighbours send such lines if they compare by
-    /// time, or have not counted the time for which they were off. A line without a number may have been here if a full disk has
-    /// dropped such lines of its author up to its time.
+    /// Whether a line may have arrived before, in a run that this node has forgotten.
+    ///
+    /// Neighbours send such lines if they compare by time, or have not counted the time for which they were
+    /// off. A line without a number may have arrived before if a full disk has dropped such lines of its
+    /// author up to its time.
     pub(crate) fn is_below_floor(&self, room: &Room, entry: &Entry) -> bool {
         let floor =
             self.rooms.get(room).map(|state| state.order.ledger.floor(entry.run(), entry.place.number));
@@ -157,25 +168,30 @@ impl RoomLog {
                 .is_some_and(|extent| extent.covers(entry)),
             _ => Some(entry.said.at) < floor,
         };
-        // A retained value is not reported, since it is still taken if it is the latest of its subject.
+        // A retained value is not reported, since it is still accepted if it is the latest of its subject.
         if is_below && entry.subject == 0 {
             self.report_floor(room);
         }
         is_below
     }
 
-    /// How long ago a post was said, at least. Only the MQTT server asks.
+    /// Returns a lower bound on how long ago a post was written. Only the MQTT server needs it.
     pub(crate) fn age_of(&self, room: &Room, post: &Post, clocks: &Clocks) -> Duration {
         if !features::MQTT.is_built {
             return Duration::ZERO;
         }
-        // A post from gossip counts as said just now, but the author's clock may show that it has waited on the way.
-        let state = self.rooms.get(room).filter(|_| post.origin == Origin::Gossip);
-        let reading = state.and_then(|state| state.order.author_time(post, clocks.now())).unwrap_or_default();
+        // A post from gossip counts as written just now, but the author's clock may show that it has waited
+        // on the way.
+        let reading = match self.rooms.get(room) {
+            Some(state) if post.origin == Origin::Gossip => {
+                state.order.author_time(post, clocks.now()).unwrap_or_default()
+            }
+            _ => Timestamp::default(),
+        };
         let by_author = Some(Duration::from_millis(reading.ms().saturating_sub(post.time.ms())))
             .filter(|age| *age < HISTORY_YOUNG);
         clocks
-            .date_told(post.said, post.time.shown_ms(post.lead), 0)
+            .date_by_age(post.said, post.time.shown_ms(post.lead), 0)
             .age(clocks.steady())
             .max(by_author.unwrap_or_default())
     }
@@ -187,34 +203,49 @@ impl RoomLog {
             state.order.ledger.forgotten_end > 0 && state.order.ledger.get(run).is_none()
         };
         if self.store().is_some() && post.place.number > 0 && self.logged(room).is_some_and(is_forgotten) {
-            self.query(room, Query::Runs(vec![run]), Asker::Ledger);
+            self.query(room, Query::Runs(vec![run]), Requester::Ledger);
         }
     }
 
     /// Starts a query. Its answer comes from [`Self::next_answer`].
-    pub(crate) fn query(&mut self, room: &Room, query: Query, asker: Asker) {
+    pub(crate) fn query(&mut self, room: &Room, query: Query, requester: Requester) {
         let Some(Some(store)) = self.store.get_mut() else {
-            return self.answers.push_back((room.clone(), asker, self.find(room, &query, Steady::MIN)));
+            return self.answers.push_back((room.clone(), requester, self.find(room, &query, Steady::MIN)));
         };
-        let since = asker.since();
+        let since = requester.since();
         store.flush(room, &self.rooms);
-        store.archive.ask(room, query.clone(), since, (room.clone(), query, asker));
+        store.archive.ask(room, query.clone(), since, (room.clone(), query, requester));
     }
 
-    pub(crate) fn next_answer(&mut self) -> Option<(Room, Asker, Found)> {
+    pub(crate) fn next_answer(&mut self) -> Option<(Room, Requester, Found)> {
         self.answers.pop_front()
     }
 
-    /// Queues the disk's answer to a query. `found` is `None` if the disk cannot be read, and the memory then answers instead.
-    pub(super) fn on_disk_answer(&mut self, room: &Room, query: &Query, asker: Asker, found: Option<Found>) {
+    /// Queues the disk's answer to a query. `found` is `None` if the disk cannot be read, and the memory then
+    /// answers instead.
+    pub(super) fn on_disk_answer(
+        &mut self,
+        room: &Room,
+        query: &Query,
+        requester: Requester,
+        found: Option<Found>,
+    ) {
         let Some(Some(store)) = self.store.get() else { return };
-        // A search fails instead, since the user would take the hits in memory for those of the whole history.
-        if let (Asker::Search(_, answer), None) = (&asker, &found) {
+        // A search fails instead, since the user would mistake the hits in memory for those of the whole
+        // history.
+        if let Requester::Search(_, answer) = &requester
+            && found.is_none()
+        {
             let why = "the history on disk cannot be read; 'warren status' says what to do";
             return reply(answer, Err(Refusal::File(why.into())));
         }
-        if let (Query::Runs(_), Some(found), Some(state)) = (query, &found, self.rooms.get_mut(room)) {
-            found.runs.iter().for_each(|run| state.order.ledger.merge(run.clone()));
+        if matches!(query, Query::Runs(_))
+            && let Some(found) = &found
+            && let Some(state) = self.rooms.get_mut(room)
+        {
+            for run in &found.runs {
+                state.order.ledger.merge(run.clone());
+            }
             state.order.ledger.disk_floors.clone_from(&found.floors);
         }
         let mut found = match found {
@@ -223,7 +254,7 @@ impl RoomLog {
             None => self.find(room, query, Steady::MIN),
         };
         store.update(room, &mut found.entries);
-        self.answers.push_back((room.clone(), asker, found));
+        self.answers.push_back((room.clone(), requester, found));
     }
 
     /// Answers a query from memory, with the messages that have arrived since a time.
@@ -234,7 +265,8 @@ impl RoomLog {
         }
     }
 
-    /// Completes the disk's answer with the messages that are only in memory, because writing to the disk has failed.
+    /// Completes the disk's answer with the messages that are only in memory, because writing to the disk has
+    /// failed.
     fn add_unstored(&self, room: &Room, query: &Query, mut found: Found, store: &Store) -> Found {
         let counts = store.archive.counts(room);
         let committed = store.archive.committed;

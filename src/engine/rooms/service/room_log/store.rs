@@ -1,4 +1,8 @@
-//! The log on disk: what a start finds there, and when a message counts as stored.
+//! The part of `RoomLog` that works with the history on disk: it loads what a start finds there, commits
+//! changes, and delays answers and acknowledgements until their messages are stored.
+//!
+//! The `Archive` passes writes and queries to the database's thread. A room's *ledger* records which lines
+//! have arrived, and is *parked* while this node is not in the room.
 
 use std::{io, path::Path, time::Instant};
 
@@ -35,19 +39,19 @@ use crate::{
             },
             private::Source,
             service::{
-                Asker, Context,
+                Context, Requester,
                 clocks::Clocks,
-                privacy::{Privacy, recall_post, recall_with_header},
+                privacy::{Privacy, decode_post, decode_post_with_header},
             },
         },
     },
     net::gossip::{Router, TopicId, message_id},
 };
 
-/// What only a node with a history on disk has.
+/// The state that only a node with a history on disk has.
 pub(super) struct Store {
-    pub(super) archive: Archive<(Room, Query, Asker), Waiter>,
-    /// Bytes that the database may take. `None`: the database could not be opened.
+    pub(super) archive: Archive<(Room, Query, Requester), Waiter>,
+    /// Maximum size of the database in bytes, or `None` if the database could not be opened.
     pub(super) bytes: Option<u64>,
     /// See [`RoomLog::missing_disk`].
     pub(super) missing: Option<(Sender<()>, Receiver<()>)>,
@@ -55,36 +59,39 @@ pub(super) struct Store {
     pub(super) is_cut: bool,
     /// The ledgers of the rooms that the disk has, and that this node is not in.
     pub(super) parked: FlatMap<Room, Ledger>,
-    /// For each room that the node has not joined since its start: the messages without an offset, and those with large values.
+    /// For each room that the node has not joined since its start: the messages without an offset, and those
+    /// with large values.
     unopened: FlatMap<Room, [Vec<Entry>; 2]>,
-    /// Joined rooms whose stored messages readers have yet to hear of, each with the length of its log at the join.
-    /// The flag tells that the database has come only after the join.
+    /// Joined rooms whose stored messages the readers have yet to get, each with the length of its log at the
+    /// join. The flag is set if the database became available only after the join.
     pub(super) restored: Vec<(Room, u64, bool)>,
     /// The stored retained values of rooms whose keys may come back.
     keyless: FlatMap<Room, Vec<Entry>>,
-    /// The authors whose messages are unwanted.
+    /// The authors that the operator has denied.
     denied: Vec<PeerId>,
     /// The rooms whose chat does not expire.
     pub(super) conversations: Vec<Room>,
-    /// When messages first expire after this start of the node. `None`: that has happened.
+    /// When messages first expire after this start of the node, or `None` once that has happened.
     first_expiry: Option<Instant>,
-    /// Replacements that are not committed yet. The memory may not have their lines.
+    /// New versions of lines that are not committed yet. The lines themselves may not be in memory.
     replacements: Vec<(Room, Entry)>,
     /// The replacements within imported corrections, which an older version has not applied.
     imported: Vec<(Room, Vec<u8>)>,
 }
 
-/// What is passed on when the messages so far are stored.
+/// A reply that waits until all messages so far are stored.
 pub(super) enum Waiter {
+    /// The answer for a client.
     Answer(Sender<Result<Answer, Refusal>>, Box<Result<Answer, Refusal>>),
     /// An acknowledgement for an author that only sends.
     Acknowledgement(PeerId, TopicId, Spans),
 }
 
-/// What the disk has had of a room that was just joined.
+/// The stored data of a room that was just joined, as far as other parts need it.
 #[derive(Default)]
 pub(crate) struct Restored {
-    /// The offset from which clients that want all history get its messages, at the first join since the start.
+    /// The offset from which clients that want all history get its messages, at the first join since the
+    /// start.
     pub(crate) replay_from: Option<u64>,
     /// The messages with large values.
     pub(crate) large: Vec<Entry>,
@@ -93,7 +100,8 @@ pub(crate) struct Restored {
 }
 
 impl Store {
-    /// Opens the database, and fills the history with the retained values. Returns the steady time, too.
+    /// Opens the database, and fills the history with the retained values. Also returns the steady time of
+    /// the latest commit.
     pub(super) fn open(
         dir: &Path,
         settings: &Settings<'_>,
@@ -139,8 +147,9 @@ impl Store {
         (store, opened.steady)
     }
 
-    /// Parks a stored room, and fills the history with its retained values. What the node has of the room follows behind.
-    /// `joined`: the ledger with which the node has been in the room while the disk was away.
+    /// Parks a stored room, and fills the history with its retained values. The messages that the node
+    /// already has of the room follow behind the stored ones. `joined` is the ledger with which the node has
+    /// been in the room while the disk was away.
     pub(super) fn load(
         &mut self,
         stored: StoredRoom,
@@ -151,7 +160,8 @@ impl Store {
         let StoredRoom { room, length, changes, .. } = stored;
         let mut ledger = Ledger::restore(Counts { length, changes }, &stored.state, stored.runs);
         ledger.disk_floors = stored.floors;
-        // A stored message without an offset may have arrived again meanwhile. Readers have then got the copy in memory.
+        // A stored message without an offset may have arrived again meanwhile. Readers have then got the copy
+        // in memory.
         let (arrived, waiting): (Vec<Entry>, Vec<Entry>) = stored
             .waiting
             .into_iter()
@@ -160,12 +170,16 @@ impl Store {
         let is_stored =
             |entry: &Entry| ledger.has(entry.author(), entry.place) && !arrived.contains(&entry.id);
         history.shift_offsets(&room, length, &is_stored);
-        self.parked.remove(&room).iter().for_each(|later| ledger.append(later));
+        if let Some(later) = self.parked.remove(&room) {
+            ledger.append(&later);
+        }
         self.retain(&room, stored.retained, privacy, history);
         self.parked.insert(room.clone(), ledger);
         self.unopened.insert(room.clone(), [waiting, stored.large]);
         self.conversations.retain(|other| *other != room);
-        self.conversations.extend(stored.keeps_conversation.then_some(room));
+        if stored.keeps_conversation {
+            self.conversations.push(room);
+        }
     }
 
     /// Fills the history with stored retained values.
@@ -182,14 +196,17 @@ impl Store {
                 _ => {}
             }
         }
-        // What a smaller `--keep-bytes` has no room for stays on the disk.
+        // Values that do not fit into a smaller `--keep-bytes` stay on the disk.
         history.released.clear();
     }
 
+    /// Sets the denied authors, and has the disk forget their messages in all rooms.
     pub(super) fn deny(&mut self, authors: &[PeerId], now: Instant) {
         self.denied = authors.into();
         for room in self.archive.rooms() {
-            authors.iter().for_each(|author| self.archive.write(&room, Write::Deny(author_of(author)), now));
+            for author in authors {
+                self.archive.write(&room, Write::Deny(author_of(author)), now);
+            }
         }
     }
 
@@ -203,18 +220,22 @@ impl Store {
         }
     }
 
-    /// Brings an answer of the disk up to date: a replacement may have come after the query, or may not be written.
+    /// Brings an answer of the disk up to date: a replacement may have come after the query, or may not be
+    /// written.
     pub(super) fn update(&self, room: &Room, entries: &mut [Entry]) {
         for (_, version) in self.replacements.iter().filter(|(other, _)| other == room) {
-            entries.iter_mut().for_each(|entry| entry.update(version));
+            for entry in entries.iter_mut() {
+                entry.update(version);
+            }
         }
     }
 
+    /// Whether the disk has the history of a public room of this name, which this node is not in.
     pub(super) fn has_public(&self, room: &Room) -> bool {
         self.parked.get(room).is_some_and(|ledger| ledger.is_public)
     }
 
-    /// This node joins a room. Returns its ledger, if the disk has one.
+    /// Handles the joining of a room. Returns the room's ledger, if the disk has one.
     pub(super) fn on_joined(&mut self, room: &Room, is_private: bool, now: Instant) -> Option<Ledger> {
         let ledger = self.parked.remove(room);
         if ledger.is_none()
@@ -225,16 +246,19 @@ impl Store {
             self.conversations.push(room.clone());
             self.archive.write(room, Write::KeepConversation, now);
         }
-        self.restored.extend(ledger.as_ref().map(|ledger| (room.clone(), ledger.counts.length, false)));
+        if let Some(ledger) = &ledger {
+            self.restored.push((room.clone(), ledger.counts.length, false));
+        }
         ledger
     }
 
-    /// This node is no longer in a room, but keeps what it has.
+    /// Keeps the ledger of a room that this node has left.
     pub(super) fn park(&mut self, room: &Room, mut ledger: Ledger) {
         ledger.is_ending = false;
         self.parked.insert(room.clone(), ledger);
     }
 
+    /// Deletes all that is stored of a room.
     pub(super) fn forget(&mut self, room: &Room, now: Instant) {
         self.parked.remove(room);
         self.unopened.remove(room);
@@ -251,6 +275,7 @@ impl Store {
             .min()
     }
 
+    /// Passes a room's pending writes and its ledger to the database.
     pub(super) fn flush(&mut self, room: &Room, joined: &FlatMap<Room, Box<LoggedRoom>>) {
         let ledger = joined.get(room).map(|state| &state.order.ledger).or(self.parked.get(room));
         self.archive.flush(room, ledger);
@@ -272,12 +297,13 @@ impl RoomLog {
         self.store().is_some_and(|store| store.is_cut)
     }
 
-    /// Whether the disk is so far behind that the node takes no more messages.
+    /// Whether the disk is so far behind that the node accepts no more messages.
     pub(crate) fn is_behind(&self) -> bool {
         self.store().is_some_and(|store| store.archive.is_behind())
     }
 
-    /// Answers a client when its messages are stored, as far as this node promises that.
+    /// Answers a client once its messages are stored, or at once if this node does not promise to store them
+    /// first.
     pub(crate) fn answer_sent(
         &mut self,
         to: Option<Sender<Result<Answer, Refusal>>>,
@@ -291,7 +317,8 @@ impl RoomLog {
         }
     }
 
-    /// Tells an author that only sends which of its lines this node has, once they are stored as far as the node promises.
+    /// Acknowledges the lines that this node has of an author that only sends. The acknowledgement waits
+    /// until the lines are stored, if this node promises that.
     pub(crate) fn acknowledge_when_stored(
         &mut self,
         room: &Room,
@@ -307,12 +334,15 @@ impl RoomLog {
         }
     }
 
-    /// Something depends on the readings whose commit was deferred, or this node may be unable to fetch them again.
+    /// Stops deferring the commit of small values. Call it when something depends on those values, or when
+    /// this node may be unable to fetch them again.
     pub(crate) fn hurry_commit(&mut self) {
-        self.store_mut().into_iter().for_each(|store| store.archive.hurry());
+        if let Some(store) = self.store_mut() {
+            store.archive.hurry();
+        }
     }
 
-    /// Waits until the disk has done something, which the next [`Self::poll_store`] takes.
+    /// Waits until the disk has a result for the next [`Self::poll_store`].
     pub(crate) async fn disk_done(&mut self) {
         let done = self.store.next(async |store| match store {
             Some(store) => store.archive.next(Instant::now).await,
@@ -321,12 +351,14 @@ impl RoomLog {
         done.await;
     }
 
+    /// Handles the disk's results, commits if that is due, and makes gossip pause while the disk is behind.
     pub(crate) fn poll_store(&mut self, clocks: &Clocks, cx: &mut Context<'_>) {
         if !self.has_disk() {
             return self.history.released.clear();
         }
-        if self.store_mut().and_then(|store| store.first_expiry.take_if(|due| *due <= clocks.now())).is_some()
-        {
+        let first_expiry =
+            self.store_mut().and_then(|store| store.first_expiry.take_if(|due| *due <= clocks.now()));
+        if first_expiry.is_some() {
             self.expire(clocks);
         }
         self.take_news(Some(cx.mesh));
@@ -334,13 +366,17 @@ impl RoomLog {
         cx.mesh.set_busy(self.is_behind());
     }
 
-    /// Writes what is not written yet, and waits for that.
+    /// Commits all unsaved changes, and waits for the disk.
     pub(crate) async fn save_history(&mut self, clocks: &Clocks) {
+        // The first pass completes the running writes and starts the last commit. The second pass waits for
+        // that commit.
         for is_before in [true, false] {
             let Some(Some(store)) = self.store.get_mut() else { return };
             store.archive.finish(clocks.now()).await;
             if is_before {
-                self.rooms.keys().for_each(|room| store.archive.touch(room, clocks.now()));
+                for room in self.rooms.keys() {
+                    store.archive.touch(room, clocks.now());
+                }
                 self.commit(true, clocks);
             } else {
                 store.archive.end();
@@ -351,25 +387,29 @@ impl RoomLog {
 
     /// Closes the history on disk, so that another node can open it.
     pub(crate) fn close(&mut self) {
-        for (room, _) in self.queues().filter(|_| !self.has_disk()) {
-            logs::warn!("the queued messages of '{room}' end with this run; --history keeps them");
+        if !self.has_disk() {
+            for (room, _) in self.queues() {
+                logs::warn!("the queued messages of '{room}' end with this run; --history keeps them");
+            }
         }
         self.store.with(|store| *store = None);
     }
 
-    /// Has the ledger of a room written with the next commit, and makes sure that one follows.
+    /// Marks a room's ledger for the next commit, and makes sure that a commit follows.
     pub(super) fn touch(&mut self, room: &Room, now: Instant) {
         if let Some(store) = self.store_mut() {
             store.archive.touch(room, now + store.archive.delay());
         }
     }
 
-    /// Has the ledger of a room committed by a time, even with `--sync lazy`.
+    /// Schedules a commit of a room's ledger no later than `at`, even with `--sync lazy`.
     pub(crate) fn commit_ledger(&mut self, room: &Room, at: Instant) {
-        self.store_mut().into_iter().for_each(|store| store.archive.touch(room, at));
+        if let Some(store) = self.store_mut() {
+            store.archive.touch(room, at);
+        }
     }
 
-    /// The same at once. The receiver gets the result.
+    /// Commits a room's ledger at once. The receiver gets the result.
     pub(crate) fn store_ledger(&mut self, room: &Room, now: Instant) -> Receiver<Result<Answer, Refusal>> {
         let (sender, receiver) = async_channel::bounded(1);
         self.commit_ledger(room, now);
@@ -380,10 +420,11 @@ impl RoomLog {
         receiver
     }
 
-    /// Posts the stored messages without an offset, of the next room that was just joined.
+    /// Restores the next room that was just joined: its stored messages without an offset go to the ordering
+    /// stage. Returns the room, and the stored data that other parts need.
     pub(crate) fn restore_next(&mut self, privacy: &Privacy, clocks: &Clocks) -> Option<(Room, Restored)> {
-        let ((ref room, length, is_late), mut restored) =
-            (self.store_mut()?.restored.pop()?, Restored::default());
+        let (ref room, length, is_late) = self.store_mut()?.restored.pop()?;
+        let mut restored = Restored::default();
         if privacy.is_keyless(room) {
             return Some((room.clone(), restored));
         }
@@ -400,28 +441,34 @@ impl RoomLog {
             .collect();
         if let Some([stored, large]) = self.store_mut().and_then(|store| store.unopened.remove(room)) {
             restored.large = large;
-            // About as many as a history in memory would have.
+            // Replay about as many messages as a history in memory would have.
             let share = self.keep().bytes as f64 / self.reach(room).bytes.max(1) as f64;
             restored.replay_from =
                 (!is_late).then_some(length.saturating_sub((length as f64 * share) as u64));
             for is_chat in [true, false] {
                 let before = (u64::MAX, Timestamp::END, [u8::MAX; _]);
-                self.query(room, Query::Page { before, is_chat }, Asker::Backlog { is_chat, end: length });
+                self.query(
+                    room,
+                    Query::Page { before, is_chat },
+                    Requester::Backlog { is_chat, end: length },
+                );
             }
             waiting = stored;
         }
         if is_late {
-            // Readers have had the retained values without those of the disk.
+            // Readers have so far got only the retained values in memory, and not the ones on the disk.
             let is_stored =
                 |entry: &&Entry| matches!(entry.offset, Some((offset, Origin::Earlier)) if offset <= length);
             for entry in Vec::from_iter(self.history.retained(room).filter(is_stored).cloned()) {
-                if let Some(post) = recall_post(&privacy.keys, room, &entry, Origin::Earlier) {
+                if let Some(post) = decode_post(&privacy.keys, room, &entry, Origin::Earlier) {
                     self.append(room, Appended { is_late: true, ..post.into() }, clocks);
                 }
             }
         }
         for entry in waiting {
-            if let Some((post, header)) = recall_with_header(&privacy.keys, room, &entry, Origin::Earlier) {
+            if let Some((post, header)) =
+                decode_post_with_header(&privacy.keys, room, &entry, Origin::Earlier)
+            {
                 // The first line of a run may have waited for the end of the previous run.
                 self.post_endings(room, &post, &header.endings, clocks);
                 self.push(room, post, true, clocks);
@@ -432,11 +479,13 @@ impl RoomLog {
         Some((room.clone(), restored))
     }
 
+    /// Handles the answers and the finished commits that the disk reports. Without `mesh`, acknowledgements
+    /// are dropped.
     fn take_news(&mut self, mut mesh: Option<&mut Router>) {
         while let Some(news) = self.store_mut().and_then(|store| store.archive.next_news()) {
             match (news, &mut mesh) {
-                (News::Found((room, query, asker), found), _) => {
-                    self.on_disk_answer(&room, &query, asker, found)
+                (News::Found((room, query, requester), found), _) => {
+                    self.on_disk_answer(&room, &query, requester, found)
                 }
                 (News::Stored(Waiter::Answer(to, answer), failure), _) => {
                     reply(&to, failure.map_or(*answer, |why| Err(Refusal::NotStored(why))));
@@ -449,7 +498,7 @@ impl RoomLog {
         }
     }
 
-    /// Commits if a commit is due. `is_last`: the node ends, which makes one due.
+    /// Commits if a commit is due. `is_last` is set at shutdown, which makes a commit due.
     fn commit(&mut self, is_last: bool, clocks: &Clocks) {
         let steady = clocks.steady();
         let now = clocks.now();
@@ -459,7 +508,8 @@ impl RoomLog {
         store.replacements.retain(|(_, entry)| entry.arrived >= archive.committed);
         archive.retry(false, now);
         if archive.resume(now) {
-            // Memory may also have messages from the files of 0.3.
+            // The disk works again, so write what only the memory has. That may include messages from the
+            // files of 0.3.
             let has_had_data = archive.has_had_data;
             for room in archive.rooms() {
                 let since = archive.committed;
@@ -472,11 +522,9 @@ impl RoomLog {
                 let values = history.retained(&room).filter(is_new).cloned().map(Write::Retain);
                 let rule = store.conversations.contains(&room).then_some(Write::KeepConversation);
                 let denials = store.denied.iter().map(|author| Write::Deny(author_of(author)));
-                messages
-                    .chain(values)
-                    .chain(rule)
-                    .chain(denials)
-                    .for_each(|write| archive.write(&room, write, now));
+                for write in messages.chain(values).chain(rule).chain(denials) {
+                    archive.write(&room, write, now);
+                }
             }
             for (room, entry) in &store.replacements {
                 archive.write(room, Write::Replace(entry.clone()), now);
@@ -484,7 +532,9 @@ impl RoomLog {
             archive.has_had_data = has_had_data;
         }
         if archive.is_commit_due(if is_last { now + HISTORY_SAVE } else { now }) {
-            store.archive.rooms().iter().for_each(|room| store.flush(room, &self.rooms));
+            for room in store.archive.rooms() {
+                store.flush(&room, &self.rooms);
+            }
             store.archive.commit(steady, now);
         }
     }
@@ -499,14 +549,14 @@ impl RoomLog {
         self.store.get_mut()?.as_deref_mut()
     }
 
-    /// The store, if messages are acknowledged only when it has them.
+    /// Returns the store, if messages are acknowledged only when it has them.
     #[inline(always)]
     fn synced_store(&mut self) -> Option<&mut Store> {
         self.store_mut().filter(|store| !store.archive.keep.is_lazy)
     }
 
-    /// Tells the user that lines below a [floor](Ledger::floor) are left out, since some of them may never have been here.
-    /// That is no fault of a node without a disk, which remembers only recent lines.
+    /// Reports as a fault that lines below a [floor](Ledger::floor) are left out, since this node may never
+    /// have had some of them. That is no fault at a node without a disk, which remembers only recent lines.
     pub(crate) fn report_floor(&self, room: &Room) {
         if !self.has_disk() {
             return;
@@ -518,7 +568,8 @@ impl RoomLog {
     }
 }
 
-/// Without a database, as on a disk that is full or read-only, memory takes the files of 0.2 and 0.3.
+/// Loads the history files of 0.2 and 0.3 into memory. This is for a node without a database, as on a disk
+/// that is full or read-only.
 fn read_unimported(
     dir: &Path,
     privacy: &Privacy,
@@ -526,7 +577,7 @@ fn read_unimported(
     history: &mut History,
     faults: &FaultList,
 ) {
-    // The database's fault tells of a directory that cannot be read.
+    // An unreadable directory is already reported by the database's fault.
     for number in disk::own_files(dir, faults).unwrap_or_default() {
         disk::decode(&disk::read(&disk::path(dir, number), faults).unwrap_or_default(), &mut |room, data| {
             if let Import::Message(entry, author, _) = describe(privacy, &room, data, &mut |_| {})
@@ -541,18 +592,20 @@ fn read_unimported(
     }
 }
 
-/// What the history has to know of a stored message. `carried` gets the replacements of a correction.
+/// Decodes a stored message into what the history needs to know of it. `carried` gets the replacements that a
+/// correction carries.
 fn describe(privacy: &Privacy, room: &Room, data: &[u8], carried: &mut dyn FnMut(&[u8])) -> Import {
     let id = message_id(data);
     if let Ok((message, _)) = privacy.read(room, data, Source::Memory) {
         let header = message.header();
         let envelope = message.trust();
-        header.replacements().into_iter().for_each(carried);
-        return Import::Message(
-            Entry::of(&envelope, &header, id, data),
-            envelope.author,
-            Some(envelope.nick).filter(|_| !privacy.is_private(room)),
-        );
+        for replacement in header.replacements() {
+            carried(replacement);
+        }
+        let entry = Entry::of(&envelope, &header, id, data);
+        // The disk keeps no names of a private room's members.
+        let nick = if privacy.is_private(room) { None } else { Some(envelope.nick) };
+        return Import::Message(entry, envelope.author, nick);
     }
     match privacy.keys.kept(room, data) {
         Some((time, author)) => {
@@ -563,7 +616,8 @@ fn describe(privacy: &Privacy, room: &Room, data: &[u8], carried: &mut dyn FnMut
     }
 }
 
-/// The room and the author of a stored message. A public one names its room, and a private one opens with its room's key only.
+/// Returns the room and the author of a stored message. A public message names its room, and a private
+/// message opens only with its room's key.
 fn identify(privacy: &Privacy, data: &[u8]) -> Option<(Room, PeerId)> {
     let public = envelope::read(data).ok().map(|message| message.trust().room);
     public

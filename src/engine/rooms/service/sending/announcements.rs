@@ -1,5 +1,6 @@
-//! Sends the messages that the node writes by itself: announcements of its presence, marks, goodbyes, and the texts of
-//! `--publish`.
+//! The methods of `Sending` for the messages that the node writes by itself: *announcements* that it is
+//! online, *marks* that it is typing or misses some members, goodbyes, and the texts of `--publish`. They
+//! also begin and end this node's *run* in a room, which is its sequence of numbered lines there.
 
 use std::time::Instant;
 
@@ -29,6 +30,7 @@ use crate::{
 };
 
 impl Sending {
+    /// Prepares a new run in a room that was just joined.
     pub(crate) fn on_joined(&mut self, room: &Room, shared: &mut Shared) {
         let state = shared.log.logged(room);
         let own = author_of(&shared.membership.local());
@@ -53,12 +55,11 @@ impl Sending {
         shared: &mut Shared,
         cx: &mut Context<'_>,
     ) -> Option<()> {
-        let state = shared
-            .membership
-            .joined()
-            .get(room)
-            .filter(|state| !shared.membership.is_plain() && state.announcer.is_due(now))?;
-        if state.topic.is_none_or(|topic| cx.mesh.subscribers(topic).next().is_none()) {
+        let state = shared.membership.joined().get(room)?;
+        if shared.membership.is_plain() || !state.presence.announcer().is_due(now) {
+            return None;
+        }
+        if state.topic().is_none_or(|topic| cx.mesh.subscribers(topic).next().is_none()) {
             // Nobody would hear the announcement. The next newcomer makes it due again.
             shared.membership.announcer(room)?.postpone(now);
         } else if let Some(until) = shared.clocks.hybrid_mut().wait_for_time(now) {
@@ -66,14 +67,17 @@ impl Sending {
         } else {
             match self.publish(room, &self.publisher.announcement(addrs), shared, cx) {
                 Ok((sealed, id)) => {
-                    if shared.membership.on_announced(room, &id, now) {
+                    let was_cut_off = shared.membership.presence_mut(room)?.on_announced(now);
+                    shared.echoes.on_announced(room, &id, now);
+                    if was_cut_off {
                         self.publish_mark(room, marks::MISSING, &[], shared, cx);
                     }
                     if sealed.header.backlog > 0 {
                         shared.membership.announcer(room)?.answer(now, limits::BACKLOG_REPEAT);
                     }
                 }
-                // The room may have asked for this node, and would give it up for a long time.
+                // The room may have asked for this node, and without an answer would count it as gone for a
+                // long time.
                 Err(SendError::Busy) => {
                     *shared.membership.announcer(room)? = Announcer::new(now + limits::MISSING_ANSWER)
                 }
@@ -87,7 +91,8 @@ impl Sending {
     /// Publishes the texts of `--publish` in the first room, once a member is there.
     pub(crate) fn publish_first(&mut self, room: &Room, shared: &mut Shared, cx: &mut Context<'_>) {
         let has_neighbour = shared.membership.receiving_neighbours(room) > 0;
-        // An unsure clock delays the texts only until the first announcement, which calls this function again.
+        // An unsure clock delays the texts only until the first announcement, which calls this function
+        // again.
         let is_ready = has_neighbour
             && !self.is_staging()
             && shared.membership.privacy().keys.is_confirmed(room)
@@ -97,16 +102,17 @@ impl Sending {
             && shared.membership.exclusion(room, &shared.clocks).is_none()
         {
             let texts = self.publisher.take_first_texts();
-            if !texts.is_empty() && shared.membership.has_code(&texts.join("\n")) {
+            if !texts.is_empty() && shared.membership.privacy().has_code(&texts.join("\n")) {
                 return shared.membership.report(format!("--publish failed: {}", Refusal::RecoveryCode));
             }
             for text in texts {
                 if let Err(why) = shared.membership.named(None) {
                     return shared.membership.report(format!("--publish failed: {why}"));
                 }
-                let checked = self
-                    .target(room, shared)
-                    .map_or(Ok(()), |(publisher, target)| publisher.check_secret(&target, &text));
+                let checked = match self.target(room, shared) {
+                    Some((publisher, target)) => publisher.check_secret(&target, &text),
+                    None => Ok(()),
+                };
                 let body = Body::text(text);
                 match checked.and_then(|()| self.publish(room, &body, shared, cx)) {
                     Ok((sealed, id)) => {
@@ -115,14 +121,14 @@ impl Sending {
                     }
                     Err(e) => {
                         let trouble = format!("--publish failed in '{room}': {e}");
-                        shared.membership.faces().emit(Event::Problem(trouble));
+                        shared.membership.event_bus().emit(Event::Problem(trouble));
                     }
                 }
             }
         }
     }
 
-    /// Tells a room that the user is typing, unless this node has just done that.
+    /// Notifies a room that the user is typing, unless this node has just done that.
     pub(crate) fn send_typing(
         &mut self,
         room: Room,
@@ -135,15 +141,18 @@ impl Sending {
         Ok(Answer::Done)
     }
 
-    /// Asks a room for lost members, and removes those that have not answered.
+    /// Asks a room for the members that seem to be gone, and removes the members that have not answered.
     pub(crate) fn poll_doubts(&mut self, room: &Room, shared: &mut Shared, cx: &mut Context<'_>) {
-        if let Some(peers) = shared.membership.take_missing(room, shared.clocks.now()) {
+        if let Some(presence) = shared.membership.presence_mut(room)
+            && let Some(peers) = presence.take_missing(shared.clocks.now())
+        {
             let has_asked = !peers.is_empty() && self.publish_mark(room, marks::MISSING, &peers, shared, cx);
             shared.membership.on_asked(room, if has_asked { &peers } else { &[] }, &shared.clocks);
         }
     }
 
-    /// Posts the endings of this node's earlier runs to its own log, so that local readers learn which of its lines are lost.
+    /// Posts the endings of this node's earlier runs to its own log, so that local readers learn which of its
+    /// lines are lost.
     pub(crate) fn post_own_endings(&self, room: &Room, shared: &mut Shared) {
         let time = shared.clocks.time();
         let said = Dating {
@@ -165,11 +174,11 @@ impl Sending {
         );
     }
 
-    /// Says goodbye in a room, and notes where the run has ended.
+    /// Says goodbye in a room, and records where the run has ended.
     pub(crate) fn end_run(&mut self, room: &Room, shared: &mut Shared, cx: &mut Context<'_>) {
         self.poll_staged(shared, cx);
         self.abandon_staged(room);
-        // While its clock is unsure, this node has not said that it is there.
+        // While its clock is unsure, this node has not announced itself.
         if !shared.membership.is_plain() && !shared.clocks.hybrid().is_unsure() {
             // The goodbye fails if no peer is there, and then nobody needs it.
             let _ = self.publish(room, &Body::Gone, shared, cx);
@@ -199,7 +208,8 @@ impl Sending {
         publisher.hand_over(&target, &sealed, body, cx).map(|id| (sealed, id))
     }
 
-    /// Publishes a [mark](crate::engine::rooms::envelope::marks), if a peer takes it now. Returns whether one has.
+    /// Publishes a [mark](crate::engine::rooms::envelope::marks), if a peer accepts it now. Returns whether
+    /// the mark was sent.
     pub(crate) fn publish_mark(
         &mut self,
         room: &Room,

@@ -1,4 +1,6 @@
-//! Typed lines enter the [outbox](crate::engine::rooms::outbox), and leave in their order when the room can take them.
+//! The methods of `Sending` that put typed lines into the [outbox](crate::engine::rooms::outbox), and send
+//! them in order once the room can receive them. A *tray* holds the outbox's lines for one room. A sent line
+//! stays in its tray until `receipts.rs` finds that a member has it.
 
 use async_channel::Sender;
 
@@ -31,15 +33,17 @@ use crate::{
     net::gossip::{Router, message_id},
 };
 
+/// The reason that frontends show for lines which wait for a member.
 const ALONE: &str = "no other member is online";
 
+/// The reason that frontends show for sent lines which have had no receipt for long.
 const UNCONFIRMED: &str = "no member has confirmed it yet";
 
-/// Stands for the client of a line from before a restart, or of one that the node sends by itself.
+/// The client of a line from before a restart, or of a line that the node sends by itself.
 pub(crate) const NO_CLIENT: u32 = u32::MAX;
 
 impl Sending {
-    /// Takes a line for a room that this node is in, and answers when the line is stored.
+    /// Puts a line for a joined room into the outbox, and answers when the line is stored.
     pub(super) fn keep_line(
         &mut self,
         room: &Room,
@@ -53,14 +57,13 @@ impl Sending {
         }
         let to = destination(room, shared);
         let id = line.id;
-        let (obstacle, Some(outbox)) = (obstacle(&to, cx.mesh, shared), self.outbox.get_mut()) else {
-            return;
-        };
+        let obstacle = obstacle(&to, cx.mesh, shared);
+        let Some(outbox) = self.outbox.get_mut() else { return };
         let tray = outbox.tray(to);
         tray.reason = tray.reason.or(obstacle);
         tray.lines.push(line);
         let view = Box::new(tray.view(tray.lines.len() - 1));
-        shared.membership.faces().emit(Event::Line(view.clone()));
+        shared.membership.event_bus().emit(Event::Line(view.clone()));
         self.poll_outbox(shared, cx);
         let Some(outbox) = self.outbox.get_mut() else { return };
         // A line that was signed at once is being written already.
@@ -68,36 +71,39 @@ impl Sending {
             outbox.save();
             outbox.note_when_stored(id);
         }
-        // A line that leaves now does not depend on the disk.
+        // A line that is sent now does not depend on the disk.
         outbox.answer_when_written(Answer::Line(view), obstacle.is_some(), answer);
     }
 
-    /// Whether the outbox takes a text for a room.
+    /// Checks that a line may be sent in a room, and that the outbox has space for it.
     pub(super) fn check_line(
         &mut self,
         room: &Room,
         content: &Content,
         shared: &mut Shared,
     ) -> Result<(), Refusal> {
-        self.target(room, shared).map_or(Ok(()), |(publisher, target)| publisher.check(&target, content))?;
+        if let Some((publisher, target)) = self.target(room, shared) {
+            publisher.check(&target, content)?;
+        }
         let has_room = self.outbox.get().is_some_and(|outbox| outbox.has_room(content));
         if has_room { Ok(()) } else { Err(Refusal::NoQueue(Refusal::OUTBOX_FULL)) }
     }
 
+    /// Loads the outbox's file if it could not be read at the start, but can be now.
     pub(crate) fn take_returned(&mut self) {
         self.outbox.with(|outbox| outbox.take_returned());
     }
 
-    /// All lines that wait, room by room.
+    /// Lists all lines that wait, room by room.
     pub(crate) fn list_outbox(&self) -> Answer {
         let mut lines = Vec::new();
         for tray in self.outbox.get().into_iter().flat_map(|outbox| &outbox.trays) {
-            (0..tray.lines.len()).for_each(|at| lines.push(tray.view(at)));
+            lines.extend((0..tray.lines.len()).map(|at| tray.view(at)));
         }
         Answer::Outbox(lines)
     }
 
-    /// The number of lines for a room that only the outbox has.
+    /// Returns the number of lines for a room that are not sealed yet, so that only the outbox has them.
     pub(crate) fn unsigned_lines(&self, room: &Room) -> usize {
         let trays = self.outbox.get().into_iter().flat_map(|outbox| &outbox.trays);
         trays
@@ -107,7 +113,7 @@ impl Sending {
             .count()
     }
 
-    /// Takes back a line that has not left: the one with this ID, or else the latest of a room.
+    /// Withdraws an unsent line: the line with this ID, or else the latest line of a room.
     pub(crate) fn unsend(
         &mut self,
         room: Option<Room>,
@@ -115,11 +121,8 @@ impl Sending {
         answer: Sender<Result<Answer, Refusal>>,
         shared: &Shared,
     ) {
-        let (room, Some(outbox)) =
-            (room.or(shared.membership.order().first().cloned()), self.outbox.get_mut())
-        else {
-            return;
-        };
+        let room = room.or(shared.membership.order().first().cloned());
+        let Some(outbox) = self.outbox.get_mut() else { return };
         let latest = outbox
             .trays
             .iter()
@@ -140,36 +143,37 @@ impl Sending {
                 Err(Refusal::NotWaiting("the line is sent, and a member may have it; delete it instead")),
             );
         }
-        let view = finish(tray, at, LineState::Dropped, shared.membership.faces());
+        let view = finish(tray, at, LineState::Dropped, shared.membership.event_bus());
         outbox.rewrite();
-        shared.membership.faces().emit(Event::Withdrawn(view.content.text().0.into()));
+        shared.membership.event_bus().emit(Event::Withdrawn(view.content.text().0.into()));
         outbox.answer_when_written(Answer::Line(view), true, answer);
     }
 
-    /// The user has left a room, and its lines go with its history. Returns whether there were any.
+    /// Drops the outbox's lines for a room that the user leaves, like its history. Returns whether there were
+    /// any.
     pub(crate) fn drop_lines(&mut self, room: &Room, shared: &Shared) -> bool {
         let Some(outbox) = self.outbox.get_mut() else { return false };
         let trays = outbox.trays.len();
-        if self.publisher.batch.take_if(|batch| batch.is_kept && batch.room == *room).is_some() {
+        if self.publisher.batch.take_if(|batch| batch.is_from_outbox && batch.room == *room).is_some() {
             outbox.take_back(shared.clocks.now());
         }
         while let Some(at) = outbox.trays.iter().position(|tray| tray.to.room == *room) {
             let mut tray = outbox.trays.remove(at);
             while !tray.lines.is_empty() {
-                finish(&mut tray, 0, LineState::Dropped, shared.membership.faces());
+                finish(&mut tray, 0, LineState::Dropped, shared.membership.event_bus());
             }
             outbox.rewrite();
         }
         outbox.trays.len() < trays
     }
 
-    /// Sends the lines that can leave, and tells frontends why the others wait.
+    /// Sends the lines that can be sent, and reports to the frontends why the others wait.
     pub(super) fn poll_outbox(&mut self, shared: &mut Shared, cx: &mut Context<'_>) {
         let Some(outbox) = self.outbox.get_mut() else { return };
         outbox.trays.retain(|tray| !tray.lines.is_empty());
         let count = outbox.trays.len();
         if outbox.review_disk(shared.clocks.now()) {
-            self.publisher.batch.take_if(|batch| batch.is_kept);
+            self.publisher.batch.take_if(|batch| batch.is_from_outbox);
             outbox.take_back(shared.clocks.now());
         } else if outbox.current.is_some() && outbox.writing.is_none() {
             self.retry(shared, cx);
@@ -179,6 +183,7 @@ impl Sending {
         }
     }
 
+    /// Sends the lines of the tray at index `at`, and asks for their receipts.
     fn poll_tray(&mut self, at: usize, shared: &mut Shared, cx: &mut Context<'_>) -> Option<()> {
         let to = self.tray(at)?.to.clone();
         let now = shared.clocks.now();
@@ -190,9 +195,12 @@ impl Sending {
         self.ask_for_receipts(at, cx.mesh, shared);
         let tray = self.outbox.get_mut()?.trays.get_mut(at)?;
         let reason = obstacle.or((tray.asked >= limits::QUIET_QUESTIONS).then_some(UNCONFIRMED));
-        if std::mem::replace(&mut tray.reason, reason) != reason && reason.is_some() {
-            (0..tray.lines.len())
-                .for_each(|line| shared.membership.faces().emit(Event::Line(Box::new(tray.view(line)))));
+        let has_changed = tray.reason != reason;
+        tray.reason = reason;
+        if has_changed && reason.is_some() {
+            for line in 0..tray.lines.len() {
+                shared.membership.event_bus().emit(Event::Line(Box::new(tray.view(line))));
+            }
         }
         while !self.is_blocked(shared) && matches!(obstacle, None | Some(ALONE)) {
             self.send_next(at, obstacle.is_some(), shared, cx)?;
@@ -200,7 +208,7 @@ impl Sending {
         Some(())
     }
 
-    /// Gives the publisher the next line of a tray. `None`: no line is due.
+    /// Gives the publisher the next line of the tray at index `at`. Returns `None` if no line is due.
     fn send_next(
         &mut self,
         at: usize,
@@ -209,25 +217,26 @@ impl Sending {
         cx: &mut Context<'_>,
     ) -> Option<()> {
         let outbox = self.outbox.get_mut()?;
-        let faces = shared.membership.faces();
+        let event_bus = shared.membership.event_bus();
         let is_held = outbox.held.is_some();
         let is_due = |line: &Line| line.envelope().is_none() && !(is_held && line.is_in_file());
         let tray = outbox.trays.get_mut(at).filter(|tray| tray.pause.is_none())?;
         let room = tray.to.room.clone();
         let first = tray.lines.iter().position(is_due)?;
-        // Without a member, a correction still takes effect here, and a program that listens here still gets its line.
+        // Without a member, a correction still takes effect here, and a program that listens here still gets
+        // its line.
         let is_wanted = !is_alone
-            || tray.lines.last()?.client.is_some_and(|client| faces.has_other_program(client, &room));
+            || tray.lines.last()?.client.is_some_and(|client| event_bus.has_other_program(client, &room));
         let at = if is_wanted {
             first
         } else {
             tray.lines.iter().position(|line| !line.corrected.is_empty() && is_due(line))?
         };
         let line = &tray.lines[at];
-        let draft = match line
+        let corrected = line
             .corrects
-            .map(|of| (of, shared.membership.privacy().read(&room, &line.corrected, Source::Memory)))
-        {
+            .map(|of| (of, shared.membership.privacy().read(&room, &line.corrected, Source::Memory)));
+        let draft = match corrected {
             None => line.reply.map(Draft::Reply),
             Some((of, Ok((read, _)))) => {
                 let header = read.header();
@@ -236,7 +245,7 @@ impl Sending {
             }
             // The node no longer has the key of the line to correct.
             Some((_, Err(_))) => {
-                finish(tray, at, LineState::Dropped, faces);
+                finish(tray, at, LineState::Dropped, event_bus);
                 outbox.save();
                 return Some(());
             }
@@ -248,7 +257,7 @@ impl Sending {
             is_queued: true,
             is_impatient: false,
             is_brief: false,
-            is_kept: true,
+            is_from_outbox: true,
             lines: [(line.content.clone(), None)].into(),
             draft,
             outgoing: None,
@@ -261,7 +270,8 @@ impl Sending {
         Some(())
     }
 
-    /// The current line is published, or is in the history for members to fetch.
+    /// Marks the outbox's current line as sent. The line is published, or is in the history for members to
+    /// fetch.
     pub(super) fn on_line_sent(&mut self, sealed: &SealedMessage, shared: &Shared) -> Option<()> {
         let outbox = self.outbox.get_mut()?;
         let (tray, at) = outbox.current.take().and_then(|id| outbox.find(id))?;
@@ -269,14 +279,14 @@ impl Sending {
             Some(Sent { at: shared.clocks.now(), place: sealed.header.place, time: sealed.time, misses: 0 });
         tray.lines[at].corrected = Vec::new();
         tray.ask_soon(shared.clocks.now());
-        shared.membership.faces().emit(Event::Line(Box::new(tray.view(at))));
+        shared.membership.event_bus().emit(Event::Line(Box::new(tray.view(at))));
         Some(())
     }
 
-    /// The node ends. A line that is about to leave waits for the next run.
+    /// Writes the outbox at shutdown. A line that was about to be sent waits for the next start.
     pub(crate) async fn save_outbox(&mut self, shared: &Shared) {
         let Some(outbox) = self.outbox.get_mut() else { return };
-        self.publisher.batch.take_if(|batch| batch.is_kept);
+        self.publisher.batch.take_if(|batch| batch.is_from_outbox);
         outbox.take_back(shared.clocks.now());
         outbox.flush().await;
         if !outbox.file.is_on_disk() {
@@ -289,7 +299,8 @@ impl Sending {
         }
     }
 
-    /// Puts the envelopes of an earlier run into the history, which lacks them after a crash or without a disk.
+    /// Puts a tray's envelopes from before a restart into the history, which lacks them after a crash or
+    /// without a disk.
     fn restore_lines(&mut self, at: usize, shared: &mut Shared, cx: &mut Context<'_>) -> Option<()> {
         let current = self.outbox.get()?.current;
         let is_earlier =
@@ -308,7 +319,8 @@ impl Sending {
         }
     }
 
-    /// Puts one such envelope into the history, unless that has it. `None`: the node no longer has the key of that time.
+    /// Puts an envelope from before a restart into the history, unless the history has it. Returns `None` if
+    /// the node no longer has the envelope's key.
     pub(super) fn restore(
         &mut self,
         room: &Room,
@@ -322,7 +334,7 @@ impl Sending {
         let envelope = message.trust();
         let entry = Entry::of(&envelope, &header, id, data);
         let sent = Sent { at: shared.clocks.now(), place: header.place, time: envelope.time, misses: 0 };
-        // A neighbour tells of a run once, and the crash may have come just after that.
+        // A neighbour reports a run only once, and the crash may have come just after that.
         shared.log.in_order(room, |order| order.ledger.rewind_checkpoints(), &shared.clocks);
         if !shared.log.logged(room)?.order.ledger.has(author_of(&shared.membership.local()), header.place) {
             let said = shared.clocks.date_by_time(entry.shown_ms());
@@ -339,12 +351,14 @@ impl Sending {
         self.outbox.get_mut()?.trays.get_mut(at)
     }
 }
+
+/// Identifies the room that a name currently means, so that a line never goes to another room of that name.
 fn destination(room: &Room, shared: &Shared) -> Destination {
     let meeting_point = shared.membership.privacy().keys.meeting_point(room);
     Destination { room: room.clone(), is_private: shared.membership.is_private(room), meeting_point }
 }
 
-/// Why no line can leave for a room now.
+/// Returns why no line can be sent to a room now.
 fn obstacle(to: &Destination, mesh: &Router, shared: &Shared) -> Option<&'static str> {
     let room = &to.room;
     let keys = &shared.membership.privacy().keys;
@@ -363,15 +377,15 @@ fn obstacle(to: &Destination, mesh: &Router, shared: &Shared) -> Option<&'static
     if !to.allows(&destination(room, shared)) {
         return Some("it is for another room of this name");
     }
-    let Some(topic) = state.topic else { return Some("the room is not open yet") };
+    let Some(topic) = state.topic() else { return Some("the room is not open yet") };
     let has_member = state.receiving_neighbours() > 0 || keys.get(room).is_some_and(Access::has_keeper);
     (!has_member || !keys.is_confirmed(room) || mesh.receivers(topic).next().is_none()).then_some(ALONE)
 }
 
-/// Removes a line, and tells frontends what has become of it.
-pub(super) fn finish(tray: &mut Tray, at: usize, state: LineState, faces: &EventBus) -> Box<OutboxLine> {
+/// Removes a line from its tray, and reports its final state to the frontends.
+pub(super) fn finish(tray: &mut Tray, at: usize, state: LineState, event_bus: &EventBus) -> Box<OutboxLine> {
     let view = Box::new(OutboxLine { state, ..tray.view(at) });
     tray.lines.remove(at);
-    faces.emit(Event::Line(view.clone()));
+    event_bus.emit(Event::Line(view.clone()));
     view
 }

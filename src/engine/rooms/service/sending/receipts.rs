@@ -1,8 +1,9 @@
-//! Finds out which sent lines another member has got, so that the outbox can drop them. An exchange of histories serves as the
-//! receipt, and also brings the neighbour the lines that it lacks.
+//! Finds out which sent lines another member has got, so that the outbox can drop them. An *exchange*, in
+//! which two neighbours compare their histories, serves as the receipt, and also brings the neighbour the
+//! lines that it lacks.
 //!
-//! A member that compares by numbers lists the lines that it has accepted. Keepers, member pages and older nodes compare by
-//! time: they have a line when an exchange that covers its time is complete.
+//! A member that compares by numbers lists the lines that it has accepted. Keepers, member pages and older
+//! nodes compare by time: they have a line when an exchange that covers its time is complete.
 
 use std::io::ErrorKind;
 
@@ -25,22 +26,25 @@ use crate::{
     net::gossip::{Router, message_id},
 };
 
-/// What an exchange shows of a line.
+/// The conclusion from an exchange about one sent line.
 enum Finding {
+    /// The exchange proves nothing about the line.
     Nothing,
+    /// The neighbour has the line.
     Received,
     /// The neighbour lacks the line, and no exchange will deliver it.
     Lost,
 }
 
 impl Sending {
-    /// Schedules an exchange with a random receiver for the tray at index `at`, if one is due. A tray has one room's outbox
-    /// lines.
+    /// Schedules an exchange with a random receiver for the tray at index `at`, if one is due. A tray has one
+    /// room's outbox lines.
     pub(super) fn ask_for_receipts(&mut self, at: usize, mesh: &Router, shared: &mut Shared) -> Option<()> {
         let (Outbox { trays, questions, .. }, now) = (self.outbox.get_mut()?, shared.clocks.now());
         let tray = trays.get_mut(at)?;
         tray.question.take_if(|due| *due <= now)?;
-        // The rate limit does not apply while further lines wait for these receipts, or a long paste fills the tray.
+        // The rate limit does not apply while further lines wait for these receipts, or a long paste fills
+        // the tray.
         let is_urgent = tray.pause.is_some() || tray.lines.len() > limits::LINES / 2;
         if !limits::QUESTIONS.admit(questions, now) && !is_urgent {
             tray.question = Some(now + limits::RETRY);
@@ -48,7 +52,7 @@ impl Sending {
         }
         tray.asked += 1;
         tray.question = Some(now + limits::FIRST_QUESTION * (1 << tray.asked.min(limits::DOUBLINGS)));
-        let topic = shared.membership.joined().get(&tray.to.room)?.topic?;
+        let topic = shared.membership.joined().get(&tray.to.room)?.topic()?;
         let peer = mesh.receivers(topic).nth(fastrand::usize(..mesh.receivers(topic).count().max(1)))?;
         shared.exchanges.sweep(
             &tray.to.room,
@@ -59,7 +63,8 @@ impl Sending {
         Some(())
     }
 
-    /// Marks as delivered the outbox lines that a neighbour lists in its encoded `runs`.
+    /// Marks as delivered the outbox lines that a neighbour lists in its encoded `runs`. A neighbour that
+    /// only sends does not count.
     pub(crate) fn note_listed(
         &mut self,
         room: &Room,
@@ -70,9 +75,11 @@ impl Sending {
         let own = author_of(&shared.membership.local());
         let steady = shared.clocks.steady();
         let outbox = self.outbox.get_mut().filter(|outbox| !outbox.trays.is_empty())?;
-        shared.membership.joined().get(room).filter(|state| !state.senders.contains(peer))?;
+        if shared.membership.joined().get(room)?.is_sender(peer) {
+            return None;
+        }
         let runs = numbers::decode_receipts(runs, own, steady);
-        review(outbox, room, shared.membership.faces(), &|sent, _| {
+        review(outbox, room, shared.membership.event_bus(), &|sent, _| {
             let span = Span { first: sent.place, lines: 1 };
             let is_listed = runs.iter().any(|run| run.id.1 == sent.place.run && run.had.missing(span) == 0);
             if is_listed { Finding::Received } else { Finding::Nothing }
@@ -80,9 +87,9 @@ impl Sending {
         Some(())
     }
 
-    /// Works out from an ended exchange which outbox lines are delivered or lost. `is_level`: the neighbour was sent all that
-    /// it wants.
-    pub(crate) fn note_exchanged(&mut self, ended: &Ended, is_level: bool, shared: &Shared) -> Option<()> {
+    /// Works out from a finished exchange which outbox lines are delivered or lost. `has_served` is set if
+    /// the neighbour was sent all that it wants.
+    pub(crate) fn note_exchanged(&mut self, ended: &Ended, has_served: bool, shared: &Shared) -> Option<()> {
         let outbox = self.outbox.get_mut()?;
         let room = &ended.room;
         let terms = ended.window.terms;
@@ -97,18 +104,19 @@ impl Sending {
             .membership
             .joined()
             .get(room)
-            .filter(|state| ended.sweep.is_some() && !state.senders.contains(&ended.peer))?;
-        // A neighbour without a history refuses the exchange. But it has then read the request, which was sent after the line.
+            .filter(|state| ended.sweep.is_some() && !state.is_sender(&ended.peer))?;
+        // A neighbour without a history refuses the exchange. But it has then read the request, which was
+        // sent after the line.
         let has_no_history = ended.result.as_ref().is_err_and(|e| e.kind() == ErrorKind::Unsupported)
-            && state.members.is_neighbour(&ended.peer);
+            && state.members().is_neighbour(&ended.peer);
         let stays = ended.wants_last || terms.is_none_or(|terms| terms.is_keeper);
-        if !(has_no_history || ended.result.is_ok() && is_level && stays) {
+        if !(has_no_history || ended.result.is_ok() && has_served && stays) {
             return None;
         }
         let history = shared.log.history();
         let time = shared.clocks.time();
         let since = history.since(time).max(terms.map_or(time.back(HISTORY_AGE), |terms| terms.since));
-        review(outbox, room, shared.membership.faces(), &|sent, envelope| {
+        review(outbox, room, shared.membership.event_bus(), &|sent, envelope| {
             if sent.at > ended.began {
                 return Finding::Nothing;
             }
@@ -116,19 +124,26 @@ impl Sending {
             let is_covered =
                 if has_no_history { sent.at >= contact } else { is_remembered && sent.time >= since };
             sent.misses += 1;
-            match is_covered {
-                true if ended.by_numbers.is_none() => Finding::Received,
-                // A line is signed again once at most while a member is there, whatever that member claims.
-                false if sent.misses >= limits::MISSES && sent.at <= contact => Finding::Lost,
-                _ => Finding::Nothing,
+            if is_covered && ended.by_numbers.is_none() {
+                Finding::Received
+            } else if !is_covered && sent.misses >= limits::MISSES && sent.at <= contact {
+                // A line is signed again at most once while a member is online, whatever that member claims.
+                Finding::Lost
+            } else {
+                Finding::Nothing
             }
         });
         Some(())
     }
 }
 
-/// Applies a finding to each sent line of a room. `examine` also gets the line's envelope.
-fn review(outbox: &mut Outbox, room: &Room, faces: &EventBus, examine: &dyn Fn(&mut Sent, &[u8]) -> Finding) {
+/// Calls `examine` for each sent line of a room and its envelope, and updates the outbox by the finding.
+fn review(
+    outbox: &mut Outbox,
+    room: &Room,
+    event_bus: &EventBus,
+    examine: &dyn Fn(&mut Sent, &[u8]) -> Finding,
+) {
     let mut has_changed = false;
     for tray in outbox.trays.iter_mut().filter(|tray| tray.to.room == *room) {
         let mut at = 0;
@@ -138,12 +153,12 @@ fn review(outbox: &mut Outbox, room: &Room, faces: &EventBus, examine: &dyn Fn(&
             match finding.unwrap_or(Finding::Nothing) {
                 Finding::Nothing => {
                     line.sent = sent;
-                    at = at + 1;
+                    at += 1;
                     continue;
                 }
-                Finding::Received => drop(finish(tray, at, LineState::Delivered, faces)),
+                Finding::Received => drop(finish(tray, at, LineState::Delivered, event_bus)),
                 Finding::Lost if line.can_be_repeated() => line.set_envelope(&[]),
-                Finding::Lost => drop(finish(tray, at, LineState::Dropped, faces)),
+                Finding::Lost => drop(finish(tray, at, LineState::Dropped, event_bus)),
             }
             has_changed = true;
             tray.asked = 0;

@@ -1,5 +1,5 @@
-//! Sends the user's replies, edits and deletions. A line that is still unsent is changed in the outbox. For any other line,
-//! this node publishes a *correction*, which carries the line's replacement.
+//! Sends the user's replies, edits and deletions. A line that is still unsent is changed in the outbox. For
+//! any other line, this node publishes a *correction*, which carries the line's replacement.
 
 use async_channel::Sender;
 
@@ -31,24 +31,25 @@ use crate::{
 type Reply = Sender<Result<Answer, Refusal>>;
 
 impl Sending {
-    /// Handles a request to reply to, edit or delete a line. A first call finds the line. The client then repeats the wish with
-    /// `found` set, and that call sends the message.
+    /// Handles a request to reply to, edit or delete a line. A first call finds the line. The client then
+    /// repeats the request with `found` set, and that call sends the message.
     pub(crate) fn revise(
         &mut self,
-        mut wish: LineWish,
+        mut request: LineWish,
         mode: SendMode,
         (client, answer): (u32, Reply),
         shared: &mut Shared,
         cx: &mut Context<'_>,
     ) {
-        if wish.found.is_none() && self.amend_unsent(&wish, &answer, shared).is_some() {
+        let Some(found) = request.found.take() else {
+            let is_amended = self.amend_unsent(&request, &answer, shared).is_some();
+            if !is_amended {
+                look_up(request, self.publisher.corrections, answer, shared);
+            }
             return;
-        }
-        let Some(found) = wish.found.take() else {
-            return look_up(wish, self.publisher.corrections, answer, shared);
         };
         let room = Some(found.room.clone());
-        let (words, text) = match wish.deed {
+        let (words, text) = match request.deed {
             Deed::Reply(text) => {
                 let mode = SendMode { reply: Some(found.line()), ..mode };
                 return self.send_lines(
@@ -74,27 +75,30 @@ impl Sending {
             line.corrected = found.data.to_vec();
             return self.keep_line(&found.room, line, answer, shared, cx);
         }
-        // The correction is queued, so that the old text is removed from this node even if no member is online.
+        // The correction is queued, so that the old text is removed from this node even if no member is
+        // online.
         let mode = SendMode { is_queued: shared.check_queue(&found.room).is_ok(), ..SendMode::default() };
         let lines = vec![(Content::Action(words), Some(answer))];
         self.send_linked(room, (lines, draft), mode, (client, None), shared, cx);
     }
 
-    /// A correction of this node is on its way.
+    /// Follows up on a correction that this node has just sent.
     pub(super) fn on_corrected(&mut self, room: &Room, change: &Change, shared: &mut Shared) {
         self.publisher.corrections = self.publisher.corrections.wrapping_add(1);
         if let Body::Said(Content::Text(text) | Content::Action(text)) = &change.envelope.body {
-            shared.membership.faces().emit(Event::Withdrawn(text.clone()));
+            shared.membership.event_bus().emit(Event::Withdrawn(text.clone()));
         }
         if change.is_first_deletion() {
             shared.log.suspect_stray_edits(room, change.line.time_ms);
         }
-        // A keeper cannot unpack a correction. An exchange gives it the replacement, so that latecomers get that with the line.
+        // A keeper cannot unpack a correction. An exchange gives it the replacement, so that latecomers get
+        // that with the line.
         if shared.membership.has_keeper(room) {
             shared.compare_room(room, shared.clocks.now() + limits::HISTORY_PACE);
         }
     }
 
+    /// Checks that a line may be edited to `text`, or deleted if that is `None`, and describes the change.
     fn change(&self, found: &FoundLine, text: Option<String>, shared: &Shared) -> Result<Change, Refusal> {
         let FoundLine { room, message, data, corrections } = found;
         let (read, _) = shared
@@ -130,22 +134,22 @@ impl Sending {
         Err(Refusal::NotChangeable(format!("message {} cannot be changed: {why}", message.handle())))
     }
 
-    /// Edits or deletes a line that is still unsent in the outbox, so that no member learns of its first text. Returns `None`
-    /// if the wish is a reply, or means another line.
+    /// Edits or deletes a line that is still unsent in the outbox, so that no member learns of its first
+    /// text. Returns `None` if the request is a reply, or names another line.
     fn amend_unsent(
         &mut self,
-        wish: &LineWish,
+        request: &LineWish,
         answer: &Sender<Result<Answer, Refusal>>,
         shared: &mut Shared,
     ) -> Option<()> {
-        let room = shared.membership.named(wish.room.clone()).ok()?;
+        let room = shared.membership.named(request.room.clone()).ok()?;
         let outbox = self.outbox.get()?;
-        let fits = |line: &Line| wish.name.fits_text(line.content.text().0);
+        let fits = |line: &Line| request.name.fits_text(line.content.text().0);
         let mut lines = outbox.trays.iter().filter(|tray| tray.to.room == room).flat_map(|tray| &tray.lines);
         let line = lines.rfind(|line| line.envelope().is_none() && line.corrects.is_none() && fits(line))?;
         let id = line.id;
         let before = line.content.text().0.to_owned();
-        let content = match (&wish.deed, &line.content) {
+        let content = match (&request.deed, &line.content) {
             (Deed::Reply(_), _) => return None,
             (Deed::Delete, _) => {
                 self.unsend(None, Some(id), answer.clone(), shared);
@@ -162,8 +166,8 @@ impl Sending {
         let (tray, at) = outbox.find(id)?;
         tray.lines[at].replace(content, &[]);
         let view = Box::new(tray.view(at));
-        shared.membership.faces().emit(Event::Line(view.clone()));
-        shared.membership.faces().emit(Event::Withdrawn(before.clone()));
+        shared.membership.event_bus().emit(Event::Line(view.clone()));
+        shared.membership.event_bus().emit(Event::Withdrawn(before.clone()));
         outbox.rewrite();
         outbox.answer_when_written(
             Answer::Revised { answer: Answer::Line(view).into(), original: before },
@@ -173,7 +177,8 @@ impl Sending {
         Some(())
     }
 
-    /// Drops a line's unsigned correction from the outbox before a new one is added, since both would be the same revision.
+    /// Drops a line's unsigned correction from the outbox before a new one is added, since both would be the
+    /// same revision.
     fn drop_correction(&mut self, of: LineRef, shared: &Shared) -> Option<()> {
         let outbox = self.outbox.get_mut()?;
         let mut lines = outbox.trays.iter().flat_map(|tray| &tray.lines);
@@ -181,15 +186,19 @@ impl Sending {
             .find(|line| line.envelope().is_none() && line.corrects.is_some_and(|other| other.id == of.id))?
             .id;
         let (tray, at) = outbox.find(id)?;
-        finish(tray, at, LineState::Dropped, shared.membership.faces());
+        finish(tray, at, LineState::Dropped, shared.membership.event_bus());
         outbox.rewrite();
         Some(())
     }
 
-    /// A line has a later version, which is `data`. The outbox must neither keep nor send the earlier one.
+    /// Replaces a sent line in the outbox with its later version, `data`. The outbox must neither keep nor
+    /// send the earlier version.
     pub(crate) fn replace_sent(&mut self, post: &Post, data: &[u8], shared: &Shared) -> Option<()> {
-        let outbox = self.outbox.get_mut().filter(|_| post.author == shared.membership.local())?;
-        // The file may still have a line that has arrived.
+        let outbox = self.outbox.get_mut()?;
+        if post.author != shared.membership.local() {
+            return None;
+        }
+        // The file may still contain a line that has been delivered.
         outbox.compact();
         let mut lines = outbox.trays.iter_mut().flat_map(|tray| &mut tray.lines);
         let line = lines.find(|line| line.sent.is_some_and(|sent| sent.time == post.time))?;
