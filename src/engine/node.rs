@@ -8,12 +8,14 @@ mod bodies;
 mod browsers;
 mod choice;
 mod commands;
+mod connectivity;
 mod contacts;
 mod devices;
 #[cfg_attr(not(feature = "kad"), path = "node/inert/dht.rs")]
 mod dht;
 mod diagnosis;
 mod events;
+mod exposure;
 mod fleet;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
@@ -39,6 +41,8 @@ pub(crate) mod settings;
 mod shutdown;
 #[cfg_attr(not(feature = "metrics"), path = "node/inert/snapshot.rs")]
 mod snapshot;
+#[cfg(test)]
+mod tests;
 mod timer;
 mod waiting;
 
@@ -52,9 +56,9 @@ use libp2p::{Multiaddr, PeerId, Swarm, identity::Keypair, swarm};
 use smol::{Executor, future};
 
 use self::{
-    behaviour::Behaviour, bodies::LargeValues, browsers::Browsers, dht::Dht, link_reports::LinkReports,
-    listening::Listening, paired_rooms::PairedRooms, reload::Reloads, remembered::Remembered, timer::Timer,
-    waiting::Task,
+    behaviour::Behaviour, bodies::LargeValues, browsers::Browsers, connectivity::Connectivity, dht::Dht,
+    exposure::Exposure, link_reports::LinkReports, listening::Listening, paired_rooms::PairedRooms,
+    reload::Reloads, remembered::Remembered, timer::Timer, waiting::Task,
 };
 use crate::{
     base::{
@@ -124,29 +128,6 @@ pub struct Node {
     exposure: Exposure,
     api: Api,
     timer: Timer,
-}
-
-/// Whether the operator means this node to be dialled from the Internet.
-struct Exposure {
-    /// It is a relay, at addresses that peers know.
-    is_relay: bool,
-    /// It has external addresses.
-    is_external: bool,
-    /// A peer at a public IPv4 address has dialled it.
-    was_dialled: bool,
-    /// The listen addresses that peers are not told.
-    of_containers: Vec<Multiaddr>,
-}
-
-impl Exposure {
-    fn new(config: &Config) -> Self {
-        Exposure {
-            is_relay: config.is_relay,
-            is_external: !config.external.is_empty(),
-            was_dialled: false,
-            of_containers: Vec::new(),
-        }
-    }
 }
 
 /// Commands in; events and counters out.
@@ -289,7 +270,7 @@ impl Node {
         let local = *self.swarm.local_peer_id();
         let abridgers = self.rooms.membership().abridgers();
         self.swarm.behaviour_mut().mesh.abridge(local, abridgers);
-        self.dht.begin(self.exposure.is_relay, &self.swarm, &self.connections);
+        self.dht.begin(self.exposure.is_relay(), &self.swarm, &self.connections);
         self.guess_networks();
         self.listen(config)?;
         self.rooms.begin();
@@ -449,7 +430,7 @@ impl Node {
         }
         let addrs = match self.rooms.membership().is_announcement_due(now) {
             true => {
-                let addrs = self.announced();
+                let addrs = self.connectivity().announced();
                 self.browsers.announced(addrs)
             }
             false => Vec::new(),
@@ -531,6 +512,10 @@ impl Node {
         if self.listening.on_failure(place, why, now) {
             faults!(self.api.faults, Kind::NotListening).begin(addr, message);
         }
+    }
+
+    fn connectivity(&self) -> Connectivity<'_> {
+        Connectivity::new(&self.swarm, &self.connections, &self.traversal, &self.exposure)
     }
 
     fn who_am_i(&self) -> WhoAmI {

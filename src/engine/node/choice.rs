@@ -1,13 +1,12 @@
 //! The user's choice of the mainline DHT, and what invitations say of it.
 
 use async_channel::Sender;
-use libp2p::{Multiaddr, PeerId};
+use libp2p::PeerId;
 
 use super::Node;
 use crate::{
     base::{features, logs, model::Room},
     engine::api::{Answer, Refusal, reply, reply_when_stored},
-    net::{nat::report::Reachability, scope},
 };
 
 impl Node {
@@ -51,7 +50,7 @@ impl Node {
     pub(super) fn mainline_answer(&mut self) -> Answer {
         let choice = self.mainline_choice();
         let is_wanted = self.remembered.is_mainline_wanted;
-        Answer::Mainline { choice, is_wanted, is_local: self.is_local_only() }
+        Answer::Mainline { choice, is_wanted, is_local: self.connectivity().is_local_only(&self.meeting) }
     }
 
     /// The user joins by an invitation with the mark of this peer. A terminal asks by itself, if it has not yet.
@@ -73,53 +72,6 @@ impl Node {
                 "from another network, the invitation to '{room}' needs BitTorrent's DHT, which is off here; \
                  --mainline or /mainline on turns it on"
             ));
-        }
-    }
-
-    /// Whether no way is known by which a peer outside the local network reaches this node.
-    pub(super) fn is_local_only(&mut self) -> bool {
-        features::MAINLINE.is_built && !self.meeting.is_on() && self.open_addresses().is_empty()
-    }
-
-    /// The addresses at which a peer outside the local network can probably dial this node, directly or through a relay.
-    pub(super) fn open_addresses(&mut self) -> Vec<Multiaddr> {
-        let is_proven = self.exposure.is_external
-            || matches!(self.traversal.autonat.verdict(), Reachability::Reachable | Reachability::Partly);
-        let mut addrs = self.advertised();
-        let is_listener = |addr: &Multiaddr| self.swarm.listeners().any(|listener| listener == addr);
-        addrs.retain(|addr| is_open(addr, is_proven, is_listener(addr)));
-        addrs
-    }
-}
-
-/// Whether an address of this node lets strangers in. What STUN has seen is behind a NAT, and a home router lets nobody
-/// in over IPv6 either, so these count only if that `is_proven`.
-fn is_open(addr: &Multiaddr, is_proven: bool, is_listener: bool) -> bool {
-    scope::next_hop(addr).is_none_or(|ip| {
-        let is_likely = ip.is_ipv4() && (is_listener || !scope::is_quic(addr));
-        scope::is_public(ip) && (is_proven || is_likely || scope::is_circuit(addr))
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_some_addresses_lead_in_from_outside() {
-        let circuit = format!("/udp/1/quic-v1/p2p/{}/p2p-circuit", PeerId::random());
-        for (addr, is_proven, is_listener, wanted) in [
-            ("/ip4/192.168.1.2/tcp/1", true, true, false),
-            (&format!("/ip4/192.168.1.2{circuit}"), false, false, false),
-            (&format!("/ip4/11.0.0.1{circuit}"), false, false, true),
-            ("/ip4/11.0.0.1/udp/1/quic-v1", false, false, false),
-            ("/ip4/11.0.0.1/udp/1/quic-v1", false, true, true),
-            ("/ip4/11.0.0.1/tcp/1", false, false, true),
-            ("/ip6/2a00::1/tcp/1", false, true, false),
-            ("/ip6/2a00::1/tcp/1", true, true, true),
-            ("/dns4/home.example.net/tcp/1", false, false, true),
-        ] {
-            assert_eq!(is_open(&addr.parse().expect("valid"), is_proven, is_listener), wanted, "{addr}");
         }
     }
 }

@@ -89,7 +89,7 @@ impl Node {
             Command::Monitoring => monitoring::collect(self),
             Command::Ready => monitoring::check_ready(self, Instant::now()),
             Command::Status => Ok(self.status()),
-            Command::Nat => Ok(Answer::Nat(self.nat_info())),
+            Command::Nat => Ok(Answer::Nat(self.connectivity().nat_info())),
             Command::Reload => return self.reload(request.answer),
             Command::Quit => Ok(Answer::Done),
         };

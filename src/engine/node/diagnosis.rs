@@ -3,7 +3,7 @@
 
 use std::time::Instant;
 
-use libp2p::{Multiaddr, multiaddr::Protocol};
+use libp2p::Multiaddr;
 
 use super::{Node, devices::advice_on_leaves};
 use crate::{
@@ -13,7 +13,7 @@ use crate::{
     },
     engine::{
         api::{
-            Diagnosis, Forwarding, Picture,
+            Diagnosis, Picture,
             advice::{NOTHING_TO_DO, WaysIn, remedy},
             devices::LeafAlerts,
         },
@@ -22,31 +22,19 @@ use crate::{
     },
     net::{
         named_hosts::{HostState, NamedHost},
-        nat::report::Reachability,
         scope,
     },
 };
 
 impl Node {
-    /// The bootstrap peers, relays and STUN servers that the operator named.
-    pub(super) fn named(&self, now: Instant) -> Vec<NamedHost> {
-        let relays = self.swarm.behaviour().relay_client.reservations();
-        let stun = self.traversal.stun.named_servers(now);
-        self.connections.bootstraps.named(now).chain(relays.named(now)).chain(stun).collect()
-    }
-
-    /// Whether this node relies on a host. One that is a member may be offline.
-    pub(super) fn needs(&self, host: &NamedHost) -> bool {
-        !host.addr.parse().is_ok_and(|addr| self.connections.bootstraps.friends.contains(&addr))
-    }
-
     /// `gravest`: the first of the standing faults.
     pub(super) fn diagnosis(&mut self, gravest: Option<&StandingFault>, leaves: &LeafAlerts) -> Diagnosis {
-        let addrs = self.advertised();
+        let addrs = self.connectivity().advertised();
         let is_public = |addr: &&Multiaddr| scope::ip_of(addr).is_some_and(scope::is_public);
         let own = addrs.iter().find(is_public).or(addrs.first()).cloned();
-        let named = self.named(Instant::now());
-        let needed: Vec<_> = named.iter().filter(|host| self.needs(host)).cloned().collect();
+        let named = self.connectivity().named_hosts(Instant::now());
+        let needed: Vec<_> =
+            named.iter().filter(|host| self.connectivity().relies_on(host)).cloned().collect();
         let verdict = self.traversal.autonat.verdict();
         let members = self.rooms.membership().iter().map(|(_, members)| Members::iter(members).count()).sum();
         let picture = Picture {
@@ -56,9 +44,9 @@ impl Node {
             peers: self.connections.table.len(),
             verdict,
             reservations: self.swarm.behaviour().relay_client.reservations().held().count(),
-            is_relay: self.exposure.is_relay,
-            forwarding: self.forwarding(),
-            own: own.map(|addr| self.with_peer_id(addr)),
+            is_relay: self.exposure.is_relay(),
+            forwarding: self.connectivity().missing_forwarding(self.seen_by_mainline()),
+            own: own.map(|addr| self.connectivity().with_peer_id(addr)),
         };
         let is_down = needed.iter().any(|host| host.state == HostState::Down);
         let of_proxy = self
@@ -129,7 +117,7 @@ impl Node {
         if !listen.is_empty() && listen.iter().all(is_loopback) {
             return None;
         }
-        let open = self.open_addresses();
+        let open = self.connectivity().open_addresses();
         let mainline = if features::MAINLINE.is_built { self.mainline_status() } else { None };
         let ways = WaysIn {
             named: needed,
@@ -144,44 +132,17 @@ impl Node {
 
     /// Whether this node is there for its contacts alone, as after `warren pair`.
     pub(super) fn has_only_contacts(&self) -> bool {
-        !self.exposure.is_relay
+        !self.exposure.is_relay()
             && self.paired.relations().next().is_some()
             && self.rooms.membership().order().is_empty()
     }
 
     /// A relay that no peer can dial says so, once for each reason.
     pub(super) fn warn_of_hidden_relay(&self) {
-        let why = self.forwarding().map(|advice| format!("nobody outside can dial this relay: {advice}"));
+        let why = self
+            .connectivity()
+            .missing_forwarding(self.seen_by_mainline())
+            .map(|advice| format!("nobody outside can dial this relay: {advice}"));
         faults!(self.api.faults, Kind::Unavailable).set(&"relay", why);
-    }
-
-    /// The port that has to be opened for this relay, if peers outside cannot dial it, or the router maps no port.
-    fn forwarding(&self) -> Option<Forwarding> {
-        let router = self.traversal.port_mapping.router();
-        let found = match self.traversal.autonat.verdict() {
-            _ if !self.exposure.is_relay => None,
-            Reachability::Reachable => None,
-            Reachability::Unknown if self.exposure.is_external || self.exposure.was_dialled => None,
-            Reachability::Unknown => Forwarding::needed(router?),
-            Reachability::Partly | Reachability::Unreachable => {
-                Some(router.map(Forwarding::at).unwrap_or_default())
-            }
-        }?;
-        let listeners = || self.swarm.listeners().filter(|addr| !scope::is_circuit(addr));
-        let port =
-            |port: fn(Protocol<'_>) -> Option<u16>| listeners().find_map(|addr| addr.iter().find_map(port));
-        let nats = self.traversal.stun.summaries();
-        let seen = nats.iter().flat_map(|nat| &nat.external).map(|addr| addr.ip()).find(|ip| ip.is_ipv4());
-        Some(Forwarding {
-            external: found
-                .external
-                .or(seen)
-                .or(self.seen_by_mainline())
-                .or(found.own.filter(|ip| scope::is_public(*ip))),
-            tcp: port(|part| if let Protocol::Tcp(port) = part { Some(port) } else { None }),
-            udp: port(|part| if let Protocol::Udp(port) = part { Some(port) } else { None }),
-            peer: Some(*self.swarm.local_peer_id()),
-            ..found
-        })
     }
 }

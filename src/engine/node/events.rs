@@ -9,7 +9,7 @@ use libp2p::{
     swarm::{ConnectionId, DialError, SwarmEvent},
 };
 
-use super::{Api, Node, behaviour::BehaviourEvent};
+use super::{Api, Node, behaviour::BehaviourEvent, connectivity::with_nat_view};
 use crate::{
     base::{
         features, logs,
@@ -18,24 +18,18 @@ use crate::{
     engine::{
         api::Event,
         directory::Directory,
-        limits,
         peering::{self, Change, Established},
         rooms,
         settings::Grantee,
     },
     net::{
         connections::{
-            containers::is_of_containers,
             dial_error,
             table::AGENT,
             upkeep::{self, News},
         },
         introduction::Introduction,
-        nat::{
-            self, Traversal, View,
-            report::{NatInfo, Reachability},
-            uplinks::Uplinks,
-        },
+        nat::{self, Traversal, View, uplinks::Uplinks},
         protocols::Caller,
         relay::{self, limits::RESERVATIONS},
         scope::{self, Prefix},
@@ -52,22 +46,19 @@ impl Node {
         match event {
             SwarmEvent::Behaviour(event) => self.on_behaviour(event, now),
             SwarmEvent::NewListenAddr { address, .. } => {
-                if is_of_containers(&address) {
-                    self.exposure.of_containers.push(address.clone());
-                } else {
-                    self.publish_as_relay(&address);
+                if self.exposure.on_new_listen_addr(&address, self.connections.book.networks()) {
+                    self.swarm.add_external_address(address.clone());
                 }
-                let addr = self.with_peer_id(address);
+                let addr = self.connectivity().with_peer_id(address);
                 logs::info!("listening on {addr}");
                 self.api.event_bus.emit(Event::Listening(addr));
                 self.on_listeners_changed(now);
             }
             SwarmEvent::ExpiredListenAddr { address, listener_id } => {
-                self.exposure.of_containers.retain(|other| *other != address);
-                if self.exposure.is_relay {
+                if self.exposure.on_expired_listen_addr(&address) {
                     self.swarm.remove_external_address(&address);
                 }
-                let addr = self.with_peer_id(address);
+                let addr = self.connectivity().with_peer_id(address);
                 logs::info!("no longer listening on {addr}");
                 self.api.event_bus.emit(Event::ListeningStopped(addr));
                 if self.listening.on_expired(listener_id, now) {
@@ -117,7 +108,7 @@ impl Node {
         // A lost reservation is made again: that is not a problem.
         let is_own = addrs.iter().any(|addr| !scope::is_circuit(addr));
         for addr in addrs {
-            let addr = self.with_peer_id(addr);
+            let addr = self.connectivity().with_peer_id(addr);
             self.api.event_bus.emit(Event::ListeningStopped(addr));
         }
         if is_own && let Err(e) = reason {
@@ -184,11 +175,10 @@ impl Node {
         };
         // A peer that comes through a relay or a punched path could not dial this node.
         let is_unaided = is_inbound && !is_relayed && !is_punched && !is_requested;
-        self.exposure.was_dialled |= is_inbound
-            && !is_punched
-            && scope::ip_of(&addr).is_some_and(|ip| ip.is_ipv4() && scope::is_public(ip));
-        let is_private =
-            self.traversal.autonat.is_private() && !self.exposure.is_relay && !self.exposure.is_external;
+        if is_inbound && !is_punched {
+            self.exposure.on_inbound(&addr);
+        }
+        let is_private = self.traversal.autonat.is_private() && !self.exposure.is_declared_dialable();
         if is_unaided && !is_private {
             // Which others can is for them to judge, by the published addresses.
             self.dht.set_server(true, &self.swarm);
@@ -438,23 +428,10 @@ impl Node {
 
     /// Has NAT traversal do something with a view of the rest of the node, and does what it wants.
     fn traverse(&mut self, run: &mut TraversalCall<'_>) {
-        let Self { swarm, connections, traversal, api, exposure, .. } = self;
-        let reservations = swarm.behaviour().relay_client.reservations();
-        let view = View {
-            now: Instant::now(),
-            local: *swarm.local_peer_id(),
-            connections: &connections.table,
-            networks: connections.book.networks(),
-            listeners: swarm
-                .listeners()
-                .filter(|addr| !exposure.of_containers.contains(addr))
-                .cloned()
-                .collect(),
-            external: swarm.external_addresses().cloned().collect(),
-            is_named: &|peer| connections.bootstraps.has(peer) || reservations.is_named(peer),
-        };
         let mut actions = Vec::new();
-        run(traversal, &view, &mut api.metrics, &mut actions);
+        with_nat_view(&self.swarm, &self.connections, &self.exposure, &mut |view| {
+            run(&mut self.traversal, view, &mut self.api.metrics, &mut actions);
+        });
         for action in actions {
             self.act(action);
         }
@@ -485,11 +462,8 @@ impl Node {
             nat::Action::Router => self.warn_of_hidden_relay(),
             nat::Action::Nat(summary) => self.api.event_bus.emit(Event::Nat(summary)),
             nat::Action::Reachability { verdict, addrs } => {
-                if !self.exposure.is_relay && verdict != Reachability::Unknown {
-                    self.dht.set_server(
-                        self.exposure.is_external || verdict == Reachability::Reachable,
-                        &self.swarm,
-                    );
+                if let Some(is_server) = self.exposure.serves_dht(verdict) {
+                    self.dht.set_server(is_server, &self.swarm);
                 }
                 self.api.event_bus.emit(Event::Reachability { verdict, addrs });
                 self.warn_of_hidden_relay();
@@ -517,38 +491,9 @@ impl Node {
                 });
             }
         }
-        let reservations = if self.is_dialable() || self.seclusion.is_only_leaf() { 0 } else { RESERVATIONS };
+        let reservations =
+            if self.connectivity().is_dialable() || self.seclusion.is_only_leaf() { 0 } else { RESERVATIONS };
         self.swarm.behaviour_mut().relay_client.want(reservations);
-    }
-
-    /// Whether every peer can dial this node, as its operator says or as AutoNAT has found.
-    pub(super) fn is_dialable(&self) -> bool {
-        self.exposure.is_relay || self.exposure.is_external || self.traversal.autonat.is_reachable()
-    }
-
-    /// How this node is reached.
-    pub(super) fn nat_info(&self) -> NatInfo {
-        NatInfo {
-            nats: self.traversal.stun.summaries(),
-            verdict: self.traversal.autonat.verdict(),
-            relays: self.swarm.behaviour().relay_client.reservations().held().collect(),
-        }
-    }
-
-    /// The addresses for users and their invitations, the best first. The names of `--external` stand for their IP addresses.
-    pub(super) fn advertised(&mut self) -> Vec<Multiaddr> {
-        let mut addrs = self.announced();
-        let names = &self.swarm.behaviour().upkeep.external_names;
-        addrs.retain(|addr| !names.has(addr) || self.swarm.listeners().any(|listener| listener == addr));
-        addrs
-    }
-
-    /// The addresses to announce to peers, the best first.
-    pub(super) fn announced(&mut self) -> Vec<Multiaddr> {
-        let mut addrs = Vec::new();
-        self.traverse(&mut |traversal, view, _, _| addrs = traversal.advertised(view));
-        addrs.truncate(limits::PRESENCE_ADDRESSES);
-        addrs
     }
 
     /// Asks the peers that this node depends on how they see it.
@@ -570,23 +515,11 @@ impl Node {
         traversal.stun.ask_peers(connected.chain(&by_ipv4).chain(told).chain(&by_name));
     }
 
-    /// A relay publishes its listen addresses: by running it, its operator says that peers can dial it there.
-    fn publish_as_relay(&mut self, addr: &Multiaddr) {
-        let is_loopback = scope::ip_of(addr).is_some_and(|ip| ip.is_loopback());
-        if self.exposure.is_relay && (!is_loopback || self.connections.book.networks().may_dial(addr)) {
-            self.swarm.add_external_address(addr.clone());
-        }
-    }
-
     /// A peer asks where the other ends of its circuits through this relay are.
     pub(super) fn on_attestation(&mut self, caller: Caller, stream: Stream) {
         let Some(attestor) = self.attestor.get_mut() else { return };
         let behaviour = self.swarm.behaviour();
         let seen = self.connections.table.ips(|peer| behaviour.joins(caller.peer, *peer)).collect();
         attestor.answer(caller, stream, seen);
-    }
-
-    pub(super) fn with_peer_id(&self, addr: Multiaddr) -> Multiaddr {
-        addr.with_p2p(*self.swarm.local_peer_id()).unwrap_or_else(|addr| addr)
     }
 }

@@ -446,6 +446,7 @@ impl Node {
         let room = room.map_or_else(|| self.rooms.membership().named(None), Ok)?;
         let local = *self.swarm.local_peer_id();
         let addrs: Vec<_> = self
+            .connectivity()
             .advertised()
             .into_iter()
             .filter_map(|addr| addr.with_p2p(local).ok())
@@ -481,7 +482,7 @@ impl Node {
             .map(|id| if_private(Issue { id, role: secret.role, terms, older_owners: Vec::new() }));
         Ok(Answer::Invitation {
             invitation: Invitation { room, addrs, secret: Some(secret) },
-            is_local: self.is_local_only(),
+            is_local: self.connectivity().is_local_only(&self.meeting),
             is_old,
             issue,
         })

@@ -74,7 +74,7 @@ impl Node {
     /// What the user should know of the DHT.
     pub(super) fn meeting_advice(&self) -> Option<String> {
         let is_alone =
-            !self.exposure.is_relay && !self.has_only_contacts() && self.connections.table.is_empty();
+            !self.exposure.is_relay() && !self.has_only_contacts() && self.connections.table.is_empty();
         let advice = match self.trouble(Instant::now()) {
             Some(trouble) => return Some(self.advice_on(trouble)),
             None if self.meeting.is_on() => {
@@ -172,7 +172,7 @@ impl Node {
         // An invitation to a public room outlasts a restart, but nothing records that one was made.
         let is_public = |room: &Room| !rooms.membership().is_private(room) && room.as_str() != DEFAULT_ROOM;
         let has_invited = meeting.hosts().iter().any(|(_, peer)| *peer == local);
-        if self.exposure.is_relay || has_invited || rooms.membership().order().iter().any(is_public) {
+        if self.exposure.is_relay() || has_invited || rooms.membership().order().iter().any(is_public) {
             add(Relation { secret: open_secret(&local), with: With::Guests }, true, Want::No);
         }
         wishes
@@ -188,8 +188,8 @@ impl Node {
             (None, _) if ipv6.is_none() => return None,
             _ => seen,
         };
-        let is_dialable = self.is_dialable();
-        let mut addrs = self.announced();
+        let is_dialable = self.connectivity().is_dialable();
+        let mut addrs = self.connectivity().announced();
         match nat.map(Nat::ip) {
             // The ports that the router forwards stay when its address changes.
             Some(ip) if is_dialable => {

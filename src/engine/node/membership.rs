@@ -188,7 +188,7 @@ impl Node {
                 self.invite(room, role, guest.as_ref(), terms, client).map(|line| Answer::Invitation {
                     issue: self.issue(&line, terms).map(if_private),
                     invitation: line,
-                    is_local: self.is_local_only(),
+                    is_local: self.connectivity().is_local_only(&self.meeting),
                     is_old,
                 })
             }
@@ -317,7 +317,7 @@ impl Node {
         let room = if role == Some(Role::Keeper) { self.rooms.membership().kept_name(&room) } else { room };
         let local = *self.swarm.local_peer_id();
         let with_peer = |addr: Multiaddr| addr.with_p2p(local).ok();
-        let mut addrs = self.advertised();
+        let mut addrs = self.connectivity().advertised();
         if features::MAINLINE.is_built && self.meeting.is_on() {
             if secret.is_none() {
                 self.meeting.on_invitation(&room, local);

@@ -204,9 +204,9 @@ impl Node {
 
     /// The options with which a machine in another network finds this node.
     fn directions(&mut self) -> Vec<String> {
-        let mut named = self.named(Instant::now());
-        named.retain(|host| self.needs(host));
-        let open = self.open_addresses();
+        let mut named = self.connectivity().named_hosts(Instant::now());
+        named.retain(|host| self.connectivity().relies_on(host));
+        let open = self.connectivity().open_addresses();
         let hosts = &self.reloads.now.mainline.hosts;
         let is_built_in = *hosts == MainlineConfig::off().hosts;
         let hosts: Vec<String> =

@@ -53,7 +53,7 @@ impl Node {
         faults!(self.api.faults, Kind::Unavailable)
             .set(&"log", error_stream::are_errors_blocked().then(blocked));
         self.warn_of_hidden_relay();
-        if self.exposure.is_relay {
+        if self.exposure.is_relay() {
             self.services
                 .with(|services| services.review(self.swarm.behaviour().refused(), &self.api.faults));
         }
@@ -63,7 +63,12 @@ impl Node {
             |host: &NamedHost| host.state == HostState::Down && host.lasted >= limits::FAULT_HOST_DOWN;
         let fault = |host: NamedHost| (format!("{} {}", host.kind.option(), host.addr), remedy(&host));
         faults!(self.api.faults, Kind::HostDown).set_all(
-            self.named(now).into_iter().filter(|host| is_down(host) && self.needs(host)).map(fault).collect(),
+            self.connectivity()
+                .named_hosts(now)
+                .into_iter()
+                .filter(|host| is_down(host) && self.connectivity().relies_on(host))
+                .map(fault)
+                .collect(),
         );
     }
 }

@@ -43,7 +43,7 @@ fn snapshot(node: &Node) -> Snapshot {
         stats: node.stats(),
         reachability: reachability(node.traversal.autonat.verdict()),
         nats: node.traversal.stun.summaries(),
-        named: node.named(Instant::now()),
+        named: node.connectivity().named_hosts(Instant::now()),
         stun: None,
     }
 }
