@@ -56,9 +56,9 @@ use libp2p::{Multiaddr, PeerId, Swarm, identity::Keypair, swarm};
 use smol::{Executor, future};
 
 use self::{
-    behaviour::Behaviour, bodies::LargeValues, browsers::Browsers, connectivity::Connectivity, dht::Dht,
-    exposure::Exposure, link_reports::LinkReports, listening::Listening, paired_rooms::PairedRooms,
-    reload::Reloads, remembered::Remembered, timer::Timer, waiting::Task,
+    behaviour::Behaviour, bodies::LargeValues, browsers::Browsers, choice::Choices,
+    connectivity::Connectivity, dht::Dht, exposure::Exposure, link_reports::LinkReports,
+    listening::Listening, reload::Reloads, remembered::Remembered, timer::Timer, waiting::Task,
 };
 use crate::{
     base::{
@@ -123,8 +123,7 @@ pub struct Node {
     services: Optional<RelayServices, { features::RELAY_SERVER.is_built as usize }>,
     tunnels: Optional<Tunnels, { features::HAS_TUNNELS as usize }>,
     reloads: Reloads,
-    remembered: Remembered,
-    paired_rooms: Optional<PairedRooms, { features::PAIRING.is_built as usize }>,
+    choices: Choices,
     exposure: Exposure,
     api: Api,
     timer: Timer,
@@ -254,8 +253,7 @@ impl Node {
             services: Optional::new(|| RelayServices::new(&streams, config.is_relay)),
             tunnels,
             reloads: Reloads::new(config),
-            remembered,
-            paired_rooms: Optional::new(|| PairedRooms::open(kept, faults)),
+            choices: Choices::new(remembered, config),
             exposure: Exposure::new(config),
             api: Api::new(inbox, event_bus, now, faults),
             timer: Timer::new(now, SystemTime::now()),
@@ -274,7 +272,7 @@ impl Node {
         self.guess_networks();
         self.listen(config)?;
         self.rooms.begin();
-        self.restore_mainline();
+        self.choices.restore_mainline(&mut self.meeting, &self.reloads.now);
         self.join_at_start(config)?;
         self.begin_contacts();
         self.poll_leaves(Instant::now());
@@ -310,7 +308,7 @@ impl Node {
         self.api.event_bus.emit(Event::Started(self.who_am_i()));
         self.mail.with(|mail| mail.begin(&mut self.rooms));
         // The short-lived node of a command may have taken them, and told nobody.
-        if features::PAIRING.is_built && self.remembered.is_interactive {
+        if features::PAIRING.is_built && self.choices.remembered().is_interactive() {
             self.transfers.with(|transfers| transfers.repeat_offers(&self.rooms));
         }
         // The time since the node was made is no sleep.

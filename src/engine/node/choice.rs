@@ -1,77 +1,271 @@
-//! The user's choice of the mainline DHT, and what invitations say of it.
+//! Owns the user's choices that outlast a restart: the nickname, the rooms, and whether to use the mainline DHT.
+//!
+//! The choices are stored in two files, [`Remembered`] and [`PairedRooms`]. The mainline DHT is BitTorrent's public
+//! DHT, which a node uses only if the user chooses it. An invitation has a *mark* if its inviter can be found there.
 
-use async_channel::Sender;
 use libp2p::PeerId;
 
-use super::Node;
+use super::{
+    paired_rooms::{PairedRooms, Reply},
+    remembered::Remembered,
+};
 use crate::{
-    base::{features, logs, model::Room},
-    engine::api::{Answer, Refusal, reply, reply_when_stored},
+    base::{
+        features::{self, Optional},
+        logs,
+        model::{Nick, Room},
+        store::Written,
+    },
+    engine::{
+        api::{Answer, Refusal},
+        meeting::Meeting,
+        rooms::Rooms,
+        settings::{Config, is_lobby},
+    },
 };
 
-impl Node {
-    /// Whether the DHT is on. `None`: it is off, and the user may be asked.
-    pub(super) fn mainline_choice(&self) -> Option<bool> {
-        let is_on = self.meeting.is_on();
-        (is_on || self.remembered.mainline.is_some() || !self.may_use_mainline()).then_some(is_on)
+/// The user's choices, and their files.
+pub(super) struct Choices {
+    remembered: Remembered,
+    paired_rooms: Optional<PairedRooms, { features::PAIRING.is_built as usize }>,
+    /// Whether a room may need the mainline DHT, and the user has not chosen since that became known.
+    is_mainline_wanted: bool,
+}
+
+impl Choices {
+    /// Opens the file of the paired rooms. `remembered` is open already, because the rooms need its nickname.
+    pub(super) fn new(remembered: Remembered, config: &Config) -> Self {
+        let paired_rooms = Optional::new(|| PairedRooms::open(config.kept.as_ref(), &config.faults));
+        Choices { remembered, paired_rooms, is_mainline_wanted: false }
     }
 
-    fn may_use_mainline(&self) -> bool {
-        let config = &self.reloads.now;
-        features::MAINLINE.is_built && config.transports.has_quic() && !config.no_discovery
+    pub(super) fn remembered(&self) -> &Remembered {
+        &self.remembered
     }
 
-    /// A yes of an earlier run holds, unless the options rule the DHT out. An option of an earlier run is no yes.
-    pub(super) fn restore_mainline(&mut self) {
-        self.remembered.inviters().iter().for_each(|(room, peer)| self.meeting.on_invitation(room, *peer));
-        if !self.may_use_mainline() {
+    /// Returns the private rooms that a service joins again after a restart.
+    pub(super) fn paired_rooms(&self) -> &[Room] {
+        self.paired_rooms.get().map_or(&[], PairedRooms::rooms)
+    }
+
+    pub(super) fn set_nick(&mut self, nick: Option<&Nick>) {
+        self.remembered.set_nick(nick);
+    }
+
+    /// Records that the user has joined or created a room by a command. Every such command has to call this.
+    pub(super) fn on_chosen(&mut self, room: &Room, rooms: &mut Rooms, config: &Config) {
+        // A room that the configuration names is not stored as paired, so that deleting its line there still takes
+        // the node out of the room.
+        if rooms.membership().is_private(room) && !config.rooms.contains(room) {
+            self.add_paired_room(room, rooms.membership().order());
+        }
+        self.remember_room(room, rooms.membership().order());
+        if is_lobby(room) {
+            self.set_lobby_named(true, rooms);
+        }
+    }
+
+    /// Adds a room to the remembered ones. `joined` lists all rooms that the node is in.
+    pub(super) fn remember_room(&mut self, room: &Room, joined: &[Room]) {
+        self.remembered.on_joined(room, joined);
+    }
+
+    /// Removes a room from the remembered ones.
+    pub(super) fn forget_room(&mut self, room: &Room) {
+        self.remembered.on_left(room);
+    }
+
+    /// Adds a room to the paired ones. `joined` lists all rooms that the node is in.
+    pub(super) fn add_paired_room(&mut self, room: &Room, joined: &[Room]) {
+        self.paired_rooms.with(|paired| paired.add(room, joined));
+    }
+
+    /// Removes a room from the paired ones, and returns whether it was among them.
+    pub(super) fn remove_paired_room(&mut self, room: &Room) -> bool {
+        self.paired_rooms.get_mut().is_some_and(|paired| paired.remove(room))
+    }
+
+    /// Records whether the node is in the lobby because the user named it, and not by default.
+    pub(super) fn set_lobby_named(&mut self, is_named: bool, rooms: &mut Rooms) {
+        rooms.membership_mut().set_lobby_named(is_named);
+        self.remembered.set_lobby_named(is_named);
+    }
+
+    /// Applies the choices of earlier runs about the mainline DHT.
+    ///
+    /// A stored yes turns the DHT on, unless the options rule it out. The `--mainline` of an earlier run is no yes.
+    pub(super) fn restore_mainline(&mut self, meeting: &mut Meeting, config: &Config) {
+        for (room, peer) in &self.remembered.inviters() {
+            meeting.on_invitation(room, *peer);
+        }
+        if !allows_mainline(config) {
             return;
         }
-        if self.remembered.on_mainline_option(self.meeting.is_on()) {
-            self.meeting.on_needed();
+        if let Some(is_wanted) = self.remembered.on_mainline_option(meeting.is_on()) {
+            self.is_mainline_wanted = is_wanted;
+            if is_wanted {
+                meeting.on_needed();
+            }
         }
-        if self.remembered.mainline == Some(true) {
+        if self.remembered.mainline() == Some(true) {
             logs::info!("the mainline DHT is on, as was chosen earlier; 'warren mainline off' ends that");
-            self.meeting.set_on(true);
+            meeting.set_on(true);
         }
     }
 
-    /// Answers when the choice is stored.
-    pub(super) fn choose_mainline(&mut self, is_on: bool, answer: Sender<Result<Answer, Refusal>>) {
-        if is_on && !self.may_use_mainline() && !self.meeting.is_on() {
+    /// Turns the mainline DHT on or off, and begins to store the choice.
+    pub(super) fn choose_mainline(
+        &mut self,
+        is_on: bool,
+        meeting: &mut Meeting,
+        config: &Config,
+    ) -> Result<(), Refusal> {
+        if is_on && !allows_mainline(config) && !meeting.is_on() {
             let why = "the mainline DHT needs UDP and discovery; start without --tcp-only and --no-discovery";
-            return reply(&answer, Err(Refusal::Mainline(why)));
+            return Err(Refusal::Mainline(why));
         }
-        self.meeting.set_on(is_on);
+        meeting.set_on(is_on);
+        self.is_mainline_wanted = false;
         self.remembered.set_mainline(is_on);
-        reply_when_stored(answer, self.mainline_answer(), &self.remembered.file);
+        Ok(())
     }
 
-    pub(super) fn mainline_answer(&mut self) -> Answer {
-        let choice = self.mainline_choice();
-        let is_wanted = self.remembered.is_mainline_wanted;
-        Answer::Mainline { choice, is_wanted, is_local: self.connectivity().is_local_only(&self.meeting) }
+    /// Describes the choice about the mainline DHT to a frontend. `is_local`: only the local network reaches the node.
+    pub(super) fn mainline_answer(&self, meeting: &Meeting, config: &Config, is_local: bool) -> Answer {
+        let choice = self.mainline_choice(meeting, config);
+        Answer::Mainline { choice, is_wanted: self.is_mainline_wanted, is_local }
     }
 
-    /// The user joins by an invitation with the mark of this peer. A terminal asks by itself, if it has not yet.
-    pub(super) fn on_mark(&mut self, room: &Room, inviter: PeerId) {
-        if !features::MAINLINE.is_built || inviter == *self.swarm.local_peer_id() {
+    /// Returns whether the mainline DHT is on, or `None` if it is off and the user may still be asked.
+    fn mainline_choice(&self, meeting: &Meeting, config: &Config) -> Option<bool> {
+        let is_on = meeting.is_on();
+        let is_decided = is_on || self.remembered.mainline().is_some() || !allows_mainline(config);
+        is_decided.then_some(is_on)
+    }
+
+    /// Handles an invitation with the mark of `inviter`, and warns if the mainline DHT is off.
+    pub(super) fn on_mark(
+        &mut self,
+        room: &Room,
+        inviter: PeerId,
+        meeting: &mut Meeting,
+        rooms: &mut Rooms,
+        config: &Config,
+    ) {
+        if !features::MAINLINE.is_built || inviter == rooms.membership().local() {
             return;
         }
-        if !self.rooms.membership().is_private(room) {
-            self.meeting.on_invitation(room, inviter);
+        if !rooms.membership().is_private(room) {
+            meeting.on_invitation(room, inviter);
             self.remembered.set_inviter(room, inviter);
         }
-        if self.meeting.is_on() {
+        if meeting.is_on() {
             return;
         }
-        self.meeting.on_needed();
-        self.remembered.is_mainline_wanted = true;
-        if !self.remembered.is_interactive || self.mainline_choice().is_some() {
-            self.rooms.membership_mut().report(format!(
+        meeting.on_needed();
+        self.is_mainline_wanted = true;
+        // A terminal asks the user instead, unless the choice is made.
+        if !self.remembered.is_interactive() || self.mainline_choice(meeting, config).is_some() {
+            rooms.membership_mut().report(format!(
                 "from another network, the invitation to '{room}' needs BitTorrent's DHT, which is off here; \
                  --mainline or /mainline on turns it on"
             ));
         }
+    }
+
+    /// Reads the file `remembered` if it has just become readable, and returns whether it has.
+    pub(super) fn take_returned_remembered(&mut self) -> bool {
+        features::HISTORY.is_built && self.remembered.take_returned()
+    }
+
+    /// Reads the file `paired-rooms` if it has just become readable, and returns whether it has.
+    pub(super) fn take_returned_paired_rooms(&mut self) -> bool {
+        self.paired_rooms.get_mut().is_some_and(PairedRooms::take_returned)
+    }
+
+    /// Returns a future for the result of the pending writes to the file `paired-rooms`.
+    pub(super) fn paired_rooms_written(&self) -> Option<Written> {
+        self.paired_rooms.get().map(PairedRooms::written)
+    }
+
+    /// Wraps a client's channel, so that the answer waits until all files are written from which a restart learns
+    /// the rooms.
+    pub(super) fn after_writes(&self, answer: Reply, rooms: &mut Rooms) -> Reply {
+        let Some(paired) = self.paired_rooms.get() else { return answer };
+        let others = [Some(self.remembered.file().written()), rooms.membership_mut().keys_written()];
+        paired.after_writes(others, answer)
+    }
+
+    /// Waits until both files are written.
+    pub(super) async fn flush(&mut self) {
+        self.paired_rooms.run(|paired| paired.flush()).await;
+        if features::MAINLINE.is_built || features::HISTORY.is_built {
+            self.remembered.file().flush().await;
+        }
+    }
+}
+
+/// Whether the build and the options allow the mainline DHT.
+fn allows_mainline(config: &Config) -> bool {
+    features::MAINLINE.is_built && config.transports.has_quic() && !config.no_discovery
+}
+
+#[cfg(all(feature = "history", feature = "mainline"))]
+#[cfg(test)]
+mod tests {
+    use std::time::Instant;
+
+    use libp2p::identity::Keypair;
+
+    use super::*;
+    use crate::{
+        engine::node::tests::{config, rooms},
+        tests::room,
+    };
+
+    /// Returns the choices of a new node, and a meeting without a socket, which therefore stays off.
+    fn start(config: &Config) -> (Choices, Meeting) {
+        let meeting = Meeting::new(&Keypair::generate_ed25519(), None, Instant::now(), &config.faults);
+        (Choices::new(Remembered::open(config), config), meeting)
+    }
+
+    #[test]
+    fn a_marked_invitation_asks_for_the_dht_until_the_user_chooses() {
+        let config = config();
+        let (mut choices, mut meeting) = start(&config);
+        choices.on_mark(&room("den"), PeerId::random(), &mut meeting, &mut rooms(), &config);
+        assert!(choices.is_mainline_wanted && meeting.is_needed());
+        assert_eq!(choices.mainline_choice(&meeting, &config), None);
+
+        assert_eq!(choices.choose_mainline(false, &mut meeting, &config), Ok(()));
+        assert!(!choices.is_mainline_wanted);
+        assert_eq!(choices.mainline_choice(&meeting, &config), Some(false));
+    }
+
+    #[test]
+    fn the_own_mark_asks_for_nothing() {
+        let config = config();
+        let (mut choices, mut meeting) = start(&config);
+        let mut rooms = rooms();
+        choices.on_mark(&room("den"), rooms.membership().local(), &mut meeting, &mut rooms, &config);
+        assert!(!choices.is_mainline_wanted && meeting.hosts().is_empty());
+    }
+
+    #[test]
+    fn without_discovery_the_dht_is_refused_and_the_user_is_not_asked() {
+        let config = Config { no_discovery: true, ..config() };
+        let (mut choices, mut meeting) = start(&config);
+        assert!(matches!(choices.choose_mainline(true, &mut meeting, &config), Err(Refusal::Mainline(_))));
+        assert_eq!(choices.remembered().mainline(), None);
+        assert_eq!(choices.mainline_choice(&meeting, &config), Some(false));
+    }
+
+    #[test]
+    fn a_public_room_is_remembered_but_not_paired() {
+        let config = Config { remembers: true, ..config() };
+        let (mut choices, _) = start(&config);
+        choices.on_chosen(&room("lobby"), &mut rooms(), &config);
+        assert_eq!(choices.remembered().rooms(), [room("lobby")]);
+        assert!(choices.remembered().is_lobby_named() && choices.paired_rooms().is_empty());
     }
 }

@@ -170,7 +170,7 @@ impl Node {
             }
             Command::Join(room) => match self.join_named(room) {
                 joined @ Ok(Answer::Joined { is_private: true, .. }) => {
-                    return reply(&self.after_paired_rooms(answer), joined);
+                    return reply(&self.choices.after_writes(answer, &mut self.rooms), joined);
                 }
                 result => result,
             },
@@ -209,7 +209,7 @@ impl Node {
             }
             Command::Muted => Ok(self.muted()),
             Command::Nick(nick) => {
-                self.remembered.set_nick(Some(&nick));
+                self.choices.set_nick(Some(&nick));
                 self.rooms.set_nick(nick);
                 Ok(Answer::Done)
             }

@@ -66,7 +66,7 @@ impl Node {
             leaves.hub.on_same_key(&peer, &addrs);
         }
         if let Some(name) = leaves.leaf.take_new_name() {
-            self.remembered.set_nick(Some(&name));
+            self.choices.set_nick(Some(&name));
             self.rooms.set_nick(name);
         }
         leaves.review(&self.rooms, now);
@@ -251,7 +251,7 @@ impl Node {
             return Err(Refusal::NameTaken(room.clone()));
         }
         self.name_hub(hub, former.map(|(hub, _)| hub))?;
-        self.paired_rooms.with(|paired| paired.add(room, self.rooms.membership().order()));
+        self.choices.add_paired_room(room, self.rooms.membership().order());
         self.leaves.with(|leaves| leaves.leaf.set_hub(hub, invitation, &mut leaves.links, Instant::now()));
         self.poll_leaves(Instant::now());
         Ok(())
@@ -355,7 +355,7 @@ impl Node {
         match &answer {
             Answer::Invitation { .. } => {
                 writes.extend(self.rooms.membership_mut().keys_written());
-                sender = self.after_paired_rooms(sender);
+                sender = self.choices.after_writes(sender, &mut self.rooms);
             }
             Answer::Roster(roster) => match &roster.get()?.change {
                 RosterChange::Leaves { removed, .. } if removed.is_empty() => {}
@@ -470,7 +470,7 @@ impl Node {
         }
         let is_old = membership.is_founded(&room);
         self.in_rooms(|rooms, cx| rooms.found(&room, cx))?;
-        self.on_chosen(&room);
+        self.choices.on_chosen(&room, &mut self.rooms, &self.reloads.now);
         self.rooms.membership_mut().introduce_self(&room);
         let group: Nick =
             group.map_or(leaf::GROUP, |name| name.whole().as_str()).parse().map_err(|_| NOT_BUILT)?;

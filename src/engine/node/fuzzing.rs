@@ -2,7 +2,7 @@
 
 use super::{paired_rooms::PairedRooms, remembered::Remembered};
 use crate::{
-    base::{model::limits, text_input},
+    base::model::limits,
     engine::settings::{Kept, contacts::ContactList},
     net::fuzzing::{round_trip, texts, with_file},
 };
@@ -26,11 +26,9 @@ pub(crate) fn rooms(input: &[u8]) -> bool {
     });
     assert!(paired.len() <= limits::ROOMS);
     let is_remembered = round_trip(input, &|bytes| {
-        let mut remembered = Remembered::default();
-        remembered.text = text_input::decode(bytes);
-        let is_whole = remembered.read();
+        let (mut remembered, is_whole) = Remembered::parse(Some(bytes));
         remembered.save();
-        is_whole.then(|| remembered.text.into())
+        is_whole.then(|| remembered.text().into())
     });
     is_remembered || !paired.is_empty()
 }

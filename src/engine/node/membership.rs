@@ -10,7 +10,7 @@ use crate::{
     },
     engine::{
         api::{
-            Answer, Command, Event, Refusal, RoomLinks, reply,
+            Answer, Command, Event, Refusal, RoomLinks, reply, reply_when_stored,
             roster::{Issue, LeafState, if_private},
         },
         directory::{Directory, leaves::LeafList},
@@ -34,9 +34,9 @@ impl Node {
     /// Joins the rooms that the options name, or else the remembered ones in place of the default one.
     pub(super) fn join_at_start(&mut self, config: &Config) -> Result<(), StartFault> {
         let is_default = !config.rooms.is_empty() && !config.source.names_rooms;
-        let remembered = if is_default { self.remembered.rooms() } else { Vec::new() };
+        let remembered = if is_default { self.choices.remembered().rooms() } else { Vec::new() };
         let is_forgotten =
-            is_default && self.remembered.is_unattended() && self.rooms.membership().has_private();
+            is_default && self.choices.remembered().is_unattended() && self.rooms.membership().has_private();
         let lack = self.lack_of_rooms(config).or(is_forgotten.then(|| "no room is remembered".into()));
         let rooms = if remembered.is_empty() && lack.is_none() { &config.rooms } else { &remembered };
         let rooms = &self.without_forbidden(rooms, config);
@@ -54,12 +54,13 @@ impl Node {
         // The first room stays the first: at a terminal, each one goes before the others.
         if remembered.is_empty() {
             for room in rooms.iter().chain(rooms.first()) {
-                self.remembered.on_joined(room, rooms);
+                self.choices.remember_room(room, rooms);
             }
         }
-        self.set_lobby_named(config.names_lobby() || self.remembered.is_lobby_named());
+        let is_lobby_named = config.names_lobby() || self.choices.remembered().is_lobby_named();
+        self.choices.set_lobby_named(is_lobby_named, &mut self.rooms);
         if config.nick.is_some() {
-            self.remembered.set_nick(config.nick.as_ref());
+            self.choices.set_nick(config.nick.as_ref());
         }
         config.inviters.iter().for_each(|(room, inviter)| self.on_mark(room, *inviter));
         Ok(())
@@ -69,18 +70,18 @@ impl Node {
     pub(super) fn join_returned(&mut self) {
         let order = self.rooms.membership().order().to_vec();
         let mut rooms = self.in_rooms(|rooms, cx| rooms.take_returned(cx));
-        let is_remembered = features::HISTORY.is_built && self.remembered.take_returned();
-        let is_paired = self.paired_rooms.get_mut().is_some_and(|paired| paired.take_returned());
+        let is_remembered = self.choices.take_returned_remembered();
+        let is_paired = self.choices.take_returned_paired_rooms();
         if rooms.is_empty() && !is_remembered && !is_paired {
             return;
         }
         let config = &self.reloads.now.clone();
         if is_remembered {
-            self.remembered.nick().into_iter().for_each(|nick| self.rooms.set_nick(nick));
+            self.choices.remembered().nick().into_iter().for_each(|nick| self.rooms.set_nick(nick));
             if !config.source.names_rooms {
-                rooms.extend(self.without_forbidden(&self.remembered.rooms(), config));
+                rooms.extend(self.without_forbidden(&self.choices.remembered().rooms(), config));
             }
-            self.restore_mainline();
+            self.choices.restore_mainline(&mut self.meeting, &self.reloads.now);
         }
         rooms.iter().for_each(|room| self.join_or_report(room, config));
         self.rooms.membership_mut().sort(&order);
@@ -118,7 +119,7 @@ impl Node {
     /// Joins a room that a reload has added.
     pub(super) fn join_or_report(&mut self, room: &Room, config: &Config) {
         match self.join_configured(room, config) {
-            Ok(()) => self.remembered.on_joined(room, self.rooms.membership().order()),
+            Ok(()) => self.choices.remember_room(room, self.rooms.membership().order()),
             Err(why) => {
                 self.api.event_bus.emit(Event::Problem(format!("room '{room}' was not joined: {why}")))
             }
@@ -167,9 +168,9 @@ impl Node {
     pub(super) fn found(&mut self, room: Room, answer: Reply) {
         match self.in_rooms(|rooms, cx| rooms.found(&room, cx)) {
             Ok(()) => {
-                self.on_chosen(&room);
+                self.choices.on_chosen(&room, &mut self.rooms, &self.reloads.now);
                 let joined = self.joined(room);
-                let answer = self.after_paired_rooms(answer);
+                let answer = self.choices.after_writes(answer, &mut self.rooms);
                 self.rooms.membership_mut().answer_when_stored(Stored::PrivateRooms, Ok(joined), answer);
             }
             Err(refusal) => reply(&answer, Err(refusal)),
@@ -213,42 +214,18 @@ impl Node {
             Ok(Answer::Peer(..)) => Stored::Muted,
             Ok(_) => Stored::PrivateRooms,
         };
-        let answer = self.after_paired_rooms(answer);
+        let answer = self.choices.after_writes(answer, &mut self.rooms);
         self.rooms.membership_mut().answer_when_stored(stored, result, answer);
         if is_accepted {
             self.rooms.membership_mut().open_when_stored();
         }
     }
 
-    /// Returns a sender whose answer reaches the client when all files are written by which a restart finds the rooms.
-    pub(super) fn after_paired_rooms(&mut self, answer: Reply) -> Reply {
-        let Some(paired) = self.paired_rooms.get() else { return answer };
-        let others = [Some(self.remembered.file.written()), self.rooms.membership_mut().keys_written()];
-        paired.after_writes(others, answer)
-    }
-
     /// Joins a room by its name, as the user has asked.
     pub(super) fn join_named(&mut self, room: Room) -> Result<Answer, Refusal> {
         self.join(room.clone())?;
-        self.on_chosen(&room);
+        self.choices.on_chosen(&room, &mut self.rooms, &self.reloads.now);
         Ok(self.joined(room))
-    }
-
-    /// Remembers a room that the user has joined or created by a command. Every such command has to call this.
-    pub(super) fn on_chosen(&mut self, room: &Room) {
-        // A room that the options name is left to them, so that deleting its line still takes the node out of it.
-        if self.rooms.membership().is_private(room) && !self.reloads.now.rooms.contains(room) {
-            self.paired_rooms.with(|paired| paired.add(room, self.rooms.membership().order()));
-        }
-        self.remembered.on_joined(room, self.rooms.membership().order());
-        if is_lobby(room) {
-            self.set_lobby_named(true);
-        }
-    }
-
-    pub(super) fn set_lobby_named(&mut self, is_named: bool) {
-        self.rooms.membership_mut().set_lobby_named(is_named);
-        self.remembered.set_lobby_named(is_named);
     }
 
     pub(super) fn joined(&self, room: Room) -> Answer {
@@ -275,7 +252,7 @@ impl Node {
                 room
             }
         };
-        self.on_chosen(&room);
+        self.choices.on_chosen(&room, &mut self.rooms, &self.reloads.now);
         let inviter = Invitation::take_mark(&mut addrs);
         inviter.into_iter().for_each(|inviter| self.on_mark(&room, inviter));
         let local = *self.swarm.local_peer_id();
@@ -311,7 +288,7 @@ impl Node {
             self.api.event_bus.emit_except(Some(client), Event::RoomFounded(room.clone()));
         }
         if role.is_some() {
-            self.on_chosen(&room);
+            self.choices.on_chosen(&room, &mut self.rooms, &self.reloads.now);
         }
         // A keeper does not even learn its name.
         let room = if role == Some(Role::Keeper) { self.rooms.membership().kept_name(&room) } else { room };
@@ -335,6 +312,24 @@ impl Node {
         let secret = invitation.secret.as_ref()?;
         let older_owners = self.rooms.membership().private().owners_without_terms(&invitation.room);
         Some(Issue { id: invitation_id(secret).ok()?, role: secret.role, terms, older_owners })
+    }
+
+    /// Handles an invitation whose inviter can be found in the mainline DHT.
+    pub(super) fn on_mark(&mut self, room: &Room, inviter: PeerId) {
+        self.choices.on_mark(room, inviter, &mut self.meeting, &mut self.rooms, &self.reloads.now);
+    }
+
+    /// Turns the mainline DHT on or off, and answers when the choice is stored.
+    pub(super) fn choose_mainline(&mut self, is_on: bool, answer: Reply) {
+        match self.choices.choose_mainline(is_on, &mut self.meeting, &self.reloads.now) {
+            Ok(()) => reply_when_stored(answer, self.mainline_answer(), self.choices.remembered().file()),
+            Err(refusal) => reply(&answer, Err(refusal)),
+        }
+    }
+
+    pub(super) fn mainline_answer(&self) -> Answer {
+        let is_local = self.connectivity().is_local_only(&self.meeting);
+        self.choices.mainline_answer(&self.meeting, &self.reloads.now, is_local)
     }
 
     fn set_muted(&mut self, peer: PeerId, is_muted: bool) -> Result<Answer, Refusal> {
@@ -379,8 +374,7 @@ impl Node {
 
     /// Joins the paired rooms after the others. A room that cannot be joined is no reason not to run.
     fn return_to_paired_rooms(&mut self) {
-        let Some(paired) = self.paired_rooms.get() else { return };
-        for room in paired.rooms().to_vec() {
+        for room in self.choices.paired_rooms().to_vec() {
             // If the keys were deleted, or an older warren has left the room, its name means a public one.
             if self.rooms.membership().is_private(&room)
                 && let Err(why) = self.join(room.clone())
@@ -395,15 +389,15 @@ impl Node {
         let dropped = self.rooms.only_copies(room);
         let result =
             self.leave(room).map(|()| if dropped > 0 { Answer::Left(dropped) } else { Answer::Done });
-        let was_paired = self.paired_rooms.get_mut().is_some_and(|paired| paired.remove(room));
-        let answer = if was_paired { self.after_paired_rooms(answer) } else { answer };
+        let was_paired = self.choices.remove_paired_room(room);
+        let answer = if was_paired { self.choices.after_writes(answer, &mut self.rooms) } else { answer };
         reply(&answer, result);
     }
 
     pub(super) fn leave(&mut self, room: &Room) -> Result<(), Refusal> {
-        self.remembered.on_left(room);
+        self.choices.forget_room(room);
         if is_lobby(room) {
-            self.set_lobby_named(false);
+            self.choices.set_lobby_named(false, &mut self.rooms);
         }
         self.in_rooms(|rooms, cx| rooms.leave_room(room, cx))
     }

@@ -5,7 +5,7 @@ use std::time::Instant;
 use async_channel::Sender;
 use libp2p::{Multiaddr, PeerId};
 
-use super::{Node, limits, nick_of, paired_rooms::PairedRooms};
+use super::{Node, limits, nick_of};
 use crate::{
     base::{
         features, files, logs,
@@ -139,7 +139,7 @@ impl Node {
                 let mut stored = vec![self.paired.file().written()];
                 if outcome.room.is_some() {
                     stored.extend(self.rooms.membership_mut().keys_written());
-                    stored.extend(self.paired_rooms.get().map(PairedRooms::written));
+                    stored.extend(self.choices.paired_rooms_written());
                 }
                 self.pairing.with(|pairing| pairing.confirm(partner, stored, outcome));
             }

@@ -172,7 +172,7 @@ impl Node {
             logs::set(new.log);
         }
         if old.nick != new.nick {
-            self.remembered.set_nick(new.nick.as_ref());
+            self.choices.set_nick(new.nick.as_ref());
             let me = self.swarm.local_peer_id();
             self.rooms.set_nick(new.nick.clone().unwrap_or_else(|| nick_of(me)));
         }
@@ -204,8 +204,8 @@ impl Node {
         for room in leave {
             // It may have been left before. A private room is not forgotten: the file may name it again.
             let _ = self.in_rooms(|rooms, cx| rooms.part(room, cx));
-            self.remembered.on_left(room);
-            self.paired_rooms.with(|paired| _ = paired.remove(room));
+            self.choices.forget_room(room);
+            self.choices.remove_paired_room(room);
         }
         for room in join {
             self.join_or_report(&room, new);
@@ -216,7 +216,7 @@ impl Node {
             }
         }
         if new.names_lobby() != self.reloads.now.names_lobby() {
-            self.set_lobby_named(new.names_lobby());
+            self.choices.set_lobby_named(new.names_lobby(), &mut self.rooms);
         }
         self.rooms.membership_mut().sort(&new.rooms);
     }

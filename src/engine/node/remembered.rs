@@ -32,11 +32,11 @@ const HEADER: &str = "warren remembered 1";
 
 #[derive(Default)]
 pub(crate) struct Remembered {
-    pub(super) file: StateFile,
+    file: StateFile,
     /// What the file has. Flash is not written for nothing.
-    pub(super) text: String,
+    text: String,
     /// `None`: the user was never asked.
-    pub(super) mainline: Option<bool>,
+    mainline: Option<bool>,
     /// Without an answer: the node has run with `--mainline`.
     has_used_mainline: bool,
     nick: Option<Nick>,
@@ -49,9 +49,7 @@ pub(crate) struct Remembered {
     /// Otherwise nickname and rooms are not used, and stay as they are.
     is_on: bool,
     /// A person types into this node's terminal.
-    pub(super) is_interactive: bool,
-    /// Since the last answer, a room was joined by an invitation that may need the DHT.
-    pub(super) is_mainline_wanted: bool,
+    is_interactive: bool,
 }
 
 impl Remembered {
@@ -100,7 +98,7 @@ impl Remembered {
     }
 
     /// Reads what it can of the text, and returns whether that is all.
-    pub(super) fn read(&mut self) -> bool {
+    fn read(&mut self) -> bool {
         let mut is_whole = self.text.starts_with(HEADER);
         for line in self.text.lines().filter(|line| *line != HEADER && !line.is_empty()) {
             let understood = match line.split_once(' ').unwrap_or_default() {
@@ -133,6 +131,24 @@ impl Remembered {
 
     fn is_on(&self) -> bool {
         features::HISTORY.is_built && self.is_on
+    }
+
+    pub(super) fn file(&self) -> &StateFile {
+        &self.file
+    }
+
+    #[cfg(any(test, feature = "fuzzing"))]
+    pub(super) fn text(&self) -> &str {
+        &self.text
+    }
+
+    /// Returns the user's answer about the mainline DHT, if there is one.
+    pub(super) fn mainline(&self) -> Option<bool> {
+        self.mainline
+    }
+
+    pub(super) fn is_interactive(&self) -> bool {
+        self.is_interactive
     }
 
     pub(super) fn nick(&self) -> Option<Nick> {
@@ -173,22 +189,22 @@ impl Remembered {
 
     pub(super) fn set_mainline(&mut self, is_on: bool) {
         self.mainline = Some(is_on);
-        self.is_mainline_wanted = false;
         self.save();
     }
 
-    /// `is_on`: an option turns the DHT on, which holds for one start. Returns whether this start lacks the option that
-    /// an earlier one had, so that the user should be asked.
-    pub(super) fn on_mainline_option(&mut self, is_on: bool) -> bool {
+    /// Records whether an option turns the DHT on, which holds for one start.
+    ///
+    /// Returns whether this start lacks the option that an earlier start had, so that the user should be asked.
+    /// Returns `None` if the user has answered already, or if nothing is remembered.
+    pub(super) fn on_mainline_option(&mut self, is_on: bool) -> Option<bool> {
         if !self.is_on() || self.mainline.is_some() {
-            return false;
+            return None;
         }
         if is_on {
             self.has_used_mainline = true;
             self.save();
         }
-        self.is_mainline_wanted = self.has_used_mainline && !is_on;
-        self.is_mainline_wanted
+        Some(self.has_used_mainline && !is_on)
     }
 
     pub(super) fn set_nick(&mut self, nick: Option<&Nick>) {

@@ -34,7 +34,7 @@ impl Node {
                 | RosterCommand::Recover(Recovery { is_preview: true, .. })
         );
         let asker = match command {
-            RosterCommand::Recover(_) if is_change => self.after_paired_rooms(asker),
+            RosterCommand::Recover(_) if is_change => self.choices.after_writes(asker, &mut self.rooms),
             _ => asker,
         };
         self.answer_with_roster(result, is_change, asker);
@@ -181,7 +181,7 @@ impl Node {
     fn recover(&mut self, room: Room, recovery: &Recovery) -> Result<RosterAnswer, Refusal> {
         let Recovery { code, renews_code, is_forced, .. } = recovery;
         self.in_rooms(|rooms, cx| rooms.open_by_code(&room, code, cx))?;
-        self.remembered.on_joined(&room, self.rooms.membership().order());
+        self.choices.remember_room(&room, self.rooms.membership().order());
         let roster = self.rooms.roster(&room)?;
         let remove = self.all_named(&roster, &recovery.remove, false)?;
         let mut keep = self.all_named(&roster, &recovery.keep, true)?;
@@ -193,7 +193,7 @@ impl Node {
         if !recovery.is_preview {
             let code =
                 self.rooms.edit_rosters().recover(&room, code, &remove, &keep, *renews_code, *is_forced)?;
-            self.on_chosen(&room);
+            self.choices.on_chosen(&room, &mut self.rooms, &self.reloads.now);
             return self.roster_after(&room, code.map_or(RosterChange::None, shown));
         }
         let roster = self.rooms.edit_rosters().roster_after_recovery(&room, code, [&remove, &keep])?;

@@ -41,10 +41,7 @@ impl Node {
         self.leaves.run(|leaves| leaves.flush()).await;
         self.mail.run(|mail| mail.end(&mut self.seen)).await;
         features::run_if(|| features::PAIRING.is_built, self.paired.end()).await;
-        self.paired_rooms.run(|paired| paired.flush()).await;
-        if features::MAINLINE.is_built || features::HISTORY.is_built {
-            self.remembered.file.flush().await;
-        }
+        self.choices.flush().await;
         self.api.saved.get_or_init(|| ());
         if (quit.is_some() || was_held) && self.rooms.has_just_sent() {
             self.deliver(if quit.is_some() { DELIVERY } else { limits::MQTT_DELIVERY }).await;

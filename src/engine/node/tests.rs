@@ -1,12 +1,38 @@
 //! Fixtures for the unit tests of the node's parts.
 
+use std::{sync::Arc, time::Instant};
+
+use libp2p::identity::Keypair;
+
 use crate::{
-    engine::settings::{Config, common::CommonSettings, keep},
-    net::transport::TransportSet,
+    engine::{
+        api::EventBus,
+        rooms::{Rooms, Settings},
+        settings::{Config, common::CommonSettings, keep},
+    },
+    net::{
+        protocols::{Streams, streams},
+        transport::TransportSet,
+    },
+    tests::nick,
 };
 
 /// Returns a configuration without files, listen addresses, mDNS and port mapping.
 pub(super) fn config() -> Config {
     let keep = keep::keep(None, None).expect("the defaults");
     CommonSettings::default().check(TransportSet::All, Vec::new(), Vec::new(), keep).expect("the defaults")
+}
+
+/// Returns the rooms of a node that has joined none, and stores nothing.
+pub(super) fn rooms() -> Rooms {
+    let streams = Streams::new(streams::Behaviour::default().control(), Arc::default());
+    let key = Keypair::generate_ed25519();
+    Rooms::from_settings(
+        &Settings::in_memory(0),
+        &key,
+        nick("ada"),
+        &streams,
+        EventBus::default(),
+        Instant::now(),
+    )
 }
