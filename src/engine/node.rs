@@ -447,6 +447,21 @@ impl Node {
         self.poll_faults(now);
     }
 
+    fn poll_meeting(&mut self, now: Instant) {
+        let mut cx = meeting::Context {
+            rooms: &self.rooms,
+            contacts: &self.paired,
+            pairing: self.pairing.get(),
+            exposure: &self.exposure,
+            swarm: &mut self.swarm,
+            connections: &mut self.connections,
+            traversal: &mut self.traversal,
+        };
+        if let Some(warning) = meeting::poll(&mut self.meeting, &mut cx, now) {
+            self.api.event_bus.emit(Event::Problem(warning));
+        }
+    }
+
     fn on_dht(&mut self, event: dht::Event) {
         let now = Instant::now();
         let book = &mut self.connections.book;

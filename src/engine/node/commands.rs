@@ -4,7 +4,7 @@ use std::time::{Instant, SystemTime};
 
 use libp2p::{Multiaddr, PeerId};
 
-use super::{Node, bodies::Publication, monitoring};
+use super::{Node, bodies::Publication, meeting, monitoring};
 use crate::{
     base::{accounts::Account, features, model::PeerName},
     engine::{
@@ -346,7 +346,7 @@ impl Node {
             traffic: self.bytes(),
             lost: self.api.metrics.losses(),
             reaches: self.rooms.reaches(),
-            mainline: self.mainline_status(),
+            mainline: meeting::status(&self.meeting),
         }
     }
 
@@ -367,7 +367,7 @@ impl Node {
             today: self.api.today.bytes,
             keep_bytes: budget,
             reaches: self.rooms.reaches().into(),
-            mainline: self.mainline_status(),
+            mainline: meeting::status(&self.meeting),
             faults: faults.into(),
             neglected: Box::new(Neglected { unjoined: self.rooms.membership().unjoined(), leaves }),
         }

@@ -12,6 +12,7 @@ use crate::{
     base::features,
     engine::{api::Forwarding, limits, meeting::Meeting, peering::Connections},
     net::{
+        connections::table::ConnectionTable,
         named_hosts::NamedHost,
         nat::{
             Traversal, View,
@@ -53,8 +54,13 @@ impl<'a> Connectivity<'a> {
         self.traversal.autonat.verdict()
     }
 
-    pub(super) fn connected_peers(&self) -> usize {
-        self.connections.table.len()
+    /// Returns the table of the open connections.
+    pub(super) fn table(&self) -> &ConnectionTable {
+        &self.connections.table
+    }
+
+    pub(super) fn traversal(&self) -> &Traversal {
+        self.traversal
     }
 
     /// Returns the relays at which this node has a reservation.

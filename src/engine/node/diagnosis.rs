@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use libp2p::Multiaddr;
 
-use super::{Node, devices::advice_on_leaves};
+use super::{Node, devices::advice_on_leaves, meeting};
 use crate::{
     base::{
         faults::{Kind, StandingFault, faults},
@@ -45,7 +45,7 @@ impl Node {
             verdict,
             reservations: self.swarm.behaviour().relay_client.reservations().held().count(),
             is_relay: self.exposure.is_relay(),
-            forwarding: self.connectivity().missing_forwarding(self.seen_by_mainline()),
+            forwarding: self.connectivity().missing_forwarding(meeting::external_ip(&self.meeting)),
             own: own.map(|addr| self.connectivity().with_peer_id(addr)),
         };
         let is_down = needed.iter().any(|host| host.state == HostState::Down);
@@ -56,11 +56,9 @@ impl Node {
             .and_then(Paths::advice);
         // A host that is down may be the reason why leaves are overdue.
         let of_leaves = if is_down { None } else { advice_on_leaves(leaves) };
-        let advice = match of_proxy
-            .or(of_leaves)
-            .or_else(|| self.fleet_advice(is_down))
-            .or_else(|| self.meeting_advice())
-        {
+        let advice = match of_proxy.or(of_leaves).or_else(|| self.fleet_advice(is_down)).or_else(|| {
+            meeting::advice(&self.meeting, &self.rooms, &self.connectivity(), self.has_only_contacts())
+        }) {
             Some(advice) => advice,
             None if self.has_only_contacts() && !is_down => {
                 format!("{NOTHING_TO_DO}: this node is in no room, and waits for its contacts")
@@ -92,7 +90,11 @@ impl Node {
         if self.seclusion.is_only_leaf() {
             return None;
         }
-        self.task_in_rooms().or_else(|| self.meeting_advice()).or_else(|| self.advice_on_reach(needed))
+        self.task_in_rooms()
+            .or_else(|| {
+                meeting::advice(&self.meeting, &self.rooms, &self.connectivity(), self.has_only_contacts())
+            })
+            .or_else(|| self.advice_on_reach(needed))
     }
 
     fn task_in_rooms(&self) -> Option<String> {
@@ -118,7 +120,7 @@ impl Node {
             return None;
         }
         let open = self.connectivity().open_addresses();
-        let mainline = if features::MAINLINE.is_built { self.mainline_status() } else { None };
+        let mainline = if features::MAINLINE.is_built { meeting::status(&self.meeting) } else { None };
         let ways = WaysIn {
             named: needed,
             verdict: self.traversal.autonat.verdict(),
@@ -141,7 +143,7 @@ impl Node {
     pub(super) fn warn_of_hidden_relay(&self) {
         let why = self
             .connectivity()
-            .missing_forwarding(self.seen_by_mainline())
+            .missing_forwarding(meeting::external_ip(&self.meeting))
             .map(|advice| format!("nobody outside can dial this relay: {advice}"));
         faults!(self.api.faults, Kind::Unavailable).set(&"relay", why);
     }

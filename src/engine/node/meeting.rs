@@ -1,10 +1,16 @@
-//! Tells the meeting for whom this node looks and where it is, and reaches the peers that it finds.
+//! Connects the [`Meeting`], which finds peers through the mainline DHT, to the rest of the node.
+//!
+//! The meeting owns the state. This module works out for it whom the node looks for, and where the node can be
+//! reached, and then dials the peers that it finds. Two ends meet under a shared secret, called a [`Relation`].
 
-use std::{net::IpAddr, time::Instant};
+use std::{
+    net::{IpAddr, Ipv4Addr},
+    time::Instant,
+};
 
-use libp2p::{Multiaddr, identity::Keypair, multiaddr::Protocol};
+use libp2p::{Multiaddr, PeerId, Swarm, identity::Keypair, multiaddr::Protocol};
 
-use super::Node;
+use super::{behaviour::Behaviour, connectivity::Connectivity, exposure::Exposure};
 use crate::{
     base::{
         accounts::Account,
@@ -15,21 +21,46 @@ use crate::{
         },
     },
     engine::{
-        api::{Event, MainlineStatus},
+        api::MainlineStatus,
+        directory::Paired,
         limits,
         meeting::{Meeting, Place, Reach, Trouble, Want, Wish, open_secret},
+        pairing::Pairing,
+        peering::Connections,
+        rooms::Rooms,
         settings::{Config, DEFAULT_ROOM},
     },
     net::{
         address::{Endpoint, quic_multiaddr},
+        connections::table::ConnectionTable,
         discovery::mainline::{Counts, Mainline},
-        nat::hole_punch::{Approach, udp::Nat},
+        nat::{
+            Traversal,
+            hole_punch::{Approach, udp::Nat},
+        },
         scope,
         transport::Side,
     },
 };
 
-/// It is on if the options say so.
+/// The subsystems that [`poll`] reads, and those with which it dials.
+pub(super) struct Context<'a> {
+    pub(super) rooms: &'a Rooms,
+    pub(super) contacts: &'a Paired,
+    pub(super) pairing: Option<&'a Pairing>,
+    pub(super) exposure: &'a Exposure,
+    pub(super) swarm: &'a mut Swarm<Behaviour>,
+    pub(super) connections: &'a mut Connections,
+    pub(super) traversal: &'a mut Traversal,
+}
+
+impl Context<'_> {
+    fn connectivity(&self) -> Connectivity<'_> {
+        Connectivity::new(self.swarm, self.connections, self.traversal, self.exposure)
+    }
+}
+
+/// Creates the meeting, and turns it on if the options ask for the mainline DHT.
 pub(super) fn new(config: &Config, key: &Keypair, side: Option<&Side>) -> Meeting {
     let _entered = Account::Discovery.enter();
     let peers = config.kept.as_ref().map(|kept| kept.peers.as_path());
@@ -40,190 +71,276 @@ pub(super) fn new(config: &Config, key: &Keypair, side: Option<&Side>) -> Meetin
     meeting
 }
 
-impl Node {
-    pub(super) fn poll_meeting(&mut self, now: Instant) {
-        if !self.meeting.is_due(now) {
+/// Does the work that is due. Returns a warning for the user if a new problem has appeared.
+pub(super) fn poll(meeting: &mut Meeting, cx: &mut Context<'_>, now: Instant) -> Option<String> {
+    if !meeting.is_due(now) {
+        return None;
+    }
+    meeting.follow(cx.rooms);
+    let wishes = wishes(meeting, cx);
+    let place = own_place(meeting, cx);
+    let requests = meeting.poll(&wishes, place, &|peer| cx.connections.table.has(peer), now);
+    for peer in requests.check {
+        cx.connections.check(peer);
+    }
+    for request in requests.reach {
+        reach(request, meeting.nat(), cx, now);
+    }
+    let trouble = trouble(meeting, cx.rooms, &cx.connectivity(), now);
+    Some(describe(meeting.news(trouble)?, cx.rooms))
+}
+
+/// Returns the state of the DHT client, or `None` while the DHT is off.
+pub(super) fn status(meeting: &Meeting) -> Option<Box<MainlineStatus>> {
+    let mainline = meeting.mainline()?;
+    let Counts { nodes, queries, answers, bytes } = mainline.counts();
+    let ipv4 = mainline.seen(false);
+    let ipv6 = mainline.seen(true);
+    Some(Box::new(MainlineStatus {
+        is_silent: mainline.is_silent(Instant::now()),
+        nodes,
+        external: [ipv4.map(|seen| seen.addr), ipv6.map(|seen| seen.addr)],
+        has_random_ports: ipv4.is_some_and(|seen| !seen.is_stable),
+        queries,
+        answers,
+        bytes,
+    }))
+}
+
+/// Returns this node's external IPv4 address, as the DHT sees it.
+pub(super) fn external_ip(meeting: &Meeting) -> Option<IpAddr> {
+    meeting.nat().map(|nat| nat.ip().into())
+}
+
+/// Returns advice about the DHT for `warren status`.
+///
+/// `has_only_contacts`: the node is in no room and only waits for its contacts, so being alone is no problem.
+pub(super) fn advice(
+    meeting: &Meeting,
+    rooms: &Rooms,
+    connectivity: &Connectivity<'_>,
+    has_only_contacts: bool,
+) -> Option<String> {
+    let is_alone = !connectivity.is_relay() && !has_only_contacts && connectivity.table().is_empty();
+    let advice = match trouble(meeting, rooms, connectivity, Instant::now()) {
+        Some(trouble) => return Some(describe(trouble, rooms)),
+        None if meeting.is_on() => {
+            "nobody else seems to be online; this node waits for other members in the mainline DHT; one that cannot get through is told why, \
+            and may need a relay"
+        }
+        None if meeting.is_needed() => {
+            "from another network, this room needs BitTorrent's DHT, which is off here: --mainline or \
+            /mainline on turns it on, as 'warren mainline on' does in a shell"
+        }
+        None => return None,
+    };
+    is_alone.then(|| advice.into())
+}
+
+/// Returns why the node cannot meet a peer, if that is known.
+fn trouble(
+    meeting: &Meeting,
+    rooms: &Rooms,
+    connectivity: &Connectivity<'_>,
+    now: Instant,
+) -> Option<Trouble> {
+    let is_alone = !rooms.membership().iter().any(|(_, members)| members.has_neighbour());
+    meeting.trouble(has_udp(connectivity.traversal(), connectivity.table()), is_alone, now)
+}
+
+/// Whether STUN or a connection shows that UDP gets to the Internet and back.
+fn has_udp(traversal: &Traversal, table: &ConnectionTable) -> bool {
+    let is_public_quic =
+        |addr: &Multiaddr| scope::is_quic(addr) && scope::next_hop(addr).is_some_and(scope::is_public);
+    traversal.nat().is_some() || table.addresses(|_| true).any(|(_, addr)| is_public_quic(addr))
+}
+
+fn describe((obstacle, peer): Trouble, rooms: &Rooms) -> String {
+    let name =
+        peer.map(|peer| rooms.membership().name_of(&peer).map_or(peer.to_base58(), |name| name.to_string()));
+    obstacle.advice(name.as_deref().unwrap_or("the other node"))
+}
+
+/// Collects one [`Wish`] for each relation, which says whether the node looks for the other end.
+struct WishList<'a> {
+    wishes: Vec<Wish>,
+    /// The relations of the joined private rooms.
+    room_relations: &'a [(Room, Relation)],
+    contacts: &'a Paired,
+    is_connected: &'a dyn Fn(&PeerId) -> bool,
+}
+
+impl WishList<'_> {
+    /// Adds a relation, unless it is listed already. `is_open`: its secret is derived from a peer ID.
+    fn add(&mut self, relation: Relation, is_open: bool, want: Want) {
+        if self.wishes.iter().any(|wish| wish.relation == relation) {
             return;
         }
-        let wishes = self.wishes();
-        let place = self.place();
-        let requests = self.meeting.poll(&wishes, place, &|peer| self.connections.table.has(peer), now);
-        requests.check.into_iter().for_each(|peer| self.connections.check(peer));
-        requests.reach.into_iter().for_each(|reach| self.reach(reach, now));
-        if let Some(trouble) = self.meeting.news(self.trouble(now)) {
-            self.api.event_bus.emit(Event::Problem(self.advice_on(trouble)));
+        let is_connected = matches!(relation.with, With::Peer(peer) if (self.is_connected)(&peer));
+        let want = if is_connected || relation.with == With::Guests { Want::No } else { want };
+        let has_board = relation.with.peer().is_some()
+            && self.room_relations.iter().any(|(room, other)| *other == relation && self.has_board(room));
+        let is_contact = self.contacts.relations().any(|other| other == relation);
+        self.wishes.push(Wish { relation, is_open, has_board, is_contact, want });
+    }
+
+    /// Whether a room has a board, the DHT slot that all its members write.
+    fn has_board(&self, room: &Room) -> bool {
+        self.room_relations.iter().any(|(other, relation)| other == room && relation.with == With::Members)
+    }
+}
+
+/// Lists the relations of the open pairings, the contacts, the private rooms, and the peers known by ID alone.
+fn wishes(meeting: &Meeting, cx: &Context<'_>) -> Vec<Wish> {
+    let connections = &*cx.connections;
+    let membership = cx.rooms.membership();
+    let room_relations = meeting.of_rooms();
+    let is_connected = |peer: &PeerId| connections.table.has(peer);
+    let mut list =
+        WishList { wishes: Vec::new(), room_relations, contacts: cx.contacts, is_connected: &is_connected };
+    if let Some(pairing) = cx.pairing {
+        for relation in pairing.relations() {
+            list.add(relation, false, Want::Awaited);
         }
     }
-
-    /// `None` while the DHT is off.
-    pub(super) fn mainline_status(&self) -> Option<Box<MainlineStatus>> {
-        let mainline = self.meeting.mainline()?;
-        let (Counts { nodes, queries, answers, bytes }, seen) =
-            (mainline.counts(), |is_ipv6| mainline.seen(is_ipv6));
-        Some(Box::new(MainlineStatus {
-            is_silent: mainline.is_silent(Instant::now()),
-            nodes,
-            external: [seen(false).map(|seen| seen.addr), seen(true).map(|seen| seen.addr)],
-            has_random_ports: seen(false).is_some_and(|seen| !seen.is_stable),
-            queries,
-            answers,
-            bytes,
-        }))
+    for relation in cx.contacts.relations() {
+        let is_awaited = matches!(relation.with, With::Peer(peer) if connections.awaits(&peer));
+        list.add(relation, false, if is_awaited { Want::Awaited } else { Want::No });
     }
-
-    /// What the user should know of the DHT.
-    pub(super) fn meeting_advice(&self) -> Option<String> {
-        let is_alone =
-            !self.exposure.is_relay() && !self.has_only_contacts() && self.connections.table.is_empty();
-        let advice = match self.trouble(Instant::now()) {
-            Some(trouble) => return Some(self.advice_on(trouble)),
-            None if self.meeting.is_on() => {
-                "nobody else seems to be online; this node waits for other members in the mainline DHT; one that cannot get through is told why, \
-                and may need a relay"
+    for (room, relation) in room_relations {
+        let members = membership.members(room).filter(|members| members.has_neighbour());
+        let want = match (relation.with, members) {
+            (With::Peer(peer), _) if connections.awaits(&peer) => Want::Awaited,
+            (With::Peer(peer), _) if members.is_none_or(|members| members.member(&peer).is_none()) => {
+                Want::Missing
             }
-            None if self.meeting.is_needed() => {
-                "from another network, this room needs BitTorrent's DHT, which is off here: --mainline or \
-                /mainline on turns it on, as 'warren mainline on' does in a shell"
-            }
-            None => return None,
+            (With::Host, None) => Want::Awaited,
+            (With::Members, None) => Want::Missing,
+            _ => Want::No,
         };
-        is_alone.then(|| advice.into())
+        list.add(*relation, false, want);
     }
 
-    fn advice_on(&self, (obstacle, peer): Trouble) -> String {
-        let name = peer.map(|peer| {
-            self.rooms.membership().name_of(&peer).map_or(peer.to_base58(), |name| name.to_string())
-        });
-        obstacle.advice(name.as_deref().unwrap_or("the other node"))
+    let local = membership.local();
+    let is_empty = |room| membership.members(room).is_some_and(|members| !members.has_neighbour());
+    let inviters = meeting.hosts().iter().filter(|(room, _)| is_empty(room)).map(|(_, peer)| *peer);
+    let relays = cx.swarm.behaviour().relay_client.reservations().named_peers();
+    let known_by_id = inviters.chain(connections.bootstraps.peers()).chain(relays);
+    let is_guest = room_relations.iter().any(|(_, relation)| relation.with == With::Host);
+    for peer in known_by_id.filter(|peer| *peer != local).take(limits::RELATIONS) {
+        // The peers in a private invitation are bootstrap peers too, but the room's own relations find them.
+        let is_member = room_relations.iter().any(|(_, relation)| relation.with == With::Peer(peer));
+        let want = if is_member || is_guest { Want::Missing } else { Want::Awaited };
+        list.add(Relation { secret: open_secret(&peer), with: With::Peer(peer) }, true, want);
     }
 
-    fn trouble(&self, now: Instant) -> Option<Trouble> {
-        let is_alone = !self.rooms.membership().iter().any(|(_, members)| members.has_neighbour());
-        self.meeting.trouble(self.has_udp(), is_alone, now)
+    // Others may look for this node by its ID. Any public room counts, because an invitation to it outlasts a
+    // restart, and nothing records that one was made.
+    let is_public = |room: &Room| !membership.is_private(room) && room.as_str() != DEFAULT_ROOM;
+    let has_invited = meeting.hosts().iter().any(|(_, peer)| *peer == local);
+    if cx.exposure.is_relay() || has_invited || membership.order().iter().any(is_public) {
+        list.add(Relation { secret: open_secret(&local), with: With::Guests }, true, Want::No);
+    }
+    list.wishes
+}
+
+/// Returns where peers can reach this node, or `None` until the DHT has reported an external address.
+fn own_place(meeting: &Meeting, cx: &Context<'_>) -> Option<Place> {
+    let (seen, ipv6) = meeting.seen();
+    let ipv6 = ipv6.map(quic_multiaddr);
+    // Only STUN can detect that seemingly random ports come from one block.
+    let nat = match (seen, cx.traversal.nat()) {
+        (Some(Nat::Random { ip }), Some(block @ Nat::Block { .. })) if block.ip() == ip => Some(block),
+        (None, _) if ipv6.is_none() => return None,
+        _ => seen,
+    };
+    let connectivity = cx.connectivity();
+    let is_dialable = connectivity.is_dialable();
+    let mut addrs = connectivity.announced();
+    if let Some(nat) = nat {
+        addrs = addresses_to_publish(addrs, nat.ip(), is_dialable);
+    }
+    Some(Place { nat, ipv6, addrs, is_dialable })
+}
+
+/// Adapts the announced addresses to `external`, the IP address that the DHT sees.
+fn addresses_to_publish(mut addrs: Vec<Multiaddr>, external: Ipv4Addr, is_dialable: bool) -> Vec<Multiaddr> {
+    if !is_dialable {
+        // A packet that arrives at the NAT before the hole punch may spoil the punch.
+        addrs.retain(|addr| !scope::is_quic(addr) || scope::ip_of(addr) != Some(IpAddr::V4(external)));
+        return addrs;
+    }
+    // The router keeps forwarding the same ports when its address changes.
+    let at_external = |addr: &Multiaddr| addr.replace(0, |_| Some(Protocol::Ip4(external)));
+    let is_ipv4 = |addr: &&Multiaddr| scope::ip_of(addr).is_some_and(|ip| ip.is_ipv4());
+    let first = |is_quic| addrs.iter().filter(is_ipv4).find(|addr| scope::is_quic(addr) == is_quic);
+    let mut all: Vec<Multiaddr> =
+        [true, false].into_iter().filter_map(first).filter_map(at_external).collect();
+    addrs.retain(|addr| !all.contains(addr));
+    all.append(&mut addrs);
+    all
+}
+
+/// Dials a peer at the addresses that need no hole punch, and starts a punch. `own` is this node's NAT.
+fn reach(request: Reach, own: Option<Nat>, cx: &mut Context<'_>, now: Instant) {
+    let Reach { peer, place, stage, token, is_trusted } = request;
+    let Place { nat: other, ipv6, addrs, .. } = place;
+    let ipv4 = match other {
+        Some(nat) if Nat::can_punch(own, other) == Some(true) => Some(quic_multiaddr((nat.ip(), 1).into())),
+        _ => None,
+    };
+    // `on_card` clears the targets to which this node must not send.
+    let mut targets = vec![ipv4, ipv6];
+    cx.connections.on_card(peer, addrs, &mut targets, is_trusted, cx.swarm, now);
+    let ipv6 = targets[1].as_ref().and_then(|addr| Endpoint::from_quic(addr)?.resolve().ok());
+    let other = if targets[0].is_some() { other } else { None };
+    logs::debug!("the mainline DHT has a card of {peer}");
+    cx.traversal.approach(Approach { peer, own, other, ipv6, token, may_guess: is_trusted, stage }, now);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        base::faults::FaultList,
+        tests::{addr, peers, room},
+    };
+
+    const EXTERNAL: Ipv4Addr = Ipv4Addr::new(11, 0, 0, 2);
+
+    fn relation(with: With) -> Relation {
+        Relation { secret: [1; 32], with }
     }
 
-    /// Whether STUN or a connection shows that UDP gets to the Internet and back.
-    fn has_udp(&self) -> bool {
-        let is_far =
-            |addr: &Multiaddr| scope::is_quic(addr) && scope::next_hop(addr).is_some_and(scope::is_public);
-        self.traversal.nat().is_some()
-            || self.connections.table.addresses(|_| true).any(|(_, addr)| is_far(addr))
-    }
-
-    /// The external IPv4 address, as the DHT sees it.
-    pub(super) fn seen_by_mainline(&self) -> Option<IpAddr> {
-        self.meeting.nat().map(|nat| nat.ip().into())
-    }
-
-    fn wishes(&mut self) -> Vec<Wish> {
-        let Self { meeting, rooms, connections, .. } = self;
-        meeting.follow(rooms);
-        let of_rooms = meeting.of_rooms();
-        let has_board =
-            |room: &Room| of_rooms.iter().any(|(of, relation)| of == room && relation.with == With::Members);
-        let mut wishes = Vec::new();
-        let mut add = |relation: Relation, is_open, want| {
-            let is_here = matches!(relation.with, With::Peer(peer) if connections.table.has(&peer));
-            let want = if is_here || relation.with == With::Guests { Want::No } else { want };
-            if wishes.iter().all(|wish: &Wish| wish.relation != relation) {
-                let has_board = relation.with.peer().is_some()
-                    && of_rooms.iter().any(|(room, of)| *of == relation && has_board(room));
-                let is_contact = self.paired.relations().any(|of| of == relation);
-                wishes.push(Wish { relation, is_open, has_board, is_contact, want });
-            }
+    #[test]
+    fn a_relation_is_listed_once_and_a_connected_peer_is_not_looked_for() {
+        let [here, away] = peers();
+        let mut list = WishList {
+            wishes: Vec::new(),
+            room_relations: &[
+                (room("den"), relation(With::Peer(away))),
+                (room("den"), relation(With::Members)),
+            ],
+            contacts: &Paired::open(None, &FaultList::default()),
+            is_connected: &|peer| *peer == here,
         };
-        if let Some(pairing) = self.pairing.get() {
-            pairing.relations().for_each(|relation| add(relation, false, Want::Awaited));
-        }
-        for relation in self.paired.relations() {
-            let is_awaited = matches!(relation.with, With::Peer(peer) if connections.awaits(&peer));
-            add(relation, false, if is_awaited { Want::Awaited } else { Want::No });
-        }
-        for (room, relation) in of_rooms {
-            let members = rooms.membership().members(room).filter(|members| members.has_neighbour());
-            let want = match (relation.with, members) {
-                (With::Peer(peer), _) if connections.awaits(&peer) => Want::Awaited,
-                (With::Peer(peer), _) if members.is_none_or(|members| members.member(&peer).is_none()) => {
-                    Want::Missing
-                }
-                (With::Host, None) => Want::Awaited,
-                (With::Members, None) => Want::Missing,
-                _ => Want::No,
-            };
-            add(*relation, false, want);
-        }
-        let relays = self.swarm.behaviour().relay_client.reservations().named_peers();
-        let local = rooms.membership().local();
-        let is_empty =
-            |room| rooms.membership().members(room).is_some_and(|members| !members.has_neighbour());
-        let hosts = meeting.hosts().iter().filter(|(room, _)| is_empty(room)).map(|(_, peer)| *peer);
-        let is_guest = |(_, relation): &(Room, Relation)| relation.with == With::Host;
-        for peer in hosts
-            .chain(connections.bootstraps.peers())
-            .chain(relays)
-            .filter(|peer| *peer != local)
-            .take(limits::RELATIONS)
-        {
-            // The addresses of a private invitation are bootstrap peers, too, but its relations find them.
-            let is_member = of_rooms.iter().any(|(_, relation)| relation.with == With::Peer(peer));
-            let want = if is_member || of_rooms.iter().any(is_guest) { Want::Missing } else { Want::Awaited };
-            add(Relation { secret: open_secret(&peer), with: With::Peer(peer) }, true, want);
-        }
-        // An invitation to a public room outlasts a restart, but nothing records that one was made.
-        let is_public = |room: &Room| !rooms.membership().is_private(room) && room.as_str() != DEFAULT_ROOM;
-        let has_invited = meeting.hosts().iter().any(|(_, peer)| *peer == local);
-        if self.exposure.is_relay() || has_invited || rooms.membership().order().iter().any(is_public) {
-            add(Relation { secret: open_secret(&local), with: With::Guests }, true, Want::No);
-        }
-        wishes
+        list.add(relation(With::Peer(here)), false, Want::Awaited);
+        list.add(relation(With::Peer(away)), false, Want::Awaited);
+        list.add(relation(With::Peer(away)), false, Want::No);
+        let wishes = list.wishes.iter().map(|wish| (wish.want, wish.has_board));
+        assert!(wishes.eq([(Want::No, false), (Want::Awaited, true)]));
     }
 
-    /// Where this node is, once the DHT has told it.
-    fn place(&mut self) -> Option<Place> {
-        let (seen, ipv6) = self.meeting.seen();
-        let ipv6 = ipv6.map(quic_multiaddr);
-        // Only STUN finds out that the random ports are those of a block.
-        let nat = match (seen, self.traversal.nat()) {
-            (Some(Nat::Random { ip }), Some(block @ Nat::Block { .. })) if block.ip() == ip => Some(block),
-            (None, _) if ipv6.is_none() => return None,
-            _ => seen,
-        };
-        let is_dialable = self.connectivity().is_dialable();
-        let mut addrs = self.connectivity().announced();
-        match nat.map(Nat::ip) {
-            // The ports that the router forwards stay when its address changes.
-            Some(ip) if is_dialable => {
-                let moved = |addr: &Multiaddr| addr.replace(0, |_| Some(Protocol::Ip4(ip)));
-                let is_ipv4 = |addr: &&Multiaddr| scope::ip_of(addr).is_some_and(|ip| ip.is_ipv4());
-                let first =
-                    |is_quic| addrs.iter().filter(is_ipv4).find(|addr| scope::is_quic(addr) == is_quic);
-                let mut all: Vec<Multiaddr> =
-                    [true, false].into_iter().filter_map(first).filter_map(moved).collect();
-                addrs.retain(|addr| !all.contains(addr));
-                all.append(&mut addrs);
-                addrs = all;
-            }
-            // A packet that arrives there before the punch may spoil it.
-            Some(ip) => {
-                addrs.retain(|addr| !scope::is_quic(addr) || scope::ip_of(addr) != Some(IpAddr::V4(ip)))
-            }
-            None => {}
-        }
-        Some(Place { nat, ipv6, addrs, is_dialable })
+    #[test]
+    fn a_dialable_node_publishes_its_ports_at_the_external_address_first() {
+        let old = ["/ip4/11.0.0.1/tcp/1", "/ip4/11.0.0.1/udp/2/quic-v1"].map(addr);
+        let new = ["/ip4/11.0.0.2/udp/2/quic-v1", "/ip4/11.0.0.2/tcp/1"].map(addr);
+        assert_eq!(addresses_to_publish(old.to_vec(), EXTERNAL, true), [new, old].concat());
     }
 
-    /// Dials a peer where that needs no punch, and begins the punch.
-    fn reach(&mut self, Reach { peer, place, stage, token, is_trusted }: Reach, now: Instant) {
-        let Place { nat: other, ipv6, addrs, .. } = place;
-        let own = self.meeting.nat();
-        let is_possible = Nat::can_punch(own, other) == Some(true);
-        let ipv4 = other.filter(|_| is_possible).map(|nat| quic_multiaddr((nat.ip(), 1).into()));
-        let mut punched = vec![ipv4, ipv6];
-        self.connections.on_card(peer, addrs, &mut punched, is_trusted, &mut self.swarm, now);
-        let ipv6 = punched[1].as_ref().and_then(|addr| Endpoint::from_quic(addr)?.resolve().ok());
-        let other = other.filter(|_| punched[0].is_some());
-        logs::debug!("the mainline DHT has a card of {peer}");
-        self.traversal
-            .approach(Approach { peer, own, other, ipv6, token, may_guess: is_trusted, stage }, now);
+    #[test]
+    fn a_node_behind_a_nat_withholds_the_address_that_it_punches_from() {
+        let addrs = ["/ip4/11.0.0.2/udp/2/quic-v1", "/ip4/192.168.1.2/udp/2/quic-v1"].map(addr);
+        assert_eq!(addresses_to_publish(addrs.to_vec(), EXTERNAL, false), addrs[1..]);
     }
 }

@@ -1,31 +1,44 @@
-//! Replaces the glue of the meeting in a build without the mainline DHT.
+//! Replaces `node/meeting.rs` in a build without the mainline DHT.
 
 use std::{net::IpAddr, time::Instant};
 
-use libp2p::identity::Keypair;
+use libp2p::{Swarm, identity::Keypair};
 
-use super::Node;
+use super::{behaviour::Behaviour, connectivity::Connectivity, exposure::Exposure};
 use crate::{
-    engine::{api::MainlineStatus, meeting::Meeting, settings::Config},
-    net::transport::Side,
+    engine::{
+        api::MainlineStatus, directory::Paired, meeting::Meeting, pairing::Pairing, peering::Connections,
+        rooms::Rooms, settings::Config,
+    },
+    net::{nat::Traversal, transport::Side},
 };
+
+pub(super) struct Context<'a> {
+    pub(super) rooms: &'a Rooms,
+    pub(super) contacts: &'a Paired,
+    pub(super) pairing: Option<&'a Pairing>,
+    pub(super) exposure: &'a Exposure,
+    pub(super) swarm: &'a mut Swarm<Behaviour>,
+    pub(super) connections: &'a mut Connections,
+    pub(super) traversal: &'a mut Traversal,
+}
 
 pub(super) fn new(_: &Config, _: &Keypair, _: Option<&Side>) -> Meeting {
     Meeting
 }
 
-impl Node {
-    pub(super) fn poll_meeting(&mut self, _: Instant) {}
+pub(super) fn poll(_: &mut Meeting, _: &mut Context<'_>, _: Instant) -> Option<String> {
+    None
+}
 
-    pub(super) fn seen_by_mainline(&self) -> Option<IpAddr> {
-        None
-    }
+pub(super) fn status(_: &Meeting) -> Option<Box<MainlineStatus>> {
+    None
+}
 
-    pub(super) fn mainline_status(&self) -> Option<Box<MainlineStatus>> {
-        None
-    }
+pub(super) fn external_ip(_: &Meeting) -> Option<IpAddr> {
+    None
+}
 
-    pub(super) fn meeting_advice(&self) -> Option<String> {
-        None
-    }
+pub(super) fn advice(_: &Meeting, _: &Rooms, _: &Connectivity<'_>, _: bool) -> Option<String> {
+    None
 }
