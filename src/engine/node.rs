@@ -19,6 +19,7 @@ mod exposure;
 mod fleet;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
+mod leaf_links;
 pub(crate) mod limits;
 mod link_reports;
 mod listening;
@@ -37,6 +38,7 @@ pub(crate) mod remembered;
 mod remote;
 mod review;
 mod roster;
+mod seclusion;
 pub(crate) mod settings;
 mod shutdown;
 #[cfg_attr(not(feature = "metrics"), path = "node/inert/snapshot.rs")]
@@ -57,8 +59,8 @@ use smol::{Executor, future};
 
 use self::{
     behaviour::Behaviour, bodies::LargeValues, browsers::Browsers, choice::Choices,
-    connectivity::Connectivity, dht::Dht, exposure::Exposure, link_reports::LinkReports,
-    listening::Listening, reload::Reloads, remembered::Remembered, timer::Timer, waiting::Task,
+    connectivity::Connectivity, dht::Dht, exposure::Exposure, leaf_links::LeafLinks, listening::Listening,
+    reload::Reloads, remembered::Remembered, timer::Timer, waiting::Task,
 };
 use crate::{
     base::{
@@ -74,7 +76,6 @@ use crate::{
         api::{Command, Event, EventBus, Handle, Inbox, Refusal, Stats, WhoAmI},
         direct::Mail,
         directory::{Directory, Paired, Seen},
-        leaves::Leaves,
         meeting::Meeting,
         pairing::Pairing,
         paths::{self, Paths},
@@ -106,9 +107,7 @@ pub struct Node {
     /// Large parts are boxed: a development build has many copies of a node on its stack.
     rooms: Box<Rooms>,
     large: LargeValues,
-    leaves: Optional<Leaves, { features::LEAVES.is_built as usize }>,
-    link_reports: LinkReports,
-    seclusion: fleet::Seclusion,
+    leaves: LeafLinks,
     pulse: Optional<Pulse, { features::PULSE.is_built as usize }>,
     traffic: transport::traffic::Traffic,
     seen: Seen,
@@ -233,9 +232,7 @@ impl Node {
             paths,
             rooms: Box::new(rooms),
             large,
-            leaves: Optional::new(|| Leaves::new(kept, &key, &handle, &streams, now)),
-            link_reports: LinkReports::default(),
-            seclusion: fleet::Seclusion::default(),
+            leaves: LeafLinks::new(kept, &key, &handle, &streams, now),
             pulse: Optional::new(|| Pulse::new(config.offline_after, &streams, now)),
             traffic,
             seen,
@@ -366,8 +363,7 @@ impl Node {
                     self.pulse.with(|pulse| pulse.on_event(event, &mut self.rooms, Instant::now()))
                 }
                 Some(Task::Leaves(event)) => {
-                    self.link_reports.on_event(&event);
-                    self.on_leaves(event);
+                    self.leaves.on_event(event, &mut self.rooms, &mut self.swarm, &mut self.connections.book);
                 }
                 Some(Task::Pairing(event)) => self.on_pairing(event),
                 Some(Task::Meeting(event)) => self.meeting.on_event(event, Instant::now()),
@@ -415,7 +411,7 @@ impl Node {
         self.poll_connections(now);
         self.poll_paths(now);
         Account::Discovery.switch();
-        if !self.seclusion.is_only_leaf() {
+        if !self.leaves.is_only_leaf() {
             self.dht.poll(&self.rooms, &mut self.swarm, &mut self.connections, now);
         }
         self.poll_meeting(now);
@@ -440,9 +436,7 @@ impl Node {
         self.large.poll(&mut self.rooms, &self.swarm.behaviour().mesh);
         Account::Node.switch();
         self.poll_leaves(now);
-        if let Some(leaves) = self.leaves.get() {
-            self.link_reports.poll(leaves, &self.rooms, now);
-        }
+        self.leaves.report_links(&self.rooms, now);
 
         self.poll_faults(now);
     }

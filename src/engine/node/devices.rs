@@ -163,7 +163,7 @@ impl Node {
     /// Finds the leaves of all rooms that wait for approval or are overdue.
     pub(super) fn leaf_alerts(&self) -> LeafAlerts {
         let mut alerts = LeafAlerts::default();
-        if !self.leaves.get().is_some_and(|leaves| leaves.hub.is_used()) {
+        if !self.leaves.is_hub() {
             return alerts;
         }
         let now = self.unix_seconds();

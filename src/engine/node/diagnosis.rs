@@ -56,7 +56,7 @@ impl Node {
             .and_then(Paths::advice);
         // A host that is down may be the reason why leaves are overdue.
         let of_leaves = if is_down { None } else { advice_on_leaves(leaves) };
-        let advice = match of_proxy.or(of_leaves).or_else(|| self.fleet_advice(is_down)).or_else(|| {
+        let advice = match of_proxy.or(of_leaves).or_else(|| self.leaves.advice(is_down)).or_else(|| {
             meeting::advice(&self.meeting, &self.rooms, &self.connectivity(), self.has_only_contacts())
         }) {
             Some(advice) => advice,
@@ -87,7 +87,7 @@ impl Node {
             return Some(remedy(host));
         }
         // A leaf dials its hub, and nobody has to reach it.
-        if self.seclusion.is_only_leaf() {
+        if self.leaves.is_only_leaf() {
             return None;
         }
         self.task_in_rooms()

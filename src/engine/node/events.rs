@@ -149,7 +149,7 @@ impl Node {
 
     fn on_established(&mut self, peer: PeerId, id: ConnectionId, endpoint: &ConnectedPoint, now: Instant) {
         self.relay_if_listed(peer);
-        self.welcome_if_leaf(peer);
+        self.leaves.admit_if_leaf(peer, &mut self.swarm, &mut self.connections.book);
         self.dht.on_connected(&peer, now);
         let (mut addr, is_inbound) = match endpoint {
             ConnectedPoint::Dialer { address, .. } => (address.clone(), false),
@@ -295,9 +295,9 @@ impl Node {
         self.connections.on_introduced(peer, id, info, now);
         self.paths.with(|paths| paths.on_introduced(peer, &info.listen_addrs, &self.connections));
         self.paired.note_addresses(peer, &self.connections.book, now);
-        self.learn_hub_addresses(peer, &info.listen_addrs);
-        self.welcome_if_leaf(peer);
-        let is_only_for_link = self.is_only_for_link(&peer);
+        self.leaves.learn_hub_addresses(peer, &info.listen_addrs, self.connections.book.networks());
+        self.leaves.admit_if_leaf(peer, &mut self.swarm, &mut self.connections.book);
+        let is_only_for_link = self.leaves.is_only_for_link(&peer, &self.rooms);
         let behaviour = self.swarm.behaviour_mut();
         behaviour.streams.on_identified(&peer, id);
         if info.protocols.contains(&rooms::private::PROTOCOL) && !is_only_for_link {
@@ -492,7 +492,7 @@ impl Node {
             }
         }
         let reservations =
-            if self.connectivity().is_dialable() || self.seclusion.is_only_leaf() { 0 } else { RESERVATIONS };
+            if self.connectivity().is_dialable() || self.leaves.is_only_leaf() { 0 } else { RESERVATIONS };
         self.swarm.behaviour_mut().relay_client.want(reservations);
     }
 

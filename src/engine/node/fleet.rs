@@ -17,49 +17,31 @@ use crate::{
     },
     engine::{
         api::{
-            Answer, Command, Holder, Refusal, Request, TunnelCommand,
-            advice::NOTHING_TO_DO,
-            reply,
+            Answer, Command, Holder, Refusal, Request, TunnelCommand, reply,
             roster::{
                 Fleet, Issue, LeafAccess, LeafState, OtherRoom, Roster, RosterAnswer, RosterChange,
                 RosterCommand, if_private,
             },
         },
         directory::{Directory, leaves::FoundLeaf},
-        leaves::{self, Approval, Leaves, Renaming, hub_of},
+        leaves::{Approval, Leaves, Renaming, hub_of},
         rooms::{Rooms, private::invitation_id},
         settings::{Config, Grantee},
     },
-    net::{connections::address_book::Source, relay::limits::RELAY_CIRCUITS_PER_PEER, scope::peer_of},
+    net::{relay::limits::RELAY_CIRCUITS_PER_PEER, scope::peer_of},
 };
 
 const NOT_BUILT: Refusal = Refusal::NotBuilt(features::LEAVES.noun);
 
-/// Whom a leaf connects to.
-#[derive(Default)]
-pub(super) struct Seclusion {
-    /// The addresses of the hub, while this node is in its room.
-    hub: Vec<Multiaddr>,
-    /// The node is in no other room, and has no other contact. It looks for no peers.
-    is_only_leaf: bool,
-    /// It also has a direct connection to the hub, and so needs no other.
-    is_direct: bool,
-}
-
-impl Seclusion {
-    #[inline]
-    pub(super) fn is_only_leaf(&self) -> bool {
-        features::LEAVES.is_built && self.is_only_leaf
-    }
-}
-
 impl Node {
-    pub(super) fn poll_leaves(&mut self, now: Instant) -> Option<()> {
+    pub(super) fn poll_leaves(&mut self, now: Instant) {
         // In another room, a leaf chooses its name anew.
-        while let Some(leaf) = self.leaves.get_mut()?.hub.take_moved(&mut self.rooms) {
+        while let Some(leaves) = self.leaves.get_mut()
+            && let Some(leaf) = leaves.hub.take_moved(&mut self.rooms)
+        {
             self.revoke_permissions(leaf, &mut LeafAccess::default());
         }
-        let leaves = self.leaves.get_mut()?;
+        let Some(leaves) = self.leaves.get_mut() else { return };
         let table = &self.connections.table;
         leaves.poll(&mut self.rooms, &|peer| table.has(peer), now);
         if let Some((peer, addrs)) = self.connections.same_key.take_found() {
@@ -70,80 +52,43 @@ impl Node {
             self.rooms.set_nick(name);
         }
         leaves.review(&self.rooms, now);
-        let (hub, Invitation { room, .. }) = leaves.leaf.hub()?;
-        let joined = self.rooms.membership().order();
-        let hub = *hub;
+        let has_other_duties = self.paired.list().contacts.len() > 1 || self.reloads.now.is_relay;
+        if let Some(hub) = self.leaves.update_seclusion(&self.rooms, table, has_other_duties) {
+            self.on_seclusion_changed(hub, now);
+        }
+    }
+
+    /// Adapts the bootstrap peers and the connections of a leaf to its new seclusion.
+    fn on_seclusion_changed(&mut self, hub: PeerId, now: Instant) {
+        let is_only_leaf = self.leaves.is_only_leaf();
         let config = &self.reloads.now;
-        let is_only_leaf =
-            joined == [room.clone()] && self.paired.list().contacts.len() <= 1 && !config.is_relay;
-        let is_direct = is_only_leaf && leaves.links.has(&hub) && !table.is_relayed(&hub);
-        let addresses = || joined.contains(room).then(|| leaves.leaf.addresses()).into_iter().flatten();
-        let old = &self.seclusion;
-        if old.is_only_leaf != is_only_leaf || old.is_direct != is_direct || !addresses().eq(&old.hub) {
-            self.seclusion = Seclusion { hub: addresses().cloned().collect(), is_only_leaf, is_direct };
-            self.connections.is_static = config.no_discovery || is_only_leaf;
-            let bootstrap = config.bootstrap.clone();
-            let named: Vec<PeerId> = self
-                .swarm
-                .connected_peers()
-                .filter(|peer| **peer != hub && self.connections.table.dialled(peer).is_some())
-                .copied()
-                .collect();
-            self.set_bootstrap(&bootstrap, now);
-            for peer in named.into_iter().filter(|peer| is_direct && !self.connections.is_leased(peer)) {
-                // It may have disconnected in the meantime.
+        self.connections.is_static = config.no_discovery || is_only_leaf;
+        let bootstrap = config.bootstrap.clone();
+        let dialled: Vec<PeerId> = self
+            .swarm
+            .connected_peers()
+            .filter(|peer| **peer != hub && self.connections.table.dialled(peer).is_some())
+            .copied()
+            .collect();
+        self.set_bootstrap(&bootstrap, now);
+        for peer in dialled {
+            if self.leaves.seclusion().is_direct() && !self.connections.is_leased(&peer) {
+                // The peer may have disconnected in the meantime.
                 let _ = self.swarm.disconnect_peer_id(peer);
             }
-            self.ask_peers_for_stun();
-            if !is_only_leaf {
-                self.swarm
-                    .connected_peers()
-                    .for_each(|peer| self.rooms.membership_mut().on_private_peer(*peer));
+        }
+        self.ask_peers_for_stun();
+        if !is_only_leaf {
+            for peer in self.swarm.connected_peers() {
+                self.rooms.membership_mut().on_private_peer(*peer);
             }
         }
-        Some(())
     }
 
     /// Keeps this node connected to the operator's peers, and to its hub.
     pub(super) fn set_bootstrap(&mut self, named: &[Multiaddr], now: Instant) {
-        let Seclusion { hub, is_direct, .. } = &self.seclusion;
-        let is_wanted = |addr: &Multiaddr| {
-            !hub.contains(addr) && (!is_direct || peer_of(addr) == hub.first().and_then(peer_of))
-        };
-        self.connections.set_bootstrap(
-            others(named, *self.swarm.local_peer_id()).filter(is_wanted).chain(hub.iter().cloned()),
-            now,
-        );
-    }
-
-    pub(super) fn on_leaves(&mut self, event: leaves::Event) -> Option<()> {
-        for leaf in self.leaves.get_mut()?.on_event(event, &mut self.rooms, Instant::now()) {
-            self.welcome_if_leaf(leaf);
-        }
-        Some(())
-    }
-
-    /// Stores the addresses that a peer announces, if the peer is this leaf's hub.
-    pub(super) fn learn_hub_addresses(&mut self, peer: PeerId, addrs: &[Multiaddr]) {
-        if let Some(leaves) = self.leaves.get_mut() {
-            let networks = self.connections.book.networks();
-            leaves.leaf.on_announced(peer, addrs.iter().filter(|addr| networks.may_dial_peer(addr)).cloned());
-        }
-    }
-
-    /// Gives a connected leaf a place of its own among the connections. No leaf is ever dialled.
-    pub(super) fn welcome_if_leaf(&mut self, peer: PeerId) {
-        if self.leaves.get().is_some_and(|leaves| leaves.hub.has(&peer)) && self.swarm.is_connected(&peer) {
-            self.swarm.behaviour_mut().admission.add_leaf(peer);
-            self.connections.book.forget_source(peer, None, Source::Identify);
-        }
-    }
-
-    /// Whether a peer is a leaf of this node, or this node is nothing but a leaf. They have no use for discovery then.
-    pub(super) fn is_only_for_link(&self, peer: &PeerId) -> bool {
-        self.seclusion.is_only_leaf()
-            || self.leaves.get().is_some_and(|leaves| leaves.hub.has(peer))
-                && !self.rooms.membership().lists(peer)
+        let named = others(named, *self.swarm.local_peer_id());
+        self.connections.set_bootstrap(self.leaves.seclusion().bootstrap_addrs(named), now);
     }
 
     pub(super) fn review_leaves(&mut self) {
@@ -161,25 +106,6 @@ impl Node {
         let why = "this hub has nearly all circuits that a relay gives one peer, so the relay refuses further leaves; open a port for the hub, and invite anew";
         faults!(self.api.faults, Kind::Unavailable)
             .set(&"leaves", (relayed as u64 + 1 >= RELAY_CIRCUITS_PER_PEER).then(|| why.into()));
-    }
-
-    /// The advice for a leaf or a hub, neither of which needs other members. `is_down`: a named host does not work.
-    pub(super) fn fleet_advice(&self, is_down: bool) -> Option<String> {
-        let Leaves { leaf, links, .. } = self.leaves.get()?;
-        match (leaf.hub().filter(|_| self.seclusion.is_only_leaf()), links.count()) {
-            (Some((hub, _)), 0) => leaf.obstacle().or_else(|| {
-                Some(format!(
-                    "this leaf queues its lines until it reaches its hub {hub}: check the uplink and the hub"
-                ))
-            }),
-            (Some(_), _) => {
-                Some(format!("{NOTHING_TO_DO}: this node is a leaf, and its hub takes its lines"))
-            }
-            (None, count @ 1..) if !is_down && leaf.hub().is_none() => {
-                Some(format!("{NOTHING_TO_DO}: connected leaves: {count}"))
-            }
-            (None, _) => None,
-        }
     }
 
     /// Takes the invitation of a leaf from the configuration, unless the leaf has moved on from it.
@@ -252,7 +178,9 @@ impl Node {
         }
         self.name_hub(hub, former.map(|(hub, _)| hub))?;
         self.choices.add_paired_room(room, self.rooms.membership().order());
-        self.leaves.with(|leaves| leaves.leaf.set_hub(hub, invitation, &mut leaves.links, Instant::now()));
+        if let Some(leaves) = self.leaves.get_mut() {
+            leaves.leaf.set_hub(hub, invitation, &mut leaves.links, Instant::now());
+        }
         self.poll_leaves(Instant::now());
         Ok(())
     }
@@ -270,6 +198,7 @@ impl Node {
 
     /// Handles a request if it is about leaves, and otherwise returns it.
     pub(super) fn on_fleet_request(&mut self, request: Request) -> Option<Request> {
+        let is_only_leaf = self.leaves.is_only_leaf();
         let Some(leaves) = self.leaves.get_mut() else { return Some(request) };
         let result = match &request.command {
             Command::Confirm { room, .. }
@@ -279,7 +208,7 @@ impl Node {
                 return None;
             }
             Command::Roster(room, _)
-                if room.as_ref().map_or(self.seclusion.is_only_leaf, |room| leaves.leaf.is_in(room)) =>
+                if room.as_ref().map_or(is_only_leaf, |room| leaves.leaf.is_in(room)) =>
             {
                 Err(Refusal::NotAdmitted(
                     "this node is a leaf, and knows no members; run the command at its hub".into(),

@@ -27,7 +27,7 @@ pub(super) fn collect(node: &Node) -> Result<Answer, Refusal> {
         all.registrations = services.registrations(Instant::now());
         all.refusals = services.refusals(node.swarm.behaviour().refused());
     }
-    let is_hub = node.leaves.get().is_some_and(|leaves| leaves.hub.is_used());
+    let is_hub = node.leaves.is_hub();
     let now = (node.rooms.clocks().time().ms() / 1000) as u32;
     for room in node.rooms.membership().order() {
         // Anybody who reaches the port reads the names, so members appear only where the operator has asked for that.

@@ -38,7 +38,7 @@ impl Node {
         self.connections.store.end(&self.connections.book).await;
         self.rooms.save().await;
         self.large.end().await;
-        self.leaves.run(|leaves| leaves.flush()).await;
+        self.leaves.flush().await;
         self.mail.run(|mail| mail.end(&mut self.seen)).await;
         features::run_if(|| features::PAIRING.is_built, self.paired.end()).await;
         self.choices.flush().await;
