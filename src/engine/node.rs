@@ -65,7 +65,7 @@ use self::{
 use crate::{
     base::{
         accounts::Account,
-        faults::{FaultList, Kind, faults},
+        faults::{FaultList, Kind, StandingFault, faults},
         features::{self, Optional},
         logs,
         metrics::Metrics,
@@ -73,7 +73,9 @@ use crate::{
         task,
     },
     engine::{
-        api::{Command, Event, EventBus, Handle, Inbox, Refusal, Stats, WhoAmI},
+        api::{
+            Command, Diagnosis, Event, EventBus, Handle, Inbox, Refusal, Stats, WhoAmI, devices::LeafAlerts,
+        },
         direct::Mail,
         directory::{Directory, Paired, Seen},
         meeting::Meeting,
@@ -549,6 +551,25 @@ impl Node {
             uptime: self.api.started.elapsed(),
             ..self.api.stats.clone()
         }
+    }
+
+    /// Works out the advice of `warren status`.
+    fn diagnosis(&mut self, gravest_fault: Option<&StandingFault>, leaf_alerts: &LeafAlerts) -> Diagnosis {
+        let mut diagnosis = diagnosis::diagnose(diagnosis::Sources {
+            connectivity: self.connectivity(),
+            rooms: &self.rooms,
+            meeting: &self.meeting,
+            leaves: &self.leaves,
+            leaf_alerts,
+            listen: &self.reloads.now.listen,
+            has_contacts: !self.paired.list().contacts.is_empty(),
+            proxy_advice: self.paths.get().and_then(Paths::advice),
+            gravest_fault,
+        });
+        if let Some(uplinks) = self.traversal.uplinks() {
+            diagnosis.uplinks = uplinks.infos();
+        }
+        diagnosis
     }
 }
 

@@ -1,14 +1,16 @@
-//! Collects the state of the hosts that the operator named, and the advice. Only on request: an idle node does
-//! nothing.
+//! Works out the advice of `warren status`: one sentence on what the user should do first.
+//!
+//! Several subsystems have advice of their own. [`diagnose`] collects it, and [`Findings`] picks the most important.
+//! This happens only on request, so it costs an idle node nothing.
 
 use std::time::Instant;
 
 use libp2p::Multiaddr;
 
-use super::{Node, devices::advice_on_leaves, meeting};
+use super::{connectivity::Connectivity, devices::advice_on_leaves, leaf_links::LeafLinks, meeting};
 use crate::{
     base::{
-        faults::{Kind, StandingFault, faults},
+        faults::{FaultList, Kind, StandingFault, faults},
         features,
     },
     engine::{
@@ -17,8 +19,8 @@ use crate::{
             advice::{NOTHING_TO_DO, WaysIn, remedy},
             devices::LeafAlerts,
         },
-        paths::Paths,
-        rooms::members::Members,
+        meeting::Meeting,
+        rooms::{Rooms, members::Members},
     },
     net::{
         named_hosts::{HostState, NamedHost},
@@ -26,125 +28,194 @@ use crate::{
     },
 };
 
-impl Node {
-    /// `gravest`: the first of the standing faults.
-    pub(super) fn diagnosis(&mut self, gravest: Option<&StandingFault>, leaves: &LeafAlerts) -> Diagnosis {
-        let addrs = self.connectivity().advertised();
-        let is_public = |addr: &&Multiaddr| scope::ip_of(addr).is_some_and(scope::is_public);
-        let own = addrs.iter().find(is_public).or(addrs.first()).cloned();
-        let named = self.connectivity().named_hosts(Instant::now());
-        let needed: Vec<_> =
-            named.iter().filter(|host| self.connectivity().relies_on(host)).cloned().collect();
-        let verdict = self.traversal.autonat.verdict();
-        let members = self.rooms.membership().iter().map(|(_, members)| Members::iter(members).count()).sum();
-        let picture = Picture {
-            named: &needed,
-            room: self.rooms.membership().order().first(),
-            members,
-            peers: self.connections.table.len(),
-            verdict,
-            reservations: self.swarm.behaviour().relay_client.reservations().held().count(),
-            is_relay: self.exposure.is_relay(),
-            forwarding: self.connectivity().missing_forwarding(meeting::external_ip(&self.meeting)),
-            own: own.map(|addr| self.connectivity().with_peer_id(addr)),
-        };
-        let is_down = needed.iter().any(|host| host.state == HostState::Down);
-        let of_proxy = self
-            .paths
-            .get()
-            .filter(|_| named.iter().any(|host| host.state == HostState::Down))
-            .and_then(Paths::advice);
+/// What a diagnosis is made from.
+pub(super) struct Sources<'a> {
+    pub(super) connectivity: Connectivity<'a>,
+    pub(super) rooms: &'a Rooms,
+    pub(super) meeting: &'a Meeting,
+    pub(super) leaves: &'a LeafLinks,
+    pub(super) leaf_alerts: &'a LeafAlerts,
+    /// The configured listen addresses.
+    pub(super) listen: &'a [Multiaddr],
+    pub(super) has_contacts: bool,
+    /// Advice about the proxy, which matters only while a named host is down.
+    pub(super) proxy_advice: Option<String>,
+    /// The gravest of the active faults.
+    pub(super) gravest_fault: Option<&'a StandingFault>,
+}
+
+/// Returns the state of the hosts that the operator named, and the advice. The caller adds the uplinks.
+pub(super) fn diagnose(sources: Sources<'_>) -> Diagnosis {
+    let Sources { ref connectivity, rooms, meeting, leaves, .. } = sources;
+    let membership = rooms.membership();
+    let addrs = connectivity.advertised();
+    let is_public = |addr: &&Multiaddr| scope::ip_of(addr).is_some_and(scope::is_public);
+    let best_addr = addrs.iter().find(is_public).or(addrs.first()).cloned();
+    let named = connectivity.named_hosts(Instant::now());
+    let needed: Vec<_> = named.iter().filter(|host| connectivity.relies_on(host)).cloned().collect();
+    let verdict = connectivity.verdict();
+    let members = membership.iter().map(|(_, members)| Members::iter(members).count()).sum();
+    let picture = Picture {
+        named: &needed,
+        room: membership.order().first(),
+        members,
+        peers: connectivity.table().len(),
+        verdict,
+        reservations: connectivity.relays().count(),
+        is_relay: connectivity.is_relay(),
+        forwarding: connectivity.missing_forwarding(meeting::external_ip(meeting)),
+        own: best_addr.map(|addr| connectivity.with_peer_id(addr)),
+    };
+
+    let is_down = |host: &NamedHost| host.state == HostState::Down;
+    let host_down = needed.iter().find(|host| is_down(host));
+    let has_only_contacts = !connectivity.is_relay() && sources.has_contacts && membership.order().is_empty();
+    let meeting_advice = meeting::advice(meeting, rooms, connectivity, has_only_contacts);
+    let remaining_task = match host_down {
+        Some(host) => Some(remedy(host)),
+        // A leaf dials its hub, and nobody has to reach it.
+        None if leaves.is_only_leaf() => None,
+        None => advice_on_closed_room(rooms)
+            .or_else(|| meeting_advice.clone())
+            .or_else(|| advice_on_reachability(&sources, &needed)),
+    };
+    let findings = Findings {
+        proxy: if named.iter().any(is_down) { sources.proxy_advice } else { None },
+        leaf_alerts: advice_on_leaves(sources.leaf_alerts),
+        leaf_links: leaves.advice(host_down.is_some()),
+        meeting: meeting_advice,
+        general: picture.advice(),
+        remaining_task,
+        is_host_down: host_down.is_some(),
+        has_only_contacts,
+        awaits_inviter: members == 0 && needed.len() < named.len(),
+    };
+    let advice = findings.advice(sources.gravest_fault);
+    Diagnosis { named, uplinks: Default::default(), verdict, members, advice }
+}
+
+/// Keeps a fault active while this node is a relay that no outside peer can dial. Each new reason is logged once.
+pub(super) fn report_hidden_relay(connectivity: &Connectivity<'_>, meeting: &Meeting, faults: &FaultList) {
+    let forwarding = connectivity.missing_forwarding(meeting::external_ip(meeting));
+    let why = forwarding.map(|advice| format!("nobody outside can dial this relay: {advice}"));
+    faults!(faults, Kind::Unavailable).set(&"relay", why);
+}
+
+/// The advice from each source, and the facts that decide between them.
+#[derive(Default)]
+struct Findings {
+    proxy: Option<String>,
+    /// About leaves that wait for approval or are overdue.
+    leaf_alerts: Option<String>,
+    /// For a node that is a hub or a leaf.
+    leaf_links: Option<String>,
+    /// About the mainline DHT.
+    meeting: Option<String>,
+    /// The advice if nothing more specific applies.
+    general: String,
+    /// What is left to do even if the node has found the peers that it needs at present.
+    remaining_task: Option<String>,
+    /// Whether a host that the node relies on is down.
+    is_host_down: bool,
+    /// Whether the node runs for its contacts alone, as after `warren pair`.
+    has_only_contacts: bool,
+    /// Whether the node has the address of a member that invited it, and has met no member.
+    awaits_inviter: bool,
+}
+
+impl Findings {
+    /// Picks the most important advice.
+    ///
+    /// Any "nothing to do" gives way to a fault and to the remaining task, whichever source it came from.
+    fn advice(self, gravest_fault: Option<&StandingFault>) -> String {
         // A host that is down may be the reason why leaves are overdue.
-        let of_leaves = if is_down { None } else { advice_on_leaves(leaves) };
-        let advice = match of_proxy.or(of_leaves).or_else(|| self.leaves.advice(is_down)).or_else(|| {
-            meeting::advice(&self.meeting, &self.rooms, &self.connectivity(), self.has_only_contacts())
-        }) {
+        let leaf_alerts = if self.is_host_down { None } else { self.leaf_alerts };
+        let advice = match self.proxy.or(leaf_alerts).or(self.leaf_links).or(self.meeting) {
             Some(advice) => advice,
-            None if self.has_only_contacts() && !is_down => {
+            None if self.has_only_contacts && !self.is_host_down => {
                 format!("{NOTHING_TO_DO}: this node is in no room, and waits for its contacts")
             }
-            None if members == 0 && !is_down && needed.len() < named.len() => {
+            None if self.awaits_inviter && !self.is_host_down => {
                 "whoever invited you is offline or out of reach, and this node keeps trying; from another \
                  network, both need a relay or the DHT"
                     .into()
             }
-            None => picture.advice(),
+            None => self.general,
         };
-        let gravest = gravest.filter(|fault| fault.kind.is_urgent() || advice.starts_with(NOTHING_TO_DO));
-        let advice = match gravest {
-            Some(fault) => fault.message.clone(),
-            None if advice.starts_with(NOTHING_TO_DO) => self.remaining_task(&needed).unwrap_or(advice),
-            None => advice,
-        };
-        let uplinks = self.traversal.uplinks().map(|uplinks| uplinks.infos()).unwrap_or_default();
-        Diagnosis { named, uplinks, verdict, members, advice }
+        let is_all_well = advice.starts_with(NOTHING_TO_DO);
+        match gravest_fault {
+            Some(fault) if fault.kind.is_urgent() || is_all_well => fault.message.clone(),
+            _ if is_all_well => self.remaining_task.unwrap_or(advice),
+            _ => advice,
+        }
+    }
+}
+
+/// Returns advice about the first private room that this node cannot read yet.
+fn advice_on_closed_room(rooms: &Rooms) -> Option<String> {
+    if !features::PRIVATE.is_built {
+        return None;
+    }
+    let membership = rooms.membership();
+    let is_closed = |room| membership.subscription(room).is_none() && membership.leaf(room).is_none();
+    let room = membership.order().iter().find(|room| is_closed(room))?;
+    Some(format!("room '{room}' opens when this node reaches a member: check that one is online"))
+}
+
+/// Returns advice if peers in other networks cannot reach this node. `needed` are the hosts that it relies on.
+fn advice_on_reachability(sources: &Sources<'_>, needed: &[NamedHost]) -> Option<String> {
+    let Sources { connectivity, listen, .. } = sources;
+    let is_loopback = |addr: &Multiaddr| scope::ip_of(addr).is_some_and(|ip| ip.is_loopback());
+    // An operator who listens on loopback only wants no peers from elsewhere.
+    if !listen.is_empty() && listen.iter().all(is_loopback) {
+        return None;
+    }
+    let open = connectivity.open_addresses();
+    let mainline = meeting::status(sources.meeting);
+    let ways = WaysIn {
+        named: needed,
+        verdict: connectivity.verdict(),
+        has_open_port: !open.iter().all(scope::is_circuit),
+        has_public_relay: open.iter().any(scope::is_circuit),
+        has_reservation: connectivity.relays().next().is_some(),
+        mainline: mainline.as_deref(),
+    };
+    ways.advice()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    fn general(advice: &str) -> Findings {
+        Findings { general: advice.into(), ..Findings::default() }
     }
 
-    /// Looks for what is left to do although the node has found the peers that it needs now. Every "nothing to do" has to
-    /// pass this check, whether it is for a member, a hub, a leaf or a node with contacts.
-    fn remaining_task(&mut self, needed: &[NamedHost]) -> Option<String> {
-        if let Some(host) = needed.iter().find(|host| host.state == HostState::Down) {
-            return Some(remedy(host));
-        }
-        // A leaf dials its hub, and nobody has to reach it.
-        if self.leaves.is_only_leaf() {
-            return None;
-        }
-        self.task_in_rooms()
-            .or_else(|| {
-                meeting::advice(&self.meeting, &self.rooms, &self.connectivity(), self.has_only_contacts())
-            })
-            .or_else(|| self.advice_on_reach(needed))
+    fn fault(kind: Kind) -> StandingFault {
+        StandingFault { kind, subject: String::new(), message: "fault".into(), lasted: Duration::ZERO }
     }
 
-    fn task_in_rooms(&self) -> Option<String> {
-        if !features::PRIVATE.is_built {
-            return None;
-        }
-        let membership = self.rooms.membership();
-        for room in membership.order() {
-            if membership.subscription(room).is_none() && membership.leaf(room).is_none() {
-                return Some(format!(
-                    "room '{room}' opens when this node reaches a member: check that one is online"
-                ));
-            }
-        }
-        None
+    #[test]
+    fn only_an_urgent_fault_comes_before_the_lack_of_peers() {
+        assert_eq!(general("alone").advice(Some(&fault(Kind::NotStored))), "fault");
+        assert_eq!(general("alone").advice(Some(&fault(Kind::Damaged))), "alone");
+        assert_eq!(general(NOTHING_TO_DO).advice(Some(&fault(Kind::Damaged))), "fault");
     }
 
-    fn advice_on_reach(&mut self, needed: &[NamedHost]) -> Option<String> {
-        let is_loopback = |addr: &Multiaddr| scope::ip_of(addr).is_some_and(|ip| ip.is_loopback());
-        let listen = &self.reloads.now.listen;
-        // The operator wants no peers from elsewhere.
-        if !listen.is_empty() && listen.iter().all(is_loopback) {
-            return None;
-        }
-        let open = self.connectivity().open_addresses();
-        let mainline = if features::MAINLINE.is_built { meeting::status(&self.meeting) } else { None };
-        let ways = WaysIn {
-            named: needed,
-            verdict: self.traversal.autonat.verdict(),
-            has_open_port: !open.iter().all(scope::is_circuit),
-            has_public_relay: open.iter().any(scope::is_circuit),
-            has_reservation: self.swarm.behaviour().relay_client.reservations().held().next().is_some(),
-            mainline: mainline.as_deref(),
-        };
-        ways.advice()
+    #[test]
+    fn a_remaining_task_replaces_every_nothing_to_do() {
+        let with_task = || Findings { remaining_task: Some("task".into()), ..general("alone") };
+        assert_eq!(with_task().advice(None), "alone");
+        assert_eq!(Findings { has_only_contacts: true, ..with_task() }.advice(None), "task");
+        assert_eq!(Findings { leaf_links: Some(NOTHING_TO_DO.into()), ..with_task() }.advice(None), "task");
     }
 
-    /// Whether this node is there for its contacts alone, as after `warren pair`.
-    pub(super) fn has_only_contacts(&self) -> bool {
-        !self.exposure.is_relay()
-            && self.paired.relations().next().is_some()
-            && self.rooms.membership().order().is_empty()
-    }
-
-    /// A relay that no peer can dial says so, once for each reason.
-    pub(super) fn warn_of_hidden_relay(&self) {
-        let why = self
-            .connectivity()
-            .missing_forwarding(meeting::external_ip(&self.meeting))
-            .map(|advice| format!("nobody outside can dial this relay: {advice}"));
-        faults!(self.api.faults, Kind::Unavailable).set(&"relay", why);
+    #[test]
+    fn a_host_that_is_down_comes_before_overdue_leaves() {
+        let overdue = || Findings { leaf_alerts: Some("overdue".into()), ..general("host") };
+        assert_eq!(overdue().advice(None), "overdue");
+        assert_eq!(Findings { is_host_down: true, ..overdue() }.advice(None), "host");
     }
 }

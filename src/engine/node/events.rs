@@ -9,7 +9,9 @@ use libp2p::{
     swarm::{ConnectionId, DialError, SwarmEvent},
 };
 
-use super::{Api, Node, behaviour::BehaviourEvent, connectivity::with_nat_view};
+use super::{
+    Api, Node, behaviour::BehaviourEvent, connectivity::with_nat_view, diagnosis::report_hidden_relay,
+};
 use crate::{
     base::{
         features, logs,
@@ -459,14 +461,14 @@ impl Node {
                 }
             }
             nat::Action::Uplink(_) => {}
-            nat::Action::Router => self.warn_of_hidden_relay(),
+            nat::Action::Router => report_hidden_relay(&self.connectivity(), &self.meeting, &self.api.faults),
             nat::Action::Nat(summary) => self.api.event_bus.emit(Event::Nat(summary)),
             nat::Action::Reachability { verdict, addrs } => {
                 if let Some(is_server) = self.exposure.serves_dht(verdict) {
                     self.dht.set_server(is_server, &self.swarm);
                 }
                 self.api.event_bus.emit(Event::Reachability { verdict, addrs });
-                self.warn_of_hidden_relay();
+                report_hidden_relay(&self.connectivity(), &self.meeting, &self.api.faults);
             }
         }
     }

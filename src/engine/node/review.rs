@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use super::{Node, limits};
+use super::{Node, diagnosis::report_hidden_relay, limits};
 use crate::{
     base::{
         error_stream,
@@ -52,7 +52,7 @@ impl Node {
         let blocked = || "the log is blocked; check the program or the disk that takes standard error".into();
         faults!(self.api.faults, Kind::Unavailable)
             .set(&"log", error_stream::are_errors_blocked().then(blocked));
-        self.warn_of_hidden_relay();
+        report_hidden_relay(&self.connectivity(), &self.meeting, &self.api.faults);
         if self.exposure.is_relay() {
             self.services
                 .with(|services| services.review(self.swarm.behaviour().refused(), &self.api.faults));
