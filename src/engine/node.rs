@@ -59,8 +59,8 @@ use smol::{Executor, future};
 
 use self::{
     behaviour::Behaviour, bodies::LargeValues, browsers::Browsers, choice::Choices,
-    connectivity::Connectivity, dht::Dht, exposure::Exposure, leaf_links::LeafLinks, listening::Listening,
-    reload::Reloads, remembered::Remembered, timer::Timer, waiting::Task,
+    connectivity::Connectivity, devices::DeviceView, dht::Dht, exposure::Exposure, leaf_links::LeafLinks,
+    listening::Listening, reload::Reloads, remembered::Remembered, timer::Timer, waiting::Task,
 };
 use crate::{
     base::{
@@ -525,6 +525,10 @@ impl Node {
 
     fn connectivity(&self) -> Connectivity<'_> {
         Connectivity::new(&self.swarm, &self.connections, &self.traversal, &self.exposure)
+    }
+
+    fn devices(&self) -> DeviceView<'_> {
+        DeviceView::new(&self.rooms, &self.connections.table, &self.leaves, &self.api.faults)
     }
 
     fn who_am_i(&self) -> WhoAmI {

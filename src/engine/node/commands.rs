@@ -202,8 +202,8 @@ impl Node {
                 self.in_rooms(|rooms, cx| rooms.visit_room(room.clone(), client, sends_only, cx)).map(|()| {
                     Answer::Visiting {
                         queue: self.rooms.check_queue(&room).map(|()| self.large.storage()),
-                        no_leaf: subject.and_then(|subject| self.why_no_leaf(&room, &subject)),
-                        hub_refusal: self.hub_refusal(&room),
+                        no_leaf: subject.and_then(|subject| self.devices().why_no_leaf(&room, &subject)),
+                        hub_refusal: self.devices().hub_refusal(&room),
                     }
                 })
             }
@@ -216,7 +216,7 @@ impl Node {
             Command::Rooms => Ok(Answer::Rooms {
                 rooms: self.rooms.membership().infos(&self.swarm.behaviour().mesh),
                 roles: self.rooms.membership().roles(),
-                links: self.room_links(),
+                links: self.devices().room_links(),
             }),
             _ => Err(Refusal::LocalOnly),
         };
@@ -358,7 +358,7 @@ impl Node {
         let faults = self.api.faults.standing(now);
         let stats = Box::new(self.stats());
         let budget = Some(self.rooms.log().keep().bytes);
-        let leaves = self.leaf_alerts();
+        let leaves = self.devices().leaf_alerts();
         Answer::Status {
             me: self.who_am_i(),
             stats,

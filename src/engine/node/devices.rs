@@ -4,9 +4,10 @@ use std::time::Instant;
 
 use libp2p::PeerId;
 
-use super::Node;
+use super::leaf_links::LeafLinks;
 use crate::{
     base::{
+        faults::FaultList,
         features,
         model::{
             Nick, Role, Room, Subject, label,
@@ -15,13 +16,15 @@ use crate::{
     },
     engine::{
         api::{
-            Answer, Refusal,
+            Refusal, RoomLinks,
             devices::{DeviceFault, DeviceRole, DeviceStatus, LeafAlerts, LeafNames, NoLeaf},
-            roster::{Device, LeafDevice, LeafState, RosterAnswer, RosterChange},
+            roster::{Device, Fleet, LeafDevice, LeafState, RosterAnswer, RosterChange},
         },
         directory::leaves::{LeafEntry, LeafList},
-        rooms::members::Members,
+        rooms::{Rooms, members::Members},
+        settings::Grantee,
     },
+    net::connections::table::ConnectionTable,
 };
 
 /// An enrolled leaf is overdue when it has been offline for longer than this. The alert `WarrenDeviceSilent` in
@@ -35,19 +38,28 @@ const FAULT_BYTES: usize = 256 * 1024;
 /// Bytes that a fault takes in JSON beside its kind and its text.
 const FAULT_OVERHEAD_BYTES: usize = 22;
 
-impl Node {
-    /// Lists the devices of one room, or of all. Each room begins with this node, and has its members before its leaves.
-    pub(super) fn list_devices(&mut self, room: Option<Room>) -> Result<Answer, Refusal> {
-        if !features::PRIVATE.is_built {
-            return Err(Refusal::NotBuilt(features::PRIVATE.noun));
-        }
-        let rooms = match room {
-            Some(room) => vec![self.rooms.membership().named(Some(room))?],
-            None => self.rooms.membership().order().to_vec(),
-        };
-        self.review_faults(Instant::now());
+/// A read-only view of the members and leaves that this node knows.
+pub(super) struct DeviceView<'a> {
+    rooms: &'a Rooms,
+    table: &'a ConnectionTable,
+    leaves: &'a LeafLinks,
+    faults: &'a FaultList,
+}
+
+impl<'a> DeviceView<'a> {
+    pub(super) fn new(
+        rooms: &'a Rooms,
+        table: &'a ConnectionTable,
+        leaves: &'a LeafLinks,
+        faults: &'a FaultList,
+    ) -> Self {
+        DeviceView { rooms, table, leaves, faults }
+    }
+
+    /// Lists the devices of some rooms. Each room begins with this node, and has its members before its leaves.
+    pub(super) fn list(&self, rooms: &[Room]) -> Vec<DeviceStatus> {
         let mut devices = Vec::new();
-        for room in &rooms {
+        for room in rooms {
             if let Some(own) = self.rooms.membership().leaf(room) {
                 devices.push(self.local_status(room, own.name.clone(), DeviceRole::Leaf));
                 devices.extend(self.hub_status(own));
@@ -58,14 +70,14 @@ impl Node {
             }
         }
         limit_faults(&mut devices);
-        Ok(Answer::Devices(devices))
+        devices
     }
 
     /// Adds the members and leaves of a private room, including those that are offline.
     fn add_listed_devices(&self, listed: RosterAnswer, devices: &mut Vec<DeviceStatus>) {
         let RosterAnswer { mut roster, fleet, .. } = listed;
         let room = &roster.room;
-        super::roster::sort(&mut roster.devices);
+        sort_by_name(&mut roster.devices);
         let own = roster.devices.iter().find(|device| device.is_local);
         let name = own.and_then(name_of_member).unwrap_or_else(|| self.rooms.membership().nick().clone());
         let role = own.map_or(Role::Member, |own| own.role);
@@ -101,7 +113,7 @@ impl Node {
 
     /// Describes a device as far as its connection tells. The callers add the rest.
     fn basic_status(&self, room: &Room, peer: PeerId, role: DeviceRole, is_online: bool) -> DeviceStatus {
-        let table = &self.connections.table;
+        let table = self.table;
         DeviceStatus {
             room: room.clone(),
             peer,
@@ -121,12 +133,12 @@ impl Node {
     }
 
     fn local_status(&self, room: &Room, name: Nick, role: DeviceRole) -> DeviceStatus {
-        let mut device = self.basic_status(room, *self.swarm.local_peer_id(), role, true);
+        let mut device = self.basic_status(room, self.rooms.membership().local(), role, true);
         device.name = Some(name);
         device.is_local = true;
         device.version = Some(env!("CARGO_PKG_VERSION").into());
         device.backlog = Some(self.rooms.log().reach(room).queued);
-        for fault in self.api.faults.standing(Instant::now()) {
+        for fault in self.faults.standing(Instant::now()) {
             device.faults.push(DeviceFault { kind: fault.kind.word().into(), text: fault.message });
         }
         device
@@ -160,6 +172,76 @@ impl Node {
         device
     }
 
+    /// Returns the roster and the leaves of a private room, as the answer to a command that has made `change`.
+    pub(super) fn roster_after(&self, room: &Room, change: RosterChange) -> Result<RosterAnswer, Refusal> {
+        let mut roster = self.rooms.roster(room)?;
+        for device in &mut roster.devices {
+            if device.is_local {
+                device.version = Some(env!("CARGO_PKG_VERSION").into());
+                device.backlog = Some(self.rooms.log().reach(room).queued);
+            } else if let Some(version) = self.table.version(&device.peer) {
+                device.version = Some(version.into());
+            }
+        }
+        Ok(RosterAnswer { roster, fleet: self.fleet(room, None), change })
+    }
+
+    /// Lists which leaves have the retained message of a subject.
+    pub(super) fn rollout(&self, room: &Room, subject: &Subject) -> Result<RosterAnswer, Refusal> {
+        let fleet = self.fleet(room, Some(subject));
+        if fleet.leaves.iter().all(|leaf| leaf.has_value.is_none()) {
+            return Err(Refusal::Contact(format!(
+                "'{room}/{subject}' has no retained value for a leaf of this node; those are below all/ and to/NAME/"
+            )));
+        }
+        Ok(RosterAnswer { fleet, ..self.roster_after(room, RosterChange::None)? })
+    }
+
+    /// Lists the leaves of a room, and their open invitations. With a `subject`, each leaf shows whether it has
+    /// the retained message.
+    pub(super) fn fleet(&self, room: &Room, subject: Option<&Subject>) -> Fleet {
+        self.leaves
+            .get()
+            .map(|leaves| leaves.hub.fleet(room, subject, self.rooms, &leaves.links))
+            .unwrap_or_default()
+    }
+
+    /// Adds the enrolled leaves to the `nodes` of an operator's fleet. `named` is the value of `--fleet`, which
+    /// restricts the rooms unless it is empty.
+    pub(super) fn add_leaves_to_fleet(&self, nodes: &mut Vec<(PeerId, Option<Nick>)>, named: &[Grantee]) {
+        let members = nodes.len();
+        for room in self.rooms.membership().order() {
+            if !named.is_empty() && !named.contains(&Grantee::Room(room.clone())) {
+                continue;
+            }
+            for leaf in self.fleet(room, None).leaves {
+                if leaf.state == LeafState::Enrolled
+                    && nodes[..members].iter().all(|(other, _)| *other != leaf.peer)
+                {
+                    nodes.push((leaf.peer, Some(leaf.name)));
+                }
+            }
+        }
+    }
+
+    /// Lists the links of each joined room, in the order of the rooms.
+    pub(super) fn room_links(&self) -> Vec<RoomLinks> {
+        let Some(leaves) = self.leaves.get() else { return Vec::new() };
+        let membership = self.rooms.membership();
+        let mut online = self.leaves.all(self.rooms);
+        online.retain(|entry| entry.state == LeafState::Enrolled && leaves.links.has(entry.peer));
+        online.sort_unstable_by_key(|entry| entry.name.as_str());
+        let links_of = |room: &Room| {
+            let hub = leaves.leaf.hub().filter(|(hub, own)| own.room == *room && leaves.links.has(hub));
+            let in_room = online.iter().filter(|entry| entry.room == room);
+            RoomLinks {
+                hub: hub.map(|(hub, _)| (*hub, membership.name_of(hub))),
+                leaves: in_room.map(|entry| (*entry.peer, Some(entry.name.clone()))).collect(),
+            }
+        };
+        membership.order().iter().map(links_of).collect()
+    }
+
     /// Finds the leaves of all rooms that wait for approval or are overdue.
     pub(super) fn leaf_alerts(&self) -> LeafAlerts {
         let mut alerts = LeafAlerts::default();
@@ -188,7 +270,7 @@ impl Node {
         let Some((leaf::TO, name)) = leaf::scope(subject.as_str()).split_once('/') else {
             return crossings?.has_leaves().then_some(NoLeaf::OtherSubject);
         };
-        let mut leaves = LeafList::all(&self.leaves, &self.rooms);
+        let mut leaves = self.leaves.all(self.rooms);
         leaves.retain(|leaf| leaf.room == room);
         if leaves.is_empty() && self.fleet(room, None).invitations.is_empty() {
             return None;
@@ -261,6 +343,18 @@ fn is_overdue(leaf: &LeafDevice, now: u32) -> bool {
         && now.saturating_sub(leaf.last_seen) > OVERDUE_MINUTES * 60
 }
 
+/// By their names, then those without one, then keepers.
+pub(super) fn sort_by_name(devices: &mut [Device]) {
+    fn key(device: &Device) -> (bool, bool, Option<&str>) {
+        (
+            device.role == Role::Keeper,
+            device.name.is_none(),
+            device.name.as_ref().map(|name| name.whole().as_str()),
+        )
+    }
+    devices.sort_by(|one, other| key(one).cmp(&key(other)));
+}
+
 fn name_of_member(member: &Device) -> Option<Nick> {
     member.name.as_ref().map(|name| name.whole()).or(member.nick.as_ref()).cloned()
 }
@@ -277,5 +371,60 @@ fn limit_faults(devices: &mut [DeviceStatus]) {
                 first.text = String::new();
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        engine::{
+            node::tests::{config, node},
+            settings::Config,
+        },
+        tests::{nick, room},
+    };
+
+    fn leaf(state: LeafState, last_seen: u32) -> LeafDevice {
+        LeafDevice {
+            peer: PeerId::random(),
+            group: nick("sensors"),
+            name: nick("attic"),
+            state,
+            version: String::new(),
+            is_online: false,
+            last_seen,
+            backlog: 0,
+            awaits_commands: false,
+            has_value: None,
+            reason: None,
+            faults: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn only_an_enrolled_leaf_becomes_overdue() {
+        let limit = 100 + OVERDUE_MINUTES * 60;
+        assert!(!is_overdue(&leaf(LeafState::Enrolled, 100), limit));
+        assert!(is_overdue(&leaf(LeafState::Enrolled, 100), limit + 1));
+        assert!(!is_overdue(&leaf(LeafState::Waiting, 100), limit + 1));
+    }
+
+    #[test]
+    fn a_public_room_without_other_members_lists_this_node() {
+        let node = node(&Config { rooms: vec![room("den")], ..config() });
+        let devices = node.devices().list(&[room("den")]);
+        assert!(matches!(&devices[..], [own] if own.is_local && own.is_online && own.version.is_some()));
+    }
+
+    #[test]
+    fn devices_beyond_the_limit_keep_only_the_kind_of_their_first_fault() {
+        let node = node(&config());
+        let mut faulty = leaf(LeafState::Enrolled, 0);
+        faulty.faults = vec![DeviceFault { kind: "clock".into(), text: "x".repeat(FAULT_BYTES / 3) }; 2];
+        let mut devices = vec![node.devices().leaf_status(&room("den"), faulty); 2];
+        limit_faults(&mut devices);
+        assert_eq!(devices[0].faults.len(), 2);
+        assert!(matches!(&devices[1].faults[..], [first] if first.kind == "clock" && first.text.is_empty()));
     }
 }

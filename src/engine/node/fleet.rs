@@ -10,7 +10,7 @@ use crate::{
         faults::{Kind, faults},
         features,
         model::{
-            Invitation, Nick, PeerName, Role, Room, Secret, Subject, invitation::terms::Terms, leaf, limits,
+            Invitation, Nick, PeerName, Role, Room, Secret, invitation::terms::Terms, leaf, limits,
             roster_name::RosterName,
         },
         random,
@@ -19,8 +19,8 @@ use crate::{
         api::{
             Answer, Command, Holder, Refusal, Request, TunnelCommand, reply,
             roster::{
-                Fleet, Issue, LeafAccess, LeafState, OtherRoom, Roster, RosterAnswer, RosterChange,
-                RosterCommand, if_private,
+                Issue, LeafAccess, LeafState, OtherRoom, Roster, RosterAnswer, RosterChange, RosterCommand,
+                if_private,
             },
         },
         directory::{Directory, leaves::FoundLeaf},
@@ -485,43 +485,18 @@ impl Node {
         self.seen.unaddress(&peer);
     }
 
-    /// The nodes of `--fleet`, with the leaves of its rooms.
+    /// Lists the nodes of `--fleet`, with the leaves of its rooms. Returns `None` in a build without tunnels.
     fn whole_fleet(&self, or_members: bool) -> Result<Option<Answer>, Refusal> {
-        let Some(mut nodes) =
-            self.tunnels.get().map(|tunnels| tunnels.fleet(or_members, &self.rooms)).transpose()?
-        else {
-            return Ok(None);
-        };
-        let named = &self.reloads.now.tunnels.fleet;
-        let members = nodes.len();
-        for room in self
-            .rooms
-            .membership()
-            .order()
-            .iter()
-            .filter(|room| named.is_empty() || named.contains(&Grantee::Room((*room).clone())))
-        {
-            for leaf in self.fleet(room, None).leaves {
-                if leaf.state == LeafState::Enrolled
-                    && nodes[..members].iter().all(|(other, _)| *other != leaf.peer)
-                {
-                    nodes.push((leaf.peer, Some(leaf.name)));
-                }
-            }
-        }
+        let Some(tunnels) = self.tunnels.get() else { return Ok(None) };
+        let mut nodes = tunnels.fleet(or_members, &self.rooms)?;
+        self.devices().add_leaves_to_fleet(&mut nodes, &self.reloads.now.tunnels.fleet);
         Ok(Some(Answer::Fleet(nodes)))
     }
 
-    /// See [`leaves::Hub::fleet`].
-    pub(super) fn fleet(&self, room: &Room, subject: Option<&Subject>) -> Fleet {
-        self.leaves
-            .get()
-            .map(|leaves| leaves.hub.fleet(room, subject, &self.rooms, &leaves.links))
-            .unwrap_or_default()
-    }
-
     fn fleet_answer(&self, room: &Room, change: RosterChange) -> Result<Answer, Refusal> {
-        self.roster_after(room, change).map(|answer: RosterAnswer| Answer::Roster(if_private(answer)))
+        self.devices()
+            .roster_after(room, change)
+            .map(|answer: RosterAnswer| Answer::Roster(if_private(answer)))
     }
 
     fn leaves_and_rooms(&mut self) -> Result<(&mut Leaves, &mut Rooms), Refusal> {

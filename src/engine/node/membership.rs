@@ -10,10 +10,10 @@ use crate::{
     },
     engine::{
         api::{
-            Answer, Command, Event, Refusal, RoomLinks, reply, reply_when_stored,
-            roster::{Issue, LeafState, if_private},
+            Answer, Command, Event, Refusal, reply, reply_when_stored,
+            roster::{Issue, if_private},
         },
-        directory::{Directory, leaves::LeafList},
+        directory::Directory,
         rooms::{Stored, private::invitation_id},
         settings::{Config, is_lobby},
     },
@@ -348,24 +348,6 @@ impl Node {
             let leaves = self.directory().muted_leaves();
             self.rooms.membership_mut().set_muted_leaves(leaves);
         }
-    }
-
-    /// Lists the links of each joined room, in the order of the rooms.
-    pub(super) fn room_links(&self) -> Vec<RoomLinks> {
-        let Some(leaves) = self.leaves.get() else { return Vec::new() };
-        let membership = self.rooms.membership();
-        let mut online = self.leaves.all(&self.rooms);
-        online.retain(|entry| entry.state == LeafState::Enrolled && leaves.links.has(entry.peer));
-        online.sort_unstable_by_key(|entry| entry.name.as_str());
-        let links_of = |room: &Room| {
-            let hub = leaves.leaf.hub().filter(|(hub, own)| own.room == *room && leaves.links.has(hub));
-            let in_room = online.iter().filter(|entry| entry.room == room);
-            RoomLinks {
-                hub: hub.map(|(hub, _)| (*hub, membership.name_of(hub))),
-                leaves: in_room.map(|entry| (*entry.peer, Some(entry.name.clone()))).collect(),
-            }
-        };
-        membership.order().iter().map(links_of).collect()
     }
 
     pub(super) fn directory(&mut self) -> Directory<'_> {

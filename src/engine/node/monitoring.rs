@@ -33,7 +33,7 @@ pub(super) fn collect(node: &Node) -> Result<Answer, Refusal> {
         // Anybody who reaches the port reads the names, so members appear only where the operator has asked for that.
         let is_named = node.reloads.now.tunnels.fleet.contains(&Grantee::Room(room.clone()));
         let Some(Ok(RosterAnswer { roster, fleet, .. })) =
-            (is_hub || is_named).then(|| node.roster_after(room, RosterChange::None))
+            (is_hub || is_named).then(|| node.devices().roster_after(room, RosterChange::None))
         else {
             continue;
         };

@@ -1,12 +1,15 @@
 //! The commands about who may read a private room.
 
+use std::time::Instant;
+
 use async_channel::Sender;
 use libp2p::PeerId;
 
-use super::Node;
+use super::{Node, devices::sort_by_name};
 use crate::{
-    base::model::{
-        PeerName, Role, Room, Subject, invitation::terms::InvitationId, recovery_code::RecoveryCode,
+    base::{
+        features,
+        model::{PeerName, Role, Room, invitation::terms::InvitationId, recovery_code::RecoveryCode},
     },
     engine::{
         api::{
@@ -17,7 +20,7 @@ use crate::{
             },
         },
         directory::{Directory, only},
-        rooms::Stored,
+        rooms::{Rooms, Stored},
         settings::Grantee,
     },
 };
@@ -25,6 +28,19 @@ use crate::{
 type Asker = Sender<Result<Answer, Refusal>>;
 
 impl Node {
+    /// Lists the devices of one room, or of all rooms.
+    pub(super) fn list_devices(&mut self, room: Option<Room>) -> Result<Answer, Refusal> {
+        if !features::PRIVATE.is_built {
+            return Err(Refusal::NotBuilt(features::PRIVATE.noun));
+        }
+        let rooms = match room {
+            Some(room) => vec![self.rooms.membership().named(Some(room))?],
+            None => self.rooms.membership().order().to_vec(),
+        };
+        self.review_faults(Instant::now());
+        Ok(Answer::Devices(self.devices().list(&rooms)))
+    }
+
     pub(super) fn on_roster_command(&mut self, room: Option<Room>, command: &RosterCommand, asker: Asker) {
         let result = self.run_roster_command(room, command);
         let is_change = !matches!(
@@ -48,7 +64,7 @@ impl Node {
         is_remote: bool,
         asker: Asker,
     ) {
-        let result = self.private_room(room).and_then(|room| {
+        let result = private_room(&self.rooms, room).and_then(|room| {
             let peers = self.directory().to_remove(&room, name)?;
             let before = self.rooms.roster(&room)?;
             let mut devices = Vec::new();
@@ -65,7 +81,8 @@ impl Node {
             };
             let effects = Box::new(self.complete_removal(before, &devices)?);
             let has_rights = peers.iter().any(|peer| self.has_rights(&Grantee::Peer(*peer)));
-            self.roster_after(&room, RosterChange::Removed { devices, companions, has_rights, effects })
+            self.devices()
+                .roster_after(&room, RosterChange::Removed { devices, companions, has_rights, effects })
         });
         self.answer_with_roster(result, true, asker);
     }
@@ -108,36 +125,6 @@ impl Node {
         mail.give_up(&is_removed, &Directory::new(rooms, &self.leaves, &mut self.seen));
     }
 
-    /// The first room is often the public one that is the default, so the first private one is meant.
-    fn private_room(&self, room: Option<Room>) -> Result<Room, Refusal> {
-        self.rooms.membership().named(room.or_else(|| {
-            self.rooms
-                .membership()
-                .order()
-                .iter()
-                .find(|room| self.rooms.membership().is_private(room))
-                .cloned()
-        }))
-    }
-
-    fn room_of_invitation(&self, room: Option<Room>, id: InvitationId) -> Result<Room, Refusal> {
-        let mut rosters = match room {
-            Some(_) => vec![self.rooms.roster(&self.rooms.membership().named(room)?)?],
-            None => self.rooms.rosters(),
-        };
-        rosters.retain(|roster| roster.invitations.iter().any(|open| open.id == id));
-        match &rosters[..] {
-            [roster] => Ok(roster.room.clone()),
-            [] => Err(Refusal::Private(format!(
-                "the invitation '{id}' is not open here; it may be used, expired or of another room, and 'warren members ROOM' \
-                 lists the open ones"
-            ))),
-            _ => Err(Refusal::Private(format!(
-                "several rooms have an invitation '{id}'; name one with --room"
-            ))),
-        }
-    }
-
     fn run_roster_command(
         &mut self,
         room: Option<Room>,
@@ -145,12 +132,12 @@ impl Node {
     ) -> Result<RosterAnswer, Refusal> {
         let room = match (room, command) {
             (Some(room), RosterCommand::Recover(_)) => room,
-            (room, RosterCommand::Revoke(id)) => self.room_of_invitation(room, *id)?,
-            (room, _) => self.private_room(room)?,
+            (room, RosterCommand::Revoke(id)) => room_of_invitation(&self.rooms, room, *id)?,
+            (room, _) => private_room(&self.rooms, room)?,
         };
         let change = match command {
             RosterCommand::List => RosterChange::None,
-            RosterCommand::Rollout(subject) => return self.rollout(&room, subject),
+            RosterCommand::Rollout(subject) => return self.devices().rollout(&room, subject),
             RosterCommand::Approve { board: name, .. } | RosterCommand::RemoveLeaf(name) => {
                 return Err(Refusal::Private(format!(
                     "'{name}' is no leaf of this node; 'warren members' lists those"
@@ -175,7 +162,7 @@ impl Node {
             RosterCommand::MakeCode => shown(self.rooms.edit_rosters().make_recovery_code(&room)?),
             RosterCommand::Recover(recovery) => return self.recover(room, recovery),
         };
-        self.roster_after(&room, change)
+        self.devices().roster_after(&room, change)
     }
 
     fn recover(&mut self, room: Room, recovery: &Recovery) -> Result<RosterAnswer, Refusal> {
@@ -183,8 +170,8 @@ impl Node {
         self.in_rooms(|rooms, cx| rooms.open_by_code(&room, code, cx))?;
         self.choices.remember_room(&room, self.rooms.membership().order());
         let roster = self.rooms.roster(&room)?;
-        let remove = self.all_named(&roster, &recovery.remove, false)?;
-        let mut keep = self.all_named(&roster, &recovery.keep, true)?;
+        let remove = resolve_names(&self.directory(), &roster, &recovery.remove, false)?;
+        let mut keep = resolve_names(&self.directory(), &roster, &recovery.keep, true)?;
         keep.retain(|peer| !remove.contains(peer));
         let local = self.rooms.membership().local();
         if remove.contains(&local) {
@@ -194,7 +181,7 @@ impl Node {
             let code =
                 self.rooms.edit_rosters().recover(&room, code, &remove, &keep, *renews_code, *is_forced)?;
             self.choices.on_chosen(&room, &mut self.rooms, &self.reloads.now);
-            return self.roster_after(&room, code.map_or(RosterChange::None, shown));
+            return self.devices().roster_after(&room, code.map_or(RosterChange::None, shown));
         }
         let roster = self.rooms.edit_rosters().roster_after_recovery(&room, code, [&remove, &keep])?;
         let is_old_code = !self.rooms.membership().is_code_bound(&room, code);
@@ -205,57 +192,62 @@ impl Node {
         })
     }
 
-    /// `is_removed`: which devices are meant if both present and removed ones have a name.
-    fn all_named(
-        &mut self,
-        roster: &Roster,
-        names: &[PeerName],
-        is_removed: bool,
-    ) -> Result<Vec<PeerId>, Refusal> {
-        let mut peers = Vec::new();
-        for name in names {
-            for peer in self.directory().in_roster(roster, name, &[is_removed, !is_removed])? {
-                peers.push(listed(roster, &peer)?.peer);
-            }
-        }
-        Ok(peers)
-    }
-
-    pub(super) fn roster_after(&self, room: &Room, change: RosterChange) -> Result<RosterAnswer, Refusal> {
-        let mut roster = self.rooms.roster(room)?;
-        for device in &mut roster.devices {
-            if device.is_local {
-                device.version = Some(env!("CARGO_PKG_VERSION").into());
-                device.backlog = Some(self.rooms.log().reach(room).queued);
-            } else if let Some(version) = self.connections.table.version(&device.peer) {
-                device.version = Some(version.into());
-            }
-        }
-        Ok(RosterAnswer { roster, fleet: self.fleet(room, None), change })
-    }
-
-    fn rollout(&self, room: &Room, subject: &Subject) -> Result<RosterAnswer, Refusal> {
-        let fleet = self.fleet(room, Some(subject));
-        if fleet.leaves.iter().all(|leaf| leaf.has_value.is_none()) {
-            return Err(Refusal::Contact(format!(
-                "'{room}/{subject}' has no retained value for a leaf of this node; those are below all/ and to/NAME/"
-            )));
-        }
-        Ok(RosterAnswer { fleet, ..self.roster_after(room, RosterChange::None)? })
-    }
-
     fn answer_with_roster(&mut self, result: Result<RosterAnswer, Refusal>, is_change: bool, asker: Asker) {
         let mut answer = match result {
             Ok(answer) => answer,
             Err(refusal) => return reply(&asker, Err(refusal)),
         };
-        sort(&mut answer.roster.devices);
+        sort_by_name(&mut answer.roster.devices);
         let result = Ok(Answer::Roster(if_private(answer)));
         match is_change {
             true => self.rooms.membership_mut().answer_when_stored(Stored::PrivateRooms, result, asker),
             false => reply(&asker, result),
         }
     }
+}
+
+/// Resolves the room of a command about a roster.
+///
+/// The default is the first private room, because the first of all rooms is often the public lobby.
+fn private_room(rooms: &Rooms, room: Option<Room>) -> Result<Room, Refusal> {
+    let membership = rooms.membership();
+    let first_private = || membership.order().iter().find(|room| membership.is_private(room)).cloned();
+    membership.named(room.or_else(first_private))
+}
+
+/// Finds the room in which an invitation is open. Without a `room`, it searches all private rooms.
+fn room_of_invitation(rooms: &Rooms, room: Option<Room>, id: InvitationId) -> Result<Room, Refusal> {
+    let mut rosters = match room {
+        Some(_) => vec![rooms.roster(&rooms.membership().named(room)?)?],
+        None => rooms.rosters(),
+    };
+    rosters.retain(|roster| roster.invitations.iter().any(|open| open.id == id));
+    match &rosters[..] {
+        [roster] => Ok(roster.room.clone()),
+        [] => Err(Refusal::Private(format!(
+            "the invitation '{id}' is not open here; it may be used, expired or of another room, and 'warren members ROOM' \
+             lists the open ones"
+        ))),
+        _ => Err(Refusal::Private(format!("several rooms have an invitation '{id}'; name one with --room"))),
+    }
+}
+
+/// Resolves names to devices of a roster.
+///
+/// If both present and removed devices have a name, `prefers_removed` decides which of them are meant.
+fn resolve_names(
+    directory: &Directory<'_>,
+    roster: &Roster,
+    names: &[PeerName],
+    prefers_removed: bool,
+) -> Result<Vec<PeerId>, Refusal> {
+    let mut peers = Vec::new();
+    for name in names {
+        for peer in directory.in_roster(roster, name, &[prefers_removed, !prefers_removed])? {
+            peers.push(listed(roster, &peer)?.peer);
+        }
+    }
+    Ok(peers)
 }
 
 fn listed<'a>(roster: &'a Roster, peer: &PeerId) -> Result<&'a Device, Refusal> {
@@ -270,16 +262,4 @@ fn has_person_of(devices: &[Device], device: &Device) -> bool {
 
 fn shown(code: RecoveryCode) -> RosterChange {
     RosterChange::Code { code, failure: None }
-}
-
-/// By their names, then those without one, then keepers.
-pub(super) fn sort(devices: &mut [Device]) {
-    fn key(device: &Device) -> (bool, bool, Option<&str>) {
-        (
-            device.role == Role::Keeper,
-            device.name.is_none(),
-            device.name.as_ref().map(|name| name.whole().as_str()),
-        )
-    }
-    devices.sort_by(|one, other| key(one).cmp(&key(other)));
 }

@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Instant};
 
 use libp2p::identity::Keypair;
 
+use super::Node;
 use crate::{
     engine::{
         api::EventBus,
@@ -35,4 +36,11 @@ pub(super) fn rooms() -> Rooms {
         EventBus::default(),
         Instant::now(),
     )
+}
+
+/// Returns a node that does not run. With [`config`] it has no listener, so nothing is sent or received.
+pub(super) fn node(config: &Config) -> Box<Node> {
+    let (node, _handle) =
+        Node::from_config(config, Keypair::generate_ed25519(), Arc::default()).expect("a node");
+    Box::new(node)
 }
