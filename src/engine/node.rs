@@ -8,6 +8,7 @@ mod bodies;
 mod browsers;
 mod choice;
 mod commands;
+mod configured_rooms;
 mod connectivity;
 mod contacts;
 mod devices;
@@ -271,7 +272,7 @@ impl Node {
         self.guess_networks();
         self.listen(config)?;
         self.rooms.begin();
-        self.choices.restore_mainline(&mut self.meeting, &self.reloads.now);
+        self.choices.restore_mainline(&mut self.meeting, self.reloads.config());
         self.join_at_start(config)?;
         self.begin_contacts();
         self.poll_leaves(Instant::now());
@@ -565,7 +566,7 @@ impl Node {
             meeting: &self.meeting,
             leaves: &self.leaves,
             leaf_alerts,
-            listen: &self.reloads.now.listen,
+            listen: &self.reloads.config().listen,
             has_contacts: !self.paired.list().contacts.is_empty(),
             proxy_advice: self.paths.get().and_then(Paths::advice),
             gravest_fault,

@@ -90,7 +90,7 @@ impl Node {
             Command::Ready => monitoring::check_ready(self, Instant::now()),
             Command::Status => Ok(self.status()),
             Command::Nat => Ok(Answer::Nat(self.connectivity().nat_info())),
-            Command::Reload => return self.reload(request.answer),
+            Command::Reload => return self.reloads.begin(request.answer),
             Command::Quit => Ok(Answer::Done),
         };
         reply(&request.answer, result);

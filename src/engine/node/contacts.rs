@@ -71,7 +71,7 @@ impl Node {
             return;
         }
         let list = self.paired.list();
-        let config = &mut self.reloads.now;
+        let config = self.reloads.config_mut();
         let has_names = features::PAIRING.is_built && config.set_contacts(list);
         if features::PAIRING.is_built {
             self.rooms.membership_mut().set_contacts(&list.contacts);
@@ -237,7 +237,7 @@ impl Node {
     /// All that have rights, or else all contacts.
     fn holders(&self, by_rights: bool) -> Vec<Holder> {
         let list = self.paired.list();
-        let config = &self.reloads.now;
+        let config = self.reloads.config();
         let mut holders = Vec::<Holder>::new();
         let mut add = |grantee: &Grantee| {
             if holders.iter().all(|holder| holder.grantee != *grantee) {
@@ -256,7 +256,7 @@ impl Node {
 
     pub(super) fn holder(&self, grantee: Grantee) -> Holder {
         let list = self.paired.list();
-        let config = &self.reloads.now;
+        let config = self.reloads.config();
         let [mut rights, mut by_name, mut configured] = [const { Vec::new() }; 3];
         for grant in list.grants_to(&grantee) {
             if !grant.is_paused {

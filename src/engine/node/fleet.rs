@@ -52,7 +52,7 @@ impl Node {
             self.rooms.set_nick(name);
         }
         leaves.review(&self.rooms, now);
-        let has_other_duties = self.paired.list().contacts.len() > 1 || self.reloads.now.is_relay;
+        let has_other_duties = self.paired.list().contacts.len() > 1 || self.reloads.config().is_relay;
         if let Some(hub) = self.leaves.update_seclusion(&self.rooms, table, has_other_duties) {
             self.on_seclusion_changed(hub, now);
         }
@@ -61,7 +61,7 @@ impl Node {
     /// Adapts the bootstrap peers and the connections of a leaf to its new seclusion.
     fn on_seclusion_changed(&mut self, hub: PeerId, now: Instant) {
         let is_only_leaf = self.leaves.is_only_leaf();
-        let config = &self.reloads.now;
+        let config = self.reloads.config();
         self.connections.is_static = config.no_discovery || is_only_leaf;
         let bootstrap = config.bootstrap.clone();
         let dialled: Vec<PeerId> = self
@@ -399,7 +399,7 @@ impl Node {
         }
         let is_old = membership.is_founded(&room);
         self.in_rooms(|rooms, cx| rooms.found(&room, cx))?;
-        self.choices.on_chosen(&room, &mut self.rooms, &self.reloads.now);
+        self.choices.on_chosen(&room, &mut self.rooms, self.reloads.config());
         self.rooms.membership_mut().introduce_self(&room);
         let group: Nick =
             group.map_or(leaf::GROUP, |name| name.whole().as_str()).parse().map_err(|_| NOT_BUILT)?;
@@ -459,7 +459,7 @@ impl Node {
     /// Describes a leaf that is still a contact, or that has permissions in the configuration.
     fn remaining_access(&self, peer: PeerId) -> Option<Holder> {
         let mut holder = self.holder(Grantee::Peer(peer));
-        let config = &self.reloads.now;
+        let config = self.reloads.config();
         for (list, permission) in [(&config.allow, "connections"), (&config.mail.owners, "mailbox")] {
             if list.contains(&peer) {
                 holder.configured.push(permission.into());
@@ -489,7 +489,7 @@ impl Node {
     fn whole_fleet(&self, or_members: bool) -> Result<Option<Answer>, Refusal> {
         let Some(tunnels) = self.tunnels.get() else { return Ok(None) };
         let mut nodes = tunnels.fleet(or_members, &self.rooms)?;
-        self.devices().add_leaves_to_fleet(&mut nodes, &self.reloads.now.tunnels.fleet);
+        self.devices().add_leaves_to_fleet(&mut nodes, &self.reloads.config().tunnels.fleet);
         Ok(Some(Answer::Fleet(nodes)))
     }
 

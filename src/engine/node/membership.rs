@@ -2,7 +2,11 @@
 
 use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
 
-use super::{Node, StartFault, paired_rooms::Reply};
+use super::{
+    Node, StartFault,
+    configured_rooms::{lack_of_rooms, without_forbidden},
+    paired_rooms::Reply,
+};
 use crate::{
     base::{
         features, logs,
@@ -37,9 +41,10 @@ impl Node {
         let remembered = if is_default { self.choices.remembered().rooms() } else { Vec::new() };
         let is_forgotten =
             is_default && self.choices.remembered().is_unattended() && self.rooms.membership().has_private();
-        let lack = self.lack_of_rooms(config).or(is_forgotten.then(|| "no room is remembered".into()));
+        let lack =
+            lack_of_rooms(config, &self.rooms).or(is_forgotten.then(|| "no room is remembered".into()));
         let rooms = if remembered.is_empty() && lack.is_none() { &config.rooms } else { &remembered };
-        let rooms = &self.without_forbidden(rooms, config);
+        let rooms = &without_forbidden(rooms, config, &mut self.rooms);
         for room in rooms {
             self.join_configured(room, config).map_err(|why| StartFault::Room { room: room.clone(), why })?;
         }
@@ -75,45 +80,19 @@ impl Node {
         if rooms.is_empty() && !is_remembered && !is_paired {
             return;
         }
-        let config = &self.reloads.now.clone();
+        let config = &self.reloads.config().clone();
         if is_remembered {
             self.choices.remembered().nick().into_iter().for_each(|nick| self.rooms.set_nick(nick));
             if !config.source.names_rooms {
-                rooms.extend(self.without_forbidden(&self.choices.remembered().rooms(), config));
+                rooms.extend(without_forbidden(&self.choices.remembered().rooms(), config, &mut self.rooms));
             }
-            self.choices.restore_mainline(&mut self.meeting, &self.reloads.now);
+            self.choices.restore_mainline(&mut self.meeting, self.reloads.config());
         }
         rooms.iter().for_each(|room| self.join_or_report(room, config));
         self.rooms.membership_mut().sort(&order);
         if config.source.is_service {
             self.return_to_paired_rooms();
         }
-    }
-
-    /// With `--no-public-rooms`, leaves out the public rooms that no option names: the lobby, and remembered ones. They are
-    /// no reason not to start, since only a running node can forget them.
-    pub(super) fn without_forbidden(&mut self, rooms: &[Room], config: &Config) -> Vec<Room> {
-        let mut allowed = Vec::new();
-        for room in rooms {
-            if !config.source.forbids_public_rooms
-                || config.source.names_rooms
-                || self.rooms.membership().is_private(room)
-            {
-                allowed.push(room.clone());
-            } else if !is_lobby(room) {
-                self.rooms.membership_mut().report(format!(
-                    "--no-public-rooms keeps this node out of the remembered room '{room}'; leave the room to forget it"
-                ));
-            }
-        }
-        allowed
-    }
-
-    /// Names the empty file because of which the default room, a public one, would take the place of the user's.
-    pub(super) fn lack_of_rooms(&self, config: &Config) -> Option<String> {
-        let file = config.source.empty_file.as_ref()?;
-        (config.source.names_rooms || self.rooms.membership().has_private())
-            .then(|| format!("'{file}' names no room"))
     }
 
     /// Joins a room that a reload has added.
@@ -168,7 +147,7 @@ impl Node {
     pub(super) fn found(&mut self, room: Room, answer: Reply) {
         match self.in_rooms(|rooms, cx| rooms.found(&room, cx)) {
             Ok(()) => {
-                self.choices.on_chosen(&room, &mut self.rooms, &self.reloads.now);
+                self.choices.on_chosen(&room, &mut self.rooms, self.reloads.config());
                 let joined = self.joined(room);
                 let answer = self.choices.after_writes(answer, &mut self.rooms);
                 self.rooms.membership_mut().answer_when_stored(Stored::PrivateRooms, Ok(joined), answer);
@@ -224,7 +203,7 @@ impl Node {
     /// Joins a room by its name, as the user has asked.
     pub(super) fn join_named(&mut self, room: Room) -> Result<Answer, Refusal> {
         self.join(room.clone())?;
-        self.choices.on_chosen(&room, &mut self.rooms, &self.reloads.now);
+        self.choices.on_chosen(&room, &mut self.rooms, self.reloads.config());
         Ok(self.joined(room))
     }
 
@@ -252,7 +231,7 @@ impl Node {
                 room
             }
         };
-        self.choices.on_chosen(&room, &mut self.rooms, &self.reloads.now);
+        self.choices.on_chosen(&room, &mut self.rooms, self.reloads.config());
         let inviter = Invitation::take_mark(&mut addrs);
         inviter.into_iter().for_each(|inviter| self.on_mark(&room, inviter));
         let local = *self.swarm.local_peer_id();
@@ -288,7 +267,7 @@ impl Node {
             self.api.event_bus.emit_except(Some(client), Event::RoomFounded(room.clone()));
         }
         if role.is_some() {
-            self.choices.on_chosen(&room, &mut self.rooms, &self.reloads.now);
+            self.choices.on_chosen(&room, &mut self.rooms, self.reloads.config());
         }
         // A keeper does not even learn its name.
         let room = if role == Some(Role::Keeper) { self.rooms.membership().kept_name(&room) } else { room };
@@ -316,12 +295,12 @@ impl Node {
 
     /// Handles an invitation whose inviter can be found in the mainline DHT.
     pub(super) fn on_mark(&mut self, room: &Room, inviter: PeerId) {
-        self.choices.on_mark(room, inviter, &mut self.meeting, &mut self.rooms, &self.reloads.now);
+        self.choices.on_mark(room, inviter, &mut self.meeting, &mut self.rooms, self.reloads.config());
     }
 
     /// Turns the mainline DHT on or off, and answers when the choice is stored.
     pub(super) fn choose_mainline(&mut self, is_on: bool, answer: Reply) {
-        match self.choices.choose_mainline(is_on, &mut self.meeting, &self.reloads.now) {
+        match self.choices.choose_mainline(is_on, &mut self.meeting, self.reloads.config()) {
             Ok(()) => reply_when_stored(answer, self.mainline_answer(), self.choices.remembered().file()),
             Err(refusal) => reply(&answer, Err(refusal)),
         }
@@ -329,7 +308,7 @@ impl Node {
 
     pub(super) fn mainline_answer(&self) -> Answer {
         let is_local = self.connectivity().is_local_only(&self.meeting);
-        self.choices.mainline_answer(&self.meeting, &self.reloads.now, is_local)
+        self.choices.mainline_answer(&self.meeting, self.reloads.config(), is_local)
     }
 
     fn set_muted(&mut self, peer: PeerId, is_muted: bool) -> Result<Answer, Refusal> {

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use super::Node;
+use super::{Node, configured_rooms::lack_of_rooms};
 use crate::{
     base::{features::METRICS, metrics::DialOutcome},
     engine::{
@@ -31,7 +31,7 @@ pub(super) fn collect(node: &Node) -> Result<Answer, Refusal> {
     let now = (node.rooms.clocks().time().ms() / 1000) as u32;
     for room in node.rooms.membership().order() {
         // Anybody who reaches the port reads the names, so members appear only where the operator has asked for that.
-        let is_named = node.reloads.now.tunnels.fleet.contains(&Grantee::Room(room.clone()));
+        let is_named = node.reloads.config().tunnels.fleet.contains(&Grantee::Room(room.clone()));
         let Some(Ok(RosterAnswer { roster, fleet, .. })) =
             (is_hub || is_named).then(|| node.devices().roster_after(room, RosterChange::None))
         else {
@@ -72,7 +72,7 @@ pub(super) fn collect(node: &Node) -> Result<Answer, Refusal> {
 /// of its bootstrap addresses has answered, leads to itself, or is a name that does not exist yet.
 pub(super) fn check_ready(node: &mut Node, now: Instant) -> Result<Answer, Refusal> {
     BUILT?;
-    if let Some(lack) = node.lack_of_rooms(&node.reloads.now)
+    if let Some(lack) = lack_of_rooms(node.reloads.config(), &node.rooms)
         && node.rooms.membership().order().is_empty()
     {
         return Err(Refusal::NotAdmitted(lack));

@@ -103,7 +103,7 @@ impl Node {
         }
         let reservations = self.swarm.behaviour().relay_client.reservations();
         let is_server = |peer: &PeerId| {
-            self.reloads.now.dht.is_some()
+            self.reloads.config().dht.is_some()
                 && (self.connections.bootstraps.has(peer) || reservations.held().any(|relay| relay == *peer))
         };
         let servers: Vec<PeerId> = self.connections.table.peers.keys().copied().filter(is_server).collect();
@@ -207,7 +207,7 @@ impl Node {
         let mut named = self.connectivity().named_hosts(Instant::now());
         named.retain(|host| self.connectivity().relies_on(host));
         let open = self.connectivity().open_addresses();
-        let hosts = &self.reloads.now.mainline.hosts;
+        let hosts = &self.reloads.config().mainline.hosts;
         let is_built_in = *hosts == MainlineConfig::off().hosts;
         let hosts: Vec<String> =
             if is_built_in { Vec::new() } else { hosts.iter().map(ToString::to_string).collect() };

@@ -48,7 +48,7 @@ impl Node {
         let now = Instant::now();
         self.services.with(|services| match request {
             ServiceRequest::Rendezvous(request) => {
-                services.on_rendezvous(request, &self.reloads.now.relay_limits, now)
+                services.on_rendezvous(request, &self.reloads.config().relay_limits, now)
             }
             ServiceRequest::DialBack(request) => services.on_dial_back(
                 request,

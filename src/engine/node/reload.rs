@@ -10,13 +10,15 @@ use libp2p::PeerId;
 use smol::future;
 
 use self::executable::Executable;
-use super::{Node, nick_of, settings};
+use super::{
+    Node,
+    configured_rooms::{RoomChanges, lack_of_rooms, without_forbidden},
+    nick_of, settings,
+};
 use crate::{
     base::{
         faults::{Kind, faults},
-        features, logs,
-        model::{Room, limits},
-        on_thread,
+        features, logs, on_thread,
         store::Watch,
     },
     engine::{
@@ -28,37 +30,129 @@ use crate::{
 /// The configuration in the file, or why there is none.
 pub(super) type Reread = Box<Result<Config, ConfigError>>;
 
-/// The configuration in force.
+/// The configuration in force, and the reload that is under way.
 pub(super) struct Reloads {
-    pub(super) now: Config,
-    /// The options at the start, some of which cannot change.
+    config: Config,
+    /// The options at the start, some of which only a restart can change.
     start: ConfigSource,
-    /// The program at the start, which cannot change either.
-    pub(super) executable: Executable,
-    /// The file is being read.
+    /// The program's file at the start, which only a restart can change as well.
+    executable: Executable,
+    /// Receives the result while a thread reads the file.
     reading: Option<Receiver<Reread>>,
-    /// The channel for the answer to the command that requested it.
-    asker: Option<Sender<Result<Answer, Refusal>>>,
+    /// The channel for the answer to the command that requested the reload.
+    client: Option<Sender<Result<Answer, Refusal>>>,
 }
 
 impl Reloads {
     pub(super) fn new(config: &Config) -> Self {
         report_skipped(&[], config);
         Reloads {
-            now: config.clone(),
+            config: config.clone(),
             start: config.source.clone(),
             executable: Executable::new(config),
             reading: None,
-            asker: None,
+            client: None,
         }
     }
 
-    /// Waits for the file.
+    /// Returns the configuration in force.
+    pub(super) fn config(&self) -> &Config {
+        &self.config
+    }
+
+    /// Returns the configuration in force, so that the names of contacts in it can be resolved again.
+    pub(super) fn config_mut(&mut self) -> &mut Config {
+        &mut self.config
+    }
+
+    /// Reports a fault if the program's file was replaced since the start.
+    pub(super) fn review_executable(&mut self) {
+        self.executable.review(&self.config.faults);
+    }
+
+    /// Starts to read the file on a thread, since it may be on a slow disk.
+    pub(super) fn begin(&mut self, client: Sender<Result<Answer, Refusal>>) {
+        if self.reading.is_some() {
+            return reply(&client, Err(Refusal::Reload("it is being read already".into())));
+        }
+        let source = self.config.source.clone();
+        let watch =
+            source.file.as_ref().map(|file| Watch::new(file, faults!(self.config.faults, Kind::Unavailable)));
+        let read = move || {
+            let _watch = watch;
+            Box::new(source.read_again())
+        };
+        match on_thread::begin(read) {
+            Ok(reading) => {
+                self.reading = Some(reading);
+                self.client = Some(client);
+            }
+            Err(e) => {
+                let refusal = Refusal::Reload(e.to_string());
+                // If a signal has requested the reload, nobody reads the answer.
+                self.report_failure(&refusal);
+                reply(&client, Err(refusal));
+            }
+        }
+    }
+
+    /// Waits until the file is read. [`Self::finish`] has to follow before the next call.
     pub(super) async fn read(&mut self) -> Reread {
         match &mut self.reading {
             // An error means that the thread has panicked.
             Some(reading) => reading.await.unwrap_or_else(|_| Box::new(Err(ConfigError::NoFile))),
             None => future::pending().await,
+        }
+    }
+
+    /// Gives a new configuration the parts that outlast a reload, and returns which options have changed.
+    fn compare(&self, new: &mut Config) -> OptionChanges {
+        new.faults = self.config.faults.clone();
+        new.proxy = self.config.proxy.clone();
+        new.changes(&self.config.source, &self.start)
+    }
+
+    /// Puts a new configuration in force, and adds the changed files of the MQTT server to `changes`.
+    fn replace(&mut self, mut new: Config, changes: &mut OptionChanges) {
+        if features::MQTT.is_built {
+            let files = &mut self.config.mqtt_files;
+            // Files that were written for another address may leave the present address without passwords. Nor is
+            // TLS switched on or off while clients are connected.
+            if !changes.restart.iter().any(|option| option == "mqtt" || option == "mqtt-cert") {
+                files.follow(&new.mqtt_files, &mut changes.live);
+            }
+            std::mem::swap(files, &mut new.mqtt_files);
+        }
+        report_skipped(&self.config.source.skipped, &new);
+        self.config = new;
+    }
+
+    /// Ends the reload: logs its result, updates the faults, and answers the client.
+    fn finish(&mut self, result: Result<OptionChanges, Refusal>) {
+        self.reading = None;
+        match &result {
+            Ok(changes) => {
+                logs::info!("reloaded; {}", changes.sentence());
+                let options = changes.restart.join(", ");
+                let pending = format!("changed in the file, but only a restart changes it: {options}");
+                let faults = faults!(self.config.faults, Kind::Configuration);
+                faults.end(&"reload");
+                faults.set(&"restart", (!options.is_empty()).then_some(pending));
+            }
+            Err(refusal) => self.report_failure(refusal),
+        }
+        if let Some(client) = self.client.take() {
+            reply(&client, result.map(Answer::Reloaded));
+        }
+    }
+
+    /// Reports a failed reload as a fault, which lasts until a reload succeeds. If there is no file that the user
+    /// could fix, the failure is only logged.
+    fn report_failure(&self, refusal: &Refusal) {
+        if self.config.source.is_reloadable {
+            faults!(self.config.faults, Kind::Configuration).begin(&"reload", refusal.to_string());
+        } else {
+            logs::warn!("{refusal}");
         }
     }
 }
@@ -76,97 +170,30 @@ fn report_skipped(before: &[String], config: &Config) {
 }
 
 impl Node {
-    /// Begins to read the file, which may be on a slow disk.
-    pub(super) fn reload(&mut self, answer: Sender<Result<Answer, Refusal>>) {
-        if self.reloads.reading.is_some() {
-            return reply(&answer, Err(Refusal::Reload("it is being read already".into())));
-        }
-        let source = self.reloads.now.source.clone();
-        let watch =
-            source.file.as_ref().map(|file| Watch::new(file, faults!(self.api.faults, Kind::Unavailable)));
-        let read = move || {
-            let _watch = watch;
-            Box::new(source.read_again())
-        };
-        match on_thread::begin(read) {
-            Ok(reading) => {
-                self.reloads.reading = Some(reading);
-                self.reloads.asker = Some(answer);
-            }
-            Err(e) => {
-                let refusal = Refusal::Reload(e.to_string());
-                // A signal has no reader for the answer.
-                self.report_reload(&refusal);
-                reply(&answer, Err(refusal));
-            }
-        }
-    }
-
-    /// The file was read. The node applies all of it, or nothing if there is an error.
+    /// Applies a configuration that was read again: all of it, or nothing if it has an error.
     pub(super) fn on_reread(&mut self, read: Reread) {
-        self.reloads.reading = None;
         let result = match *read {
             Ok(config) => self.apply(config),
             Err(e) => Err(Refusal::Reload(e.to_string())),
         };
-        match &result {
-            Ok(changes) => {
-                logs::info!("reloaded; {}", changes.sentence());
-                let options = changes.restart.join(", ");
-                let pending = format!("changed in the file, but only a restart changes it: {options}");
-                faults!(self.api.faults, Kind::Configuration).end(&"reload");
-                faults!(self.api.faults, Kind::Configuration)
-                    .set(&"restart", (!options.is_empty()).then_some(pending));
-            }
-            Err(refusal) => self.report_reload(refusal),
-        }
-        if let Some(asker) = self.reloads.asker.take() {
-            reply(&asker, result.map(Answer::Reloaded));
-        }
-    }
-
-    /// A reload has failed. That stands until one succeeds, unless there is no file that the user could mend.
-    fn report_reload(&self, refusal: &Refusal) {
-        match self.reloads.now.source.is_reloadable {
-            true => faults!(self.api.faults, Kind::Configuration).begin(&"reload", refusal.to_string()),
-            false => logs::warn!("{refusal}"),
-        }
+        self.reloads.finish(result);
     }
 
     fn apply(&mut self, mut new: Config) -> Result<OptionChanges, Refusal> {
         // A certificate that works is not given up. One that is awaited does not hold up other changes.
-        if let (None, Some(why)) = (self.reloads.now.mqtt_files.obstacle(), new.mqtt_files.obstacle()) {
+        if let (None, Some(why)) = (self.reloads.config().mqtt_files.obstacle(), new.mqtt_files.obstacle()) {
             return Err(Refusal::Reload(why));
         }
-        if let Some(lack) = self.lack_of_rooms(&new) {
+        if let Some(lack) = lack_of_rooms(&new, &self.rooms) {
             self.rooms
                 .membership_mut()
                 .report(format!("{lack}; put a room or an invitation into it, and reload"));
             new.rooms.clear();
         }
-        new.rooms = self.without_forbidden(&new.rooms, &new);
-        let old = &self.reloads.now;
-        new.faults = old.faults.clone();
-        new.proxy = old.proxy.clone();
-        let mut changes = new.changes(&old.source, &self.reloads.start);
-        // A new invitation counts even if its name is not new, and replaces a public room of that name.
-        let is_invited =
-            |room: &Room| new.secrets.iter().any(|secret| secret.0 == *room && !old.secrets.contains(secret));
-        let is_replaced = |room: &Room| is_invited(room) && !self.rooms.membership().is_private(room);
-        let leave: Vec<Room> =
-            old.rooms.iter().filter(|room| !new.rooms.contains(room) || is_replaced(room)).cloned().collect();
-        let join: Vec<Room> =
-            new.rooms.iter().filter(|room| !old.rooms.contains(room) || is_invited(room)).cloned().collect();
-        let stay = self
-            .rooms
-            .membership()
-            .order()
-            .iter()
-            .filter(|room| !leave.contains(room) && !join.contains(room))
-            .count();
-        if stay + join.len() > limits::ROOMS {
-            return Err(Refusal::TooManyRooms);
-        }
+        new.rooms = without_forbidden(&new.rooms, &new, &mut self.rooms);
+        let mut changes = self.reloads.compare(&mut new);
+        let old = self.reloads.config();
+        let room_changes = RoomChanges::between(old, &new, &self.rooms)?;
         let now = Instant::now();
         if old.log != new.log {
             logs::set(new.log);
@@ -176,20 +203,10 @@ impl Node {
             let me = self.swarm.local_peer_id();
             self.rooms.set_nick(new.nick.clone().unwrap_or_else(|| nick_of(me)));
         }
-        self.change_rooms(&leave, join, &new);
+        self.change_rooms(&room_changes, &new);
         self.change_peers(&new, now);
         self.swarm.behaviour_mut().set_relay_limits(&new);
-        if features::MQTT.is_built {
-            let files = &mut self.reloads.now.mqtt_files;
-            // Files that suit another address may leave the present one without passwords, and TLS is not
-            // switched on or off under the clients.
-            if !changes.restart.iter().any(|option| option == "mqtt" || option == "mqtt-cert") {
-                files.follow(&new.mqtt_files, &mut changes.live);
-            }
-            std::mem::swap(files, &mut new.mqtt_files);
-        }
-        report_skipped(&self.reloads.now.source.skipped, &new);
-        self.reloads.now = new;
+        self.reloads.replace(new, &mut changes);
         if features::MODERATION.is_built {
             self.change_access();
         }
@@ -200,22 +217,22 @@ impl Node {
     }
 
     /// Rooms that a frontend joined or left are not changed. The file's first room becomes the first.
-    fn change_rooms(&mut self, leave: &[Room], join: Vec<Room>, new: &Config) {
-        for room in leave {
+    fn change_rooms(&mut self, changes: &RoomChanges, new: &Config) {
+        for room in changes.to_leave() {
             // It may have been left before. A private room is not forgotten: the file may name it again.
             let _ = self.in_rooms(|rooms, cx| rooms.part(room, cx));
             self.choices.forget_room(room);
             self.choices.remove_paired_room(room);
         }
-        for room in join {
-            self.join_or_report(&room, new);
+        for room in changes.to_join() {
+            self.join_or_report(room, new);
         }
         for inviter in new.inviters.iter().filter(|_| features::MAINLINE.is_built) {
-            if !self.reloads.now.inviters.contains(inviter) {
+            if !self.reloads.config().inviters.contains(inviter) {
                 self.on_mark(&inviter.0, inviter.1);
             }
         }
-        if new.names_lobby() != self.reloads.now.names_lobby() {
+        if new.names_lobby() != self.reloads.config().names_lobby() {
             self.choices.set_lobby_named(new.names_lobby(), &mut self.rooms);
         }
         self.rooms.membership_mut().sort(&new.rooms);
@@ -223,7 +240,7 @@ impl Node {
 
     /// Applies changes of the lists of peers that may connect.
     pub(super) fn change_access(&mut self) {
-        let new = &self.reloads.now;
+        let new = self.reloads.config();
         self.connections.book.set_access(settings::access(new));
         self.rooms.configure_authors(&settings::rooms(new));
         self.swarm.behaviour_mut().admission.set_access(settings::access(new));
@@ -239,15 +256,15 @@ impl Node {
 
     /// Applies changes of the bootstrap peers, relays, STUN servers and local networks.
     fn change_peers(&mut self, new: &Config, now: Instant) {
-        let old = &self.reloads.now;
+        let old = self.reloads.config();
         if old.lan != new.lan {
             self.connections.set_lan(new.lan.clone());
             self.on_listeners_changed(now);
         }
-        if self.reloads.now.bootstrap != new.bootstrap {
+        if self.reloads.config().bootstrap != new.bootstrap {
             self.set_bootstrap(&new.bootstrap, now);
         }
-        if self.reloads.now.relays != new.relays {
+        if self.reloads.config().relays != new.relays {
             self.swarm.behaviour_mut().relay_client.set_named(new.relays.iter().cloned());
         }
         let nat = settings::nat(new);
@@ -256,5 +273,55 @@ impl Node {
             uplinks.reconfigure(&nat);
         }
         self.ask_peers_for_stun();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use async_channel::bounded;
+
+    use super::*;
+    use crate::engine::node::tests::config;
+
+    fn fault_subjects(reloads: &Reloads) -> Vec<String> {
+        reloads.config().faults.standing(Instant::now()).into_iter().map(|fault| fault.subject).collect()
+    }
+
+    #[test]
+    fn one_reload_runs_at_a_time_and_its_client_waits_for_the_result() {
+        let mut reloads = Reloads::new(&config());
+        let (first, first_answer) = bounded(1);
+        let (second, second_answer) = bounded(1);
+        reloads.begin(first);
+        reloads.begin(second);
+        assert!(matches!(second_answer.try_recv(), Ok(Err(Refusal::Reload(_)))));
+        assert!(matches!(*future::block_on(reloads.read()), Err(ConfigError::NoFile)));
+        assert!(first_answer.is_empty());
+        reloads.finish(Ok(OptionChanges::default()));
+        assert!(matches!(first_answer.try_recv(), Ok(Ok(Answer::Reloaded(_)))));
+    }
+
+    #[test]
+    fn a_failure_or_a_pending_restart_is_a_fault_until_a_reload_ends_it() {
+        let mut config = config();
+        config.source.is_reloadable = true;
+        let mut reloads = Reloads::new(&config);
+        reloads.finish(Err(Refusal::Reload("a typing error".into())));
+        assert_eq!(fault_subjects(&reloads), ["reload"]);
+        reloads.finish(Ok(OptionChanges { live: Vec::new(), restart: vec!["listen".into()] }));
+        assert_eq!(fault_subjects(&reloads), ["restart"]);
+        reloads.finish(Ok(OptionChanges::default()));
+        assert!(fault_subjects(&reloads).is_empty());
+    }
+
+    #[test]
+    fn the_faults_outlast_the_configuration() {
+        let mut reloads = Reloads::new(&config());
+        faults!(reloads.config().faults, Kind::Clock).begin(&"clock", "unset".into());
+        let mut new = Config { no_discovery: true, ..config() };
+        let mut changes = reloads.compare(&mut new);
+        reloads.replace(new, &mut changes);
+        assert!(reloads.config().no_discovery);
+        assert_eq!(fault_subjects(&reloads), ["clock"]);
     }
 }

@@ -30,7 +30,7 @@ impl Node {
 
     pub(super) fn has_rights(&self, grantee: &Grantee) -> bool {
         self.tunnels.get().is_some_and(|tunnels| tunnels.names(grantee))
-            || self.reloads.now.file_rules.iter().any(|rule| rule.from == *grantee)
+            || self.reloads.config().file_rules.iter().any(|rule| rule.from == *grantee)
             || self.paired.names(grantee)
     }
 }

@@ -45,7 +45,7 @@ impl Node {
     pub(super) fn review_faults(&mut self, now: Instant) {
         self.api.reviewed = now;
         self.api.faults.probe(now);
-        self.reloads.executable.review(&self.api.faults);
+        self.reloads.review_executable();
         self.take_returned_files(now);
         self.rooms.review_faults(&self.api.faults);
         super::pressure::review_fault(now, &self.api.faults);

@@ -180,7 +180,7 @@ impl Node {
         if !recovery.is_preview {
             let code =
                 self.rooms.edit_rosters().recover(&room, code, &remove, &keep, *renews_code, *is_forced)?;
-            self.choices.on_chosen(&room, &mut self.rooms, &self.reloads.now);
+            self.choices.on_chosen(&room, &mut self.rooms, self.reloads.config());
             return self.devices().roster_after(&room, code.map_or(RosterChange::None, shown));
         }
         let roster = self.rooms.edit_rosters().roster_after_recovery(&room, code, [&remove, &keep])?;

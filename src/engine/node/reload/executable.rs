@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// The path that the program had at its start. `None`: nothing is watched, or the fault has begun.
-pub(in crate::engine::node) struct Executable(Option<PathBuf>);
+pub(super) struct Executable(Option<PathBuf>);
 
 impl Executable {
     /// Watches the `warren` program, but not another program that has a node within it.
@@ -27,7 +27,7 @@ impl Executable {
     ///
     /// The kernel's link to the program follows a rename, and gets a suffix when the file is unlinked. Reading that link touches
     /// no disk. Comparing inodes would, and would raise false alarms on the overlay file system of a container.
-    pub(in crate::engine::node) fn review(&mut self, faults: &FaultList) {
+    pub(super) fn review(&mut self, faults: &FaultList) {
         if !features::CONTROL.is_built {
             return;
         }

@@ -1,0 +1,112 @@
+//! Works out which rooms a configuration asks the node to join and to leave, at the start and after a reload.
+//!
+//! The node does the joining and leaving itself, in `membership.rs` and `reload.rs`.
+
+use crate::{
+    base::model::{Room, limits},
+    engine::{
+        api::Refusal,
+        rooms::Rooms,
+        settings::{Config, is_lobby},
+    },
+};
+
+/// The rooms that a reload leaves and joins. Rooms that a frontend joined or left are not affected.
+pub(super) struct RoomChanges {
+    leave: Vec<Room>,
+    join: Vec<Room>,
+}
+
+impl RoomChanges {
+    /// Compares two configurations. Fails if the node would be in too many rooms afterwards.
+    pub(super) fn between(old: &Config, new: &Config, rooms: &Rooms) -> Result<Self, Refusal> {
+        let membership = rooms.membership();
+        // A new invitation counts even if its room's name is not new, and replaces a public room of that name.
+        let is_invited =
+            |room: &Room| new.secrets.iter().any(|secret| secret.0 == *room && !old.secrets.contains(secret));
+        let is_replaced = |room: &Room| is_invited(room) && !membership.is_private(room);
+        let leave: Vec<Room> =
+            old.rooms.iter().filter(|room| !new.rooms.contains(room) || is_replaced(room)).cloned().collect();
+        let join: Vec<Room> =
+            new.rooms.iter().filter(|room| !old.rooms.contains(room) || is_invited(room)).cloned().collect();
+        let unchanged =
+            membership.order().iter().filter(|room| !leave.contains(room) && !join.contains(room));
+        if unchanged.count() + join.len() > limits::ROOMS {
+            return Err(Refusal::TooManyRooms);
+        }
+        Ok(RoomChanges { leave, join })
+    }
+
+    pub(super) fn to_leave(&self) -> &[Room] {
+        &self.leave
+    }
+
+    pub(super) fn to_join(&self) -> &[Room] {
+        &self.join
+    }
+}
+
+/// Returns a complaint if the file that should name the rooms is empty, so that the public lobby would take the
+/// place of the user's rooms.
+pub(super) fn lack_of_rooms(config: &Config, rooms: &Rooms) -> Option<String> {
+    let file = config.source.empty_file.as_ref()?;
+    (config.source.names_rooms || rooms.membership().has_private()).then(|| format!("'{file}' names no room"))
+}
+
+/// Returns the `wanted` rooms without those that `--no-public-rooms` forbids: the lobby and remembered public
+/// rooms, which no option names.
+///
+/// A forbidden remembered room causes a warning and not a failure, since only a running node can forget it.
+pub(super) fn without_forbidden(wanted: &[Room], config: &Config, rooms: &mut Rooms) -> Vec<Room> {
+    let mut allowed = Vec::new();
+    for room in wanted {
+        if !config.source.forbids_public_rooms
+            || config.source.names_rooms
+            || rooms.membership().is_private(room)
+        {
+            allowed.push(room.clone());
+        } else if !is_lobby(room) {
+            rooms.membership_mut().report(format!(
+                "--no-public-rooms keeps this node out of the remembered room '{room}'; leave the room to forget it"
+            ));
+        }
+    }
+    allowed
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        engine::node::tests::{config, rooms},
+        tests::room,
+    };
+
+    fn naming(names: &[&str]) -> Config {
+        Config { rooms: names.iter().map(|name| room(name)).collect(), ..config() }
+    }
+
+    #[test]
+    fn a_reload_changes_only_the_rooms_that_differ() {
+        let changes = RoomChanges::between(&naming(&["den", "hall"]), &naming(&["attic", "den"]), &rooms());
+        let changes = changes.expect("few rooms");
+        assert_eq!(changes.to_leave(), [room("hall")]);
+        assert_eq!(changes.to_join(), [room("attic")]);
+    }
+
+    #[test]
+    fn a_reload_into_too_many_rooms_is_refused() {
+        let many =
+            Config { rooms: (0..=limits::ROOMS).map(|n| room(&format!("r{n}"))).collect(), ..config() };
+        assert!(matches!(RoomChanges::between(&config(), &many, &rooms()), Err(Refusal::TooManyRooms)));
+    }
+
+    #[test]
+    fn a_public_room_is_forbidden_unless_an_option_names_it() {
+        let mut config = naming(&["den"]);
+        config.source.forbids_public_rooms = true;
+        assert!(without_forbidden(&config.rooms, &config, &mut rooms()).is_empty());
+        config.source.names_rooms = true;
+        assert_eq!(without_forbidden(&config.rooms, &config, &mut rooms()), config.rooms);
+    }
+}
