@@ -60,8 +60,9 @@ use smol::{Executor, future};
 
 use self::{
     behaviour::Behaviour, bodies::LargeValues, browsers::Browsers, choice::Choices,
-    connectivity::Connectivity, devices::DeviceView, dht::Dht, exposure::Exposure, leaf_links::LeafLinks,
-    listening::Listening, reload::Reloads, remembered::Remembered, timer::Timer, waiting::Task,
+    connectivity::Connectivity, contacts::Contacts, devices::DeviceView, dht::Dht, exposure::Exposure,
+    leaf_links::LeafLinks, listening::Listening, reload::Reloads, remembered::Remembered, timer::Timer,
+    waiting::Task,
 };
 use crate::{
     base::{
@@ -78,7 +79,7 @@ use crate::{
             Command, Diagnosis, Event, EventBus, Handle, Inbox, Refusal, Stats, WhoAmI, devices::LeafAlerts,
         },
         direct::Mail,
-        directory::{Directory, Paired, Seen},
+        directory::{Directory, Seen},
         meeting::Meeting,
         pairing::Pairing,
         paths::{self, Paths},
@@ -86,7 +87,7 @@ use crate::{
         pulse::Pulse,
         relay_services::RelayServices,
         rooms::{Context, Rooms},
-        settings::Config,
+        settings::{Config, Grantee},
         transfers::Transfers,
         tunnels::Tunnels,
     },
@@ -114,7 +115,7 @@ pub struct Node {
     pulse: Optional<Pulse, { features::PULSE.is_built as usize }>,
     traffic: transport::traffic::Traffic,
     seen: Seen,
-    paired: Paired,
+    contacts: Contacts,
     pairing: Optional<Pairing, { features::PAIRING.is_built as usize }>,
     meeting: Meeting,
     mail: Optional<Mail, { features::MAIL.is_built as usize }>,
@@ -239,7 +240,7 @@ impl Node {
             pulse: Optional::new(|| Pulse::new(config.offline_after, &streams, now)),
             traffic,
             seen,
-            paired: Paired::open(kept, faults),
+            contacts: Contacts::open(kept, faults),
             pairing: Optional::new(|| Pairing::new(local, &streams)),
             meeting,
             mail,
@@ -274,7 +275,7 @@ impl Node {
         self.rooms.begin();
         self.choices.restore_mainline(&mut self.meeting, self.reloads.config());
         self.join_at_start(config)?;
-        self.begin_contacts();
+        self.with_contacts(Contacts::begin);
         self.poll_leaves(Instant::now());
         Ok(())
     }
@@ -402,7 +403,7 @@ impl Node {
         self.poll_memory(now);
         self.pulse.with(|pulse| pulse.poll(&mut self.rooms, now));
         self.poll_listening(now);
-        self.poll_contacts(now);
+        self.with_contacts(|contacts, cx| contacts.poll(cx, now));
         self.poll_pairing(now);
         self.connections.is_strained =
             self.timer.is_starved(now) || self.pulse.get().is_some_and(Pulse::is_strained);
@@ -447,7 +448,7 @@ impl Node {
     fn poll_meeting(&mut self, now: Instant) {
         let mut cx = meeting::Context {
             rooms: &self.rooms,
-            contacts: &self.paired,
+            contacts: self.contacts.stored(),
             pairing: self.pairing.get(),
             exposure: &self.exposure,
             swarm: &mut self.swarm,
@@ -480,6 +481,21 @@ impl Node {
         let result = run(&mut self.rooms, &mut Context { mesh, metrics, stats, ip_of: &ip_of });
         self.on_room_events();
         result
+    }
+
+    /// Runs an operation of the contacts, with the subsystems that it needs.
+    fn with_contacts<T>(&mut self, run: impl FnOnce(&mut Contacts, &mut contacts::Context<'_>) -> T) -> T {
+        let mut cx = contacts::Context {
+            config: self.reloads.config_mut(),
+            rooms: &mut self.rooms,
+            leaves: &self.leaves,
+            seen: &mut self.seen,
+            tunnels: &mut self.tunnels,
+            transfers: &mut self.transfers,
+            connections: &mut self.connections,
+            swarm: &mut self.swarm,
+        };
+        run(&mut self.contacts, &mut cx)
     }
 
     fn listen(&mut self, config: &Config) -> Result<(), StartFault> {
@@ -532,6 +548,18 @@ impl Node {
         DeviceView::new(&self.rooms, &self.connections.table, &self.leaves, &self.api.faults)
     }
 
+    /// Whether a peer or a room has a permission here, from the configuration, the stored list or a running client.
+    fn has_rights(&self, grantee: &Grantee) -> bool {
+        self.tunnels.get().is_some_and(|tunnels| tunnels.names(grantee))
+            || self.reloads.config().file_rules.iter().any(|rule| rule.from == *grantee)
+            || self.contacts.stored().names(grantee)
+    }
+
+    /// Returns why the page or an operator must not give a command, or `None` if they may.
+    fn refuse_remote(&self, command: &Command) -> Option<Refusal> {
+        remote::refusal(command, self.rooms.membership().order().first(), &|grantee| self.has_rights(grantee))
+    }
+
     fn who_am_i(&self) -> WhoAmI {
         WhoAmI {
             peer: *self.swarm.local_peer_id(),
@@ -567,7 +595,7 @@ impl Node {
             leaves: &self.leaves,
             leaf_alerts,
             listen: &self.reloads.config().listen,
-            has_contacts: !self.paired.list().contacts.is_empty(),
+            has_contacts: !self.contacts.stored().list().contacts.is_empty(),
             proxy_advice: self.paths.get().and_then(Paths::advice),
             gravest_fault,
         });

@@ -252,7 +252,9 @@ impl Node {
                     mail.on_command(command, answer, &mut self.rooms, &self.leaves, &mut self.seen)
                 });
             }
-            Command::Contact(command) => return self.on_contact_command(command, answer),
+            Command::Contact(command) => {
+                return self.with_contacts(|contacts, cx| contacts.on_command(command, answer, cx));
+            }
             Command::Tunnel(command) => {
                 Account::Tunnels.switch();
                 let directory = &mut Directory::new(&self.rooms, &self.leaves, &mut self.seen);

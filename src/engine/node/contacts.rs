@@ -1,295 +1,441 @@
-//! Contacts and stored rights: their commands, and what they mean for the other subsystems.
+//! Owns the contacts and the stored permissions, and carries out the commands about them.
+//!
+//! A *contact* is a peer that the user has paired with and knows by a name. A permission, [`Right`] in the code,
+//! lets a peer or the members of a private room reach a port, send files, or operate this node. [`Contacts`]
+//! combines the stored permissions with those of the configuration, and hands the result to the subsystems that
+//! enforce them.
 
 use std::time::Instant;
 
 use async_channel::Sender;
-use libp2p::PeerId;
+use libp2p::{PeerId, Swarm};
 
-use super::Node;
+use super::{behaviour::Behaviour, leaf_links::LeafLinks, reload::apply_access_lists};
 use crate::{
-    base::{features, logs},
+    base::{
+        faults::FaultList,
+        features::{self, Optional},
+        logs,
+        model::Nick,
+    },
     engine::{
-        api::{Answer, ContactCommand, Holder, Refusal, reply, reply_when_stored},
-        directory::{Directory, leaves::LeafList},
+        api::{Answer, ContactCommand, Holder, Refusal, reply, reply_when_stored, roster::LeafAccess},
+        directory::{Directory, Paired, Seen, leaves::LeafList},
         limits,
+        peering::Connections,
+        rooms::Rooms,
         settings::{
-            FileRule, Grantee, Service,
-            contacts::{self, Grant, Right},
+            Config, FileRule, Grantee, Kept, Service, TunnelConfig,
+            contacts::{self, ContactList, Grant, Right},
             naming::Naming,
         },
+        transfers::Transfers,
+        tunnels::Tunnels,
     },
+    net::connections::address_book::Book,
 };
 
-impl Node {
-    /// The contacts of earlier runs may be where they were.
-    pub(super) fn begin_contacts(&mut self) {
-        if features::PAIRING.is_built {
-            self.paired.fill(&mut self.connections.book, Instant::now());
-            self.paired.review_names(&|naming| self.rooms.membership().validity(naming));
-        }
-        self.change_rights();
+/// The contacts and the stored permissions. Every change to them goes through this type.
+pub(super) struct Contacts {
+    paired: Paired,
+}
+
+/// The subsystems that resolve names for [`Contacts`], and those that enforce its permissions.
+pub(super) struct Context<'a> {
+    pub(super) config: &'a mut Config,
+    pub(super) rooms: &'a mut Rooms,
+    pub(super) leaves: &'a LeafLinks,
+    pub(super) seen: &'a mut Seen,
+    pub(super) tunnels: &'a mut Optional<Tunnels, { features::HAS_TUNNELS as usize }>,
+    pub(super) transfers: &'a mut Optional<Transfers, { features::TRANSFERS.is_built as usize }>,
+    pub(super) connections: &'a mut Connections,
+    pub(super) swarm: &'a mut Swarm<Behaviour>,
+}
+
+impl Context<'_> {
+    fn directory(&mut self) -> Directory<'_> {
+        Directory::new(self.rooms, self.leaves, self.seen)
     }
 
-    pub(super) fn poll_contacts(&mut self, now: Instant) {
+    /// Cancels the transfers from a grantee that began without acceptance, and would need it now.
+    fn cancel_automatic_transfers(&mut self, grantee: &Grantee) {
+        self.transfers.with(|transfers| transfers.cancel(grantee, false, self.rooms));
+    }
+
+    /// Closes all tunnels and transfers with a peer, and forgets that the user has addressed it.
+    fn cut_off(&mut self, peer: PeerId) {
+        self.tunnels.with(|tunnels| tunnels.forget(peer));
+        self.transfers.with(|transfers| transfers.cancel(&Grantee::Peer(peer), true, self.rooms));
+        self.seen.unaddress(&peer);
+    }
+}
+
+impl Contacts {
+    pub(super) fn open(kept: Option<&Kept>, faults: &FaultList) -> Self {
+        Contacts { paired: Paired::open(kept, faults) }
+    }
+
+    /// Returns the list and its file, for reading.
+    pub(super) fn stored(&self) -> &Paired {
+        &self.paired
+    }
+
+    /// Puts the contents of the file to use: the last known addresses of the contacts, and the permissions.
+    pub(super) fn begin(&mut self, cx: &mut Context<'_>) {
+        if features::PAIRING.is_built {
+            self.paired.fill(&mut cx.connections.book, Instant::now());
+            self.paired.review_names(&|naming| cx.rooms.membership().validity(naming));
+        }
+        self.apply(cx);
+    }
+
+    /// Puts the file to use if it could not be read at the start, and has just become readable.
+    pub(super) fn take_returned(&mut self, cx: &mut Context<'_>) {
+        if features::PAIRING.is_built && self.paired.take_returned() {
+            self.begin(cx);
+        }
+    }
+
+    pub(super) fn next_timeout(&self) -> Option<Instant> {
+        self.paired.next_timeout()
+    }
+
+    /// Applies the changes since the last call, and disconnects a removed contact when that is due.
+    pub(super) fn poll(&mut self, cx: &mut Context<'_>, now: Instant) {
         if !features::PAIRING.is_built {
             return;
         }
         if std::mem::take(&mut self.paired.is_changed) {
-            self.change_rights();
-            // A new contact is the last one, and has introduced itself before it became one.
+            self.apply(cx);
+            // A new contact is the last in the list. It sent its addresses before it became a contact.
             if let Some(peer) = self.paired.list().contacts.last().map(|contact| contact.peer) {
-                self.paired.note_addresses(peer, &self.connections.book, now);
+                self.paired.note_addresses(peer, &cx.connections.book, now);
             }
         }
         if let Some(peer) = self.paired.poll(now) {
-            // It may not be connected.
-            let _ = self.swarm.disconnect_peer_id(peer);
+            // The peer may not be connected.
+            let _ = cx.swarm.disconnect_peer_id(peer);
         }
     }
 
-    /// A roster may have changed. Withdraws the rights whose names have ended, and returns them.
-    pub(super) fn review_named_rights(&mut self) -> Vec<Grant> {
+    /// Waits until the file is written.
+    pub(super) async fn flush(&mut self) {
+        features::run_if(|| features::PAIRING.is_built, self.paired.end()).await;
+    }
+
+    /// Stores the best known addresses of a peer, if it is a contact.
+    pub(super) fn note_addresses(&mut self, peer: PeerId, book: &Book, now: Instant) {
+        self.paired.note_addresses(peer, book, now);
+    }
+
+    /// Makes a peer a contact. An existing contact gets the new name and secret, and keeps its permissions.
+    pub(super) fn add(&mut self, name: Nick, peer: PeerId, secret: [u8; 32]) -> Result<(), Refusal> {
+        self.paired.add(name, peer, secret)
+    }
+
+    /// Grants permissions to a peer, and returns all that the peer may use afterwards.
+    pub(super) fn grant(
+        &mut self,
+        peer: PeerId,
+        rights: &[Right],
+        cx: &mut Context<'_>,
+    ) -> Result<Holder, Refusal> {
+        self.paired.grant_all(&Grantee::Peer(peer), rights)?;
+        self.apply(cx);
+        Ok(self.holder(Grantee::Peer(peer), cx))
+    }
+
+    /// Removes a contact, and closes all that is open with it. Returns the peer if the configuration still grants
+    /// something to its peer ID.
+    pub(super) fn remove(&mut self, peer: PeerId, cx: &mut Context<'_>) -> Vec<Holder> {
+        self.paired.remove(peer, Instant::now());
+        self.apply(cx);
+        cx.cut_off(peer);
+        let holder = self.holder(Grantee::Peer(peer), cx);
+        if holder.configured.is_empty() { Vec::new() } else { vec![holder] }
+    }
+
+    /// Revokes all permissions of a leaf that do not come from the configuration, and closes its tunnels and
+    /// transfers. Adds what the leaf has lost to `access`.
+    pub(super) fn revoke_leaf(&mut self, peer: PeerId, access: &mut LeafAccess, cx: &mut Context<'_>) {
+        let grantee = Grantee::Peer(peer);
+        access.revoked.extend(self.paired.list().grants_to(&grantee).map(|grant| grant.right.to_string()));
+        // A file that cannot be read at present may hold permissions too.
+        if self.paired.names(&grantee) || self.paired.file().obstacle().is_some() {
+            self.paired.withdraw(&grantee, &[]);
+            self.apply(cx);
+        }
+        if let Some(tunnels) = cx.tunnels.get() {
+            access.services.extend(tunnels.served_to(&grantee).map(ToString::to_string));
+        }
+        cx.cut_off(peer);
+    }
+
+    /// Describes a leaf that is still a contact, or that has permissions in the configuration.
+    pub(super) fn remaining_access(&self, peer: PeerId, cx: &Context<'_>) -> Option<Holder> {
+        let mut holder = self.holder(Grantee::Peer(peer), cx);
+        for (list, permission) in [(&cx.config.allow, "connections"), (&cx.config.mail.owners, "mailbox")] {
+            if list.contains(&peer) {
+                holder.configured.push(permission.into());
+            }
+        }
+        (holder.name.is_some() || !holder.configured.is_empty()).then_some(holder)
+    }
+
+    /// Revokes and returns the permissions that were granted to a name in a roster, if the device has lost that
+    /// name. Call it whenever a roster may have changed.
+    pub(super) fn review_named_rights(&mut self, cx: &mut Context<'_>) -> Vec<Grant> {
         if !features::PAIRING.is_built {
             return Vec::new();
         }
-        let ended = self.paired.review_names(&|naming| self.rooms.membership().validity(naming));
+        let ended = self.paired.review_names(&|naming| cx.rooms.membership().validity(naming));
         if self.paired.is_changed {
-            self.change_rights();
+            self.apply(cx);
         }
         for Grant { to, right, .. } in &ended {
             logs::info!("the right '{right}' of {to} has ended with its name in a roster");
             if *right == Right::Files {
-                self.transfers.with(|transfers| transfers.cancel(to, false, &self.rooms));
+                cx.cancel_automatic_transfers(to);
             }
         }
         ended
     }
 
-    /// Applies the names, and the rights of the configuration together with the stored ones.
-    pub(super) fn change_rights(&mut self) {
+    /// Hands the names of the contacts, and both the configured and the stored permissions, to the subsystems.
+    pub(super) fn apply(&self, cx: &mut Context<'_>) {
         if !(features::HAS_TUNNELS || features::TRANSFERS.is_built) {
             return;
         }
         let list = self.paired.list();
-        let config = self.reloads.config_mut();
-        let has_names = features::PAIRING.is_built && config.set_contacts(list);
+        let mut config_names_contacts = false;
         if features::PAIRING.is_built {
-            self.rooms.membership_mut().set_contacts(&list.contacts);
+            config_names_contacts = cx.config.set_contacts(list);
+            cx.rooms.membership_mut().set_contacts(&list.contacts);
         }
-        let mut ports = config.tunnels.clone();
-        let mut rules = config.file_rules.clone();
-        // The first rule that fits applies, and those of `--accept-files` have the user's directories.
-        let at = rules.iter().filter(|rule| rule.is_automatic).count();
-        let applied = list.rights.iter().filter(|grant| features::PAIRING.is_built && !grant.is_paused);
-        for Grant { to: grantee, right, .. } in applied {
-            let mut grant = |service| ports.grants.push((service, grantee.clone()));
-            match right {
-                Right::Port(port) => grant(Service::Port(*port)),
-                Right::Operator => {
-                    grant(Service::Control);
-                    grant(Service::Metrics);
-                }
-                Right::Files => {
-                    let from = grantee.clone();
-                    let most_bytes = limits::FILE_BYTES;
-                    rules.insert(at, FileRule { from, most_bytes, dir: None, is_automatic: true });
-                }
-            }
+        let (ports, file_rules) = combine_permissions(cx.config, list);
+        if let Some(tunnels) = cx.tunnels.get_mut() {
+            tunnels.set_config(&ports, cx.config.source.ipv4_grants.clone(), cx.rooms);
+            tunnels.set_forwards(&cx.config.forwards);
         }
-        if let Some(tunnels) = self.tunnels.get_mut() {
-            tunnels.set_config(&ports, config.source.ipv4_grants.clone(), &self.rooms);
-            tunnels.set_forwards(&config.forwards);
-        }
-        self.transfers.with(|transfers| transfers.configure(&rules, &self.rooms));
-        if has_names {
-            self.change_access();
+        cx.transfers.with(|transfers| transfers.configure(&file_rules, cx.rooms));
+        if config_names_contacts {
+            apply_access_lists(cx.config, cx.rooms, cx.connections, cx.swarm);
         }
     }
 
-    /// A change is answered when it is stored.
-    pub(super) fn on_contact_command(
+    /// Carries out a command. The answer to a change waits until the change is stored.
+    pub(super) fn on_command(
         &mut self,
         command: ContactCommand,
-        asker: Sender<Result<Answer, Refusal>>,
+        client: Sender<Result<Answer, Refusal>>,
+        cx: &mut Context<'_>,
     ) {
         let is_change = !matches!(command, ContactCommand::List | ContactCommand::Rights(_));
-        match self.run_contact_command(command).map(Answer::Holders) {
-            Ok(answer) if is_change => reply_when_stored(asker, answer, self.paired.file()),
-            result => reply(&asker, result),
+        match self.run(command, cx).map(Answer::Holders) {
+            Ok(answer) if is_change => reply_when_stored(client, answer, self.paired.file()),
+            result => reply(&client, result),
         }
     }
 
-    fn run_contact_command(&mut self, command: ContactCommand) -> Result<Vec<Holder>, Refusal> {
+    fn run(&mut self, command: ContactCommand, cx: &mut Context<'_>) -> Result<Vec<Holder>, Refusal> {
         let grantee = match command {
-            ContactCommand::List => return Ok(self.holders(false)),
-            ContactCommand::Rights(None) => return Ok(self.holders(true)),
+            ContactCommand::List => return Ok(self.holders(false, cx)),
+            ContactCommand::Rights(None) => return Ok(self.holders(true, cx)),
             ContactCommand::Rights(Some(word)) => {
-                let (grantee, namings) = self.named_grantee(&word)?;
-                return Ok(vec![Holder { namings, ..self.holder(grantee) }]);
+                let (grantee, namings) = self.resolve_grantee(&word, cx)?;
+                return Ok(vec![Holder { namings, ..self.holder(grantee, cx) }]);
             }
             ContactCommand::Rename(word, name) => {
-                let (peer, secret) = self.contact(&word)?;
+                let (peer, secret) = self.resolve_contact(&word, cx)?;
                 self.paired.add(name, peer, secret)?;
                 Grantee::Peer(peer)
             }
             ContactCommand::Remove(word) => {
-                return self.contact(&word).map(|(peer, _)| self.remove_contact(peer));
+                let (peer, _) = self.resolve_contact(&word, cx)?;
+                return Ok(self.remove(peer, cx));
             }
-            ContactCommand::Allow(word, rights) => {
-                let (grantee, namings) = self.named_grantee(&word)?;
-                match &grantee {
-                    Grantee::Peer(peer) if *peer == self.rooms.membership().local() => {
-                        return Err(Refusal::Itself(*peer));
-                    }
-                    Grantee::Room(room) if !self.rooms.membership().is_private(room) => {
-                        return Err(Refusal::NotPrivate(room.clone()));
-                    }
-                    Grantee::Room(room)
-                        if self.rooms.membership().is_kept(room)
-                            || self.rooms.membership().leaf(room).is_some() =>
-                    {
-                        return Err(Refusal::Contact(format!(
-                            "this node does not know the members of '{room}', since it is only a keeper or a leaf there; give \
-                             the permission to a contact or a peer ID"
-                        )));
-                    }
-                    _ if rights.contains(&Right::Files) && !features::TRANSFERS.is_built => {
-                        return Err(Refusal::NotBuilt(features::TRANSFERS.noun));
-                    }
-                    _ => self.paired.grant_named(&grantee, &rights, &namings)?,
-                }
-                self.review_named_rights();
-                grantee
-            }
-            ContactCommand::Disallow(word, rights) => {
-                let removed = word.parse().ok().and_then(|word| self.directory().removed(&word));
-                let grantee =
-                    self.grantee(&word).or_else(|refusal| removed.map(Grantee::Peer).ok_or(refusal))?;
-                let has =
-                    |right: &Right| self.paired.list().grants_to(&grantee).any(|grant| grant.right == *right);
-                if let Some(right) = rights.iter().find(|right| !has(right)) {
-                    return Err(Refusal::Contact(format!(
-                        "'{word}' was not allowed '{right}'; a right in the configuration ends when you take it out and reload"
-                    )));
-                }
-                let had_files = has(&Right::Files);
-                self.paired.withdraw(&grantee, &rights);
-                if had_files {
-                    self.change_rights();
-                    self.transfers.with(|transfers| transfers.cancel(&grantee, false, &self.rooms));
-                }
-                self.check_withdrawn(&word, &grantee, &rights)?;
-                grantee
-            }
+            ContactCommand::Allow(word, rights) => self.allow(&word, &rights, cx)?,
+            ContactCommand::Disallow(word, rights) => self.disallow(&word, &rights, cx)?,
         };
-        Ok(vec![self.holder(grantee)])
+        Ok(vec![self.holder(grantee, cx)])
     }
 
-    /// Fails if the configuration still gives a grantee one of the `withdrawn` permissions. An empty list means all of them.
-    fn check_withdrawn(&self, word: &str, grantee: &Grantee, withdrawn: &[Right]) -> Result<(), Refusal> {
-        let is_meant = |right: Right| withdrawn.is_empty() || withdrawn.contains(&right);
-        let mut remaining = self.holder(grantee.clone()).configured;
-        remaining.retain(|right| right.parse().is_ok_and(is_meant));
-        if remaining.is_empty() {
-            return Ok(());
+    fn allow(&mut self, word: &str, rights: &[Right], cx: &mut Context<'_>) -> Result<Grantee, Refusal> {
+        let (grantee, namings) = self.resolve_grantee(word, cx)?;
+        let membership = cx.rooms.membership();
+        match &grantee {
+            Grantee::Peer(peer) if *peer == membership.local() => return Err(Refusal::Itself(*peer)),
+            Grantee::Room(room) if !membership.is_private(room) => {
+                return Err(Refusal::NotPrivate(room.clone()));
+            }
+            Grantee::Room(room) if membership.is_kept(room) || membership.leaf(room).is_some() => {
+                return Err(Refusal::Contact(format!(
+                    "this node does not know the members of '{room}', since it is only a keeper or a leaf there; give \
+                     the permission to a contact or a peer ID"
+                )));
+            }
+            _ => {}
         }
-        Err(Refusal::Contact(format!(
-            "the configuration still allows '{word}' to use {}; take that out of it, and run 'warren reload'",
-            remaining.join(", ")
-        )))
+        if rights.contains(&Right::Files) && !features::TRANSFERS.is_built {
+            return Err(Refusal::NotBuilt(features::TRANSFERS.noun));
+        }
+        self.paired.grant_named(&grantee, rights, &namings)?;
+        self.review_named_rights(cx);
+        Ok(grantee)
     }
 
-    /// Ends all that is open with a contact. Returns it if the configuration has its peer ID, and so still gives it a right.
-    pub(super) fn remove_contact(&mut self, peer: PeerId) -> Vec<Holder> {
-        self.paired.remove(peer, Instant::now());
-        self.change_rights();
-        self.tunnels.with(|tunnels| tunnels.forget(peer));
-        self.transfers.with(|transfers| transfers.cancel(&Grantee::Peer(peer), true, &self.rooms));
-        self.seen.unaddress(&peer);
-        let holder = self.holder(Grantee::Peer(peer));
-        if holder.configured.is_empty() { Vec::new() } else { vec![holder] }
+    /// Revokes stored permissions. An empty list of `rights` means all of them.
+    fn disallow(&mut self, word: &str, rights: &[Right], cx: &mut Context<'_>) -> Result<Grantee, Refusal> {
+        // The word may also be the name of a device that was removed from a roster.
+        let removed = word.parse().ok().and_then(|word| cx.directory().removed(&word));
+        let grantee = match self.resolve_grantee(word, cx) {
+            Ok((grantee, _)) => grantee,
+            Err(refusal) => Grantee::Peer(removed.ok_or(refusal)?),
+        };
+        let has = |right: &Right| self.paired.list().grants_to(&grantee).any(|grant| grant.right == *right);
+        if let Some(right) = rights.iter().find(|right| !has(right)) {
+            return Err(Refusal::Contact(format!(
+                "'{word}' was not allowed '{right}'; a right in the configuration ends when you take it out and reload"
+            )));
+        }
+        let had_files = has(&Right::Files);
+        self.paired.withdraw(&grantee, rights);
+        if had_files {
+            self.apply(cx);
+            cx.cancel_automatic_transfers(&grantee);
+        }
+        let is_meant = |right: Right| rights.is_empty() || rights.contains(&right);
+        let mut remaining = configured_permissions(cx.config, &grantee);
+        remaining.retain(|right| right.parse().is_ok_and(is_meant));
+        if !remaining.is_empty() {
+            return Err(Refusal::Contact(format!(
+                "the configuration still allows '{word}' to use {}; take that out of it, and run 'warren reload'",
+                remaining.join(", ")
+            )));
+        }
+        Ok(grantee)
     }
 
-    /// A nickname proves nothing, so it cannot have a right. A name in a roster can, and so can that of a leaf.
-    fn grantee(&mut self, word: &str) -> Result<Grantee, Refusal> {
-        Ok(self.named_grantee(word)?.0)
-    }
-
-    /// The same with the names in rosters by which the word means the grantee.
-    fn named_grantee(&mut self, word: &str) -> Result<(Grantee, Vec<Naming>), Refusal> {
-        let contact = || Some(Grantee::Peer(self.paired.list().called(&contacts::name(word).ok()?)?.peer));
+    /// Resolves a word to a grantee. Also returns the names in rosters through which the word was resolved.
+    ///
+    /// The word can be a peer ID, a room, a contact, a name in a roster, or the name of a leaf. It cannot be a
+    /// nickname, because a nickname proves nothing.
+    fn resolve_grantee(&self, word: &str, cx: &mut Context<'_>) -> Result<(Grantee, Vec<Naming>), Refusal> {
+        let list = self.paired.list();
+        let contact = || Some(Grantee::Peer(list.called(&contacts::name(word).ok()?)?.peer));
         if let Some(grantee) = word.parse().ok().or_else(contact) {
             return Ok((grantee, Vec::new()));
         }
         let name = word.parse().map_err(|_| no_contact(word))?;
-        let directory = Directory::new(&self.rooms, &self.leaves, &mut self.seen);
-        let (peer, namings) =
-            directory.grantee(&name, self.paired.list())?.ok_or_else(|| no_contact(word))?;
+        let (peer, namings) = cx.directory().grantee(&name, list)?.ok_or_else(|| no_contact(word))?;
         Ok((Grantee::Peer(peer), namings))
     }
 
-    /// With its secret.
-    fn contact(&mut self, word: &str) -> Result<(PeerId, [u8; 32]), Refusal> {
-        let Grantee::Peer(peer) = self.grantee(word)? else { return Err(no_contact(word)) };
+    /// Resolves a word to the peer ID and the secret of a contact.
+    fn resolve_contact(&self, word: &str, cx: &mut Context<'_>) -> Result<(PeerId, [u8; 32]), Refusal> {
+        let (Grantee::Peer(peer), _) = self.resolve_grantee(word, cx)? else { return Err(no_contact(word)) };
         self.paired.list().get(&peer).map(|contact| (peer, contact.secret)).ok_or_else(|| no_contact(word))
     }
 
-    /// All that have rights, or else all contacts.
-    fn holders(&self, by_rights: bool) -> Vec<Holder> {
+    /// Describes all grantees that have permissions if `by_rights`, and otherwise all contacts.
+    fn holders(&self, by_rights: bool, cx: &Context<'_>) -> Vec<Holder> {
         let list = self.paired.list();
-        let config = self.reloads.config();
         let mut holders = Vec::<Holder>::new();
         let mut add = |grantee: &Grantee| {
             if holders.iter().all(|holder| holder.grantee != *grantee) {
-                holders.push(self.holder(grantee.clone()));
+                holders.push(self.holder(grantee.clone(), cx));
             }
         };
         if by_rights {
-            list.rights.iter().for_each(|grant| add(&grant.to));
-            config.tunnels.grants.iter().for_each(|(_, grantee)| add(grantee));
-            config.file_rules.iter().for_each(|rule| add(&rule.from));
+            for grant in &list.rights {
+                add(&grant.to);
+            }
+            for (_, grantee) in &cx.config.tunnels.grants {
+                add(grantee);
+            }
+            for rule in &cx.config.file_rules {
+                add(&rule.from);
+            }
         } else {
-            list.contacts.iter().for_each(|contact| add(&Grantee::Peer(contact.peer)));
+            for contact in &list.contacts {
+                add(&Grantee::Peer(contact.peer));
+            }
         }
         holders
     }
 
-    pub(super) fn holder(&self, grantee: Grantee) -> Holder {
+    /// Describes a grantee, with its names and its permissions.
+    pub(super) fn holder(&self, grantee: Grantee, cx: &Context<'_>) -> Holder {
         let list = self.paired.list();
-        let config = self.reloads.config();
-        let [mut rights, mut by_name, mut configured] = [const { Vec::new() }; 3];
+        let mut holder = Holder {
+            grantee: grantee.clone(),
+            name: None,
+            device: None,
+            leaf: None,
+            is_connected: false,
+            rights: Vec::new(),
+            by_name: Vec::new(),
+            configured: configured_permissions(cx.config, &grantee),
+            namings: Vec::new(),
+        };
         for grant in list.grants_to(&grantee) {
             if !grant.is_paused {
-                rights.push(grant.right.to_string());
+                holder.rights.push(grant.right.to_string());
             }
             if !grant.namings.is_empty() {
-                by_name.push(grant.right.to_string());
+                holder.by_name.push(grant.right.to_string());
             }
         }
-        for (service, _) in config.tunnels.grants.iter().filter(|(_, other)| *other == grantee) {
-            match service {
-                Service::Port(port) => configured.push(Right::Port(*port).to_string()),
-                Service::Control => configured.push(Right::Operator.to_string()),
-                _ => {}
-            }
+        if let Grantee::Peer(peer) = &grantee {
+            holder.name = list.get(peer).map(|contact| contact.name.clone());
+            holder.device = cx.rooms.membership().device_name(peer).map(|name| name.whole().clone());
+            holder.leaf = cx.leaves.names_of(peer).map(|(group, name)| format!("{group}/{name}"));
+            holder.is_connected = cx.connections.table.has(peer);
         }
-        if let Some(rule) = config.file_rules.iter().find(|rule| rule.from == grantee) {
-            configured.push(if rule.is_automatic { "files" } else { "offers" }.into());
-        }
-        let (name, device, is_connected) = match &grantee {
-            Grantee::Peer(peer) => (
-                list.get(peer).map(|contact| contact.name.clone()),
-                self.rooms.membership().device_name(peer).map(|name| name.whole().clone()),
-                self.connections.table.has(peer),
-            ),
-            Grantee::Room(_) => (None, None, false),
-        };
-        let leaf = match &grantee {
-            Grantee::Peer(peer) => self.leaves.names_of(peer).map(|(group, name)| format!("{group}/{name}")),
-            Grantee::Room(_) => None,
-        };
-        Holder { grantee, name, device, leaf, is_connected, rights, by_name, configured, namings: Vec::new() }
+        holder
     }
+}
+
+/// Returns the configured permissions for tunnels and for files, extended by the stored ones that apply at present.
+fn combine_permissions(config: &Config, list: &ContactList) -> (TunnelConfig, Vec<FileRule>) {
+    let mut tunnels = config.tunnels.clone();
+    let mut file_rules = config.file_rules.clone();
+    // The first matching rule applies. The rules of `--accept-files` stay in front, because they have the user's
+    // directories.
+    let position = file_rules.iter().filter(|rule| rule.is_automatic).count();
+    let active = list.rights.iter().filter(|grant| features::PAIRING.is_built && !grant.is_paused);
+    for Grant { to: grantee, right, .. } in active {
+        let mut grant = |service| tunnels.grants.push((service, grantee.clone()));
+        match right {
+            Right::Port(port) => grant(Service::Port(*port)),
+            Right::Operator => {
+                grant(Service::Control);
+                grant(Service::Metrics);
+            }
+            Right::Files => {
+                let from = grantee.clone();
+                let most_bytes = limits::FILE_BYTES;
+                file_rules.insert(position, FileRule { from, most_bytes, dir: None, is_automatic: true });
+            }
+        }
+    }
+    (tunnels, file_rules)
+}
+
+/// Lists the permissions that the configuration gives to a grantee.
+fn configured_permissions(config: &Config, grantee: &Grantee) -> Vec<String> {
+    let mut permissions = Vec::new();
+    for (service, _) in config.tunnels.grants.iter().filter(|(_, other)| other == grantee) {
+        match service {
+            Service::Port(port) => permissions.push(Right::Port(*port).to_string()),
+            Service::Control => permissions.push(Right::Operator.to_string()),
+            _ => {}
+        }
+    }
+    if let Some(rule) = config.file_rules.iter().find(|rule| rule.from == *grantee) {
+        permissions.push(if rule.is_automatic { "files" } else { "offers" }.into());
+    }
+    permissions
 }
 
 fn no_contact(word: &str) -> Refusal {
@@ -297,4 +443,59 @@ fn no_contact(word: &str) -> Refusal {
         "no contact is called '{word}'; 'warren contacts' lists them, 'warren pair' makes one, and 'warren whois' \
          has the peer ID of a nickname"
     ))
+}
+
+#[cfg(feature = "pairing")]
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        engine::node::tests::{config, node},
+        tests::{nick, peer},
+    };
+
+    #[test]
+    fn stored_permissions_follow_the_automatic_rules_unless_they_are_paused() {
+        let rule = |number, is_automatic| FileRule {
+            from: Grantee::Peer(peer(number)),
+            most_bytes: 1,
+            dir: None,
+            is_automatic,
+        };
+        let grant = |number, right| Grant::new(Grantee::Peer(peer(number)), right, Vec::new());
+        let config = Config { file_rules: vec![rule(1, true), rule(3, false)], ..config() };
+        let paused = Grant { is_paused: true, ..grant(4, Right::Operator) };
+        let list = ContactList { rights: vec![grant(2, Right::Files), paused], ..ContactList::default() };
+        let (tunnels, file_rules) = combine_permissions(&config, &list);
+        assert!(tunnels.grants.is_empty());
+        let senders = file_rules.into_iter().map(|rule| rule.from);
+        assert!(senders.eq([1, 2, 3].map(|number| Grantee::Peer(peer(number)))));
+    }
+
+    #[test]
+    fn a_permission_reaches_the_tunnels_and_ends_with_its_contact() {
+        let pi = PeerId::random();
+        let is_served = |cx: &Context<'_>| cx.tunnels.get().expect("built").names(&Grantee::Peer(pi));
+        node(&config()).with_contacts(|contacts, cx| {
+            contacts.add(nick("pi"), pi, [1; 32]).expect("a free name");
+            assert_eq!(contacts.allow("pi", &[Right::Operator], cx), Ok(Grantee::Peer(pi)));
+            assert!(is_served(cx));
+            assert!(contacts.remove(pi, cx).is_empty());
+            assert!(!is_served(cx));
+            assert_eq!(contacts.allow("pi", &[Right::Operator], cx), Err(no_contact("pi")));
+        });
+    }
+
+    #[test]
+    fn revoking_a_permission_that_is_also_configured_is_reported() {
+        let pi = PeerId::random();
+        let mut config = config();
+        config.tunnels.grants.push((Service::Control, Grantee::Peer(pi)));
+        node(&config).with_contacts(|contacts, cx| {
+            contacts.grant(pi, &[Right::Operator], cx).expect("room for it");
+            let result = contacts.disallow(&pi.to_string(), &[], cx);
+            assert!(matches!(result, Err(Refusal::Contact(why)) if why.contains("still allows")));
+            assert!(!contacts.stored().names(&Grantee::Peer(pi)));
+        });
+    }
 }

@@ -296,7 +296,7 @@ impl Node {
         }
         self.connections.on_introduced(peer, id, info, now);
         self.paths.with(|paths| paths.on_introduced(peer, &info.listen_addrs, &self.connections));
-        self.paired.note_addresses(peer, &self.connections.book, now);
+        self.contacts.note_addresses(peer, &self.connections.book, now);
         self.leaves.learn_hub_addresses(peer, &info.listen_addrs, self.connections.book.networks());
         self.leaves.admit_if_leaf(peer, &mut self.swarm, &mut self.connections.book);
         let is_only_for_link = self.leaves.is_only_for_link(&peer, &self.rooms);

@@ -17,7 +17,7 @@ use crate::{
     },
     engine::{
         api::{
-            Answer, Command, Holder, Refusal, Request, TunnelCommand, reply,
+            Answer, Command, Refusal, Request, TunnelCommand, reply,
             roster::{
                 Issue, LeafAccess, LeafState, OtherRoom, Roster, RosterAnswer, RosterChange, RosterCommand,
                 if_private,
@@ -39,7 +39,7 @@ impl Node {
         while let Some(leaves) = self.leaves.get_mut()
             && let Some(leaf) = leaves.hub.take_moved(&mut self.rooms)
         {
-            self.revoke_permissions(leaf, &mut LeafAccess::default());
+            self.with_contacts(|contacts, cx| contacts.revoke_leaf(leaf, &mut LeafAccess::default(), cx));
         }
         let Some(leaves) = self.leaves.get_mut() else { return };
         let table = &self.connections.table;
@@ -52,7 +52,8 @@ impl Node {
             self.rooms.set_nick(name);
         }
         leaves.review(&self.rooms, now);
-        let has_other_duties = self.paired.list().contacts.len() > 1 || self.reloads.config().is_relay;
+        let has_other_duties =
+            self.contacts.stored().list().contacts.len() > 1 || self.reloads.config().is_relay;
         if let Some(hub) = self.leaves.update_seclusion(&self.rooms, table, has_other_duties) {
             self.on_seclusion_changed(hub, now);
         }
@@ -188,10 +189,10 @@ impl Node {
     /// Makes the hub the contact `hub`. A former hub loses that name and all its rights.
     fn name_hub(&mut self, hub: PeerId, former: Option<PeerId>) -> Result<(), Refusal> {
         if let Some(former) = former.filter(|former| *former != hub) {
-            self.remove_contact(former);
+            self.with_contacts(|contacts, cx| contacts.remove(former, cx));
         }
-        match (self.paired.list().get(&hub), leaf::HUB.parse(), random::bytes()) {
-            (None, Ok(name), Ok(secret)) => self.paired.add(name, hub, secret),
+        match (self.contacts.stored().list().get(&hub), leaf::HUB.parse(), random::bytes()) {
+            (None, Ok(name), Ok(secret)) => self.contacts.add(name, hub, secret),
             _ => Ok(()),
         }
     }
@@ -247,7 +248,7 @@ impl Node {
         let (sender, result) = async_channel::bounded(1);
         self.change_stored(request.command, request.client, sender);
         let leaves = self.leaves.get()?;
-        let writes = vec![leaves.leaf.file().written(), self.paired.file().written()];
+        let writes = vec![leaves.leaf.file().written(), self.contacts.stored().file().written()];
         leaves.reply_when_written(result, writes, request.answer);
         None
     }
@@ -289,7 +290,7 @@ impl Node {
             Answer::Roster(roster) => match &roster.get()?.change {
                 RosterChange::Leaves { removed, .. } if removed.is_empty() => {}
                 RosterChange::Leaves { .. } | RosterChange::LeafRenamed { .. } => {
-                    writes.push(self.paired.file().written());
+                    writes.push(self.contacts.stored().file().written());
                 }
                 _ => {}
             },
@@ -359,8 +360,10 @@ impl Node {
             leaves.hub.rename(&leaf, name, rooms, &mut leaves.links)?;
         if is_changed {
             access.dropped_commands = dropped_commands;
-            self.revoke_permissions(leaf.peer, &mut access);
-            access.holders.extend(self.remaining_access(leaf.peer));
+            self.with_contacts(|contacts, cx| {
+                contacts.revoke_leaf(leaf.peer, &mut access, cx);
+                access.holders.extend(contacts.remaining_access(leaf.peer, cx));
+            });
         }
         let change = RosterChange::LeafRenamed { peer: leaf.peer, former: leaf.name, access };
         self.fleet_answer(&leaf.room, change).map(Some)
@@ -439,10 +442,10 @@ impl Node {
     fn end_access(&mut self, removed: &[PeerId]) -> Box<LeafAccess> {
         let mut access = Box::<LeafAccess>::default();
         for &peer in removed {
-            self.revoke_permissions(peer, &mut access);
+            self.with_contacts(|contacts, cx| contacts.revoke_leaf(peer, &mut access, cx));
             let directory = Directory::new(&self.rooms, &self.leaves, &mut self.seen);
             self.mail.with(|mail| mail.give_up(&|recipient| *recipient == peer, &directory));
-            access.holders.extend(self.remaining_access(peer));
+            access.holders.extend(self.with_contacts(|contacts, cx| contacts.remaining_access(peer, cx)));
             // It may not be connected.
             let _ = self.swarm.disconnect_peer_id(peer);
         }
@@ -454,35 +457,6 @@ impl Node {
             }
         }
         access
-    }
-
-    /// Describes a leaf that is still a contact, or that has permissions in the configuration.
-    fn remaining_access(&self, peer: PeerId) -> Option<Holder> {
-        let mut holder = self.holder(Grantee::Peer(peer));
-        let config = self.reloads.config();
-        for (list, permission) in [(&config.allow, "connections"), (&config.mail.owners, "mailbox")] {
-            if list.contains(&peer) {
-                holder.configured.push(permission.into());
-            }
-        }
-        (holder.name.is_some() || !holder.configured.is_empty()).then_some(holder)
-    }
-
-    /// Revokes all permissions of a peer that do not come from the configuration, and ends its tunnels and transfers.
-    fn revoke_permissions(&mut self, peer: PeerId, access: &mut LeafAccess) {
-        let grantee = Grantee::Peer(peer);
-        access.revoked.extend(self.paired.list().grants_to(&grantee).map(|grant| grant.right.to_string()));
-        // A file that cannot be read now may have permissions, too.
-        if self.paired.names(&grantee) || self.paired.file().obstacle().is_some() {
-            self.paired.withdraw(&grantee, &[]);
-            self.change_rights();
-        }
-        if let Some(tunnels) = self.tunnels.get_mut() {
-            access.services.extend(tunnels.served_to(&grantee).map(ToString::to_string));
-            tunnels.forget(peer);
-        }
-        self.transfers.with(|transfers| transfers.cancel(&grantee, true, &self.rooms));
-        self.seen.unaddress(&peer);
     }
 
     /// Lists the nodes of `--fleet`, with the leaves of its rooms. Returns `None` in a build without tunnels.

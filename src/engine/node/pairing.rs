@@ -15,7 +15,7 @@ use crate::{
         api::{Answer, Command, Event, PairOutcome, PairWish, Refusal, directions::Directions, reply},
         pairing::{self, Open, Partner},
         rooms::Stored,
-        settings::{Grantee, MainlineConfig, contacts::Right},
+        settings::{MainlineConfig, contacts::Right},
     },
     net::scope,
 };
@@ -136,7 +136,7 @@ impl Node {
                     outcome.message += &refusal.to_string();
                     outcome.is_incomplete = true;
                 }
-                let mut stored = vec![self.paired.file().written()];
+                let mut stored = vec![self.contacts.stored().file().written()];
                 if outcome.room.is_some() {
                     stored.extend(self.rooms.membership_mut().keys_written());
                     stored.extend(self.choices.paired_rooms_written());
@@ -167,7 +167,9 @@ impl Node {
             .map_or(Ok(()), |why| Err(refusal(why)))?;
         if let Some(name) = &wish.name {
             // It may be the name of the same peer, which pairs again.
-            self.paired.check_name(name, self.paired.list().called(name).map(|contact| &contact.peer))?;
+            self.contacts
+                .stored()
+                .check_name(name, self.contacts.stored().list().called(name).map(|contact| &contact.peer))?;
         }
         let founded = wish.room.clone().filter(|room| !self.rooms.membership().is_founded(room));
         let mut greeting = self.own_name() + "\n";
@@ -242,15 +244,12 @@ impl Node {
             _ => nick.into(),
         };
         let nick: Nick = nick.parse().unwrap_or_else(|_| nick_of(peer));
-        let name = wish.name.clone().unwrap_or_else(|| self.paired.free_name(&nick, peer));
-        self.paired.add(name.clone(), *peer, *secret)?;
+        let name = wish.name.clone().unwrap_or_else(|| self.contacts.stored().free_name(&nick, peer));
+        self.contacts.add(name.clone(), *peer, *secret)?;
         outcome.contact = Some((*peer, name.clone()));
         outcome.message = format!("paired with {name} ({peer})\n");
-        let grantee = Grantee::Peer(*peer);
-        self.paired.grant_all(&grantee, &wish.rights)?;
-        // Also those of an earlier pairing, and those that the configuration gives to this name.
-        self.change_rights();
-        let holder = self.holder(grantee);
+        // This includes the permissions of an earlier pairing, and those that the configuration gives to this name.
+        let holder = self.with_contacts(|contacts, cx| contacts.grant(*peer, &wish.rights, cx))?;
         let mut ours = holder.rights.into_iter().chain(holder.configured);
         outcome.message += &format!("what {name} may use here: {}", listed(&mut ours));
         let theirs =

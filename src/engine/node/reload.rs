@@ -6,12 +6,13 @@ use std::time::Instant;
 
 use async_channel::Sender;
 use futures::channel::oneshot::Receiver;
-use libp2p::PeerId;
+use libp2p::{PeerId, Swarm};
 use smol::future;
 
 use self::executable::Executable;
 use super::{
     Node,
+    behaviour::Behaviour,
     configured_rooms::{RoomChanges, lack_of_rooms, without_forbidden},
     nick_of, settings,
 };
@@ -23,6 +24,8 @@ use crate::{
     },
     engine::{
         api::{Answer, Refusal, reply},
+        peering::Connections,
+        rooms::Rooms,
         settings::{Config, ConfigError, ConfigSource, OptionChanges},
     },
 };
@@ -157,6 +160,26 @@ impl Reloads {
     }
 }
 
+/// Applies the lists of allowed and denied peers, and disconnects the peers that may not connect any more.
+pub(super) fn apply_access_lists(
+    config: &Config,
+    rooms: &mut Rooms,
+    connections: &mut Connections,
+    swarm: &mut Swarm<Behaviour>,
+) {
+    connections.book.set_access(settings::access(config));
+    rooms.configure_authors(&settings::rooms(config));
+    swarm.behaviour_mut().admission.set_access(settings::access(config));
+    let admission = &swarm.behaviour().admission;
+    let refused: Vec<PeerId> =
+        swarm.connected_peers().filter(|peer| !admission.admits(peer)).copied().collect();
+    for peer in refused {
+        logs::info!("disconnecting from {peer}, which may not connect any more");
+        // The peer may have disconnected in the meantime.
+        let _ = swarm.disconnect_peer_id(peer);
+    }
+}
+
 /// Each skipped setting is a fault until a reload no longer names it. The script that skipped it has told the log.
 fn report_skipped(before: &[String], config: &Config) {
     if !features::CONTROL.is_built {
@@ -208,9 +231,14 @@ impl Node {
         self.swarm.behaviour_mut().set_relay_limits(&new);
         self.reloads.replace(new, &mut changes);
         if features::MODERATION.is_built {
-            self.change_access();
+            apply_access_lists(
+                self.reloads.config(),
+                &mut self.rooms,
+                &mut self.connections,
+                &mut self.swarm,
+            );
         }
-        self.change_rights();
+        self.with_contacts(|contacts, cx| contacts.apply(cx));
         // The operator may have set the clock or changed the network: members need a new announcement.
         self.rooms.membership_mut().announce_soon(now);
         Ok(changes)
@@ -236,22 +264,6 @@ impl Node {
             self.choices.set_lobby_named(new.names_lobby(), &mut self.rooms);
         }
         self.rooms.membership_mut().sort(&new.rooms);
-    }
-
-    /// Applies changes of the lists of peers that may connect.
-    pub(super) fn change_access(&mut self) {
-        let new = self.reloads.config();
-        self.connections.book.set_access(settings::access(new));
-        self.rooms.configure_authors(&settings::rooms(new));
-        self.swarm.behaviour_mut().admission.set_access(settings::access(new));
-        let admission = &self.swarm.behaviour().admission;
-        let refused: Vec<PeerId> =
-            self.swarm.connected_peers().filter(|peer| !admission.admits(peer)).copied().collect();
-        for peer in refused {
-            logs::info!("disconnecting from {peer}, which may not connect any more");
-            // It may have disconnected in the meantime.
-            let _ = self.swarm.disconnect_peer_id(peer);
-        }
     }
 
     /// Applies changes of the bootstrap peers, relays, STUN servers and local networks.

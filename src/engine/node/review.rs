@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use super::{Node, diagnosis::report_hidden_relay, limits};
+use super::{Node, contacts::Contacts, diagnosis::report_hidden_relay, limits};
 use crate::{
     base::{
         error_stream,
@@ -18,7 +18,7 @@ impl Node {
         let has_changed = self.rooms.membership_mut().take_unreviewed();
         if features::PRIVATE.is_built && has_changed {
             self.rooms.membership_mut().review_names();
-            self.review_named_rights();
+            self.with_contacts(Contacts::review_named_rights);
         }
         if has_changed || now >= self.api.reviewed + limits::FAULT_REVIEW {
             self.review_faults(now);
@@ -35,9 +35,7 @@ impl Node {
         self.connections.take_returned(now);
         self.mail.with(|mail| mail.take_returned(&mut self.seen, now));
         self.transfers.with(|transfers| transfers.take_returned(&self.rooms));
-        if features::PAIRING.is_built && self.paired.take_returned() {
-            self.begin_contacts();
-        }
+        self.with_contacts(Contacts::take_returned);
         self.join_returned();
     }
 

@@ -5,7 +5,7 @@ use std::time::Instant;
 use async_channel::Sender;
 use libp2p::PeerId;
 
-use super::{Node, devices::sort_by_name};
+use super::{Node, contacts::Contacts, devices::sort_by_name};
 use crate::{
     base::{
         features,
@@ -92,13 +92,16 @@ impl Node {
         let after = self.rooms.roster(&before.room)?;
         let mut effects = RemovalEffects { closed_invitations: before.invitations, ..Default::default() };
         effects.closed_invitations.retain(|old| after.invitations.iter().all(|open| open.id != old.id));
-        for right in self.review_named_rights().iter().map(|grant| grant.right.to_string()) {
+        let ended = self.with_contacts(Contacts::review_named_rights);
+        for right in ended.iter().map(|grant| grant.right.to_string()) {
             if !effects.ended_rights.contains(&right) {
                 effects.ended_rights.push(right);
             }
         }
         self.tunnels.with(|tunnels| tunnels.review(&self.rooms));
-        effects.holders = removed.iter().map(|device| self.holder(Grantee::Peer(device.peer))).collect();
+        effects.holders = self.with_contacts(|contacts, cx| {
+            removed.iter().map(|device| contacts.holder(Grantee::Peer(device.peer), cx)).collect()
+        });
         effects
             .holders
             .retain(|one| one.name.is_some() || !one.rights.is_empty() || !one.configured.is_empty());

@@ -40,7 +40,7 @@ impl Node {
         self.large.end().await;
         self.leaves.flush().await;
         self.mail.run(|mail| mail.end(&mut self.seen)).await;
-        features::run_if(|| features::PAIRING.is_built, self.paired.end()).await;
+        self.contacts.flush().await;
         self.choices.flush().await;
         self.api.saved.get_or_init(|| ());
         if (quit.is_some() || was_held) && self.rooms.has_just_sent() {

@@ -143,7 +143,7 @@ impl Node {
             self.leaves.next_timeout(),
             self.tunnels.get().and_then(Tunnels::next_timeout),
             self.meeting.next_timeout(),
-            self.paired.next_timeout(),
+            self.contacts.next_timeout(),
             self.next_review(),
             self.pulse.get().and_then(Pulse::next_timeout),
             self.pairing.get().and_then(Pairing::next_timeout),
