@@ -61,8 +61,8 @@ use smol::{Executor, future};
 use self::{
     behaviour::Behaviour, bodies::LargeValues, browsers::Browsers, choice::Choices,
     connectivity::Connectivity, contacts::Contacts, devices::DeviceView, dht::Dht, exposure::Exposure,
-    leaf_links::LeafLinks, listening::Listening, reload::Reloads, remembered::Remembered, timer::Timer,
-    waiting::Task,
+    leaf_links::LeafLinks, listening::Listening, relaying::Relaying, reload::Reloads, remembered::Remembered,
+    timer::Timer, waiting::Task,
 };
 use crate::{
     base::{
@@ -85,7 +85,6 @@ use crate::{
         paths::{self, Paths},
         peering::Connections,
         pulse::Pulse,
-        relay_services::RelayServices,
         rooms::{Context, Rooms},
         settings::{Config, Grantee},
         transfers::Transfers,
@@ -95,7 +94,7 @@ use crate::{
         connections::dial_error::{detail, is_missing_family, is_permanent},
         nat::Traversal,
         protocols::{Streams, streams},
-        relay::{Attestor, limits::NEGOTIATING_STREAMS},
+        relay::limits::NEGOTIATING_STREAMS,
         scope::peer_of,
         transport::{self, Built, Outbound, handshakes::Handshakes, meter::Today},
     },
@@ -122,8 +121,7 @@ pub struct Node {
     traversal: Box<Traversal>,
     transfers: Optional<Transfers, { features::TRANSFERS.is_built as usize }>,
     dht: Dht,
-    attestor: Optional<Attestor, { features::RELAY_SERVER.is_built as usize }>,
-    services: Optional<RelayServices, { features::RELAY_SERVER.is_built as usize }>,
+    relaying: Relaying,
     tunnels: Optional<Tunnels, { features::HAS_TUNNELS as usize }>,
     reloads: Reloads,
     choices: Choices,
@@ -250,8 +248,7 @@ impl Node {
                 Transfers::new(dirs, &streams, &event_bus, faults)
             }),
             dht: Dht::new(config, local, &streams),
-            attestor: Optional::new(|| Attestor::new(&streams, config.is_relay)),
-            services: Optional::new(|| RelayServices::new(&streams, config.is_relay)),
+            relaying: Relaying::new(&streams, config.is_relay),
             tunnels,
             reloads: Reloads::new(config),
             choices: Choices::new(remembered, config),
@@ -358,11 +355,19 @@ impl Node {
                 Some(Task::Mail(input)) => self.mail.with(|mail| {
                     mail.on_input(input, &mut Directory::new(&self.rooms, &self.leaves, &mut self.seen))
                 }),
-                Some(Task::Attestation(asker, stream)) => self.on_attestation(asker, stream),
+                Some(Task::Attestation(caller, stream)) => self.relaying.on_attestation(
+                    caller,
+                    stream,
+                    self.swarm.behaviour(),
+                    &self.connections.table,
+                ),
                 Some(Task::Tunnel(caller, stream)) => {
                     self.tunnels.with(|tunnels| tunnels.on_stream(caller, stream, &self.rooms))
                 }
-                Some(Task::Service(request)) => self.on_service(request),
+                Some(Task::Service(request)) => {
+                    let limits = &self.reloads.config().relay_limits;
+                    self.relaying.on_service(request, limits, &mut self.traversal.autonat, &self.connections)
+                }
                 Some(Task::Pulse(event)) => {
                     self.pulse.with(|pulse| pulse.on_event(event, &mut self.rooms, Instant::now()))
                 }

@@ -3,7 +3,7 @@
 use std::{io, net::IpAddr, time::Instant};
 
 use libp2p::{
-    Multiaddr, PeerId, Stream,
+    Multiaddr, PeerId,
     core::ConnectedPoint,
     ping,
     swarm::{ConnectionId, DialError, SwarmEvent},
@@ -11,6 +11,7 @@ use libp2p::{
 
 use super::{
     Api, Node, behaviour::BehaviourEvent, connectivity::with_nat_view, diagnosis::report_hidden_relay,
+    relaying,
 };
 use crate::{
     base::{
@@ -32,7 +33,6 @@ use crate::{
         },
         introduction::Introduction,
         nat::{self, Traversal, View, uplinks::Uplinks},
-        protocols::Caller,
         relay::{self, limits::RESERVATIONS},
         scope::{self, Prefix},
         transport::{self, netlink::routes::gateways},
@@ -150,7 +150,7 @@ impl Node {
     }
 
     fn on_established(&mut self, peer: PeerId, id: ConnectionId, endpoint: &ConnectedPoint, now: Instant) {
-        self.relay_if_listed(peer);
+        relaying::update_member(peer, &self.rooms, self.swarm.behaviour_mut());
         self.leaves.admit_if_leaf(peer, &mut self.swarm, &mut self.connections.book);
         self.dht.on_connected(&peer, now);
         let (mut addr, is_inbound) = match endpoint {
@@ -316,7 +316,7 @@ impl Node {
         self.traverse(&mut |traversal, view, _, _| traversal.autonat.on_introduced(peer, info, view));
         self.dht.on_identified(peer, info, &self.rooms, &mut self.swarm, &mut self.connections, now);
         if info.protocols.contains(&relay::HOP) {
-            self.on_relay_found(peer, id, info);
+            relaying::on_relay_found(peer, id, info, &self.connections, self.swarm.behaviour_mut());
             // It may just have said where it has QUIC.
             self.ask_peers_for_stun();
         }
@@ -340,11 +340,11 @@ impl Node {
                 // Its meeting point would be that of the public room of its name.
                 rooms::RoomEvent::Joined(room) if self.rooms.membership().is_keyless(room) => {}
                 rooms::RoomEvent::Joined(room) => {
-                    self.review_relaying();
+                    relaying::update_members(&self.rooms, &mut self.swarm);
                     self.dht.on_joined(room, &self.rooms.membership().meeting_point(room), now);
                 }
                 rooms::RoomEvent::Left(room) => {
-                    self.review_relaying();
+                    relaying::update_members(&self.rooms, &mut self.swarm);
                     self.dht.on_left(room);
                 }
                 rooms::RoomEvent::Neighbour(_, peer) => self.swarm.behaviour_mut().on_member(peer),
@@ -361,7 +361,7 @@ impl Node {
         if self.rooms.membership_mut().take_list_change() {
             self.tunnels.with(|tunnels| tunnels.review(&self.rooms));
             self.give_up_on_removed();
-            self.review_relaying();
+            relaying::update_members(&self.rooms, &mut self.swarm);
         }
     }
 
@@ -515,13 +515,5 @@ impl Node {
         });
         let by_name = connections.table.quic_by_name(is_helpful);
         traversal.stun.ask_peers(connected.chain(&by_ipv4).chain(told).chain(&by_name));
-    }
-
-    /// A peer asks where the other ends of its circuits through this relay are.
-    pub(super) fn on_attestation(&mut self, caller: Caller, stream: Stream) {
-        let Some(attestor) = self.attestor.get_mut() else { return };
-        let behaviour = self.swarm.behaviour();
-        let seen = self.connections.table.ips(|peer| behaviour.joins(caller.peer, *peer)).collect();
-        attestor.answer(caller, stream, seen);
     }
 }

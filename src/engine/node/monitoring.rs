@@ -23,9 +23,9 @@ const BUILT: Result<(), Refusal> =
 pub(super) fn collect(node: &Node) -> Result<Answer, Refusal> {
     BUILT?;
     let mut all = Monitoring::default();
-    if let Some(services) = node.services.get() {
-        all.registrations = services.registrations(Instant::now());
-        all.refusals = services.refusals(node.swarm.behaviour().refused());
+    if let Some((registrations, refusals)) = node.relaying.counters(node.swarm.behaviour().refused()) {
+        all.registrations = registrations;
+        all.refusals = refusals;
     }
     let is_hub = node.leaves.is_hub();
     let now = (node.rooms.clocks().time().ms() / 1000) as u32;

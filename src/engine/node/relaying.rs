@@ -1,77 +1,209 @@
-//! Relays among the peers, and this node as one.
+//! Handles relays: this node as a relay for others, and the peers that offer to relay for this node.
+//!
+//! The circuits themselves are in `net/relay`. [`Relaying`] owns the services that a relay offers beside circuits.
+//! An ordinary member can relay too, but only for the members of its private rooms.
 
 use std::time::Instant;
 
-use libp2p::{Multiaddr, PeerId, swarm::ConnectionId};
+use libp2p::{Multiaddr, PeerId, Stream, Swarm, swarm::ConnectionId};
 
-use super::Node;
+use super::behaviour::Behaviour;
 use crate::{
-    base::features,
-    engine::relay_services::ServiceRequest,
-    net::{connections::table::AGENT, introduction::Introduction, relay::attestation, scope},
+    base::{
+        faults::FaultList,
+        features::{self, Optional},
+    },
+    engine::{
+        peering::Connections,
+        relay_services::{Refusals, RelayServices, ServiceRequest},
+        rooms::Rooms,
+    },
+    net::{
+        connections::table::{AGENT, ConnectionTable},
+        introduction::Introduction,
+        nat::autonat::AutoNat,
+        protocols::{Caller, Streams},
+        relay::{Attestor, RelayLimits, attestation},
+        scope::{self, Networks},
+    },
 };
 
-const IS_BUILT: bool = features::RELAY_SERVER.is_built && features::PRIVATE.is_built;
+/// Whether this build can relay for the members of private rooms.
+const RELAYS_FOR_MEMBERS: bool = features::RELAY_SERVER.is_built && features::PRIVATE.is_built;
 
-impl Node {
-    /// A connected peer offers to relay.
-    pub(super) fn on_relay_found(&mut self, peer: PeerId, id: ConnectionId, info: &Introduction) {
-        let behaviour = self.swarm.behaviour_mut();
-        let networks = self.connections.book.networks();
-        if features::HAS_BROWSERS {
-            let dialled = self.connections.table.dialled(&peer);
-            behaviour.upkeep.browsers.on_dialled_relay(peer, &info.listen_addrs, networks, dialled);
-        }
-        // Each `warren relay` attests, and no member does.
-        let is_member = features::PRIVATE.is_built
-            && info.agent_version.starts_with(AGENT)
-            && !info.protocols.contains(&attestation::PROTOCOL);
-        // A member may have dialled this node, from a home network with the same addresses as this one.
-        let is_public = |addr: &&Multiaddr| {
-            is_member && !scope::is_circuit(addr) && scope::ip_of(addr).is_some_and(scope::is_public)
-        };
-        let mut reported = info.listen_addrs.iter();
-        let reported = reported.clone().find(is_public).or(reported.find(|addr| networks.may_dial(addr)));
-        let addr = self.connections.table.dialled(&peer).or(reported);
-        if let Some(addr) = addr.filter(|addr| !scope::is_circuit(addr)).cloned()
-            && let Ok(addr) = addr.with_p2p(peer)
-        {
-            behaviour.relay_client.on_relay(peer, id, addr);
-            if features::PRIVATE.is_built {
-                behaviour.relay_client.set_for_members(&peer, is_member);
-            }
+/// The services of a relay beside its circuits: attestation, a rendezvous point, and AutoNAT v1.
+pub(super) struct Relaying {
+    attestor: Optional<Attestor, { features::RELAY_SERVER.is_built as usize }>,
+    services: Optional<RelayServices, { features::RELAY_SERVER.is_built as usize }>,
+    /// Whether the node runs as `warren relay`. Otherwise the services are not offered.
+    is_relay: bool,
+}
+
+impl Relaying {
+    pub(super) fn new(streams: &Streams, is_relay: bool) -> Self {
+        Relaying {
+            attestor: Optional::new(|| Attestor::new(streams, is_relay)),
+            services: Optional::new(|| RelayServices::new(streams, is_relay)),
+            is_relay,
         }
     }
 
-    pub(super) fn on_service(&mut self, request: ServiceRequest) {
-        let peers = &self.connections;
+    /// Returns futures for the next request for an attestation, and for the next request to another service.
+    ///
+    /// They are separate because the node's loop gives them different priorities.
+    pub(super) fn next(
+        &mut self,
+    ) -> (impl Future<Output = (Caller, Stream)>, impl Future<Output = ServiceRequest>) {
+        (self.attestor.next(Attestor::next), self.services.next(RelayServices::next))
+    }
+
+    /// Answers a peer that asks for the IP addresses at the other ends of its circuits through this relay.
+    pub(super) fn on_attestation(
+        &mut self,
+        caller: Caller,
+        stream: Stream,
+        behaviour: &Behaviour,
+        table: &ConnectionTable,
+    ) {
+        let Some(attestor) = self.attestor.get_mut() else { return };
+        let seen = table.ips(|peer| behaviour.joins(caller.peer, *peer)).collect();
+        attestor.answer(caller, stream, seen);
+    }
+
+    /// Answers a request to the rendezvous point, or for a dial-back.
+    pub(super) fn on_service(
+        &mut self,
+        request: ServiceRequest,
+        limits: &RelayLimits,
+        autonat: &mut AutoNat,
+        connections: &Connections,
+    ) {
+        let Some(services) = self.services.get_mut() else { return };
         let now = Instant::now();
-        self.services.with(|services| match request {
-            ServiceRequest::Rendezvous(request) => {
-                services.on_rendezvous(request, &self.reloads.config().relay_limits, now)
+        match request {
+            ServiceRequest::Rendezvous(request) => services.on_rendezvous(request, limits, now),
+            ServiceRequest::DialBack(request) => {
+                services.on_dial_back(request, autonat, &connections.table, connections.book.networks(), now);
             }
-            ServiceRequest::DialBack(request) => services.on_dial_back(
-                request,
-                &mut self.traversal.autonat,
-                &peers.table,
-                peers.book.networks(),
-                now,
-            ),
-        });
-    }
-
-    /// Serves a connected peer if a private room lists it, and otherwise ceases to.
-    pub(super) fn relay_if_listed(&mut self, peer: PeerId) {
-        if IS_BUILT {
-            self.swarm.behaviour_mut().set_listed(peer, self.rooms.membership().lists(&peer));
         }
     }
 
-    /// The private rooms of this node or their members may have changed.
-    pub(super) fn review_relaying(&mut self) {
-        if IS_BUILT {
-            let peers: Vec<PeerId> = self.swarm.connected_peers().copied().collect();
-            peers.into_iter().for_each(|peer| self.relay_if_listed(peer));
+    /// Reports a fault if the relay has refused requests since the last call.
+    ///
+    /// `refused` are the total numbers of refused reservations and circuits.
+    pub(super) fn review_refusals(&mut self, refused: [u32; 2], faults: &FaultList) {
+        if self.is_relay {
+            self.services.with(|services| services.review(refused, faults));
         }
+    }
+
+    /// Returns the number of registrations at the rendezvous point, and the refusals of each kind of request.
+    pub(super) fn counters(&self, refused: [u32; 2]) -> Option<(usize, Refusals)> {
+        let services = self.services.get()?;
+        Some((services.registrations(Instant::now()), services.refusals(refused)))
+    }
+}
+
+/// Relays for a connected peer if a private room of this node lists it, and otherwise stops doing so.
+pub(super) fn update_member(peer: PeerId, rooms: &Rooms, behaviour: &mut Behaviour) {
+    if RELAYS_FOR_MEMBERS {
+        behaviour.set_listed(peer, rooms.membership().lists(&peer));
+    }
+}
+
+/// Calls [`update_member`] for all connected peers, after the private rooms or their members may have changed.
+pub(super) fn update_members(rooms: &Rooms, swarm: &mut Swarm<Behaviour>) {
+    if RELAYS_FOR_MEMBERS {
+        let peers: Vec<PeerId> = swarm.connected_peers().copied().collect();
+        for peer in peers {
+            update_member(peer, rooms, swarm.behaviour_mut());
+        }
+    }
+}
+
+/// Registers a connected peer that offers to relay with the relay client.
+pub(super) fn on_relay_found(
+    peer: PeerId,
+    id: ConnectionId,
+    info: &Introduction,
+    connections: &Connections,
+    behaviour: &mut Behaviour,
+) {
+    let networks = connections.book.networks();
+    let dialled = connections.table.dialled(&peer);
+    if features::HAS_BROWSERS {
+        behaviour.upkeep.browsers.on_dialled_relay(peer, &info.listen_addrs, networks, dialled);
+    }
+    let is_member = is_member_relay(info);
+    if let Some(addr) = relay_address(dialled, &info.listen_addrs, is_member, networks)
+        && let Ok(addr) = addr.clone().with_p2p(peer)
+    {
+        behaviour.relay_client.on_relay(peer, id, addr);
+        if features::PRIVATE.is_built {
+            behaviour.relay_client.set_for_members(&peer, is_member);
+        }
+    }
+}
+
+/// Whether a peer that offers to relay is an ordinary member. Every `warren relay` attests, and no member does.
+fn is_member_relay(info: &Introduction) -> bool {
+    features::PRIVATE.is_built
+        && info.agent_version.starts_with(AGENT)
+        && !info.protocols.contains(&attestation::PROTOCOL)
+}
+
+/// Picks the address of a relay: the one that this node has `dialled`, or else one that the relay has `reported`.
+fn relay_address<'a>(
+    dialled: Option<&'a Multiaddr>,
+    reported: &'a [Multiaddr],
+    is_member: bool,
+    networks: &Networks,
+) -> Option<&'a Multiaddr> {
+    // A member's public address comes first. The member may have dialled this node from a home network that has the
+    // same private addresses as this one.
+    let is_preferred = |addr: &&Multiaddr| {
+        is_member && !scope::is_circuit(addr) && scope::ip_of(addr).is_some_and(scope::is_public)
+    };
+    dialled
+        .or_else(|| reported.iter().find(is_preferred))
+        .or_else(|| reported.iter().find(|addr| networks.may_dial(addr)))
+        .filter(|addr| !scope::is_circuit(addr))
+}
+
+#[cfg(feature = "relay-server")]
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::{
+        base::faults::Kind,
+        net::protocols::streams,
+        tests::{addr, peer},
+    };
+
+    fn reports_refusals(is_relay: bool, refused: [u32; 2]) -> bool {
+        let streams = Streams::new(streams::Behaviour::default().control(), Arc::default());
+        let faults = FaultList::default();
+        Relaying::new(&streams, is_relay).review_refusals(refused, &faults);
+        faults.has(Kind::OverBudget)
+    }
+
+    #[test]
+    fn refusals_are_a_fault_of_a_relay_but_not_of_a_member() {
+        assert!(reports_refusals(true, [1, 0]));
+        assert!(!reports_refusals(true, [0, 0]));
+        assert!(!reports_refusals(false, [1, 0]));
+    }
+
+    #[test]
+    fn a_relay_is_used_at_its_dialled_address_and_never_through_another_relay() {
+        let networks = Networks::default();
+        let dialled = addr("/ip4/11.0.0.1/tcp/1");
+        let circuit = addr(&format!("/ip4/11.0.0.3/tcp/1/p2p/{}/p2p-circuit", peer(1)));
+        let reported = ["/ip4/192.168.1.2/tcp/1", "/ip4/11.0.0.2/tcp/1"].map(addr);
+        assert_eq!(relay_address(Some(&dialled), &reported, true, &networks), Some(&dialled));
+        assert_eq!(relay_address(None, &reported, true, &networks), Some(&reported[1]));
+        assert_eq!(relay_address(None, &[circuit], true, &networks), None);
     }
 }

@@ -51,10 +51,7 @@ impl Node {
         faults!(self.api.faults, Kind::Unavailable)
             .set(&"log", error_stream::are_errors_blocked().then(blocked));
         report_hidden_relay(&self.connectivity(), &self.meeting, &self.api.faults);
-        if self.exposure.is_relay() {
-            self.services
-                .with(|services| services.review(self.swarm.behaviour().refused(), &self.api.faults));
-        }
+        self.relaying.review_refusals(self.swarm.behaviour().refused(), &self.api.faults);
         self.review_leaves();
         self.review_muted_leaves();
         let is_down =

@@ -20,14 +20,13 @@ use crate::{
         paths::{self, Paths},
         peering,
         pulse::{Pulse, PulseResult},
-        relay_services::{RelayServices, ServiceRequest},
+        relay_services::ServiceRequest,
         rooms, transfers,
         tunnels::Tunnels,
     },
     net::{
         nat,
         protocols::{Caller, StreamEvent},
-        relay::Attestor,
     },
 };
 
@@ -84,6 +83,7 @@ impl Node {
             Some(Task::Swarm(Box::new(Account::Transport.charging(swarm.select_next_some()).await)))
         };
         let request = async { inbox.requests.recv(is_blocked).await.map(Task::Request) };
+        let (attestation, service) = self.relaying.next();
         let mut others: [(Account, Pin<&mut dyn Future<Output = Task>>); _] = [
             (Account::Node, pin!(self.pulse.next(Pulse::next).map(Task::Pulse))),
             (Account::Connections, pin!(self.connections.next().map(Task::Connection))),
@@ -94,14 +94,7 @@ impl Node {
             (Account::Rooms, pin!(self.rooms.next().map(Task::Rooms))),
             (Account::Bodies, pin!(self.large.next().map(Task::Blobs))),
             (Account::Mail, pin!(self.mail.next(direct::Mail::next).map(Task::Mail))),
-            (
-                Account::Nat,
-                pin!(
-                    self.attestor
-                        .next(Attestor::next)
-                        .map(|(asker, stream)| Task::Attestation(asker, stream))
-                ),
-            ),
+            (Account::Nat, pin!(attestation.map(|(caller, stream)| Task::Attestation(caller, stream)))),
             (Account::Node, pin!(api::next_snapshot_request(&inbox.snapshots).map(Task::Snapshot))),
             (
                 Account::Tunnels,
@@ -112,7 +105,7 @@ impl Node {
             (Account::Node, pin!(api.event_bus.hungry().map(|()| Task::Timer))),
             (Account::Rooms, pin!(self.leaves.next().map(Task::Leaves))),
             // Late, since strangers can keep them busy.
-            (Account::Discovery, pin!(self.services.next(RelayServices::next).map(Task::Service))),
+            (Account::Discovery, pin!(service.map(Task::Service))),
             (Account::Discovery, pin!(self.dht.next().map(Task::Dht))),
             // Last: any event is followed by a poll, and work that is overdue may wait for one.
             (Account::Node, pin!(timer.fired().map(|()| Task::Timer))),
