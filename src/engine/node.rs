@@ -50,7 +50,7 @@ mod timer;
 mod waiting;
 
 use std::{
-    sync::{Arc, OnceLock},
+    sync::Arc,
     time::{Duration, Instant, SystemTime},
 };
 
@@ -62,7 +62,7 @@ use self::{
     behaviour::Behaviour, bodies::LargeValues, browsers::Browsers, choice::Choices,
     connectivity::Connectivity, contacts::Contacts, devices::DeviceView, dht::Dht, exposure::Exposure,
     leaf_links::LeafLinks, listening::Listening, relaying::Relaying, reload::Reloads, remembered::Remembered,
-    timer::Timer, waiting::Task,
+    shutdown::Shutdown, timer::Timer, waiting::Task,
 };
 use crate::{
     base::{
@@ -143,8 +143,7 @@ struct Api {
     reviewed: Instant,
     /// The node has been ready, and does not take that back when the other members go.
     has_met: bool,
-    /// Set when the node, at its end, has written its files or has failed to.
-    saved: Arc<OnceLock<()>>,
+    shutdown: Shutdown,
 }
 
 impl Api {
@@ -152,7 +151,6 @@ impl Api {
         let stats = Stats::default();
         let metrics = Metrics::default();
         let faults = faults.clone();
-        let saved = Arc::default();
         Api {
             inbox,
             event_bus,
@@ -163,7 +161,7 @@ impl Api {
             faults,
             reviewed: started,
             has_met: false,
-            saved,
+            shutdown: Shutdown::default(),
         }
     }
 }
@@ -313,13 +311,11 @@ impl Node {
         self.timer = Timer::new(Instant::now(), SystemTime::now());
         let mut handled = 0;
         let mut worked = Duration::ZERO;
-        let mut quit = None;
-        let mut was_held = false;
         loop {
             self.poll();
             if let Some(request) = self.large.take_quit() {
-                quit = Some(request);
-                if self.may_end(&mut was_held) {
+                self.api.shutdown.on_quit(request.answer);
+                if self.api.shutdown.may_begin(&self.api.event_bus) {
                     break;
                 }
             }
@@ -378,14 +374,14 @@ impl Node {
                 Some(Task::Meeting(event)) => self.meeting.on_event(event, Instant::now()),
                 Some(Task::Dht(event)) => self.on_dht(event),
                 Some(Task::Snapshot(request)) => snapshot::answer(&self, request),
-                None if self.may_end(&mut was_held) => break,
+                None if self.api.shutdown.may_begin(&self.api.event_bus) => break,
                 Some(Task::Timer) | None => {}
             }
             drop(entered);
             handled += 1;
             worked += began.elapsed();
         }
-        self.end(quit, was_held).await;
+        self.end().await;
     }
 
     /// Comes before each event. The first one after a sleep may be a message to send, under a key that was replaced meanwhile.

@@ -5,36 +5,78 @@ use std::{
     time::{Duration, Instant},
 };
 
+use async_channel::Sender;
 use futures::StreamExt;
 use libp2p::PeerId;
 use smol::future;
 
 use super::{Node, Task, limits};
 use crate::{
-    base::{delay::Delay, features},
+    base::{delay::Delay, faults::FaultList, features},
     engine::{
-        api::{Answer, Event, Refusal, Request, reply},
+        api::{Answer, Event, EventBus, Refusal, reply},
         limits::{DELIVERY, DELIVERY_LOOK, GOODBYE},
     },
 };
 
-impl Node {
-    /// What is set when the node, at its end, has written its files or has failed to.
-    pub(crate) fn saved(&self) -> Arc<OnceLock<()>> {
-        self.api.saved.clone()
+/// The state of the node's shutdown.
+#[derive(Default)]
+pub(super) struct Shutdown {
+    /// The channel for the answer to the `quit` command, if a client has requested the shutdown.
+    client: Option<Sender<Result<Answer, Refusal>>>,
+    /// Whether the MQTT server has delayed the shutdown, to send its last messages.
+    was_held: bool,
+    /// Set when the node has written its files, or has failed to.
+    saved: Arc<OnceLock<()>>,
+}
+
+impl Shutdown {
+    /// Records the client of a `quit` command, which gets its answer at the very end.
+    pub(super) fn on_quit(&mut self, client: Sender<Result<Answer, Refusal>>) {
+        self.client = Some(client);
     }
 
-    /// Whether the node can end now. Otherwise the MQTT server has its last turns, and then stops it again.
-    pub(super) fn may_end(&self, was_held: &mut bool) -> bool {
-        let is_held = features::MQTT.is_built && self.api.event_bus.announce_end();
-        *was_held |= is_held;
+    /// Whether the loop can stop now. If not, the MQTT server finishes its work first, and then stops the node again.
+    pub(super) fn may_begin(&mut self, event_bus: &EventBus) -> bool {
+        let is_held = features::MQTT.is_built && event_bus.announce_end();
+        self.was_held |= is_held;
         !is_held
     }
 
-    /// Says goodbye, closes all connections, and informs the frontends. Takes [`GOODBYE`], or as long as the router
-    /// takes to release its mappings; a client that asked for the end first waits until its messages have arrived, and so does a node that
-    /// `was_held` by its MQTT server, for a shorter time.
-    pub(super) async fn end(mut self, quit: Option<Request>, was_held: bool) {
+    /// Returns the cell that is set when the files are written.
+    fn saved(&self) -> &Arc<OnceLock<()>> {
+        &self.saved
+    }
+
+    /// Returns how long to wait until peers have the last messages, or `None` if the node does not wait.
+    fn delivery_time(&self) -> Option<Duration> {
+        if self.client.is_some() { Some(DELIVERY) } else { self.was_held.then_some(limits::MQTT_DELIVERY) }
+    }
+
+    /// Answers the `quit` command, with a failure if data of the user could not be stored.
+    fn answer(&mut self, faults: &FaultList) {
+        if let Some(client) = self.client.take() {
+            let result = match faults.why_unsaved() {
+                Some(why) => Err(Refusal::NotStored(why)),
+                None => Ok(Answer::Done),
+            };
+            reply(&client, result);
+        }
+    }
+}
+
+impl Node {
+    /// What is set when the node, at its end, has written its files or has failed to.
+    pub(crate) fn saved(&self) -> Arc<OnceLock<()>> {
+        self.api.shutdown.saved().clone()
+    }
+
+    /// Saves the state, says goodbye, closes all connections, and notifies the frontends.
+    ///
+    /// This takes [`GOODBYE`], or as long as the router needs to release its port mappings. After a `quit` command
+    /// the node first waits until its messages have arrived. It also does so, for a shorter time, if the MQTT server
+    /// has delayed the shutdown.
+    pub(super) async fn end(mut self) {
         self.connections.store.end(&self.connections.book).await;
         self.rooms.save().await;
         self.large.end().await;
@@ -42,19 +84,18 @@ impl Node {
         self.mail.run(|mail| mail.end(&mut self.seen)).await;
         self.contacts.flush().await;
         self.choices.flush().await;
-        self.api.saved.get_or_init(|| ());
-        if (quit.is_some() || was_held) && self.rooms.has_just_sent() {
-            self.deliver(if quit.is_some() { DELIVERY } else { limits::MQTT_DELIVERY }).await;
+        self.api.shutdown.saved().get_or_init(|| ());
+        if let Some(time) = self.api.shutdown.delivery_time()
+            && self.rooms.has_just_sent()
+        {
+            self.deliver(time).await;
         }
         let released = self.traversal.port_mapping.close();
         future::zip(self.say_goodbye(), released).await;
         // Messages have arrived and were shown until now.
         self.rooms.save().await;
         self.rooms.close();
-        if let Some(request) = quit {
-            let unsaved = self.api.faults.why_unsaved().map(Refusal::NotStored);
-            reply(&request.answer, unsaved.map_or(Ok(Answer::Done), Err));
-        }
+        self.api.shutdown.answer(&self.api.faults);
         // Commands that are still queued are refused rather than forgotten.
         for request in self.api.inbox.requests.drain() {
             reply(&request.answer, Err(Refusal::Ended));
@@ -122,5 +163,41 @@ impl Node {
                 None => return,
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use async_channel::bounded;
+
+    use super::*;
+    use crate::base::faults::{Kind, faults};
+
+    fn answer_to_quit(faults: &FaultList) -> Result<Answer, Refusal> {
+        let (client, answer) = bounded(1);
+        let mut shutdown = Shutdown::default();
+        shutdown.on_quit(client);
+        shutdown.answer(faults);
+        answer.try_recv().expect("an answer")
+    }
+
+    #[test]
+    fn the_node_waits_for_its_messages_only_after_quit_or_for_mqtt() {
+        let mut shutdown = Shutdown::default();
+        assert!(shutdown.may_begin(&EventBus::default()));
+        assert_eq!(shutdown.delivery_time(), None);
+        shutdown.was_held = true;
+        assert_eq!(shutdown.delivery_time(), Some(limits::MQTT_DELIVERY));
+        shutdown.on_quit(bounded(1).0);
+        assert_eq!(shutdown.delivery_time(), Some(DELIVERY));
+    }
+
+    #[test]
+    fn quit_fails_if_data_of_the_user_is_not_stored() {
+        let faults = FaultList::default();
+        faults!(faults, Kind::NotCached).begin(&"peers", "read-only".into());
+        assert!(matches!(answer_to_quit(&faults), Ok(Answer::Done)));
+        faults!(faults, Kind::NotStored).begin(&"mail", "full".into());
+        assert!(matches!(answer_to_quit(&faults), Err(Refusal::NotStored(why)) if why == "full"));
     }
 }
