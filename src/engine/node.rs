@@ -61,8 +61,8 @@ use smol::{Executor, future};
 use self::{
     behaviour::Behaviour, bodies::LargeValues, browsers::Browsers, choice::Choices,
     connectivity::Connectivity, contacts::Contacts, devices::DeviceView, dht::Dht, exposure::Exposure,
-    leaf_links::LeafLinks, listening::Listening, relaying::Relaying, reload::Reloads, remembered::Remembered,
-    shutdown::Shutdown, timer::Timer, waiting::Task,
+    leaf_links::LeafLinks, listening::Listening, monitoring::Readiness, relaying::Relaying, reload::Reloads,
+    remembered::Remembered, review::FaultReview, shutdown::Shutdown, timer::Timer, waiting::Task,
 };
 use crate::{
     base::{
@@ -76,7 +76,8 @@ use crate::{
     },
     engine::{
         api::{
-            Command, Diagnosis, Event, EventBus, Handle, Inbox, Refusal, Stats, WhoAmI, devices::LeafAlerts,
+            Answer, Command, Diagnosis, Event, EventBus, Handle, Inbox, Refusal, Stats, WhoAmI,
+            devices::LeafAlerts,
         },
         direct::Mail,
         directory::{Directory, Seen},
@@ -139,10 +140,8 @@ struct Api {
     today: Today,
     started: Instant,
     faults: FaultList,
-    /// When the faults were last brought up to date.
-    reviewed: Instant,
-    /// The node has been ready, and does not take that back when the other members go.
-    has_met: bool,
+    review: FaultReview,
+    readiness: Readiness,
     shutdown: Shutdown,
 }
 
@@ -159,8 +158,8 @@ impl Api {
             today: Today::default(),
             started,
             faults,
-            reviewed: started,
-            has_met: false,
+            review: FaultReview::new(started),
+            readiness: Readiness::new(started),
             shutdown: Shutdown::default(),
         }
     }
@@ -585,6 +584,24 @@ impl Node {
             uptime: self.api.started.elapsed(),
             ..self.api.stats.clone()
         }
+    }
+
+    fn monitoring(&self) -> Result<Answer, Refusal> {
+        let fleet = &self.reloads.config().tunnels.fleet;
+        let refused = self.swarm.behaviour().refused();
+        monitoring::collect(
+            &self.devices(),
+            &self.rooms,
+            self.leaves.is_hub(),
+            fleet,
+            &self.relaying,
+            refused,
+        )
+    }
+
+    fn check_ready(&mut self) -> Result<Answer, Refusal> {
+        let bootstraps = &self.connections.bootstraps;
+        self.api.readiness.check(self.reloads.config(), &self.rooms, bootstraps, Instant::now())
     }
 
     /// Works out the advice of `warren status`.

@@ -4,7 +4,7 @@ use std::time::{Instant, SystemTime};
 
 use libp2p::{Multiaddr, PeerId};
 
-use super::{Node, bodies::Publication, meeting, monitoring};
+use super::{Node, bodies::Publication, meeting};
 use crate::{
     base::{accounts::Account, features, model::PeerName},
     engine::{
@@ -86,8 +86,8 @@ impl Node {
             Command::Devices(room) => self.list_devices(room),
             Command::WhoAmI => Ok(Answer::WhoAmI(self.who_am_i())),
             Command::Stats => Ok(self.counters()),
-            Command::Monitoring => monitoring::collect(self),
-            Command::Ready => monitoring::check_ready(self, Instant::now()),
+            Command::Monitoring => self.monitoring(),
+            Command::Ready => self.check_ready(),
             Command::Status => Ok(self.status()),
             Command::Nat => Ok(Answer::Nat(self.connectivity().nat_info())),
             Command::Reload => return self.reloads.begin(request.answer),

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use super::{Node, configured_rooms::lack_of_rooms};
+use super::{configured_rooms::lack_of_rooms, devices::DeviceView, relaying::Relaying};
 use crate::{
     base::{features::METRICS, metrics::DialOutcome},
     engine::{
@@ -12,32 +12,47 @@ use crate::{
             roster::{LeafState, RosterAnswer, RosterChange},
         },
         limits,
-        settings::Grantee,
+        rooms::Rooms,
+        settings::{Config, Grantee},
     },
-    net::named_hosts::{HostState, NamedHost},
+    net::{
+        connections::bootstrap::BootstrapPeers,
+        named_hosts::{HostState, NamedHost},
+    },
 };
 
+/// The error for a build without metrics.
 const BUILT: Result<(), Refusal> =
     if METRICS.is_built { Ok(()) } else { Err(Refusal::NotBuilt(METRICS.noun)) };
 
-pub(super) fn collect(node: &Node) -> Result<Answer, Refusal> {
+/// Collects the metrics about devices, and those of a relay.
+///
+/// `fleet` is the value of `--fleet`. `refused` are the numbers of refused reservations and circuits.
+pub(super) fn collect(
+    devices: &DeviceView<'_>,
+    rooms: &Rooms,
+    is_hub: bool,
+    fleet: &[Grantee],
+    relaying: &Relaying,
+    refused: [u32; 2],
+) -> Result<Answer, Refusal> {
     BUILT?;
     let mut all = Monitoring::default();
-    if let Some((registrations, refusals)) = node.relaying.counters(node.swarm.behaviour().refused()) {
+    if let Some((registrations, refusals)) = relaying.counters(refused) {
         all.registrations = registrations;
         all.refusals = refusals;
     }
-    let is_hub = node.leaves.is_hub();
-    let now = (node.rooms.clocks().time().ms() / 1000) as u32;
-    for room in node.rooms.membership().order() {
-        // Anybody who reaches the port reads the names, so members appear only where the operator has asked for that.
-        let is_named = node.reloads.config().tunnels.fleet.contains(&Grantee::Room(room.clone()));
-        let Some(Ok(RosterAnswer { roster, fleet, .. })) =
-            (is_hub || is_named).then(|| node.devices().roster_after(room, RosterChange::None))
-        else {
+    let now = (rooms.clocks().time().ms() / 1000) as u32;
+    for room in rooms.membership().order() {
+        // Anybody who reaches the port can read the names, so members are listed only if the operator asks for that.
+        let lists_members = fleet.contains(&Grantee::Room(room.clone()));
+        if !is_hub && !lists_members {
+            continue;
+        }
+        let Ok(RosterAnswer { roster, fleet, .. }) = devices.roster_after(room, RosterChange::None) else {
             continue;
         };
-        for member in roster.devices.iter().filter(|one| is_named && !one.is_removed && !one.is_local) {
+        for member in roster.devices.iter().filter(|one| lists_members && !one.is_removed && !one.is_local) {
             let name = member.nick.as_ref().or(member.name.as_ref().map(|name| name.whole()));
             all.devices.push(MonitoredDevice {
                 room: room.clone(),
@@ -68,41 +83,96 @@ pub(super) fn collect(node: &Node) -> Result<Answer, Refusal> {
     Ok(Answer::Monitoring(all.into()))
 }
 
-/// A node is ready when it may write in its rooms, and has what their members remember. The first node has nobody to meet: each
-/// of its bootstrap addresses has answered, leads to itself, or is a name that does not exist yet.
-pub(super) fn check_ready(node: &mut Node, now: Instant) -> Result<Answer, Refusal> {
-    BUILT?;
-    if let Some(lack) = lack_of_rooms(node.reloads.config(), &node.rooms)
-        && node.rooms.membership().order().is_empty()
-    {
-        return Err(Refusal::NotAdmitted(lack));
+/// The state of the readiness probe.
+pub(super) struct Readiness {
+    /// When a node that meets nobody may assume that it is the first member.
+    alone_after: Instant,
+    /// Whether the node has been ready. It does not take that back when the other members leave.
+    was_ready: bool,
+}
+
+impl Readiness {
+    pub(super) fn new(started: Instant) -> Self {
+        Readiness { alone_after: started + limits::READY_ALONE, was_ready: false }
     }
-    let is_settled = |host: NamedHost| {
-        let is_nobody = host.state == HostState::Unused
-            || host.cause.is_some_and(|cause| cause.outcome == DialOutcome::UnknownName);
-        (is_nobody || host.state == HostState::Up) && now >= node.api.started + limits::READY_ALONE
-    };
-    let is_first = node.connections.bootstraps.named(now).all(is_settled);
-    let membership = node.rooms.membership();
-    for room in membership.order() {
-        // A guest has got its key from a member, and so is not the first.
-        let is_guest = membership.private().get(room).is_some_and(|access| access.awaits_listing());
-        let is_alone = membership.receiving_neighbours(room) == 0;
-        let why = if membership.subscription(room).is_none()
-            || membership.exclusion(room, node.rooms.clocks()).is_some()
+
+    /// Succeeds if the node is ready: it may write in its rooms, and has the history that their members keep.
+    ///
+    /// The first node of a room has nobody to meet. A node assumes that it is the first if each of its bootstrap
+    /// addresses has answered, leads to the node itself, or is a name that does not exist yet.
+    pub(super) fn check(
+        &mut self,
+        config: &Config,
+        rooms: &Rooms,
+        bootstraps: &BootstrapPeers,
+        now: Instant,
+    ) -> Result<Answer, Refusal> {
+        BUILT?;
+        let membership = rooms.membership();
+        if let Some(lack) = lack_of_rooms(config, rooms)
+            && membership.order().is_empty()
         {
-            "is not admitted to"
-        } else if node.api.has_met || is_alone && is_first && !is_guest {
-            continue;
-        } else if is_alone {
-            "has met no member of"
-        } else if node.rooms.is_catching_up(room) {
-            "still fetches the history of"
-        } else {
-            continue;
+            return Err(Refusal::NotAdmitted(lack));
+        }
+        let is_settled = |host: NamedHost| {
+            let is_nobody = host.state == HostState::Unused
+                || host.cause.is_some_and(|cause| cause.outcome == DialOutcome::UnknownName);
+            (is_nobody || host.state == HostState::Up) && now >= self.alone_after
         };
-        return Err(Refusal::NotAdmitted(format!("this node {why} '{room}'")));
+        let is_first = bootstraps.named(now).all(is_settled);
+        for room in membership.order() {
+            // A guest got its key from a member, and so is not the first.
+            let is_guest = membership.private().get(room).is_some_and(|access| access.awaits_listing());
+            let is_alone = membership.receiving_neighbours(room) == 0;
+            let why = if membership.subscription(room).is_none()
+                || membership.exclusion(room, rooms.clocks()).is_some()
+            {
+                "is not admitted to"
+            } else if self.was_ready || is_alone && is_first && !is_guest {
+                continue;
+            } else if is_alone {
+                "has met no member of"
+            } else if rooms.is_catching_up(room) {
+                "still fetches the history of"
+            } else {
+                continue;
+            };
+            return Err(Refusal::NotAdmitted(format!("this node {why} '{room}'")));
+        }
+        self.was_ready = true;
+        Ok(Answer::Done)
     }
-    node.api.has_met = true;
-    Ok(Answer::Done)
+}
+
+#[cfg(feature = "metrics")]
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        engine::node::tests::{config, node, rooms},
+        tests::{addr, room},
+    };
+
+    #[test]
+    fn a_node_waits_for_its_bootstrap_peer_unless_it_has_been_ready() {
+        let config = Config { rooms: vec![room("den")], ..config() };
+        let node = node(&config);
+        let now = Instant::now();
+        let unanswered = BootstrapPeers::new([addr("/ip4/192.0.2.1/tcp/1")], now);
+        let later = now + limits::READY_ALONE;
+        let mut readiness = Readiness::new(now);
+        assert!(readiness.check(&config, &node.rooms, &unanswered, later).is_err());
+        assert!(readiness.check(&config, &node.rooms, &BootstrapPeers::new([], now), later).is_ok());
+        assert!(readiness.check(&config, &node.rooms, &unanswered, later).is_ok());
+    }
+
+    #[test]
+    fn a_node_whose_file_of_rooms_is_empty_is_not_ready() {
+        let mut config = config();
+        config.source.empty_file = Some("rooms".into());
+        config.source.names_rooms = true;
+        let now = Instant::now();
+        let result = Readiness::new(now).check(&config, &rooms(), &BootstrapPeers::new([], now), now);
+        assert_eq!(result.err(), Some(Refusal::NotAdmitted("'rooms' names no room".into())));
+    }
 }

@@ -6,12 +6,39 @@ use super::{Node, contacts::Contacts, diagnosis::report_hidden_relay, limits};
 use crate::{
     base::{
         error_stream,
-        faults::{Kind, faults},
+        faults::{FaultList, Kind, faults},
         features,
     },
     engine::api::advice::remedy,
     net::named_hosts::{HostState, NamedHost},
 };
+
+/// The schedule of the reviews.
+pub(super) struct FaultReview {
+    /// When the latest review began.
+    reviewed: Instant,
+}
+
+impl FaultReview {
+    pub(super) fn new(now: Instant) -> Self {
+        FaultReview { reviewed: now }
+    }
+
+    /// Returns when to wake up for a review. An idle node does so only to retry a file that it could not read.
+    pub(super) fn next_timeout(&self, faults: &FaultList) -> Option<Instant> {
+        faults.has(Kind::Unreadable).then(|| self.reviewed + limits::FAULT_REVIEW)
+    }
+
+    fn is_due(&self, now: Instant) -> bool {
+        now >= self.reviewed + limits::FAULT_REVIEW
+    }
+
+    /// Begins a review, and ends the faults whose probes find no cause any more.
+    fn begin(&mut self, faults: &FaultList, now: Instant) {
+        self.reviewed = now;
+        faults.probe(now);
+    }
+}
 
 impl Node {
     pub(super) fn poll_faults(&mut self, now: Instant) {
@@ -20,14 +47,9 @@ impl Node {
             self.rooms.membership_mut().review_names();
             self.with_contacts(Contacts::review_named_rights);
         }
-        if has_changed || now >= self.api.reviewed + limits::FAULT_REVIEW {
+        if has_changed || self.api.review.is_due(now) {
             self.review_faults(now);
         }
-    }
-
-    /// An idle node wakes only to try a file again that it could not read.
-    pub(super) fn next_review(&self) -> Option<Instant> {
-        self.api.faults.has(Kind::Unreadable).then(|| self.api.reviewed + limits::FAULT_REVIEW)
     }
 
     /// Puts the state files to use that could not be read at the start, and can be now.
@@ -41,8 +63,7 @@ impl Node {
 
     /// Brings the list up to date.
     pub(super) fn review_faults(&mut self, now: Instant) {
-        self.api.reviewed = now;
-        self.api.faults.probe(now);
+        self.api.review.begin(&self.api.faults, now);
         self.reloads.review_executable();
         self.take_returned_files(now);
         self.rooms.review_faults(&self.api.faults);
@@ -54,16 +75,54 @@ impl Node {
         self.relaying.review_refusals(self.swarm.behaviour().refused(), &self.api.faults);
         self.review_leaves();
         self.review_muted_leaves();
-        let is_down =
-            |host: &NamedHost| host.state == HostState::Down && host.lasted >= limits::FAULT_HOST_DOWN;
-        let fault = |host: NamedHost| (format!("{} {}", host.kind.option(), host.addr), remedy(&host));
-        faults!(self.api.faults, Kind::HostDown).set_all(
-            self.connectivity()
-                .named_hosts(now)
-                .into_iter()
-                .filter(|host| is_down(host) && self.connectivity().relies_on(host))
-                .map(fault)
-                .collect(),
-        );
+        let connectivity = self.connectivity();
+        let mut hosts = connectivity.named_hosts(now);
+        hosts.retain(|host| connectivity.relies_on(host));
+        report_hosts_down(&hosts, &self.api.faults);
+    }
+}
+
+/// Keeps a fault active for each of the `hosts` that has been down for long enough, and for no other host.
+fn report_hosts_down(hosts: &[NamedHost], faults: &FaultList) {
+    let is_down = |host: &&NamedHost| host.state == HostState::Down && host.lasted >= limits::FAULT_HOST_DOWN;
+    let fault = |host: &NamedHost| (format!("{} {}", host.kind.option(), host.addr), remedy(host));
+    faults!(faults, Kind::HostDown).set_all(hosts.iter().filter(is_down).map(fault).collect());
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::net::named_hosts::HostKind;
+
+    #[test]
+    fn an_idle_node_wakes_only_for_an_unreadable_file() {
+        let start = Instant::now();
+        let due = start + limits::FAULT_REVIEW;
+        let faults = FaultList::default();
+        let mut review = FaultReview::new(start);
+        assert_eq!(review.next_timeout(&faults), None);
+        faults!(faults, Kind::Unreadable).begin(&"contacts", "no permission".into());
+        assert_eq!(review.next_timeout(&faults), Some(due));
+        assert!(review.is_due(due));
+        review.begin(&faults, due);
+        assert!(!review.is_due(due));
+    }
+
+    #[test]
+    fn a_host_is_a_fault_from_a_while_after_its_failure_until_it_returns() {
+        let faults = FaultList::default();
+        for (state, lasted, is_fault) in [
+            (HostState::Down, Duration::ZERO, false),
+            (HostState::Down, limits::FAULT_HOST_DOWN, true),
+            (HostState::Up, limits::FAULT_HOST_DOWN, false),
+        ] {
+            let addr = "/ip4/192.0.2.1/tcp/1".into();
+            let host =
+                NamedHost { kind: HostKind::Bootstrap, addr, state, lasted, cause: None, next_try: None };
+            report_hosts_down(&[host], &faults);
+            assert_eq!(faults.has(Kind::HostDown), is_fault);
+        }
     }
 }

@@ -137,7 +137,7 @@ impl Node {
             self.tunnels.get().and_then(Tunnels::next_timeout),
             self.meeting.next_timeout(),
             self.contacts.next_timeout(),
-            self.next_review(),
+            self.api.review.next_timeout(&self.api.faults),
             self.pulse.get().and_then(Pulse::next_timeout),
             self.pairing.get().and_then(Pairing::next_timeout),
         ];
