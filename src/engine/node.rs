@@ -330,57 +330,63 @@ impl Node {
             self.read_clocks(began);
             let entered = task.as_ref().map_or(Account::Node, Task::account).enter();
             match task {
-                Some(Task::Swarm(event)) => self.on_swarm(*event),
-                Some(Task::Request(request)) if matches!(request.command, Command::Quit) => {
-                    self.large.on_quit(request, &self.rooms, &self.swarm.behaviour().mesh)
-                }
-                Some(Task::Request(request)) => self.on_request(request),
-                Some(Task::Connection(event)) => self.on_connection_event(event, Instant::now()),
-                Some(Task::Path(event)) => self.on_path(event),
-                Some(Task::Reread(read)) => self.on_reread(read),
-                Some(Task::Traversal(event)) => self.on_traversal(event),
-                Some(Task::Transfers(event)) => {
-                    let directory = &Directory::new(&self.rooms, &self.leaves, &mut self.seen);
-                    self.transfers.with(|transfers| transfers.on_event(event, directory))
-                }
-                Some(Task::Rooms(result)) => self.on_rooms(result),
-                Some(Task::Blobs(event)) => {
-                    self.large.on_event(event, &self.rooms, &self.swarm.behaviour().mesh)
-                }
-                Some(Task::Mail(input)) => self.mail.with(|mail| {
-                    mail.on_input(input, &mut Directory::new(&self.rooms, &self.leaves, &mut self.seen))
-                }),
-                Some(Task::Attestation(caller, stream)) => self.relaying.on_attestation(
-                    caller,
-                    stream,
-                    self.swarm.behaviour(),
-                    &self.connections.table,
-                ),
-                Some(Task::Tunnel(caller, stream)) => {
-                    self.tunnels.with(|tunnels| tunnels.on_stream(caller, stream, &self.rooms))
-                }
-                Some(Task::Service(request)) => {
-                    let limits = &self.reloads.config().relay_limits;
-                    self.relaying.on_service(request, limits, &mut self.traversal.autonat, &self.connections)
-                }
-                Some(Task::Pulse(event)) => {
-                    self.pulse.with(|pulse| pulse.on_event(event, &mut self.rooms, Instant::now()))
-                }
-                Some(Task::Leaves(event)) => {
-                    self.leaves.on_event(event, &mut self.rooms, &mut self.swarm, &mut self.connections.book);
-                }
-                Some(Task::Pairing(event)) => self.on_pairing(event),
-                Some(Task::Meeting(event)) => self.meeting.on_event(event, Instant::now()),
-                Some(Task::Dht(event)) => self.on_dht(event),
-                Some(Task::Snapshot(request)) => snapshot::answer(&self, request),
+                Some(task) => self.handle(task),
                 None if self.api.shutdown.may_begin(&self.api.event_bus) => break,
-                Some(Task::Timer) | None => {}
+                None => {}
             }
             drop(entered);
             handled += 1;
             worked += began.elapsed();
         }
         self.end().await;
+    }
+
+    /// Passes a task to the subsystem that it belongs to.
+    #[inline(always)]
+    fn handle(&mut self, task: Task) {
+        match task {
+            Task::Swarm(event) => self.on_swarm(*event),
+            Task::Request(request) if matches!(request.command, Command::Quit) => {
+                self.large.on_quit(request, &self.rooms, &self.swarm.behaviour().mesh)
+            }
+            Task::Request(request) => self.on_request(request),
+            Task::Connection(event) => self.on_connection_event(event, Instant::now()),
+            Task::Path(event) => self
+                .paths
+                .with(|paths| paths.on_event(event, &self.connections, &mut self.swarm, Instant::now())),
+            Task::Reread(read) => self.on_reread(read),
+            Task::Traversal(event) => self.on_traversal(event),
+            Task::Transfers(event) => {
+                let directory = &Directory::new(&self.rooms, &self.leaves, &mut self.seen);
+                self.transfers.with(|transfers| transfers.on_event(event, directory))
+            }
+            Task::Rooms(result) => self.on_rooms(result),
+            Task::Blobs(event) => self.large.on_event(event, &self.rooms, &self.swarm.behaviour().mesh),
+            Task::Mail(input) => self.mail.with(|mail| {
+                mail.on_input(input, &mut Directory::new(&self.rooms, &self.leaves, &mut self.seen))
+            }),
+            Task::Attestation(caller, stream) => {
+                self.relaying.on_attestation(caller, stream, self.swarm.behaviour(), &self.connections.table)
+            }
+            Task::Tunnel(caller, stream) => {
+                self.tunnels.with(|tunnels| tunnels.on_stream(caller, stream, &self.rooms))
+            }
+            Task::Service(request) => {
+                let limits = &self.reloads.config().relay_limits;
+                self.relaying.on_service(request, limits, &mut self.traversal.autonat, &self.connections)
+            }
+            Task::Pulse(event) => {
+                self.pulse.with(|pulse| pulse.on_event(event, &mut self.rooms, Instant::now()))
+            }
+            Task::Leaves(event) => {
+                self.leaves.on_event(event, &mut self.rooms, &mut self.swarm, &mut self.connections.book);
+            }
+            Task::Pairing(event) => self.on_pairing(event),
+            Task::Meeting(event) => self.meeting.on_event(event, Instant::now()),
+            Task::Dht(event) => self.on_dht(event),
+            Task::Snapshot(request) => snapshot::answer(self, request),
+            Task::Timer => {}
+        }
     }
 
     /// Comes before each event. The first one after a sleep may be a message to send, under a key that was replaced meanwhile.
@@ -400,7 +406,7 @@ impl Node {
     fn poll(&mut self) {
         let now = Instant::now();
         let _entered = Account::Node.enter();
-        self.poll_memory(now);
+        pressure::poll(&mut self.swarm.behaviour_mut().mesh, &mut self.rooms, &mut self.large, now);
         self.pulse.with(|pulse| pulse.poll(&mut self.rooms, now));
         self.poll_listening(now);
         self.with_contacts(|contacts, cx| contacts.poll(cx, now));
@@ -413,7 +419,8 @@ impl Node {
         self.mail.with(|mail| mail.poll(&mut self.connections, &mut self.seen, now));
         Account::Connections.switch();
         self.poll_connections(now);
-        self.poll_paths(now);
+        self.paths
+            .with(|paths| path_events::poll(paths, &self.connections, &self.rooms, &mut self.swarm, now));
         Account::Discovery.switch();
         if !self.leaves.is_only_leaf() {
             self.dht.poll(&self.rooms, &mut self.swarm, &mut self.connections, now);

@@ -11,7 +11,7 @@ use libp2p::{
 
 use super::{
     Api, Node, behaviour::BehaviourEvent, connectivity::with_nat_view, diagnosis::report_hidden_relay,
-    relaying,
+    path_events, relaying,
 };
 use crate::{
     base::{
@@ -260,7 +260,8 @@ impl Node {
 
     fn on_disconnected(&mut self, peer: PeerId, cause: String, now: Instant) {
         logs::info!("disconnected from {peer}: {cause}");
-        self.paths_on_lost(peer, now);
+        self.paths
+            .with(|paths| path_events::on_lost(paths, peer, &self.connections, self.swarm.behaviour(), now));
         self.connections.on_disconnected(peer, now);
         self.rooms.on_lost(&peer, self.swarm.behaviour().mesh.was_in_mesh(&peer));
         self.traversal.on_disconnected(&peer);

@@ -1,35 +1,38 @@
-//! What the search for other paths needs to know of the rest of the node.
+//! Passes the node's dials and lost connections to [`Paths`], which looks for other ways to reach a peer.
 
 use std::time::Instant;
 
-use libp2p::PeerId;
+use libp2p::{PeerId, Swarm};
 
-use super::Node;
-use crate::engine::paths::Event;
+use super::behaviour::Behaviour;
+use crate::engine::{paths::Paths, peering::Connections, rooms::Rooms};
 
-impl Node {
-    pub(super) fn poll_paths(&mut self, now: Instant) {
-        let Some(paths) = self.paths.get_mut() else { return };
-        for (id, addrs) in self.connections.bootstraps.dials() {
-            paths.on_dialing(id, addrs, now);
-        }
-        while let Some((id, addr)) = self.swarm.behaviour_mut().relay_client.begun.pop() {
-            paths.on_dialing(id, &[addr], now);
-        }
-        paths.poll(&self.connections, &self.rooms, &mut self.swarm, now);
+/// Reports the pending dials of bootstrap peers and relays to `paths`, and lets it do the work that is due.
+pub(super) fn poll(
+    paths: &mut Paths,
+    connections: &Connections,
+    rooms: &Rooms,
+    swarm: &mut Swarm<Behaviour>,
+    now: Instant,
+) {
+    for (id, addrs) in connections.bootstraps.dials() {
+        paths.on_dialing(id, addrs, now);
     }
-
-    pub(super) fn on_path(&mut self, event: Event) {
-        self.paths.with(|paths| paths.on_event(event, &self.connections, &mut self.swarm, Instant::now()));
+    while let Some((id, addr)) = swarm.behaviour_mut().relay_client.begun.pop() {
+        paths.on_dialing(id, &[addr], now);
     }
+    paths.poll(connections, rooms, swarm, now);
+}
 
-    /// The last connection to a peer is closed, and the table still has it.
-    pub(super) fn paths_on_lost(&mut self, peer: PeerId, now: Instant) {
-        let Some(paths) = self.paths.get_mut() else { return };
-        let behaviour = self.swarm.behaviour();
-        let relays = behaviour.relay_client.reservations();
-        let is_host =
-            self.connections.bootstraps.has(&peer) || relays.is_named(&peer) || relays.is_used(&peer);
-        paths.on_lost(peer, is_host, behaviour.mesh.was_in_mesh(&peer), &self.connections, now);
-    }
+/// Reports that the last connection to a peer has closed. The peer must still be in the table of `connections`.
+pub(super) fn on_lost(
+    paths: &mut Paths,
+    peer: PeerId,
+    connections: &Connections,
+    behaviour: &Behaviour,
+    now: Instant,
+) {
+    let relays = behaviour.relay_client.reservations();
+    let is_host = connections.bootstraps.has(&peer) || relays.is_named(&peer) || relays.is_used(&peer);
+    paths.on_lost(peer, is_host, behaviour.mesh.was_in_mesh(&peer), connections, now);
 }

@@ -2,19 +2,22 @@
 
 use std::time::Instant;
 
-use super::Node;
-use crate::base::{
-    faults::{FaultList, Kind, faults},
-    memory::{self, Pressure},
+use super::bodies::LargeValues;
+use crate::{
+    base::{
+        faults::{FaultList, Kind, faults},
+        memory::{self, Pressure},
+    },
+    engine::rooms::Rooms,
+    net::gossip::Router,
 };
 
-impl Node {
-    pub(super) fn poll_memory(&mut self, now: Instant) {
-        if let Some(usage) = memory::usage(now) {
-            self.swarm.behaviour_mut().mesh.limit_cache(usage.window());
-            self.rooms.on_memory(&usage);
-            self.large.on_memory(&usage, now);
-        }
+/// Passes the memory usage to the subsystems that shrink when memory is short.
+pub(super) fn poll(mesh: &mut Router, rooms: &mut Rooms, large: &mut LargeValues, now: Instant) {
+    if let Some(usage) = memory::usage(now) {
+        mesh.limit_cache(usage.window());
+        rooms.on_memory(&usage);
+        large.on_memory(&usage, now);
     }
 }
 
