@@ -18,7 +18,7 @@ use crate::{
             roster::{Issue, if_private},
         },
         directory::Directory,
-        rooms::{Stored, private::invitation_id},
+        rooms::{Rooms, Stored, private::invitation_id},
         settings::{Config, is_lobby},
     },
     net::scope::{is_circuit, peer_of},
@@ -166,7 +166,7 @@ impl Node {
                 let is_old =
                     role.is_some() && name.is_some_and(|name| self.rooms.membership().is_founded(name));
                 self.invite(room, role, guest.as_ref(), terms, client).map(|line| Answer::Invitation {
-                    issue: self.issue(&line, terms).map(if_private),
+                    issue: issue(&self.rooms, &line, terms).map(if_private),
                     invitation: line,
                     is_local: self.connectivity().is_local_only(&self.meeting),
                     is_old,
@@ -284,15 +284,6 @@ impl Node {
         Ok(Invitation { room, addrs: addrs.take(limits::INVITATION_ADDRESSES).collect(), secret })
     }
 
-    pub(super) fn issue(&self, invitation: &Invitation, terms: Terms) -> Option<Issue> {
-        if !features::PRIVATE.is_built {
-            return None;
-        }
-        let secret = invitation.secret.as_ref()?;
-        let older_owners = self.rooms.membership().private().owners_without_terms(&invitation.room);
-        Some(Issue { id: invitation_id(secret).ok()?, role: secret.role, terms, older_owners })
-    }
-
     /// Handles an invitation whose inviter can be found in the mainline DHT.
     pub(super) fn on_mark(&mut self, room: &Room, inviter: PeerId) {
         self.choices.on_mark(room, inviter, &mut self.meeting, &mut self.rooms, self.reloads.config());
@@ -362,4 +353,14 @@ impl Node {
         }
         self.in_rooms(|rooms, cx| rooms.leave_room(room, cx))
     }
+}
+
+/// Describes a new invitation to a private room for the owner that has made it.
+pub(super) fn issue(rooms: &Rooms, invitation: &Invitation, terms: Terms) -> Option<Issue> {
+    if !features::PRIVATE.is_built {
+        return None;
+    }
+    let secret = invitation.secret.as_ref()?;
+    let older_owners = rooms.membership().private().owners_without_terms(&invitation.room);
+    Some(Issue { id: invitation_id(secret).ok()?, role: secret.role, terms, older_owners })
 }

@@ -1,21 +1,25 @@
 //! Pairing in the node: its command, where the other end is looked for, and what becomes of an end that was met.
 
+mod greeting;
+
 use std::time::Instant;
 
 use async_channel::Sender;
 use libp2p::{Multiaddr, PeerId};
 
-use super::{Node, limits, nick_of};
+use self::greeting::Greeting;
+use super::{Node, connectivity::Connectivity, membership::issue, nick_of};
 use crate::{
     base::{
         features, files, logs,
-        model::{Invitation, Nick, Role, Room, invitation::terms::Terms},
+        model::{Role, Room, invitation::terms::Terms},
     },
     engine::{
         api::{Answer, Command, Event, PairOutcome, PairWish, Refusal, directions::Directions, reply},
+        meeting::Meeting,
         pairing::{self, Open, Partner},
-        rooms::Stored,
-        settings::{MainlineConfig, contacts::Right},
+        rooms::{Rooms, Stored},
+        settings::{Config, MainlineConfig},
     },
     net::scope,
 };
@@ -172,10 +176,8 @@ impl Node {
                 .check_name(name, self.contacts.stored().list().called(name).map(|contact| &contact.peer))?;
         }
         let founded = wish.room.clone().filter(|room| !self.rooms.membership().is_founded(room));
-        let mut greeting = self.own_name() + "\n";
-        wish.rights.iter().for_each(|right| greeting += &format!("{right} "));
-        greeting += "\n";
-        let mut unused = None;
+        let name = own_name(&self.rooms);
+        let mut invitation = None;
         if let Some(room) = &wish.room {
             // Two ends that both name a new room would found one each.
             if made.is_none() && !self.rooms.membership().is_private(room) {
@@ -183,16 +185,19 @@ impl Node {
                     "there is no private room '{room}' here; leave --room out: the end that makes the code names it"
                 )));
             }
-            let invitation = self.invite(
+            invitation = Some(self.invite(
                 Some(room.clone()),
                 Some(Role::Member),
                 wish.roster_name.as_ref(),
                 Terms::ONCE,
                 client,
-            )?;
-            unused = self.issue(&invitation, Terms::ONCE).map(|issue| issue.id);
-            greeting += &invitation.to_string();
+            )?);
         }
+        let unused = invitation
+            .as_ref()
+            .and_then(|invitation| issue(&self.rooms, invitation, Terms::ONCE))
+            .map(|issue| issue.id);
+        let greeting = Greeting::compose(&name, &wish.rights, invitation.as_ref());
         let wait = wish.wait;
         self.withdraw_pairing(client);
         let pairing = self.pairing.get_mut().ok_or(Refusal::NotBuilt(features::PAIRING.noun))?;
@@ -200,30 +205,12 @@ impl Node {
         open.unused = unused;
         self.dht.on_joined(&open.meeting_point, &open.meeting_point, Instant::now());
         let number = open.number;
-        let options = if made.is_some() { self.directions() } else { Vec::new() };
+        let options = if made.is_some() {
+            directions(&self.connectivity(), &self.meeting, self.reloads.config())
+        } else {
+            Vec::new()
+        };
         Ok(Answer::Pairing { number, code: made, wait, founded, options })
-    }
-
-    /// The options with which a machine in another network finds this node.
-    fn directions(&mut self) -> Vec<String> {
-        let mut named = self.connectivity().named_hosts(Instant::now());
-        named.retain(|host| self.connectivity().relies_on(host));
-        let open = self.connectivity().open_addresses();
-        let hosts = &self.reloads.config().mainline.hosts;
-        let is_built_in = *hosts == MainlineConfig::off().hosts;
-        let hosts: Vec<String> =
-            if is_built_in { Vec::new() } else { hosts.iter().map(ToString::to_string).collect() };
-        let mainline = self.meeting.is_on().then_some(&hosts[..]);
-        Directions { named: &named, open: &open, mainline }.options()
-    }
-
-    /// The nickname if the user has chosen one, and otherwise the name of this machine.
-    fn own_name(&self) -> String {
-        let nick = self.rooms.membership().nick();
-        match files::host_name() {
-            Some(host) if *nick == nick_of(self.swarm.local_peer_id()) => host,
-            _ => nick.to_string(),
-        }
     }
 
     /// Stores the contact with its rights, and joins the room to which it invites. `outcome` says how far that has come.
@@ -236,14 +223,8 @@ impl Node {
         if *has_refused {
             return Err(Refusal::Contact("the other end has refused the contact, and says why".into()));
         }
-        let mut lines = greeting.split('\n');
-        let [nick, theirs, invitation] = [(); 3].map(|()| lines.next().unwrap_or_default());
-        let nick = match &wish.roster_name {
-            // A contact with the name of the person would hide the person's other devices.
-            Some(name) if name.is_of(nick) => format!("{nick}-{}", name.device().unwrap_or("device")),
-            _ => nick.into(),
-        };
-        let nick: Nick = nick.parse().unwrap_or_else(|_| nick_of(peer));
+        let greeting = Greeting::parse(greeting);
+        let nick = greeting.nick(peer, wish.roster_name.as_ref());
         let name = wish.name.clone().unwrap_or_else(|| self.contacts.stored().free_name(&nick, peer));
         self.contacts.add(name.clone(), *peer, *secret)?;
         outcome.contact = Some((*peer, name.clone()));
@@ -252,9 +233,7 @@ impl Node {
         let holder = self.with_contacts(|contacts, cx| contacts.grant(*peer, &wish.rights, cx))?;
         let mut ours = holder.rights.into_iter().chain(holder.configured);
         outcome.message += &format!("what {name} may use here: {}", listed(&mut ours));
-        let theirs =
-            theirs.split(' ').take(limits::PAIRING_RIGHTS).filter_map(|word| word.parse::<Right>().ok());
-        let theirs = listed(&mut theirs.map(|right| right.to_string()));
+        let theirs = listed(&mut greeting.rights().map(|right| right.to_string()));
         outcome.message += &format!("\nwhat {name} has granted you: {theirs}");
         if theirs.split(", ").any(|right| right == "port 22") {
             outcome.message += &format!("; 'warren ssh USER@{name}' logs in");
@@ -271,7 +250,7 @@ impl Node {
             outcome.message += &format!("\n{name} is admitted to the private room {room}");
             outcome.room = Some(room.clone());
         }
-        if let Ok(invitation @ Invitation { secret: Some(_), .. }) = invitation.parse() {
+        if let Some(invitation) = greeting.invitation() {
             outcome.message += "\n";
             // The other end has chosen the name of the room, which must not bring its members any rights.
             if let Some(Refusal::GrantsRights(room)) =
@@ -290,6 +269,28 @@ impl Node {
             outcome.room = Some(room);
         }
         Ok(())
+    }
+}
+
+/// Returns the options with which a machine in another network can find this node.
+fn directions(connectivity: &Connectivity<'_>, meeting: &Meeting, config: &Config) -> Vec<String> {
+    let mut named = connectivity.named_hosts(Instant::now());
+    named.retain(|host| connectivity.relies_on(host));
+    let open = connectivity.open_addresses();
+    let hosts = &config.mainline.hosts;
+    let is_built_in = *hosts == MainlineConfig::off().hosts;
+    let hosts: Vec<String> =
+        if is_built_in { Vec::new() } else { hosts.iter().map(ToString::to_string).collect() };
+    let mainline = meeting.is_on().then_some(&hosts[..]);
+    Directions { named: &named, open: &open, mainline }.options()
+}
+
+/// Returns the nickname if the user has chosen one, and otherwise the name of this machine.
+fn own_name(rooms: &Rooms) -> String {
+    let nick = rooms.membership().nick();
+    match files::host_name() {
+        Some(host) if *nick == nick_of(&rooms.membership().local()) => host,
+        _ => nick.to_string(),
     }
 }
 

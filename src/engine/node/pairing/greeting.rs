@@ -1,0 +1,96 @@
+//! The greeting that each end of a pairing sends once the other end has proved that it knows the code.
+//!
+//! A greeting has three lines: the sender's name, the permissions that it grants, and an invitation to a private
+//! room. The last two may be empty.
+
+use libp2p::PeerId;
+
+use crate::{
+    base::model::{Invitation, Nick, roster_name::RosterName},
+    engine::{
+        node::{limits, nick_of},
+        settings::contacts::Right,
+    },
+};
+
+/// A received greeting. The other end has chosen its contents, so each part is checked when it is used.
+pub(super) struct Greeting<'a> {
+    name: &'a str,
+    rights: &'a str,
+    invitation: &'a str,
+}
+
+impl<'a> Greeting<'a> {
+    /// Returns the text of a greeting to send.
+    pub(super) fn compose(name: &str, rights: &[Right], invitation: Option<&Invitation>) -> String {
+        let mut text = format!("{name}\n");
+        for right in rights {
+            text += &format!("{right} ");
+        }
+        text += "\n";
+        if let Some(invitation) = invitation {
+            text += &invitation.to_string();
+        }
+        text
+    }
+
+    /// Splits a received greeting. Missing lines count as empty, and further lines are ignored.
+    pub(super) fn parse(text: &'a str) -> Self {
+        let mut lines = text.split('\n');
+        let mut next = || lines.next().unwrap_or_default();
+        Greeting { name: next(), rights: next(), invitation: next() }
+    }
+
+    /// Returns a name for the sender as a contact. `roster_name` is the name that it gets in a private room.
+    pub(super) fn nick(&self, sender: &PeerId, roster_name: Option<&RosterName>) -> Nick {
+        let name = match roster_name {
+            // A contact with the name of a person would hide that person's other devices.
+            Some(roster_name) if roster_name.is_of(self.name) => {
+                format!("{}-{}", self.name, roster_name.device().unwrap_or("device"))
+            }
+            _ => self.name.into(),
+        };
+        name.parse().unwrap_or_else(|_| nick_of(sender))
+    }
+
+    /// Returns the permissions that the sender grants, without those that this release does not know.
+    pub(super) fn rights(&self) -> impl Iterator<Item = Right> {
+        self.rights.split(' ').take(limits::PAIRING_RIGHTS).filter_map(|word| word.parse().ok())
+    }
+
+    /// Returns the invitation, if there is a valid one to a private room.
+    pub(super) fn invitation(&self) -> Option<Invitation> {
+        self.invitation.parse().ok().filter(|invitation: &Invitation| invitation.secret.is_some())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::{nick, peer, room};
+
+    #[test]
+    fn a_greeting_carries_the_name_and_the_permissions() {
+        let text = Greeting::compose("pi", &[Right::Files, Right::Operator], None);
+        assert_eq!(text, "pi\nfiles operator \n");
+        let greeting = Greeting::parse(&text);
+        assert_eq!(greeting.nick(&peer(1), None), nick("pi"));
+        assert!(greeting.rights().eq([Right::Files, Right::Operator]));
+    }
+
+    #[test]
+    fn unusable_parts_are_left_out() {
+        let public = Invitation { room: room("den"), addrs: Vec::new(), secret: None };
+        let text = format!("\nfiles everything\n{public}");
+        let greeting = Greeting::parse(&text);
+        assert_eq!(greeting.nick(&peer(1), None), nick_of(&peer(1)));
+        assert!(greeting.rights().eq([Right::Files]));
+        assert!(greeting.invitation().is_none());
+    }
+
+    #[test]
+    fn a_contact_does_not_get_the_name_of_its_person() {
+        let roster_name = "ada/phone".parse().ok();
+        assert_eq!(Greeting::parse("ada").nick(&peer(1), roster_name.as_ref()), nick("ada-phone"));
+    }
+}
