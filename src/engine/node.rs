@@ -1,7 +1,9 @@
-//! The node: one loop that composes the subsystems. It waits, handles exactly one event, and waits again.
+//! The node: one loop that connects the subsystems. It waits for an event, handles exactly that event, lets
+//! each subsystem do the work that is due, and waits again.
 //!
 //! Each subsystem, such as [`Connections`], [`Rooms`] or [`Traversal`], owns its state. The node passes
-//! commands and events to them, carries out what they want of the swarm, and decides nothing about their subjects.
+//! commands and events to the subsystems, and carries out their requests on the libp2p swarm. The program and
+//! the library each start a node, and talk to it through a [`Handle`].
 
 mod behaviour;
 mod bodies;
@@ -101,24 +103,30 @@ use crate::{
     },
 };
 
-/// A node. Made by [`Node::new`], consumed by [`Node::run`].
+/// A peer-to-peer node. Create it with [`Node::new`], and drive it with [`Node::run`].
 pub struct Node {
     swarm: Swarm<Behaviour>,
     listening: Listening,
     browsers: Browsers,
     connections: Connections,
+    /// Looks for other ways to a peer when a connection carries little or nothing.
     paths: Optional<Paths, { paths::IS_BUILT as usize }>,
-    /// Large parts are boxed: a development build has many copies of a node on its stack.
+    /// Boxed, like `traversal`, because a debug build keeps many copies of a node on its stack.
     rooms: Box<Rooms>,
     large: LargeValues,
     leaves: LeafLinks,
+    /// Detects silent members quickly, with `--offline-after`.
     pulse: Optional<Pulse, { features::PULSE.is_built as usize }>,
     traffic: transport::traffic::Traffic,
+    /// The peers that the node has seen, so that their names still work while they are offline.
     seen: Seen,
     contacts: Contacts,
     pairing: Optional<Pairing, { features::PAIRING.is_built as usize }>,
+    /// Finds peers through BitTorrent's mainline DHT.
     meeting: Meeting,
+    /// Direct messages.
     mail: Optional<Mail, { features::MAIL.is_built as usize }>,
+    /// NAT traversal.
     traversal: Box<Traversal>,
     transfers: Optional<Transfers, { features::TRANSFERS.is_built as usize }>,
     dht: Dht,
@@ -131,12 +139,14 @@ pub struct Node {
     timer: Timer,
 }
 
-/// Commands in; events and counters out.
+/// The node's side of its interface: the incoming commands, the outgoing events, and what it reports about
+/// itself.
 struct Api {
     inbox: Inbox,
     event_bus: EventBus,
     stats: Stats,
     metrics: Metrics,
+    /// The traffic since midnight.
     today: Today,
     started: Instant,
     faults: FaultList,
@@ -177,7 +187,7 @@ pub(crate) enum StartFault {
 }
 
 impl Node {
-    /// A node that listens, and is in its rooms. Connections run as tasks on `executor`.
+    /// Creates a node that listens and has joined its rooms. Its connections run as tasks on `executor`.
     ///
     /// # Errors
     /// See [`StartFault`].
@@ -259,6 +269,7 @@ impl Node {
         Ok((node, handle))
     }
 
+    /// Starts listening, joins the rooms, and restores the state of earlier runs.
     fn begin(&mut self, config: &Config) -> Result<(), StartFault> {
         let local = *self.swarm.local_peer_id();
         let abridgers = self.rooms.membership().abridgers();
@@ -277,7 +288,7 @@ impl Node {
     /// Learns the addresses of the listeners before the node runs, so that its first invitation has them.
     ///
     /// # Errors
-    /// With `needs_all`, an address at which the node would have to try again.
+    /// With `needs_all`, fails if the node could not listen on one of its addresses yet.
     pub(crate) fn settle(&mut self, needs_all: bool) -> Result<(), StartFault> {
         if let Some((addr, why)) = self.listening.failure().filter(|_| needs_all) {
             return Err(StartFault::Listen { addr: addr.clone(), why: why.into() });
@@ -288,12 +299,13 @@ impl Node {
         Ok(())
     }
 
-    /// For the server of `--web`, which hands the connections of member pages over.
+    /// Returns the handle through which the server of `--web` passes connections of member pages to the node.
     pub(crate) fn handshakes(&self) -> Handshakes {
         self.browsers.handshakes()
     }
 
-    /// If the history's disk is missing or silent, a channel that closes when it has come.
+    /// If the history's disk is missing or does not respond, returns a channel that closes when the disk is
+    /// available.
     pub(crate) fn missing_disk(&self) -> Option<async_channel::Receiver<()>> {
         self.rooms.log().missing_disk()
     }
@@ -302,11 +314,12 @@ impl Node {
     pub async fn run(mut self) {
         self.api.event_bus.emit(Event::Started(self.who_am_i()));
         self.mail.with(|mail| mail.begin(&mut self.rooms));
-        // The short-lived node of a command may have taken them, and told nobody.
+        // The short-lived node of a shell command may have received file offers without showing them to
+        // anybody.
         if features::PAIRING.is_built && self.choices.remembered().is_interactive() {
             self.transfers.with(|transfers| transfers.repeat_offers(&self.rooms));
         }
-        // The time since the node was made is no sleep.
+        // Restart the timer, so that the time since the node was created is not mistaken for sleep.
         self.timer = Timer::new(Instant::now(), SystemTime::now());
         let mut handled = 0;
         let mut worked = Duration::ZERO;
@@ -318,8 +331,9 @@ impl Node {
                     break;
                 }
             }
-            // The connections are tasks beside this one, and must run even while this one is never idle. This comes after
-            // the poll, so that a client gets the warnings of a command before the answer to its next one.
+            // The connections are other tasks on the same executor, and must run even if this task is never
+            // idle. The yield comes after the poll, so that a client gets the warnings of a command before
+            // the answer to its next command.
             if handled == limits::EVENTS_BEFORE_YIELD || worked > limits::WORK_BEFORE_YIELD {
                 handled = 0;
                 worked = Duration::ZERO;
@@ -389,7 +403,10 @@ impl Node {
         }
     }
 
-    /// Comes before each event. The first one after a sleep may be a message to send, under a key that was replaced meanwhile.
+    /// Updates the clocks of the rooms, and notifies the subsystems if the machine has slept.
+    ///
+    /// This runs before each event, because the first event after a sleep may be a message to send, and the
+    /// room's key may have been replaced in the meantime.
     fn read_clocks(&mut self, now: Instant) {
         let wall = SystemTime::now();
         let _entered = Account::Node.enter();
@@ -402,7 +419,8 @@ impl Node {
         }
     }
 
-    /// Has each subsystem do what is due.
+    /// Lets each subsystem do the work that is due. Switching the [`Account`] attributes the allocations to
+    /// it.
     fn poll(&mut self) {
         let now = Instant::now();
         let _entered = Account::Node.enter();
@@ -440,7 +458,8 @@ impl Node {
             }
             false => Vec::new(),
         };
-        // Bodies pass confirmations on to the rooms, which bring references in turn.
+        // Large values are polled twice: they pass confirmations to the rooms, and the rooms then pass
+        // references to bodies back.
         Account::Bodies.switch();
         self.large.poll(&mut self.rooms, &self.swarm.behaviour().mesh);
         self.in_rooms(|rooms, cx| rooms.poll(&addrs, now, cx));
@@ -478,7 +497,7 @@ impl Node {
         }
     }
 
-    /// Has the rooms do something, and passes on what they report.
+    /// Runs an operation of the rooms, and then handles the events that it has caused.
     fn in_rooms<T>(&mut self, run: impl FnOnce(&mut Rooms, &mut Context<'_>) -> T) -> T {
         let _entered = Account::Rooms.enter();
         let Api { metrics, stats, .. } = &mut self.api;
@@ -505,14 +524,16 @@ impl Node {
         run(&mut self.contacts, &mut cx)
     }
 
+    /// Starts listening on the configured addresses. Only a permanent error fails the start; others are
+    /// retried.
     fn listen(&mut self, config: &Config) -> Result<(), StartFault> {
         let now = Instant::now();
         for (place, addr) in self.listening.due(now) {
-            // If the usual port is taken, any other one will do.
+            // If the usual port is in use, fall back to any free port.
             let usual = self.browsers.at_usual_port(&addr).and_then(|addr| self.swarm.listen_on(addr).ok());
             match usual.map_or_else(|| self.swarm.listen_on(addr.clone()), Ok) {
                 Ok(listener) => self.listening.on_listening(place, listener),
-                // A machine without IPv6 is no reason to warn, unless the operator asked for it.
+                // A machine without IPv6 causes no warning, unless the operator named the address.
                 Err(e) if !config.is_listen_named && config.listen.len() > 1 && is_missing_family(&e) => {
                     logs::info!("not listening on {addr}: {}", detail(&e));
                     self.listening.omit(place);
@@ -527,7 +548,7 @@ impl Node {
         Ok(())
     }
 
-    /// Tries the addresses again on which this node does not listen yet, or no longer.
+    /// Retries the addresses on which this node does not listen yet, or no longer listens.
     fn poll_listening(&mut self, now: Instant) {
         for (place, addr) in self.listening.due(now) {
             match self.swarm.listen_on(addr.clone()) {
@@ -555,7 +576,8 @@ impl Node {
         DeviceView::new(&self.rooms, &self.connections.table, &self.leaves, &self.api.faults)
     }
 
-    /// Whether a peer or a room has a permission here, from the configuration, the stored list or a running client.
+    /// Whether a peer or a room has a permission here, from the configuration, the stored list or a running
+    /// client.
     fn has_rights(&self, grantee: &Grantee) -> bool {
         self.tunnels.get().is_some_and(|tunnels| tunnels.names(grantee))
             || self.reloads.config().file_rules.iter().any(|rule| rule.from == *grantee)
@@ -631,7 +653,7 @@ impl Node {
     }
 }
 
-/// Addresses that do not name this node itself.
+/// Returns the bootstrap addresses without those that name this node itself, and warns of these.
 fn others(addrs: &[Multiaddr], local: PeerId) -> impl Iterator<Item = Multiaddr> {
     let is_other = move |addr: &&Multiaddr| {
         let is_local = peer_of(addr) == Some(local);
@@ -643,7 +665,7 @@ fn others(addrs: &[Multiaddr], local: PeerId) -> impl Iterator<Item = Multiaddr>
     addrs.iter().filter(is_other).cloned()
 }
 
-/// Connections run as tasks on `executor`.
+/// Returns the configuration of a swarm whose connections run as tasks on `executor`.
 fn swarm_config(executor: Arc<Executor<'static>>) -> swarm::Config {
     let spawn = move |task| task::spawn_boxed(&executor, Account::Transport, task).detach();
     swarm::Config::with_executor(spawn)
@@ -651,10 +673,10 @@ fn swarm_config(executor: Arc<Executor<'static>>) -> swarm::Config {
         .with_max_negotiating_inbound_streams(NEGOTIATING_STREAMS)
 }
 
-/// The nickname of a node that was given none: the end of the peer ID.
+/// Returns the default nickname of a peer, which is the end of its peer ID.
 fn nick_of(peer: &PeerId) -> Nick {
     let id = peer.to_base58();
     let end: String = id.chars().skip(id.len().saturating_sub(8)).collect();
-    // Base58 is printable and short, so this cannot fail; if it did, the node would still have a name.
+    // Base58 is printable and this part is short, so the first parse cannot fail.
     end.parse().or_else(|_| "somebody".parse()).unwrap_or_else(|_| unreachable!("'somebody' is a nickname"))
 }

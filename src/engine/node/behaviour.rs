@@ -1,4 +1,7 @@
-//! The protocols that a node speaks, composed.
+//! Combines the libp2p protocols of a node into the one behaviour that its swarm runs.
+//!
+//! The relay server and mDNS are optional. The methods that concern the relay do nothing in a node without
+//! one.
 
 use std::sync::Arc;
 
@@ -28,12 +31,14 @@ use crate::{
 /// The protocols of every node.
 #[derive(NetworkBehaviour)]
 pub(super) struct Behaviour {
-    /// First, so that no other protocol sees a connection that is over the limits.
+    /// Comes first, so that no other protocol sees a connection that exceeds the limits.
     pub(super) admission: Admission,
+    /// Gossipsub, which carries the messages of rooms.
     pub(super) mesh: gossip::Behaviour,
+    /// Identify and ping.
     pub(super) upkeep: upkeep::Behaviour,
     pub(super) relay_client: relay::client::Behaviour,
-    /// For the protocols that exchange one stream: see [`crate::net::protocols`].
+    /// Opens and accepts streams for the simple protocols; see [`crate::net::protocols`].
     pub(super) streams: streams::Behaviour,
     #[cfg(feature = "relay-server")]
     pub(super) relay_server: Toggle<relay::server::Behaviour>,
@@ -83,7 +88,7 @@ impl Behaviour {
         }
     }
 
-    /// The networks of this machine. Peers in them do not count against the limits per network.
+    /// Sets the networks of this machine. Peers in them do not count against the limits for each network.
     pub(super) fn set_networks(&mut self, networks: &Networks) {
         self.admission.set_networks(networks.clone());
         self.streams.set_networks(networks.clone());
@@ -93,13 +98,14 @@ impl Behaviour {
         }
     }
 
-    /// Where browsers reach this node, and the relays that it uses.
+    /// Returns the addresses at which browsers reach this node and the relays that it uses.
     pub(super) fn browser_addresses(&self, local: PeerId) -> Vec<Multiaddr> {
         let is_used = |relay: &PeerId| self.relay_client.reservations().is_used(relay);
         if features::HAS_BROWSERS { self.upkeep.browsers.all(local, &is_used) } else { Vec::new() }
     }
 
-    /// What a relay carries may wait here until it is read.
+    /// Gives a relay the budget for received data that has not been read yet. Each circuit adds to the
+    /// budget.
     pub(super) fn set_unread(&mut self, budget: Arc<Budget>) {
         if let Some(relay) = self.relay_server_mut().filter(|relay| !relay.is_for_members()) {
             relay.set_unread(budget);
@@ -111,22 +117,22 @@ impl Behaviour {
         self.relay_server().is_some_and(|relay| relay.has(peer)) || self.admission.leaves().contains(peer)
     }
 
-    /// The number of such peers.
+    /// Returns the number of peers that have a reservation or a circuit, plus the number of connected leaves.
     pub(super) fn served(&self) -> usize {
         self.relay_server().map_or(0, relay::server::Behaviour::holders) + self.admission.leaves().len()
     }
 
-    /// The current numbers of reservations and circuits.
+    /// Returns the current numbers of reservations and circuits.
     pub(super) fn given(&self) -> [u32; 2] {
         self.relay_server().map_or([0; 2], relay::server::Behaviour::given)
     }
 
-    /// How many of each were past a limit.
+    /// Returns how many reservations and how many circuits were refused because of a limit.
     pub(super) fn refused(&self) -> [u32; 2] {
         self.relay_server().map_or([0; 2], relay::server::Behaviour::refused)
     }
 
-    /// Whether there is a circuit between two peers.
+    /// Whether this relay has a circuit between two peers.
     pub(super) fn joins(&self, one: PeerId, other: PeerId) -> bool {
         self.relay_server().is_some_and(|relay| relay.joins(one, other))
     }
@@ -136,21 +142,23 @@ impl Behaviour {
         self.relay_server().is_some_and(|relay| relay.has_circuit_over(peer, connection))
     }
 
-    /// The relay carries more for a connected peer in a room of this node.
+    /// Records that a connected peer is in a room of this node. The relay carries more traffic for such a
+    /// peer.
     pub(super) fn on_member(&mut self, peer: &PeerId) {
         if let Some(relay) = self.relay_server_mut() {
             relay.set_standing(peer, relay::server::Standing::Member);
         }
     }
 
-    /// Whether a private room of this node lists a connected peer.
+    /// Records whether a private room of this node lists a connected peer.
     pub(super) fn set_listed(&mut self, peer: PeerId, is_listed: bool) {
         if let Some(relay) = self.relay_server_mut() {
             relay.set_member(peer, is_listed);
         }
     }
 
-    /// The operator named this connected peer: it is exempt from shares and budgets of networks.
+    /// Records that the operator named a connected peer, which exempts it from the shares and budgets of its
+    /// network.
     pub(super) fn on_named(&mut self, peer: PeerId) {
         self.streams.on_named(peer);
         if let Some(relay) = self.relay_server_mut() {
@@ -158,7 +166,7 @@ impl Behaviour {
         }
     }
 
-    /// Admission has to know which peers have a reservation or a circuit.
+    /// Notifies admission of the peers that gain or lose their reservations and circuits.
     pub(super) fn on_relay_server(&mut self, event: relay::server::Event) {
         match event {
             relay::server::Event::Holds(peer) => self.admission.hold(peer),
@@ -167,7 +175,7 @@ impl Behaviour {
     }
 }
 
-/// The relay, if this node is one.
+/// Access to the relay server, if this node runs one.
 #[cfg(feature = "relay-server")]
 impl Behaviour {
     fn relay_server(&self) -> Option<&relay::server::Behaviour> {
@@ -190,6 +198,7 @@ impl Behaviour {
     }
 }
 
+/// Creates the relay server: a public one, one for the members of private rooms, or none.
 fn relay_server(key: &Keypair, config: &Config) -> Option<relay::server::Behaviour> {
     let local = key.public().to_peer_id();
     if config.is_relay {
@@ -199,7 +208,7 @@ fn relay_server(key: &Keypair, config: &Config) -> Option<relay::server::Behavio
         .then(|| relay::server::Behaviour::for_members(local))
 }
 
-/// `None` if the machine does not allow it: the node works without mDNS.
+/// Starts mDNS. If the machine does not allow that, the node reports a fault and works without it.
 #[cfg(feature = "mdns")]
 fn local_discovery(key: &Keypair, config: &Config) -> Option<mdns::Behaviour> {
     use crate::base::faults::{Kind, faults};
@@ -210,7 +219,7 @@ fn local_discovery(key: &Keypair, config: &Config) -> Option<mdns::Behaviour> {
     Some(found.ok()?.only_on(config.mdns_interfaces.clone()))
 }
 
-/// How many connections there may be in all: see [`Admission`].
+/// Returns the maximum number of connections; see [`Admission`].
 fn most_connections(config: &Config) -> usize {
     let serves = config.is_relay && features::RELAY_SERVER.is_built;
     let most = if serves { config.relay_limits.connections() } else { limits::CONNECTIONS };

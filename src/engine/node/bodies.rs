@@ -1,4 +1,8 @@
-//! What the node does for large values: it passes references, commands and events to the bodies.
+//! Connects the store of large values to the rooms and to the node's commands.
+//!
+//! A message with a large value carries only a *reference*. Members fetch the value's *body* separately,
+//! which [`Blobs`] does. In a build without large values, the methods here do nothing or go straight to the
+//! rooms.
 
 use std::time::Instant;
 
@@ -23,10 +27,10 @@ use crate::{
     },
 };
 
-/// The bodies, and what waits for them.
+/// The store of the bodies, and a `quit` command that waits for them.
 pub(super) struct LargeValues {
     bodies: Optional<Blobs, { features::HAS_LARGE as usize }>,
-    /// The command to end, while neighbours are fetching what this node has published.
+    /// The `quit` command, which waits while neighbours fetch the bodies that this node has published.
     quit: Option<Request>,
 }
 
@@ -34,7 +38,7 @@ pub(super) struct LargeValues {
 pub(super) struct Publication {
     pub(super) room: Room,
     pub(super) content: Content,
-    /// Takes the result of sending, which the client gets once the body is stored.
+    /// Receives the result of sending, which is passed to the client once the body is stored.
     pub(super) answer: Sender<Result<Answer, Refusal>>,
 }
 
@@ -53,6 +57,7 @@ impl LargeValues {
         LargeValues { bodies, quit: None }
     }
 
+    /// Returns the maximum size of a body, in bytes.
     pub(super) fn largest(&self) -> usize {
         self.bodies.get().map_or(0, Blobs::largest)
     }
@@ -81,7 +86,7 @@ impl LargeValues {
         self.bodies.run(Blobs::end).await;
     }
 
-    /// The command to end, once it waits for no body.
+    /// Returns the `quit` command once it no longer waits for a body.
     pub(super) fn take_quit(&mut self) -> Option<Request> {
         self.quit.take_if(|_| !self.bodies.get().is_some_and(Blobs::is_confirming))
     }
@@ -104,7 +109,7 @@ impl LargeValues {
                 reply(&bodies.when_stored(room, body.clone(), answer), Ok(Answer::Body(body)))
             }
             BodyCommand::Refused => bodies.on_refused(view.now),
-            // Another client has made the room a private one in the meantime.
+            // Another client has made the room private since the body was prepared.
             BodyCommand::Send(room, body, _)
                 if view.rooms.membership().is_private(&room) && !body.is_encrypted() =>
             {
@@ -118,7 +123,8 @@ impl LargeValues {
         None
     }
 
-    /// Answers when the neighbours have the latest `lines` of this node, and one of them has each body.
+    /// Answers when the neighbours have this node's latest `lines` messages, and at least one of them has
+    /// each body.
     pub(super) fn confirm(
         &mut self,
         room: Option<Room>,
@@ -136,7 +142,8 @@ impl LargeValues {
         }
     }
 
-    /// The node ends when [`Self::take_quit`] returns the request.
+    /// Holds a `quit` command until neighbours have all bodies. The node stops when [`Self::take_quit`]
+    /// returns the command.
     pub(super) fn on_quit(&mut self, request: Request, rooms: &Rooms, mesh: &Router) {
         if let Some((bodies, view)) = self.bodies(rooms, mesh) {
             view.rooms
@@ -171,6 +178,8 @@ impl LargeValues {
         }
     }
 
+    /// Passes new and replaced references to the store, and hands the confirmations that no longer wait for a
+    /// body to the rooms.
     pub(super) fn poll(&mut self, rooms: &mut Rooms, mesh: &Router) {
         if !features::HAS_LARGE {
             return;
@@ -188,6 +197,7 @@ impl LargeValues {
         }
     }
 
+    /// Returns the store, with the view of the node that its methods need.
     fn bodies<'a>(&mut self, rooms: &'a Rooms, mesh: &'a Router) -> Option<(&mut Blobs, View<'a>)> {
         let bodies = self.bodies.get_mut()?;
         let view = View { rooms, mesh, now: Instant::now() };

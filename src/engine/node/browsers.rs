@@ -1,5 +1,8 @@
-//! Passes on what the transports know about browsers: which connections are theirs, and the hashes of the certificates. A
-//! browser has neither mDNS nor a DHT, so the node also keeps its port, and announces those hashes to its rooms.
+//! Keeps the node reachable for browsers, which connect by WebSocket or WebTransport.
+//!
+//! A browser has neither mDNS nor a DHT. The node therefore listens on the same port at each start, and
+//! announces the hashes of its WebTransport certificates to its rooms. This module also recognises the
+//! connections of browsers.
 
 use std::{sync::Arc, time::SystemTime};
 
@@ -15,12 +18,13 @@ use crate::{
     },
 };
 
+/// The node's WebTransport server, and the port that browsers dial.
 pub(super) struct Browsers {
     handshakes: Handshakes,
     webtransport: Option<Arc<WebTransport>>,
-    /// Why WebTransport is not offered, as the log has it already.
+    /// Why WebTransport is not offered. The reason has been logged.
     obstacle: Option<&'static str>,
-    /// The port that the node tries first where any port will do.
+    /// The port that the node tries first if the configuration allows any port.
     usual_port: Option<u16>,
 }
 
@@ -32,7 +36,7 @@ impl Browsers {
         Browsers { handshakes: handshakes.clone(), webtransport, obstacle: None, usual_port }
     }
 
-    /// The address with the node's usual port in place of port 0.
+    /// Returns the address with the node's usual port in place of port 0, if there is a usual port.
     pub(super) fn at_usual_port(&self, addr: &Multiaddr) -> Option<Multiaddr> {
         let port = self.usual_port.filter(|_| features::HAS_BROWSERS)?;
         addr.replace(1, |part| match part {
@@ -42,7 +46,8 @@ impl Browsers {
         })
     }
 
-    /// The address of a new inbound connection: that of a browser ends with `/ws` or `/webtransport`.
+    /// Returns the full remote address of a new inbound connection. That of a browser ends with `/ws` or
+    /// `/webtransport`.
     pub(super) fn remote(&self, addr: &Multiaddr) -> Multiaddr {
         let browser = if features::HAS_BROWSERS { self.handshakes.take_browser(addr) } else { None };
         browser.unwrap_or_else(|| addr.clone())
@@ -52,12 +57,16 @@ impl Browsers {
         self.handshakes.clone()
     }
 
+    /// Returns why WebTransport is not offered, if it is not.
     pub(super) fn obstacle(&self) -> Option<&'static str> {
         self.obstacle
     }
 
-    /// Completes the addresses for an announcement. The last one may be `/webtransport/certhash/H/certhash/H`, which a page appends to
-    /// those of QUIC. Nodes skip it, as any address that they cannot dial.
+    /// Appends `/webtransport/certhash/H/certhash/H` to the addresses of an announcement, if WebTransport is
+    /// offered.
+    ///
+    /// A page appends that entry to the QUIC addresses. Nodes skip it, like any address that they cannot
+    /// dial.
     pub(super) fn announced(&self, mut addrs: Vec<Multiaddr>) -> Vec<Multiaddr> {
         if features::WEBTRANSPORT.is_built
             && addrs.iter().any(|addr| scope::is_quic(addr) && !scope::is_circuit(addr))
@@ -70,7 +79,9 @@ impl Browsers {
         addrs
     }
 
-    /// Follows the wall clock whenever the node is awake anyway. The earlier address works for another period.
+    /// Updates the WebTransport address, whose certificates change with the wall clock.
+    ///
+    /// This needs no timer, because the previous address stays valid for another period.
     pub(super) fn renew_webtransport(&mut self, behaviour: &mut Behaviour, now: SystemTime) {
         let Browsers { webtransport, obstacle, .. } = self;
         let Some(server) = webtransport.as_ref().filter(|_| features::WEBTRANSPORT.is_built) else { return };
@@ -83,7 +94,8 @@ impl Browsers {
     }
 }
 
-/// The port follows from the secret key, so it needs no file, moves with a backup, and does not reveal the peer ID.
+/// Derives the usual port from the secret key. The port therefore needs no file, moves with a backup, and
+/// does not reveal the peer ID.
 fn usual_port(key: &Keypair) -> Option<u16> {
     let [high, low, ..] = key.derive_secret(b"warren port")?;
     Some(USUAL_PORTS.start + u16::from_be_bytes([high, low]) % (USUAL_PORTS.end - USUAL_PORTS.start))

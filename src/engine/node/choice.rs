@@ -1,7 +1,9 @@
-//! Owns the user's choices that outlast a restart: the nickname, the rooms, and whether to use the mainline DHT.
+//! Owns the user's choices that outlast a restart: the nickname, the rooms, and whether to use the mainline
+//! DHT.
 //!
-//! The choices are stored in two files, [`Remembered`] and [`PairedRooms`]. The mainline DHT is BitTorrent's public
-//! DHT, which a node uses only if the user chooses it. An invitation has a *mark* if its inviter can be found there.
+//! The choices are stored in two files, [`Remembered`] and [`PairedRooms`]. The mainline DHT is BitTorrent's
+//! public DHT, which a node uses only if the user chooses it. An invitation has a *mark* if its inviter can
+//! be found there.
 
 use libp2p::PeerId;
 
@@ -54,8 +56,8 @@ impl Choices {
 
     /// Records that the user has joined or created a room by a command. Every such command has to call this.
     pub(super) fn on_chosen(&mut self, room: &Room, rooms: &mut Rooms, config: &Config) {
-        // A room that the configuration names is not stored as paired, so that deleting its line there still takes
-        // the node out of the room.
+        // A room that the configuration names is not stored as paired, so that deleting its line there still
+        // takes the node out of the room.
         if rooms.membership().is_private(room) && !config.rooms.contains(room) {
             self.add_paired_room(room, rooms.membership().order());
         }
@@ -93,7 +95,8 @@ impl Choices {
 
     /// Applies the choices of earlier runs about the mainline DHT.
     ///
-    /// A stored yes turns the DHT on, unless the options rule it out. The `--mainline` of an earlier run is no yes.
+    /// A stored yes turns the DHT on, unless the options rule it out. The `--mainline` of an earlier run is
+    /// no yes.
     pub(super) fn restore_mainline(&mut self, meeting: &mut Meeting, config: &Config) {
         for (room, peer) in &self.remembered.inviters() {
             meeting.on_invitation(room, *peer);
@@ -130,7 +133,8 @@ impl Choices {
         Ok(())
     }
 
-    /// Describes the choice about the mainline DHT to a frontend. `is_local`: only the local network reaches the node.
+    /// Describes the choice about the mainline DHT to a frontend. `is_local`: only the local network reaches
+    /// the node.
     pub(super) fn mainline_answer(&self, meeting: &Meeting, config: &Config, is_local: bool) -> Answer {
         let choice = self.mainline_choice(meeting, config);
         Answer::Mainline { choice, is_wanted: self.is_mainline_wanted, is_local }
@@ -188,8 +192,8 @@ impl Choices {
         self.paired_rooms.get().map(PairedRooms::written)
     }
 
-    /// Wraps a client's channel, so that the answer waits until all files are written from which a restart learns
-    /// the rooms.
+    /// Wraps a client's channel, so that the answer waits until all files are written from which a restart
+    /// learns the rooms.
     pub(super) fn after_writes(&self, answer: Reply, rooms: &mut Rooms) -> Reply {
         let Some(paired) = self.paired_rooms.get() else { return answer };
         let others = [Some(self.remembered.file().written()), rooms.membership_mut().keys_written()];

@@ -1,7 +1,8 @@
-//! Answers questions about how peers reach this node: its addresses, its relays, and the hosts that it relies on.
+//! Answers questions about how peers reach this node: its addresses, its relays, and the hosts that it relies
+//! on.
 //!
-//! No single subsystem has these answers, so [`Connectivity`] borrows those that know a part. It changes nothing.
-//! Announcements, invitations, pairing and the advice of `warren status` use it.
+//! No single subsystem has these answers, so [`Connectivity`] borrows those that know a part. It changes
+//! nothing. Announcements, invitations, pairing and the advice of `warren status` use it.
 
 use std::{net::IpAddr, time::Instant};
 
@@ -96,8 +97,8 @@ impl<'a> Connectivity<'a> {
         addrs
     }
 
-    /// Returns the addresses at which a peer outside the local network can probably dial this node, directly or
-    /// through a relay.
+    /// Returns the addresses at which a peer outside the local network can probably dial this node, directly
+    /// or through a relay.
     pub(super) fn open_addresses(&self) -> Vec<Multiaddr> {
         let verdict = self.verdict();
         let mut addrs = self.advertised();
@@ -117,8 +118,8 @@ impl<'a> Connectivity<'a> {
         self.connections.bootstraps.named(now).chain(relays.named(now)).chain(stun).collect()
     }
 
-    /// Whether this node relies on a named host. It does not rely on a member that has invited it, since members
-    /// may be offline.
+    /// Whether this node relies on a named host. It does not rely on a member that has invited it, since
+    /// members may be offline.
     pub(super) fn relies_on(&self, host: &NamedHost) -> bool {
         !host.addr.parse().is_ok_and(|addr| self.connections.bootstraps.friends.contains(&addr))
     }

@@ -1,9 +1,9 @@
 //! Owns the contacts and the stored permissions, and carries out the commands about them.
 //!
-//! A *contact* is a peer that the user has paired with and knows by a name. A permission, [`Right`] in the code,
-//! lets a peer or the members of a private room reach a port, send files, or operate this node. [`Contacts`]
-//! combines the stored permissions with those of the configuration, and hands the result to the subsystems that
-//! enforce them.
+//! A *contact* is a peer that the user has paired with and knows by a name. A permission, [`Right`] in the
+//! code, lets a peer or the members of a private room reach a port, send files, or operate this node.
+//! [`Contacts`] combines the stored permissions with those of the configuration, and hands the result to the
+//! subsystems that enforce them.
 
 use std::time::Instant;
 
@@ -145,8 +145,8 @@ impl Contacts {
         Ok(self.holder(Grantee::Peer(peer), cx))
     }
 
-    /// Removes a contact, and closes all that is open with it. Returns the peer if the configuration still grants
-    /// something to its peer ID.
+    /// Removes a contact, and closes all that is open with it. Returns the peer if the configuration still
+    /// grants something to its peer ID.
     pub(super) fn remove(&mut self, peer: PeerId, cx: &mut Context<'_>) -> Vec<Holder> {
         self.paired.remove(peer, Instant::now());
         self.apply(cx);
@@ -182,8 +182,8 @@ impl Contacts {
         (holder.name.is_some() || !holder.configured.is_empty()).then_some(holder)
     }
 
-    /// Revokes and returns the permissions that were granted to a name in a roster, if the device has lost that
-    /// name. Call it whenever a roster may have changed.
+    /// Revokes and returns the permissions that were granted to a name in a roster, if the device has lost
+    /// that name. Call it whenever a roster may have changed.
     pub(super) fn review_named_rights(&mut self, cx: &mut Context<'_>) -> Vec<Grant> {
         if !features::PAIRING.is_built {
             return Vec::new();
@@ -201,7 +201,8 @@ impl Contacts {
         ended
     }
 
-    /// Hands the names of the contacts, and both the configured and the stored permissions, to the subsystems.
+    /// Hands the names of the contacts, and both the configured and the stored permissions, to the
+    /// subsystems.
     pub(super) fn apply(&self, cx: &mut Context<'_>) {
         if !(features::HAS_TUNNELS || features::TRANSFERS.is_built) {
             return;
@@ -318,8 +319,8 @@ impl Contacts {
 
     /// Resolves a word to a grantee. Also returns the names in rosters through which the word was resolved.
     ///
-    /// The word can be a peer ID, a room, a contact, a name in a roster, or the name of a leaf. It cannot be a
-    /// nickname, because a nickname proves nothing.
+    /// The word can be a peer ID, a room, a contact, a name in a roster, or the name of a leaf. It cannot be
+    /// a nickname, because a nickname proves nothing.
     fn resolve_grantee(&self, word: &str, cx: &mut Context<'_>) -> Result<(Grantee, Vec<Naming>), Refusal> {
         let list = self.paired.list();
         let contact = || Some(Grantee::Peer(list.called(&contacts::name(word).ok()?)?.peer));
@@ -396,12 +397,13 @@ impl Contacts {
     }
 }
 
-/// Returns the configured permissions for tunnels and for files, extended by the stored ones that apply at present.
+/// Returns the configured permissions for tunnels and for files, extended by the stored ones that apply at
+/// present.
 fn combine_permissions(config: &Config, list: &ContactList) -> (TunnelConfig, Vec<FileRule>) {
     let mut tunnels = config.tunnels.clone();
     let mut file_rules = config.file_rules.clone();
-    // The first matching rule applies. The rules of `--accept-files` stay in front, because they have the user's
-    // directories.
+    // The first matching rule applies. The rules of `--accept-files` stay in front, because they have the
+    // user's directories.
     let position = file_rules.iter().filter(|rule| rule.is_automatic).count();
     let active = list.rights.iter().filter(|grant| features::PAIRING.is_built && !grant.is_paused);
     for Grant { to: grantee, right, .. } in active {

@@ -1,4 +1,8 @@
-//! Collects the state of members and leaves on request, from what the node already knows. It causes no traffic.
+//! Describes the members and leaves of the node's rooms, for `warren devices`, `members`, `status` and the
+//! metrics.
+//!
+//! A *leaf* is no member of a room, and exchanges its messages with one member, its *hub*. The descriptions
+//! are made on request from what the node already knows, and cause no traffic.
 
 use std::time::Instant;
 
@@ -27,12 +31,12 @@ use crate::{
     net::connections::table::ConnectionTable,
 };
 
-/// An enrolled leaf is overdue when it has been offline for longer than this. The alert `WarrenDeviceSilent` in
-/// bench/cluster/leaf-alerts.yml and the Grafana dashboard use the same time.
+/// An enrolled leaf is overdue when it has been offline for longer than this. The alert `WarrenDeviceSilent`
+/// in bench/cluster/leaf-alerts.yml and the Grafana dashboard use the same time.
 const OVERDUE_MINUTES: u32 = 15;
 
-/// Bytes of the faults of other devices in one answer, so that a fault of all 4,096 leaves does not add megabytes to it.
-/// Further devices keep only the kind of their first fault.
+/// Maximum bytes of the faults of other devices in one answer, so that a fault of all 4,096 leaves does not
+/// add megabytes to it. Further devices keep only the kind of their first fault.
 const FAULT_BYTES: usize = 256 * 1024;
 
 /// Bytes that a fault takes in JSON beside its kind and its text.
@@ -56,7 +60,8 @@ impl<'a> DeviceView<'a> {
         DeviceView { rooms, table, leaves, faults }
     }
 
-    /// Lists the devices of some rooms. Each room begins with this node, and has its members before its leaves.
+    /// Lists the devices of some rooms. Each room begins with this node, and has its members before its
+    /// leaves.
     pub(super) fn list(&self, rooms: &[Room]) -> Vec<DeviceStatus> {
         let mut devices = Vec::new();
         for room in rooms {
@@ -98,7 +103,8 @@ impl<'a> DeviceView<'a> {
         }
     }
 
-    /// Adds the members that are online in a room without a roster: a public room, or one that this node cannot read.
+    /// Adds the members that are online in a room without a roster: a public room, or one that this node
+    /// cannot read.
     fn add_present_members(&self, room: &Room, devices: &mut Vec<DeviceStatus>) {
         let membership = self.rooms.membership();
         let is_keeper = membership.private().get(room).is_some_and(|access| access.is_keeper());
@@ -111,7 +117,7 @@ impl<'a> DeviceView<'a> {
         }
     }
 
-    /// Describes a device as far as its connection tells. The callers add the rest.
+    /// Describes a device from its connection alone. The callers fill in the rest.
     fn basic_status(&self, room: &Room, peer: PeerId, role: DeviceRole, is_online: bool) -> DeviceStatus {
         let table = self.table;
         DeviceStatus {
@@ -153,7 +159,8 @@ impl<'a> DeviceView<'a> {
         if !own.is_linked {
             device.is_relayed = None;
         }
-        // A leaf has only the crossing of its hub.
+        // A crossing records how far messages were exchanged with one other end. A leaf has only one, for its
+        // hub.
         let crossing = self.rooms.log().crossings(&own.room).and_then(|crossings| crossings.all.first());
         device.last_seen = device.last_seen.or(crossing.map(|one| one.seen).filter(|seen| *seen > 0));
         Some(device)
@@ -172,7 +179,8 @@ impl<'a> DeviceView<'a> {
         device
     }
 
-    /// Returns the roster and the leaves of a private room, as the answer to a command that has made `change`.
+    /// Returns the roster and the leaves of a private room, as the answer to a command that has made
+    /// `change`.
     pub(super) fn roster_after(&self, room: &Room, change: RosterChange) -> Result<RosterAnswer, Refusal> {
         let mut roster = self.rooms.roster(room)?;
         for device in &mut roster.devices {
@@ -197,8 +205,8 @@ impl<'a> DeviceView<'a> {
         Ok(RosterAnswer { fleet, ..self.roster_after(room, RosterChange::None)? })
     }
 
-    /// Lists the leaves of a room, and their open invitations. With a `subject`, each leaf shows whether it has
-    /// the retained message.
+    /// Lists the leaves of a room, and their open invitations. With a `subject`, each leaf shows whether it
+    /// has the retained message.
     pub(super) fn fleet(&self, room: &Room, subject: Option<&Subject>) -> Fleet {
         self.leaves
             .get()
@@ -206,8 +214,8 @@ impl<'a> DeviceView<'a> {
             .unwrap_or_default()
     }
 
-    /// Adds the enrolled leaves to the `nodes` of an operator's fleet. `named` is the value of `--fleet`, which
-    /// restricts the rooms unless it is empty.
+    /// Adds the enrolled leaves to the `nodes` of an operator's fleet. `named` is the value of `--fleet`,
+    /// which restricts the rooms unless it is empty.
     pub(super) fn add_leaves_to_fleet(&self, nodes: &mut Vec<(PeerId, Option<Nick>)>, named: &[Grantee]) {
         let members = nodes.len();
         for room in self.rooms.membership().order() {
@@ -261,7 +269,8 @@ impl<'a> DeviceView<'a> {
         alerts
     }
 
-    /// Explains why no leaf gets a subject. Returns `None` if one does, or if this node is no hub in the room.
+    /// Explains why no leaf receives the messages of a subject. Returns `None` if one does, or if this node
+    /// is no hub in the room.
     pub(super) fn why_no_leaf(&self, room: &Room, subject: &Subject) -> Option<NoLeaf> {
         let crossings = self.rooms.log().crossings(room);
         if !features::LEAVES.is_built || crossings.is_some_and(|all| all.has_leaf_for(subject.as_str())) {
@@ -289,7 +298,7 @@ impl<'a> DeviceView<'a> {
     }
 }
 
-/// The advice of a hub whose leaves need attention.
+/// Returns the advice for a hub whose leaves need attention.
 pub(super) fn advice_on_leaves(LeafAlerts { waiting, overdue }: &LeafAlerts) -> Option<String> {
     if !features::LEAVES.is_built {
         None
@@ -308,7 +317,8 @@ pub(super) fn advice_on_leaves(LeafAlerts { waiting, overdue }: &LeafAlerts) -> 
     }
 }
 
-/// Begins a sentence with the leaves and the matching form of a verb, as `the leaves attic, cellar and 3 more wait`.
+/// Begins a sentence with the leaves and the matching form of a verb, as `the leaves attic, cellar and 3 more
+/// wait`.
 fn sentence_about(leaves: &LeafNames, singular: &str, plural: &str) -> String {
     let names: Vec<&str> = leaves.names().iter().map(Nick::as_str).collect();
     let list = label::list(&names, leaves.count());
@@ -319,7 +329,7 @@ fn sentence_about(leaves: &LeafNames, singular: &str, plural: &str) -> String {
     }
 }
 
-/// The warning for a message under `to/NAME/`, unless an enrolled leaf has exactly that name.
+/// Returns the warning for a message under `to/NAME/`, unless an enrolled leaf has exactly that name.
 fn warn_of_name(name: &str, room: &Room, leaves: &[LeafEntry<'_>]) -> Option<String> {
     let has = |state| leaves.iter().any(|leaf| leaf.state == state && leaf.name.as_str() == name);
     if has(LeafState::Enrolled) {
@@ -343,7 +353,7 @@ fn is_overdue(leaf: &LeafDevice, now: u32) -> bool {
         && now.saturating_sub(leaf.last_seen) > OVERDUE_MINUTES * 60
 }
 
-/// By their names, then those without one, then keepers.
+/// Sorts devices by name. Devices without a name follow, and keepers come last.
 pub(super) fn sort_by_name(devices: &mut [Device]) {
     fn key(device: &Device) -> (bool, bool, Option<&str>) {
         (
@@ -359,7 +369,7 @@ fn name_of_member(member: &Device) -> Option<Nick> {
     member.name.as_ref().map(|name| name.whole()).or(member.nick.as_ref()).cloned()
 }
 
-/// Applies [`FAULT_BYTES`].
+/// Shortens the faults of the devices that exceed [`FAULT_BYTES`].
 fn limit_faults(devices: &mut [DeviceStatus]) {
     let size = |fault: &DeviceFault| FAULT_OVERHEAD_BYTES + fault.kind.len() + fault.text.len();
     let mut bytes = 0;

@@ -1,4 +1,8 @@
-//! The DHT in the node: when to look for members of its rooms, its streams and dials, and what the lookups find.
+//! Runs Kademlia, the DHT in which nodes find the other members of their rooms.
+//!
+//! [`Kademlia`] holds the routing table and the queries, and [`Rendezvous`] decides when to query for which
+//! room. Neither does any I/O. This module opens their streams, dials their peers, and returns the members
+//! that a lookup finds.
 
 use std::{io, task::Poll, time::Instant};
 
@@ -33,29 +37,32 @@ use crate::{
     },
 };
 
+/// The Kademlia DHT, with its streams and its schedule of lookups.
 pub(super) struct Dht {
     /// With `--dht off`, Kademlia learns of no peer, and so does nothing.
     kademlia: Kademlia,
     is_on: bool,
+    /// Whether this node answers the requests of other nodes.
     is_server: bool,
     rendezvous: Rendezvous,
-    /// The peers in the routing table, as the rendezvous knows them.
+    /// The size of the routing table that was last reported to `rendezvous`.
     routes: usize,
     protocol: Protocol<Exchanged>,
-    /// Requests of this node that are under way.
+    /// The number of this node's requests that are under way.
     requests: usize,
 }
 
-/// Something that the DHT has to handle.
+/// An event for [`Dht::on_event`].
 pub(super) enum Event {
     Kademlia(kademlia::Event),
     Stream(Box<StreamEvent<Exchanged>>),
 }
 
-/// The result of a task.
+/// The result of a task that runs a stream.
 pub(super) enum Exchanged {
-    /// A request of this node has ended. `None`: it has failed.
+    /// A request of this node has ended, with the answer unless it has failed.
     Answer(Ticket, Option<Message>),
+    /// A peer has sent a request on its stream.
     Request(Caller, Box<Stream>, Message),
     /// A peer has no more requests on its stream.
     Served,
@@ -84,7 +91,7 @@ impl Dht {
         }
     }
 
-    /// Peers in the routing table.
+    /// Returns the number of peers in the routing table.
     pub(super) fn routes(&self) -> usize {
         self.kademlia.routes()
     }
@@ -93,7 +100,8 @@ impl Dht {
         self.rendezvous.next_due().into_iter().chain(self.kademlia.next_timeout()).min()
     }
 
-    /// Waits for the next event. Those of Kademlia arise in the node's own turn, and so need no waker.
+    /// Waits for the next event. Kademlia's events are queued only while the node's loop runs, and so need no
+    /// waker.
     pub(super) fn next(&mut self) -> impl Future<Output = Event> {
         future::poll_fn(|cx| match self.kademlia.events.is_empty() {
             true => self.protocol.next().poll_unpin(cx).map(|event| Event::Stream(Box::new(event))),
@@ -101,7 +109,7 @@ impl Dht {
         })
     }
 
-    /// `meeting_point`: the name under which its members find each other.
+    /// Starts to look for the members of a room. They find each other under the name `meeting_point`.
     pub(super) fn on_joined(&mut self, room: &Room, meeting_point: &Room, now: Instant) {
         self.rendezvous.joined(room, RoomKey::new(meeting_point), now);
     }
@@ -112,7 +120,7 @@ impl Dht {
         }
     }
 
-    /// The addresses of this node have changed.
+    /// Handles a change of this node's addresses.
     pub(super) fn on_moved(&mut self, now: Instant) {
         self.rendezvous.moved(now);
     }
@@ -121,7 +129,7 @@ impl Dht {
         self.kademlia.on_connected(peer, now);
     }
 
-    /// A dial of a peer has failed, and the peer is not connected.
+    /// Handles a failed dial of a peer that is not connected.
     pub(super) fn on_dial_failure(&mut self, peer: PeerId, now: Instant) {
         self.kademlia.on_dial_failure(peer, now);
     }
@@ -130,8 +138,10 @@ impl Dht {
         self.kademlia.networks = networks;
     }
 
-    /// Whether this node answers requests. In the public DHT it never does: a small machine was seen at 650 % CPU and 1
-    /// GB as a member of it.
+    /// Sets whether this node answers requests.
+    ///
+    /// In the public DHT it never does: as a server there, a small machine was seen to use 650 % CPU and 1 GB
+    /// of memory.
     pub(super) fn set_server(&mut self, is_server: bool, swarm: &Swarm<Behaviour>) {
         if self.is_on && self.kademlia.dht == DhtNetwork::Private && self.is_server != is_server {
             logs::info!("this node is a {} of the DHT now", if is_server { "server" } else { "client" });
@@ -147,7 +157,8 @@ impl Dht {
             let exchange = wire::exchange(&mut *stream, answer, Wanted::Sender(caller.peer));
             match io_timeout(limits::DHT_QUERY_TIMEOUT, exchange).await {
                 Ok(Some(request)) => return Exchanged::Request(caller, stream, request),
-                // Closing tells the peer that its record has arrived. A failure would change nothing here.
+                // Closing the stream confirms to the peer that its record has arrived. A failure to close
+                // would change nothing here.
                 Ok(None) => drop(stream.close().await),
                 Err(e) => logs::debug!("a request of {} in the DHT is not answered: {e}", caller.peer),
             }
@@ -161,7 +172,7 @@ impl Dht {
         self.set_server(is_server, swarm);
     }
 
-    /// Begins the queries that are due, and goes on with the others.
+    /// Starts the queries that are due, and advances the running ones.
     pub(super) fn poll(
         &mut self,
         rooms: &Rooms,
@@ -192,7 +203,7 @@ impl Dht {
         kademlia.poll(&mut wires, now);
     }
 
-    /// A peer introduces itself: it may serve the DHT.
+    /// Handles a peer's identify message, which shows whether the peer serves the DHT.
     pub(super) fn on_identified(
         &mut self,
         peer: PeerId,
@@ -268,7 +279,7 @@ impl Dht {
     }
 }
 
-/// The node, as Kademlia sees it.
+/// The parts of the node through which Kademlia dials peers and sends requests.
 struct Wires<'a> {
     swarm: &'a mut Swarm<Behaviour>,
     book: &'a mut Book,
@@ -304,7 +315,7 @@ impl Network for Wires<'_> {
     fn dial(&mut self, (peer, addrs): Contact) -> bool {
         match self.swarm.dial(DialOpts::peer_id(peer).addresses(addrs).build()) {
             Ok(()) => self.book.dialing(peer),
-            // Another subsystem dials it already.
+            // Another subsystem is dialling the peer already.
             Err(DialError::DialPeerConditionFalse(_)) => {}
             Err(e) => {
                 logs::debug!("{peer} is not asked in the DHT: {e}");
@@ -327,7 +338,8 @@ impl Network for Wires<'_> {
                 answer.or(ticket.is_record.then(Message::default)).ok_or(io::ErrorKind::UnexpectedEof.into())
             });
             if let Err(e) = &answer {
-                // Peers come and go, but a refused answer may be why nobody is found.
+                // Peers come and go, so most failures are harmless. An invalid answer may explain why nobody
+                // is found.
                 let level =
                     if e.kind() == io::ErrorKind::InvalidData { log::Level::Info } else { log::Level::Debug };
                 logs::at!(level, "a request to {} in the DHT failed: {e}", ticket.peer);

@@ -1,7 +1,7 @@
 //! Works out the advice of `warren status`: one sentence on what the user should do first.
 //!
-//! Several subsystems have advice of their own. [`diagnose`] collects it, and [`Findings`] picks the most important.
-//! This happens only on request, so it costs an idle node nothing.
+//! Several subsystems have advice of their own. [`diagnose`] collects it, and [`Findings`] picks the most
+//! important. This happens only on request, so it costs an idle node nothing.
 
 use std::time::Instant;
 
@@ -94,7 +94,8 @@ pub(super) fn diagnose(sources: Sources<'_>) -> Diagnosis {
     Diagnosis { named, uplinks: Default::default(), verdict, members, advice }
 }
 
-/// Keeps a fault active while this node is a relay that no outside peer can dial. Each new reason is logged once.
+/// Keeps a fault active while this node is a relay that no outside peer can dial. Each new reason is logged
+/// once.
 pub(super) fn report_hidden_relay(connectivity: &Connectivity<'_>, meeting: &Meeting, faults: &FaultList) {
     let forwarding = connectivity.missing_forwarding(meeting::external_ip(meeting));
     let why = forwarding.map(|advice| format!("nobody outside can dial this relay: {advice}"));
@@ -162,7 +163,8 @@ fn advice_on_closed_room(rooms: &Rooms) -> Option<String> {
     Some(format!("room '{room}' opens when this node reaches a member: check that one is online"))
 }
 
-/// Returns advice if peers in other networks cannot reach this node. `needed` are the hosts that it relies on.
+/// Returns advice if peers in other networks cannot reach this node. `needed` are the hosts that it relies
+/// on.
 fn advice_on_reachability(sources: &Sources<'_>, needed: &[NamedHost]) -> Option<String> {
     let Sources { connectivity, listen, .. } = sources;
     let is_loopback = |addr: &Multiaddr| scope::ip_of(addr).is_some_and(|ip| ip.is_loopback());

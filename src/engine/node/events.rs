@@ -1,4 +1,7 @@
-//! Events of the swarm and of the subsystems: each is passed to the subsystems that need it.
+//! Passes the events of the libp2p swarm, the rooms and NAT traversal to the subsystems that need them.
+//!
+//! The loop in `node.rs` calls these methods. Most events concern several subsystems: a new connection, for
+//! example, matters to the address book, the DHT, hole punching and the frontends.
 
 use std::{io, net::IpAddr, time::Instant};
 
@@ -39,7 +42,8 @@ use crate::{
     },
 };
 
-/// Something that NAT traversal does with a view of the rest of the node. It adds what it wants of the node.
+/// An operation of NAT traversal. It gets a view of the rest of the node, and appends the actions that it
+/// requests.
 type TraversalCall<'a> = dyn FnMut(&mut Traversal, &View<'_>, &mut Metrics, &mut Vec<nat::Action>) + 'a;
 
 impl Node {
@@ -107,7 +111,8 @@ impl Node {
     }
 
     fn on_listener_closed(&mut self, addrs: Vec<Multiaddr>, reason: io::Result<()>) {
-        // A lost reservation is made again: that is not a problem.
+        // A listener on a relay's circuit is no problem when it closes, because its reservation is made
+        // again.
         let is_own = addrs.iter().any(|addr| !scope::is_circuit(addr));
         for addr in addrs {
             let addr = self.connectivity().with_peer_id(addr);
@@ -134,7 +139,7 @@ impl Node {
                 }
                 News::Observed(_) => {}
             },
-            // The relay answers STUN, too.
+            // A relay is also a STUN server.
             BehaviourEvent::RelayClient(relay::client::Event::Reserved { .. }) => self.ask_peers_for_stun(),
             #[cfg(feature = "mdns")]
             BehaviourEvent::Mdns(event) => match event {
@@ -155,7 +160,8 @@ impl Node {
         self.dht.on_connected(&peer, now);
         let (mut addr, is_inbound) = match endpoint {
             ConnectedPoint::Dialer { address, .. } => (address.clone(), false),
-            // Through a relay, the peer's address says nothing, and ours is the relay's.
+            // The remote address of a relayed connection has no information, while the local address names
+            // the relay.
             ConnectedPoint::Listener { local_addr, .. } if endpoint.is_relayed() => {
                 (local_addr.clone().with_p2p(peer).unwrap_or_else(|addr| addr), true)
             }
@@ -167,6 +173,7 @@ impl Node {
             self.api.metrics.dialled(DialOutcome::Connected);
         }
         let was_relayed = self.connections.table.is_relayed(&peer);
+        // Whether the connection is the dial-back of an AutoNAT test that this node has requested.
         let is_requested = is_inbound && self.traversal.autonat.on_inbound(peer, &addr);
         let change = self.add_connection(Established { peer, id, addr: addr.clone(), is_inbound }, now);
         let is_relayed = scope::is_circuit(&addr);
@@ -175,14 +182,15 @@ impl Node {
         } else {
             was_relayed
         };
-        // A peer that comes through a relay or a punched path could not dial this node.
+        // A connection through a relay or a punched hole does not show that peers can dial this node.
         let is_unaided = is_inbound && !is_relayed && !is_punched && !is_requested;
         if is_inbound && !is_punched {
             self.exposure.on_inbound(&addr);
         }
         let is_private = self.traversal.autonat.is_private() && !self.exposure.is_declared_dialable();
         if is_unaided && !is_private {
-            // Which others can is for them to judge, by the published addresses.
+            // One peer could dial this node. Other peers can tell from the published addresses whether they
+            // can too.
             self.dht.set_server(true, &self.swarm);
         }
         let is_direct = !self.connections.table.is_relayed(&peer);
@@ -211,8 +219,10 @@ impl Node {
         }
     }
 
-    /// Enters a connection into the table. One that was dialled by name is entered with the IP address that answered, so that
-    /// no subsystem has to tell the two apart.
+    /// Adds a connection to the table.
+    ///
+    /// A connection that was dialled by host name is added with the IP address that answered, so that no
+    /// subsystem has to distinguish the two kinds.
     fn add_connection(&mut self, mut established: Established, now: Instant) -> Change {
         let Established { peer, id, .. } = established;
         let resolution =
@@ -230,8 +240,11 @@ impl Node {
         change
     }
 
-    /// Ends an approach, and returns whether the connection took a punched path. The address book forgets such a path if
-    /// the mainline DHT can find the peer again: a dial that it does not expect can make its gateway give the port away.
+    /// Ends any attempt to punch a hole to the peer without a relay, and returns whether the connection uses
+    /// a punched hole.
+    ///
+    /// The address book forgets a punched address if the mainline DHT can find the peer again. A dial that
+    /// the peer does not expect can make its gateway give the port away.
     fn forget_punched(&mut self, peer: PeerId, addr: &Multiaddr, was_relayed: bool) -> bool {
         use crate::net::connections::address_book::Source;
         let is_punched =
@@ -246,7 +259,7 @@ impl Node {
         is_punched
     }
 
-    /// One of several connections to a peer is closed.
+    /// Handles the closing of a connection while other connections to the peer remain.
     fn on_closed(&mut self, peer: PeerId, id: ConnectionId, now: Instant) {
         if self.connections.table.is_identified(&peer, id) {
             self.rooms.on_connection_closed(peer, now);
@@ -258,6 +271,7 @@ impl Node {
         }
     }
 
+    /// Handles the closing of the last connection to a peer.
     fn on_disconnected(&mut self, peer: PeerId, cause: String, now: Instant) {
         logs::info!("disconnected from {peer}: {cause}");
         self.paths
@@ -280,7 +294,8 @@ impl Node {
         if let Some(peer) = &peer {
             let cause = || dial_error::host_error(error);
             self.swarm.behaviour_mut().relay_client.on_dial_error(peer, &cause, now);
-            // The peer may have moved, and a dial at its old address has ended after one at its new address.
+            // The peer may be connected all the same: it has moved, and a dial to its new address has
+            // succeeded before the dial to its old address failed.
             if !self.swarm.is_connected(peer) {
                 self.dht.on_dial_failure(*peer, now);
             }
@@ -290,7 +305,7 @@ impl Node {
         }
     }
 
-    /// A peer introduces itself, and says which protocols it speaks.
+    /// Handles a peer's identify message, which lists its addresses and its protocols.
     fn on_identified(&mut self, peer: PeerId, id: ConnectionId, info: &Introduction, now: Instant) {
         if !self.connections.table.is_identified(&peer, id) {
             self.mail.with(|mail| mail.on_connected(peer, now));
@@ -306,7 +321,7 @@ impl Node {
         if info.protocols.contains(&rooms::private::PROTOCOL) && !is_only_for_link {
             self.rooms.membership_mut().on_private_peer(peer);
         }
-        // It changes with each start of a warren.
+        // The agent version of a warren changes with each start, so that the mesh can detect a restart.
         if info.agent_version.starts_with(AGENT) {
             behaviour.mesh.on_program(&peer, id, &info.agent_version);
             behaviour.mesh.set_peer_metered(&peer, info.is_metered);
@@ -318,11 +333,12 @@ impl Node {
         self.dht.on_identified(peer, info, &self.rooms, &mut self.swarm, &mut self.connections, now);
         if info.protocols.contains(&relay::HOP) {
             relaying::on_relay_found(peer, id, info, &self.connections, self.swarm.behaviour_mut());
-            // It may just have said where it has QUIC.
+            // The relay may just have announced its QUIC address.
             self.ask_peers_for_stun();
         }
     }
 
+    /// Passes the result of one of the rooms' streams back to the rooms.
     pub(super) fn on_rooms(&mut self, result: rooms::StreamResult) {
         let Api { metrics, stats, .. } = &mut self.api;
         let mesh = &mut self.swarm.behaviour_mut().mesh;
@@ -332,13 +348,14 @@ impl Node {
         self.rooms.on_stream(result, |peer| table.has(peer), cx);
     }
 
-    /// Passes on what the rooms report.
+    /// Passes the queued events of the rooms to the other subsystems.
     pub(super) fn on_room_events(&mut self) {
         let now = Instant::now();
         while let Some(event) = self.rooms.membership_mut().next_event() {
             self.large.on_room(&event, &mut self.rooms, now);
             match &event {
-                // Its meeting point would be that of the public room of its name.
+                // A private room without a key is not looked up in the DHT. Its key there would be that of
+                // the public room with the same name.
                 rooms::RoomEvent::Joined(room) if self.rooms.membership().is_keyless(room) => {}
                 rooms::RoomEvent::Joined(room) => {
                     relaying::update_members(&self.rooms, &mut self.swarm);
@@ -375,6 +392,7 @@ impl Node {
 
     pub(super) fn poll_connections(&mut self, now: Instant) {
         let messages = (self.api.stats.sent, self.api.stats.delivered);
+        // Peers can find this node if it has a reservation at a relay.
         let is_findable = self.swarm.behaviour().relay_client.reservations().held().next().is_some();
         self.connections.set_findable(is_findable, now);
         self.connections.poll(&self.rooms, messages, &mut self.swarm, now);
@@ -383,12 +401,14 @@ impl Node {
         }
     }
 
-    /// The listen addresses have changed, and with them the networks in which received addresses mean something.
+    /// Handles a change of the listen addresses. They determine the local networks, and so which private
+    /// addresses of peers can be dialled.
     pub(super) fn on_listeners_changed(&mut self, now: Instant) {
         let listeners: Vec<Multiaddr> = self.swarm.listeners().cloned().collect();
         match listeners.iter().any(|addr| !scope::is_circuit(addr)) {
             true => {
-                // A container host has hundreds, and each comes with an event of its own.
+                // A container host has hundreds of addresses, and each causes an event of its own. Hence the
+                // binary search.
                 let mut used: Vec<IpAddr> = listeners.iter().filter_map(scope::ip_of).collect();
                 used.sort_unstable();
                 self.set_networks(&|ip| used.binary_search(&ip.to_canonical()).is_ok(), now);
@@ -398,13 +418,14 @@ impl Node {
         self.traversal.on_listeners_changed(&listeners, now);
     }
 
-    /// The same while nothing listens.
+    /// Sets the local networks from the configured addresses, for as long as the node does not listen.
     pub(super) fn guess_networks(&mut self) {
         let is_local = self.listening.is_loopback();
         self.set_networks(&|ip| ip.is_loopback() == is_local, Instant::now());
     }
 
-    /// `is_used`: whether this node listens at an address of this machine.
+    /// Passes the local networks to the subsystems. `is_used` selects the addresses of this machine on which
+    /// the node listens.
     fn set_networks(&mut self, is_used: &dyn Fn(IpAddr) -> bool, now: Instant) {
         let local_networks = transport::local_networks().unwrap_or_else(|e| {
             logs::warn!(
@@ -413,7 +434,7 @@ impl Node {
             Vec::new()
         });
         let mut used: Vec<_> = local_networks.into_iter().filter(|(ip, _)| is_used(*ip)).collect();
-        // The home's network before those of containers. Without gateways, all are equal.
+        // Networks with a gateway come first, so that the home network precedes those of containers.
         let gateways = gateways().unwrap_or_default();
         let has_gateway =
             |network: Prefix| gateways.iter().flatten().any(|gateway| network.contains(gateway.ip));
@@ -423,13 +444,13 @@ impl Node {
         self.dht.set_networks(networks);
     }
 
-    /// The published addresses have changed.
+    /// Handles a change of the addresses that this node publishes.
     fn on_moved(&mut self, now: Instant) {
         self.dht.on_moved(now);
         self.rooms.membership_mut().announce_soon(now);
     }
 
-    /// Has NAT traversal do something with a view of the rest of the node, and does what it wants.
+    /// Runs an operation of NAT traversal, and carries out the actions that it requests.
     fn traverse(&mut self, run: &mut TraversalCall<'_>) {
         let mut actions = Vec::new();
         with_nat_view(&self.swarm, &self.connections, &self.exposure, &mut |view| {
@@ -483,8 +504,11 @@ impl Node {
         });
     }
 
-    /// Does what is due, and keeps reservations unless every peer can dial this node. A port that the router maps is a
-    /// good sign, but until a peer has dialled it a reservation costs little.
+    /// Lets NAT traversal do the work that is due, and keeps reservations at relays unless every peer can
+    /// dial this node.
+    ///
+    /// A port that the router maps is not enough: until a peer has dialled it, a reservation is worth its
+    /// small cost.
     pub(super) fn poll_traversal(&mut self, now: Instant) {
         if self.traversal.is_due(now) {
             self.traverse(&mut |traversal, view, _, actions| traversal.poll(view, actions));
@@ -499,7 +523,8 @@ impl Node {
         self.swarm.behaviour_mut().relay_client.want(reservations);
     }
 
-    /// Asks the peers that this node depends on how they see it.
+    /// Sends STUN requests to the bootstrap peers and the relays, to learn the address at which they see this
+    /// node.
     pub(super) fn ask_peers_for_stun(&mut self) {
         let Self { swarm, connections, traversal, .. } = self;
         let reservations = swarm.behaviour().relay_client.reservations();
@@ -509,7 +534,8 @@ impl Node {
         };
         let by_ipv4 = traversal.uplinks().map(|uplinks| uplinks.stun_servers()).unwrap_or_default();
         let connected = connections.table.addresses(is_helpful).map(|(_, addr)| addr);
-        // A peer that was reached by TCP has said where it has QUIC. It is believed for its own IP address only.
+        // A peer that is connected by TCP has announced its QUIC addresses. Only those at the IP address of
+        // its connection are trusted.
         let told = connections.table.ips(is_helpful).flat_map(|(peer, ip)| {
             let addrs = connections.book.addresses(peer).map(|(addr, _)| addr);
             addrs.filter(move |addr| scope::ip_of(addr) == Some(ip))

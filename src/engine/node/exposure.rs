@@ -42,7 +42,8 @@ impl Exposure {
 
     /// Records a new listen address, and returns whether to publish it as an external address.
     ///
-    /// A relay publishes its listen addresses: by running a relay, the operator states that peers can dial it.
+    /// A relay publishes its listen addresses: by running a relay, the operator states that peers can dial
+    /// it.
     pub(super) fn on_new_listen_addr(&mut self, addr: &Multiaddr, networks: &Networks) -> bool {
         if is_of_containers(addr) {
             self.container_addrs.push(addr.clone());
@@ -91,8 +92,8 @@ impl Exposure {
 
     /// Returns what is known about the router, if this node is a relay and a port has to be forwarded to it.
     ///
-    /// That is the case if outside peers cannot dial the relay, or if nothing shows that they can and the router
-    /// maps no ports.
+    /// That is the case if outside peers cannot dial the relay, or if nothing shows that they can and the
+    /// router maps no ports.
     pub(super) fn missing_forwarding(
         &self,
         verdict: Reachability,

@@ -1,4 +1,8 @@
-//! What being a hub or a leaf means for the other subsystems, and for the commands about rooms and peers.
+//! Carries out the commands about hubs and leaves, and applies their effects to the other subsystems.
+//!
+//! A *leaf* is no member of a room. It has a private room of its own under the same name, and exchanges its
+//! messages with one member, its *hub*. The links are owned by `LeafLinks`. This module makes a node a leaf,
+//! and lets a hub invite, approve, rename and remove its leaves, which it calls its *fleet*.
 
 use std::time::Instant;
 
@@ -34,8 +38,10 @@ use crate::{
 const NOT_BUILT: Refusal = Refusal::NotBuilt(features::LEAVES.noun);
 
 impl Node {
+    /// Lets the links do the work that is due, and applies what has changed to the other subsystems.
     pub(super) fn poll_leaves(&mut self, now: Instant) {
-        // In another room, a leaf chooses its name anew.
+        // A leaf that has moved to another room of this hub chooses its name again, so it loses its
+        // permissions.
         while let Some(leaves) = self.leaves.get_mut()
             && let Some(leaf) = leaves.hub.take_moved(&mut self.rooms)
         {
@@ -86,19 +92,21 @@ impl Node {
         }
     }
 
-    /// Keeps this node connected to the operator's peers, and to its hub.
+    /// Sets the peers to stay connected to: the `named` ones that are still needed, and the hub of a leaf.
     pub(super) fn set_bootstrap(&mut self, named: &[Multiaddr], now: Instant) {
         let named = others(named, *self.swarm.local_peer_id());
         self.connections.set_bootstrap(self.leaves.seclusion().bootstrap_addrs(named), now);
     }
 
+    /// Reads the files of the hub and the leaf if they have become readable, and updates the faults about
+    /// leaves.
     pub(super) fn review_leaves(&mut self) {
         let Some(leaves) = self.leaves.get_mut() else { return };
         leaves.hub.take_returned();
         leaves.leaf.take_returned(&mut leaves.links);
         faults!(self.api.faults, Kind::Damaged)
             .set(&"leaves", leaves.lost_file(&self.rooms).map(String::from));
-        // The relay tells only those whom it refuses.
+        // A relay notifies only the leaves that it refuses, so the hub has to count its circuits itself.
         let relayed = self
             .swarm
             .connected_peers()
@@ -109,7 +117,7 @@ impl Node {
             .set(&"leaves", (relayed as u64 + 1 >= RELAY_CIRCUITS_PER_PEER).then(|| why.into()));
     }
 
-    /// Takes the invitation of a leaf from the configuration, unless the leaf has moved on from it.
+    /// Accepts a leaf's invitation from the configuration, unless the leaf has moved to another hub since.
     pub(super) fn accept_configured(
         &mut self,
         room: &Room,
@@ -119,12 +127,12 @@ impl Node {
         let invitation =
             Invitation { room: room.clone(), addrs: config.bootstrap.clone(), secret: Some(secret.clone()) };
         let leaf = &self.leaves.get().ok_or(NOT_BUILT)?.leaf;
-        // A file that cannot be read may tell of a move.
+        // A file that cannot be read may record a move.
         if leaf.has_moved_from(&invitation) || leaf.file().obstacle().is_some() {
             return self.in_rooms(|rooms, cx| rooms.found(room, cx));
         }
         match self.become_leaf(invitation) {
-            // The leaf has lost the file that told of its move. It must not return to the old hub.
+            // The leaf has lost the file that recorded its move. It must not return to the old hub.
             Err(Refusal::Contact(_))
                 if self.rooms.log().crossings(room).is_some_and(|crossings| !crossings.all.is_empty()) =>
             {
@@ -134,7 +142,7 @@ impl Node {
         }
     }
 
-    /// Founds the room of a leaf, and makes the hub a contact.
+    /// Makes this node a leaf: creates its own private room, and makes the hub a contact.
     pub(super) fn become_leaf(&mut self, mut invitation: Invitation) -> Result<(), Refusal> {
         let leaves = self.leaves.get().ok_or(NOT_BUILT)?;
         let room = &invitation.room.clone();
@@ -153,7 +161,8 @@ impl Node {
                 other.room
             )));
         }
-        // After a crash or with a lost file, the room is there without the note that it is that of a leaf.
+        // After a crash or the loss of a file, the room may exist without the record that it belongs to a
+        // leaf. Such a room is adopted if it has no other member and no invitation.
         let is_unshared = self
             .rooms
             .roster(room)
@@ -167,7 +176,7 @@ impl Node {
         leaves.leaf.file().obstacle().map_or(Ok(()), |why| Err(Refusal::Private(why)))?;
         let is_adopted = membership.is_founded(room) && !leaves.leaf.is_in(room);
         self.in_rooms(|rooms, cx| rooms.found(room, cx))?;
-        // The hub must not get what was said in a room of this node's own.
+        // The hub must not get the messages of a room that this node had for itself.
         if is_adopted
             && self.rooms.bridge().is_some_and(|bridge| {
                 bridge
@@ -186,7 +195,7 @@ impl Node {
         Ok(())
     }
 
-    /// Makes the hub the contact `hub`. A former hub loses that name and all its rights.
+    /// Adds the hub as the contact named `hub`. A former hub loses that name and all its permissions.
     fn name_hub(&mut self, hub: PeerId, former: Option<PeerId>) -> Result<(), Refusal> {
         if let Some(former) = former.filter(|former| *former != hub) {
             self.with_contacts(|contacts, cx| contacts.remove(former, cx));
@@ -243,7 +252,8 @@ impl Node {
         None
     }
 
-    /// Joins with a leaf's invitation. The answer waits until the hub is stored, and a former hub's permissions are gone.
+    /// Accepts a leaf's invitation. The answer waits until the hub is stored, and the permissions of a former
+    /// hub are gone.
     fn join_hub(&mut self, request: Request) -> Option<Request> {
         let (sender, result) = async_channel::bounded(1);
         self.change_stored(request.command, request.client, sender);
@@ -253,7 +263,8 @@ impl Node {
         None
     }
 
-    /// Closes the invitations of leaves to a room. Returns whether that is all, since this node cannot close those of members.
+    /// Revokes the invitations of leaves to a room. Returns whether that completes the command, because this
+    /// node is no owner and so cannot revoke the invitations of members.
     fn revoke_leaf_invitations(&mut self, room: Option<Room>) -> Result<bool, Refusal> {
         let (leaves, rooms) = self.leaves_and_rooms()?;
         leaves.hub.check_file()?;
@@ -264,8 +275,11 @@ impl Node {
         Ok(!rooms.roster(&room)?.devices.iter().any(|one| one.is_local && one.role == Role::Owner))
     }
 
-    /// Goes on with the invitations of members unless `is_done`. The answer waits for the hub's file even if no invitation was
-    /// open, because an earlier attempt may have failed to write it.
+    /// Answers a revocation if it `is_done`, and otherwise returns the request so that the invitations of
+    /// members are revoked too.
+    ///
+    /// The answer waits for the hub's file even if no invitation was open, because an earlier attempt may
+    /// have failed to write the file.
     fn finish_revocation(&mut self, mut request: Request, is_done: bool) -> Option<Request> {
         let leaves = self.leaves.get_mut()?;
         let (sender, result) = async_channel::bounded(1);
@@ -301,7 +315,7 @@ impl Node {
         None
     }
 
-    /// Carries out a command that changes the hub's file. `None`: it is another command.
+    /// Carries out a command that changes the hub's file. Returns `None` for any other command.
     fn change_fleet(&mut self, command: &Command) -> Result<Option<Answer>, Refusal> {
         let (leaves, rooms) = self.leaves_and_rooms()?;
         let (room, command) = match command {
@@ -338,7 +352,8 @@ impl Node {
         }
     }
 
-    /// Renames a leaf, and revokes its permissions. For a member, it only refuses the names of leaves, and returns `None`.
+    /// Renames a leaf, and revokes its permissions. If `device` is no leaf, this only checks that no leaf has
+    /// the new name, and returns `None`.
     fn rename_leaf(
         &mut self,
         device: &PeerName,
@@ -369,6 +384,7 @@ impl Node {
         self.fleet_answer(&leaf.room, change).map(Some)
     }
 
+    /// Creates an invitation for leaves, which makes this node their hub.
     fn invite_leaves(
         &mut self,
         room: Option<Room>,
@@ -420,7 +436,9 @@ impl Node {
         })
     }
 
-    /// Removes a leaf or a waiting device. A removal can be repeated, since its first attempt may not have reached the disk.
+    /// Removes a leaf, or a device that waits for approval. Returns `None` if `name` means neither.
+    ///
+    /// A removal can be repeated, since its first attempt may not have reached the disk.
     fn remove_leaf(
         &mut self,
         name: &PeerName,
@@ -438,7 +456,8 @@ impl Node {
             .map(Some)
     }
 
-    /// Revokes the permissions of removed leaves, closes all that is open with them, and finds what remains.
+    /// Revokes the permissions of removed leaves, closes all that is open with them, and reports what access
+    /// they still have.
     fn end_access(&mut self, removed: &[PeerId]) -> Box<LeafAccess> {
         let mut access = Box::<LeafAccess>::default();
         for &peer in removed {
@@ -446,7 +465,7 @@ impl Node {
             let directory = Directory::new(&self.rooms, &self.leaves, &mut self.seen);
             self.mail.with(|mail| mail.give_up(&|recipient| *recipient == peer, &directory));
             access.holders.extend(self.with_contacts(|contacts, cx| contacts.remaining_access(peer, cx)));
-            // It may not be connected.
+            // The leaf may not be connected.
             let _ = self.swarm.disconnect_peer_id(peer);
         }
         for Roster { room, mut devices, .. } in self.rooms.rosters() {

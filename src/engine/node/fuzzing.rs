@@ -1,4 +1,4 @@
-//! What `tests/fuzz` puts into the files with a user's choices.
+//! Fuzz targets and seed inputs, used by `tests/fuzz`, for the files that store the user's choices.
 
 use super::{paired_rooms::PairedRooms, remembered::Remembered};
 use crate::{
@@ -7,11 +7,13 @@ use crate::{
     net::fuzzing::{round_trip, texts, with_file},
 };
 
+/// Parses the input as a file of contacts, and checks the round trip. Returns whether the input was valid.
 pub(crate) fn contacts(input: &[u8]) -> bool {
     round_trip(input, &|bytes| Some(ContactList::parse(bytes).0.text().into()))
         && !ContactList::parse(input).1
 }
 
+/// Returns the seed inputs for [`contacts`].
 pub(crate) fn contact_files() -> Vec<Vec<u8>> {
     let contact = format!("contact pi PEER {} /ip4/192.0.2.1/tcp/1", "A".repeat(43));
     texts(&[&format!(
@@ -19,7 +21,7 @@ pub(crate) fn contact_files() -> Vec<Vec<u8>> {
     )])
 }
 
-/// The files `remembered` and `paired-rooms`.
+/// Parses the input as the files `remembered` and `paired-rooms`. Returns whether either accepted it.
 pub(crate) fn rooms(input: &[u8]) -> bool {
     let paired = with_file("paired-rooms", input, |dir| {
         PairedRooms::open(Some(&Kept::in_dir(dir)), &Default::default()).rooms().to_vec()
@@ -33,6 +35,7 @@ pub(crate) fn rooms(input: &[u8]) -> bool {
     is_remembered || !paired.is_empty()
 }
 
+/// Returns the seed inputs for [`rooms`].
 pub(crate) fn room_files() -> Vec<Vec<u8>> {
     texts(&[
         "warren remembered 1\nmainline on\nnick Ada L.\nroom den\ninviter den PEER\n",

@@ -1,7 +1,8 @@
 //! Owns the node's part as a hub or as a leaf.
 //!
-//! A *leaf* is no member of a room. It exchanges its messages over one *link* with a member, its *hub*. [`Leaves`]
-//! runs those links. [`LeafLinks`] adds what they mean for the node's other connections and for the MQTT server.
+//! A *leaf* is no member of a room. It exchanges its messages over one *link* with a member, its *hub*.
+//! [`Leaves`] runs those links. [`LeafLinks`] adds what they mean for the node's other connections and for
+//! the MQTT server.
 
 use std::time::Instant;
 
@@ -77,8 +78,8 @@ impl LeafLinks {
         self.get().is_some_and(|leaves| leaves.hub.is_used())
     }
 
-    /// Whether the connection to a peer needs no discovery: the peer is a leaf of this hub and no member of its
-    /// rooms, or this node is nothing but a leaf.
+    /// Whether the connection to a peer needs no discovery: the peer is a leaf of this hub and no member of
+    /// its rooms, or this node is nothing but a leaf.
     pub(super) fn is_only_for_link(&self, peer: &PeerId, rooms: &Rooms) -> bool {
         self.is_only_leaf() || self.has_leaf(peer) && !rooms.membership().lists(peer)
     }
@@ -87,8 +88,8 @@ impl LeafLinks {
         self.get().is_some_and(|leaves| leaves.hub.has(peer))
     }
 
-    /// If a peer is a connected leaf of this hub, registers it with admission, and forgets the addresses that it
-    /// has announced, since no leaf is ever dialled.
+    /// If a peer is a connected leaf of this hub, registers it with admission, and forgets the addresses that
+    /// it has announced, since no leaf is ever dialled.
     pub(super) fn admit_if_leaf(&self, peer: PeerId, swarm: &mut Swarm<Behaviour>, book: &mut Book) {
         if self.has_leaf(&peer) && swarm.is_connected(&peer) {
             swarm.behaviour_mut().admission.add_leaf(peer);

@@ -1,4 +1,5 @@
-//! Tells the MQTT server which links are up: those of a hub's leaves, or that of a leaf to its hub.
+//! Reports to the MQTT server which links are up: those between a hub and its leaves, or that of a leaf to
+//! its hub.
 
 use std::time::{Duration, Instant};
 
@@ -7,9 +8,11 @@ use crate::engine::{
     rooms::Rooms,
 };
 
-/// The least time between two reports. Each lists all leaves, and thousands of them connect at once when a hub starts.
+/// Minimum interval between two reports. Each report lists all leaves, and thousands of them connect at once
+/// when a hub starts.
 const REPORT_INTERVAL: Duration = Duration::from_millis(250);
 
+/// Decides when the next report is due.
 #[derive(Default)]
 pub(super) struct LinkReports {
     /// The summary at the latest poll. `None`: a report is needed whatever the summary is.
@@ -20,7 +23,7 @@ pub(super) struct LinkReports {
     due: Option<Instant>,
 }
 
-/// A few facts, of which one changes when a link ends or the list of leaves changes.
+/// A few cheap facts, at least one of which changes when a link closes or the list of leaves changes.
 #[derive(PartialEq, Eq)]
 struct Summary {
     links: usize,
@@ -30,7 +33,8 @@ struct Summary {
 }
 
 impl LinkReports {
-    /// Notes an event that may open a link. Another link may end in the same turn, so that their number stays the same.
+    /// Requests a report after an event that may open a link. The summary could miss that, if another link
+    /// closes at the same time.
     pub(super) fn on_event(&mut self, event: &Event) {
         if !matches!(event, Event::Input(_)) {
             self.summary = None;
@@ -41,7 +45,7 @@ impl LinkReports {
         self.due
     }
 
-    /// Reports the states if they may have changed, and if this node is a broker.
+    /// Reports the states of the links if they may have changed, and if this node runs an MQTT server.
     pub(super) fn poll(&mut self, leaves: &Leaves, rooms: &Rooms, now: Instant) {
         let Some(room) = rooms.membership().broker_room() else { return };
         let summary = Some(Summary {

@@ -1,5 +1,8 @@
-//! The addresses to listen on. One that does not work yet is tried again until it does: the machine gets it later, by
-//! DHCP or PPPoE, or another program still uses the port. The same goes for an address that the machine loses. Pure.
+//! Tracks the addresses that the node should listen on, and schedules the retries.
+//!
+//! An address that does not work is retried until it does: the machine may get it later by DHCP or PPPoE, or
+//! another program may still use the port. An address that the machine loses is retried too. This module does
+//! no I/O, and takes the time as an argument.
 
 use std::time::{Duration, Instant};
 
@@ -7,12 +10,13 @@ use libp2p::{Multiaddr, core::transport::ListenerId};
 
 use crate::{base::backoff::Backoff, engine::limits, net::scope};
 
-/// Between attempts to listen on an address.
+/// The delays between attempts to listen on an address.
 const RETRY: Backoff = Backoff { first: limits::NAMED_RETRY_FIRST, most: limits::NAMED_RETRY_MOST };
 
 /// The addresses that this node is to listen on, in the operator's order.
 pub(super) struct Listening(Vec<Wanted>);
 
+/// One configured address.
 struct Wanted {
     addr: Multiaddr,
     state: ListenState,
@@ -24,9 +28,9 @@ struct Wanted {
 
 enum ListenState {
     Listening(ListenerId),
-    /// The next attempt is due then.
+    /// The next attempt is due at this time.
     Waiting(Instant),
-    /// It is not needed.
+    /// The node does without this address.
     Omitted,
 }
 
@@ -55,7 +59,8 @@ impl Listening {
         waiting.min()
     }
 
-    /// The addresses to try now, with their places. One of the next three methods has to follow for each.
+    /// Returns the addresses to try now, each with its index. For each, the caller has to call
+    /// [`Self::on_listening`], [`Self::on_failure`] or [`Self::omit`].
     pub(super) fn due(&self, now: Instant) -> Vec<(usize, Multiaddr)> {
         let is_due = |wanted: &Wanted| matches!(wanted.state, ListenState::Waiting(due) if due <= now);
         let all = self.0.iter().enumerate().filter(|(_, wanted)| is_due(wanted));
@@ -69,7 +74,7 @@ impl Listening {
         wanted.delay = RETRY.first;
     }
 
-    /// Schedules the next attempt. Returns whether the error is another one than that of the attempt before.
+    /// Schedules the next attempt. Returns whether the error differs from that of the previous attempt.
     pub(super) fn on_failure(&mut self, place: usize, error: String, now: Instant) -> bool {
         let wanted = &mut self.0[place];
         wanted.state = ListenState::Waiting(now + RETRY.advance(&mut wanted.delay));
@@ -78,17 +83,18 @@ impl Listening {
         is_new
     }
 
-    /// An address that does not work, and why.
+    /// Returns the first address that does not work, with the reason.
     pub(super) fn failure(&self) -> Option<(&Multiaddr, &str)> {
         self.0.iter().find_map(|wanted| Some((&wanted.addr, wanted.error.as_deref()?)))
     }
 
+    /// Gives up on an address.
     pub(super) fn omit(&mut self, place: usize) {
         self.0[place].state = ListenState::Omitted;
     }
 
-    /// The machine has lost an address of a listener. Returns whether that was its only one: then the listener has to be
-    /// removed, and the next attempt is due.
+    /// Handles the loss of an address of a listener. Returns whether that was the listener's only address. If
+    /// so, the caller has to remove the listener, and the next attempt is due.
     pub(super) fn on_expired(&mut self, listener: ListenerId, now: Instant) -> bool {
         let is_lost = |wanted: &&mut Wanted| {
             let has_one = scope::ip_of(&wanted.addr).is_some_and(|ip| !ip.is_unspecified());

@@ -1,7 +1,8 @@
 //! Connects the [`Meeting`], which finds peers through the mainline DHT, to the rest of the node.
 //!
-//! The meeting owns the state. This module works out for it whom the node looks for, and where the node can be
-//! reached, and then dials the peers that it finds. Two ends meet under a shared secret, called a [`Relation`].
+//! The meeting owns the state. This module works out for it whom the node looks for, and where the node can
+//! be reached, and then dials the peers that it finds. Two ends meet under a shared secret, called a
+//! [`Relation`].
 
 use std::{
     net::{IpAddr, Ipv4Addr},
@@ -190,7 +191,8 @@ impl WishList<'_> {
     }
 }
 
-/// Lists the relations of the open pairings, the contacts, the private rooms, and the peers known by ID alone.
+/// Lists the relations of the open pairings, the contacts, the private rooms, and the peers known by ID
+/// alone.
 fn wishes(meeting: &Meeting, cx: &Context<'_>) -> Vec<Wish> {
     let connections = &*cx.connections;
     let membership = cx.rooms.membership();

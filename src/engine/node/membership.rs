@@ -1,4 +1,8 @@
-//! Joining, leaving and inviting: what concerns the rooms, and the connections that they need.
+//! Joins and leaves rooms, makes and accepts invitations, and mutes peers.
+//!
+//! The rooms subsystem holds the membership itself. This module adds what other subsystems have to do: it
+//! records the user's choice for the next start, dials the addresses in an invitation, and delays answers
+//! until the files are written.
 
 use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
 
@@ -24,7 +28,8 @@ use crate::{
     net::scope::{is_circuit, peer_of},
 };
 
-/// What to add if a room of the configuration cannot be joined. Only the broker's has to be private.
+/// Returns the hint for the error that a configured room cannot be joined. Only the room of the MQTT server
+/// has to be private.
 pub(super) fn remedy(why: &Refusal) -> &'static str {
     match why {
         Refusal::NotPrivate(_) if features::MQTT.is_built => {
@@ -35,10 +40,12 @@ pub(super) fn remedy(why: &Refusal) -> &'static str {
 }
 
 impl Node {
-    /// Joins the rooms that the options name, or else the remembered ones in place of the default one.
+    /// Joins the rooms that the options name. If they name none, it joins the remembered rooms, or else the
+    /// lobby.
     pub(super) fn join_at_start(&mut self, config: &Config) -> Result<(), StartFault> {
         let is_default = !config.rooms.is_empty() && !config.source.names_rooms;
         let remembered = if is_default { self.choices.remembered().rooms() } else { Vec::new() };
+        // An unattended node with private rooms must not fall back to the public lobby.
         let is_forgotten =
             is_default && self.choices.remembered().is_unattended() && self.rooms.membership().has_private();
         let lack =
@@ -56,7 +63,8 @@ impl Node {
                 .membership_mut()
                 .report(format!("{lack}, so this node is in no room; join one, or give --room"));
         }
-        // The first room stays the first: at a terminal, each one goes before the others.
+        // At a terminal, each remembered room is put in front of the others. The first room is therefore
+        // remembered once more, so that it stays the first.
         if remembered.is_empty() {
             for room in rooms.iter().chain(rooms.first()) {
                 self.choices.remember_room(room, rooms);
@@ -95,7 +103,7 @@ impl Node {
         }
     }
 
-    /// Joins a room that a reload has added.
+    /// Joins a room of the configuration while the node runs, and reports a failure to the frontends.
     pub(super) fn join_or_report(&mut self, room: &Room, config: &Config) {
         match self.join_configured(room, config) {
             Ok(()) => self.choices.remember_room(room, self.rooms.membership().order()),
@@ -105,9 +113,11 @@ impl Node {
         }
     }
 
-    /// Joins a room of the configuration. One that stays closed is no reason not to run.
+    /// Joins a room of the configuration. If its invitation is refused, the room is kept as a closed room and
+    /// the node runs anyway.
     fn join_configured(&mut self, room: &Room, config: &Config) -> Result<(), Refusal> {
-        // A leaf depends on its hub.
+        // An inviting member may be offline without causing a fault. That does not hold for the hub of a
+        // leaf.
         if config.secrets.iter().all(|(_, secret)| !secret.is_leaf) {
             self.connections.bootstraps.friends.clone_from(&config.invited);
         }
@@ -137,13 +147,15 @@ impl Node {
         }
     }
 
+    /// Joins a room by its name, without remembering it for the next start.
     pub(super) fn join(&mut self, room: Room) -> Result<(), Refusal> {
         self.in_rooms(|rooms, cx| rooms.join_room(room.clone(), cx))?;
         self.rooms.membership_mut().note_public(&room);
         Ok(())
     }
 
-    /// See [`Command::Found`].
+    /// Joins a private room, and creates it first if there is none of that name. Answers when its key is
+    /// stored.
     pub(super) fn found(&mut self, room: Room, answer: Reply) {
         match self.in_rooms(|rooms, cx| rooms.found(&room, cx)) {
             Ok(()) => {
@@ -156,7 +168,8 @@ impl Node {
         }
     }
 
-    /// Carries out a command that may change a file of the store, and answers when that is written.
+    /// Carries out a command that may change the private rooms or the muted peers, and answers when the
+    /// change is stored.
     pub(super) fn change_stored(&mut self, command: Command, client: u32, answer: Reply) {
         let is_accepted = matches!(&command, Command::Accept(invitation) if invitation.secret.is_some());
         let result = match command {
@@ -200,7 +213,7 @@ impl Node {
         }
     }
 
-    /// Joins a room by its name, as the user has asked.
+    /// Joins a room that the user has named, and remembers it.
     pub(super) fn join_named(&mut self, room: Room) -> Result<Answer, Refusal> {
         self.join(room.clone())?;
         self.choices.on_chosen(&room, &mut self.rooms, self.reloads.config());
@@ -211,7 +224,8 @@ impl Node {
         Answer::Joined { is_private: self.rooms.membership().is_private(&room), room }
     }
 
-    /// Joins the room of an invitation, and returns the name that it has here.
+    /// Joins the room of an invitation, and dials its addresses. Returns the name that the room has at this
+    /// node.
     pub(super) fn accept(
         &mut self,
         Invitation { room, mut addrs, secret }: Invitation,
@@ -240,7 +254,8 @@ impl Node {
                 logs::info!("an address of the invitation is left out: {refusal}");
             }
         }
-        // These dials fail from any other network, and the meeting or the dial through the relay says what matters.
+        // The direct dials fail from any other network, so their failures are not reported to the user. The
+        // result that matters comes from the mainline DHT, or from the dial through the relay.
         if features::MAINLINE.is_built && (inviter.is_some() || addrs.iter().any(is_circuit)) {
             let matters = |addr: &Multiaddr| !addrs.contains(addr) || inviter.is_none() && is_circuit(addr);
             self.connections.table.asked.retain(|_, addr| matters(addr));
@@ -248,6 +263,7 @@ impl Node {
         Ok(room)
     }
 
+    /// Creates an invitation. With a `role` it is for a private room, which is created if necessary.
     pub(super) fn invite(
         &mut self,
         room: Option<Room>,
@@ -257,7 +273,7 @@ impl Node {
         client: u32,
     ) -> Result<Invitation, Refusal> {
         let room = match room {
-            // It need not exist.
+            // A private room need not exist yet.
             Some(room) if role.is_some() => room,
             room => self.rooms.membership().named(room)?,
         };
@@ -269,7 +285,7 @@ impl Node {
         if role.is_some() {
             self.choices.on_chosen(&room, &mut self.rooms, self.reloads.config());
         }
-        // A keeper does not even learn its name.
+        // A keeper stores a room's history without reading it, and does not even learn the room's name.
         let room = if role == Some(Role::Keeper) { self.rooms.membership().kept_name(&room) } else { room };
         let local = *self.swarm.local_peer_id();
         let with_peer = |addr: Multiaddr| addr.with_p2p(local).ok();
@@ -278,6 +294,7 @@ impl Node {
             if secret.is_none() {
                 self.meeting.on_invitation(&room, local);
             }
+            // A bare peer ID marks an inviter that can be found in the mainline DHT.
             addrs.insert(0, Protocol::P2p(local).into());
         }
         let addrs = addrs.into_iter().filter_map(with_peer);
@@ -312,7 +329,7 @@ impl Node {
         })
     }
 
-    /// Lets the rooms know the present names of the muted leaves.
+    /// Passes the current names of the muted leaves to the rooms.
     pub(super) fn review_muted_leaves(&mut self) {
         if features::LEAVES.is_built {
             let leaves = self.directory().muted_leaves();
@@ -324,10 +341,11 @@ impl Node {
         Directory::new(&self.rooms, &self.leaves, &mut self.seen)
     }
 
-    /// Joins the paired rooms after the others. A room that cannot be joined is no reason not to run.
+    /// Joins the private rooms that were entered by a pairing or a command. A failure only causes a warning.
     fn return_to_paired_rooms(&mut self) {
         for room in self.choices.paired_rooms().to_vec() {
-            // If the keys were deleted, or an older warren has left the room, its name means a public one.
+            // If the keys were deleted, or an older warren has left the room, the name would mean a public
+            // room.
             if self.rooms.membership().is_private(&room)
                 && let Err(why) = self.join(room.clone())
             {
@@ -336,7 +354,8 @@ impl Node {
         }
     }
 
-    /// Leaves a room. For a paired one, the answer waits until no restart leads back there.
+    /// Leaves a room at the user's request. For a paired room, the answer waits until a restart would not
+    /// join it again.
     pub(super) fn leave_for_good(&mut self, room: &Room, answer: Reply) {
         let dropped = self.rooms.only_copies(room);
         let result =

@@ -1,4 +1,5 @@
-//! The node's answers to the port of `--metrics`.
+//! Answers the requests of the port of `--metrics`: the metrics about devices and relays, and the readiness
+//! probe.
 
 use std::time::Instant;
 
@@ -44,7 +45,8 @@ pub(super) fn collect(
     }
     let now = (rooms.clocks().time().ms() / 1000) as u32;
     for room in rooms.membership().order() {
-        // Anybody who reaches the port can read the names, so members are listed only if the operator asks for that.
+        // Anybody who reaches the port can read the names, so members are listed only if the operator asks
+        // for that.
         let lists_members = fleet.contains(&Grantee::Room(room.clone()));
         if !is_hub && !lists_members {
             continue;
@@ -98,8 +100,8 @@ impl Readiness {
 
     /// Succeeds if the node is ready: it may write in its rooms, and has the history that their members keep.
     ///
-    /// The first node of a room has nobody to meet. A node assumes that it is the first if each of its bootstrap
-    /// addresses has answered, leads to the node itself, or is a name that does not exist yet.
+    /// The first node of a room has nobody to meet. A node assumes that it is the first if each of its
+    /// bootstrap addresses has answered, leads to the node itself, or is a name that does not exist yet.
     pub(super) fn check(
         &mut self,
         config: &Config,

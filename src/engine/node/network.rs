@@ -1,4 +1,5 @@
-//! The swarm as the manager of connections uses it.
+//! Implements [`Network`] for the swarm. Through that trait, the manager of connections dials, closes and
+//! inspects connections without knowing the node's protocols.
 
 use std::time::Instant;
 
@@ -16,7 +17,7 @@ impl Network for Swarm<Behaviour> {
     }
 
     fn disconnect(&mut self, peer: PeerId) {
-        // It may have disconnected in the meantime.
+        // The peer may have disconnected in the meantime.
         let _ = self.disconnect_peer_id(peer);
     }
 
@@ -33,7 +34,8 @@ impl Network for Swarm<Behaviour> {
     }
 
     fn ask(&mut self, peer: PeerId) -> bool {
-        // Older versions and other programs do not know the question, and keep the whole time for their ping.
+        // Older versions and other programs do not understand this request for a sign of life. They get the
+        // full time to answer a ping instead.
         let is_asked = self.behaviour().mesh.acknowledges(&peer);
         if is_asked {
             self.behaviour_mut().mesh.ask(peer);

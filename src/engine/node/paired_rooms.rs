@@ -1,5 +1,7 @@
-//! The private rooms into which a pairing or a command has taken this node. A service returns to them after a restart, since
-//! nobody is there to join them again.
+//! The file `paired-rooms`, which lists the private rooms that this node has entered by a pairing or a
+//! command.
+//!
+//! A service joins these rooms again after a restart, since no user is there to do that.
 //!
 //! ```text
 //! warren paired rooms 1
@@ -26,8 +28,10 @@ use crate::{
 
 const HEADER: &str = "warren paired rooms 1";
 
+/// The channel for the answer to a command.
 pub(super) type Reply = Sender<Result<Answer, Refusal>>;
 
+/// The list of the paired rooms, and its file.
 pub(super) struct PairedRooms {
     file: StateFile,
     /// The rooms, the oldest first.
@@ -46,7 +50,8 @@ impl PairedRooms {
         this
     }
 
-    /// Returns whether the file has just become readable.
+    /// Reads the file if it has just become readable, and returns whether it has. Changes since the start are
+    /// kept.
     pub(super) fn take_returned(&mut self) -> bool {
         let Some(bytes) = self.file.take_returned() else { return false };
         self.read(bytes);
@@ -55,7 +60,7 @@ impl PairedRooms {
         true
     }
 
-    /// Adds the rooms of the file.
+    /// Adds the rooms in the file's contents to the list.
     fn read(&mut self, bytes: Option<Vec<u8>>) {
         if bytes.is_some_and(|bytes| !parse(&bytes, &mut self.rooms)) {
             self.file.set_damaged();
@@ -66,7 +71,7 @@ impl PairedRooms {
         &self.rooms
     }
 
-    /// Delivers the result of the writes that have begun.
+    /// Returns a future for the result of the pending writes.
     pub(super) fn written(&self) -> Written {
         self.file.written()
     }
@@ -75,7 +80,7 @@ impl PairedRooms {
         self.file.flush()
     }
 
-    /// `joined`: all rooms that the node is in. The others make way if there are too many.
+    /// Adds a room. If the list is full, it first drops the rooms that are not among the `joined` ones.
     pub(super) fn add(&mut self, room: &Room, joined: &[Room]) {
         self.left.retain(|other| other != room);
         if !self.rooms.contains(room) {
@@ -87,7 +92,7 @@ impl PairedRooms {
         }
     }
 
-    /// Returns whether the room was in the list.
+    /// Removes a room, and returns whether it was in the list.
     pub(super) fn remove(&mut self, room: &Room) -> bool {
         if self.file.obstacle().is_some() && !self.left.contains(room) {
             self.left.push(room.clone());
@@ -100,11 +105,13 @@ impl PairedRooms {
         was_there
     }
 
-    /// Returns a sender whose answer reaches the client when this file is written, and the writes of `others` have ended.
+    /// Wraps a client's channel, so that the answer waits until this file is written and the writes of
+    /// `others` have ended.
     pub(super) fn after_writes(&self, others: [Option<Written>; 2], client: Reply) -> Reply {
         let (own, direct, (sender, receiver)) =
             (self.file.written(), client.clone(), async_channel::bounded(1));
-        // A write that fails is a standing fault, and the command has had its effect all the same.
+        // The results are ignored: a failed write is reported as a fault, and the command has had its effect
+        // anyway.
         let wait = move || {
             others
                 .into_iter()

@@ -1,4 +1,8 @@
-//! Pairing in the node: its command, where the other end is looked for, and what becomes of an end that was met.
+//! Carries out `warren pair`, by which two nodes that share a short code become contacts.
+//!
+//! The protocol is in `engine/pairing.rs`. There, the *host* makes the code, and the *guest* is given it.
+//! This module opens and closes pairings, suggests peers that may be the host, and stores the new contact
+//! with its permissions and its room.
 
 mod greeting;
 
@@ -25,7 +29,8 @@ use crate::{
 };
 
 impl Node {
-    /// Opens a pairing in place of the one that the client has, or only ends that.
+    /// Opens a pairing in place of the client's current one. Without a `wish`, it only closes the current
+    /// one.
     pub(super) fn pair(
         &mut self,
         wish: Option<Box<PairWish>>,
@@ -44,13 +49,14 @@ impl Node {
         }
     }
 
-    /// Returns whether the client had one.
+    /// Closes a client's pairing, and returns whether the client had one.
     pub(super) fn withdraw_pairing(&mut self, client: u32) -> bool {
         self.close_pairing(&|open| open.client == client)
             .inspect(|_| logs::info!("a pairing is withdrawn"))
             .is_some()
     }
 
+    /// Closes the first pairing that `is_meant`, and revokes its invitation if that is unused.
     fn close_pairing(&mut self, is_meant: &dyn Fn(&Open) -> bool) -> Option<Open> {
         let open = self.pairing.get_mut()?.close(is_meant)?;
         self.dht.on_left(&open.meeting_point);
@@ -62,6 +68,7 @@ impl Node {
         Some(open)
     }
 
+    /// Closes the expired pairings, and lets a guest ask the peers that may be the host.
     pub(super) fn poll_pairing(&mut self, now: Instant) {
         if !features::PAIRING.is_built {
             return;
@@ -100,6 +107,7 @@ impl Node {
         self.ask_servers(now);
     }
 
+    /// In a build without Kademlia, looks for the other end at the connected bootstrap peers and relays.
     fn ask_servers(&mut self, now: Instant) {
         let Some(pairing) = self.pairing.get_mut() else { return };
         if features::KAD.is_built || pairing.servers_due().is_none_or(|due| now < due) {
@@ -116,7 +124,8 @@ impl Node {
         pairing.ask_servers(&servers, &own, self.connections.book.networks(), now);
     }
 
-    /// Kademlia has these peers under a name, which is a room or the meeting point of a pairing.
+    /// Handles the peers that a DHT lookup has found for `name`, which is a room or the meeting point of a
+    /// pairing.
     pub(super) fn on_providers(&mut self, name: &Room, peers: Vec<(PeerId, Vec<Multiaddr>)>, now: Instant) {
         self.pairing
             .with(|pairing| peers.iter().for_each(|(peer, _)| pairing.suspect(*peer, Some(name), now)));
@@ -156,6 +165,7 @@ impl Node {
         }
     }
 
+    /// Reports the outcome of a pairing to the log and the frontends.
     fn tell(&mut self, outcome: PairOutcome) {
         logs::info!("{}", outcome.message.replace('\n', "; "));
         self.api.event_bus.emit(Event::Pairing(Box::new(outcome)));
@@ -170,7 +180,7 @@ impl Node {
             .and_then(|pairing| pairing.obstacle(&code, client))
             .map_or(Ok(()), |why| Err(refusal(why)))?;
         if let Some(name) = &wish.name {
-            // It may be the name of the same peer, which pairs again.
+            // The name may belong to a contact already, since the same peer may pair again.
             self.contacts
                 .stored()
                 .check_name(name, self.contacts.stored().list().called(name).map(|contact| &contact.peer))?;
@@ -179,7 +189,7 @@ impl Node {
         let name = own_name(&self.rooms);
         let mut invitation = None;
         if let Some(room) = &wish.room {
-            // Two ends that both name a new room would found one each.
+            // If both ends named a new room, each would create its own.
             if made.is_none() && !self.rooms.membership().is_private(room) {
                 return Err(Refusal::Contact(format!(
                     "there is no private room '{room}' here; leave --room out: the end that makes the code names it"
@@ -213,7 +223,10 @@ impl Node {
         Ok(Answer::Pairing { number, code: made, wait, founded, options })
     }
 
-    /// Stores the contact with its rights, and joins the room to which it invites. `outcome` says how far that has come.
+    /// Stores the other end as a contact with its permissions, and joins the room to which it invites.
+    ///
+    /// Each completed step is recorded in `outcome`, so that a failure can be reported with what has
+    /// succeeded.
     fn take_partner(
         &mut self,
         wish: &PairWish,
@@ -229,7 +242,8 @@ impl Node {
         self.contacts.add(name.clone(), *peer, *secret)?;
         outcome.contact = Some((*peer, name.clone()));
         outcome.message = format!("paired with {name} ({peer})\n");
-        // This includes the permissions of an earlier pairing, and those that the configuration gives to this name.
+        // This includes the permissions of an earlier pairing, and those that the configuration gives to this
+        // name.
         let holder = self.with_contacts(|contacts, cx| contacts.grant(*peer, &wish.rights, cx))?;
         let mut ours = holder.rights.into_iter().chain(holder.configured);
         outcome.message += &format!("what {name} may use here: {}", listed(&mut ours));
@@ -252,7 +266,8 @@ impl Node {
         }
         if let Some(invitation) = greeting.invitation() {
             outcome.message += "\n";
-            // The other end has chosen the name of the room, which must not bring its members any rights.
+            // The other end has chosen the room's name. Its members must not get the permissions that this
+            // node has configured for that name.
             if let Some(Refusal::GrantsRights(room)) =
                 self.refuse_remote(&Command::Accept(invitation.clone()))
                 && !self.rooms.membership().is_private(&room)
@@ -294,7 +309,7 @@ fn own_name(rooms: &Rooms) -> String {
     }
 }
 
-/// As `port 22, files`.
+/// Formats permissions for the user, as in `port 22, files`.
 fn listed(rights: &mut dyn Iterator<Item = String>) -> String {
     let word = |right: String| if right.parse::<u16>().is_ok() { format!("port {right}") } else { right };
     let words: Vec<String> = rights.map(word).collect();

@@ -24,7 +24,8 @@ pub(super) fn poll(
     paths.poll(connections, rooms, swarm, now);
 }
 
-/// Reports that the last connection to a peer has closed. The peer must still be in the table of `connections`.
+/// Reports that the last connection to a peer has closed. The peer must still be in the table of
+/// `connections`.
 pub(super) fn on_lost(
     paths: &mut Paths,
     peer: PeerId,

@@ -1,4 +1,5 @@
-//! Passes the measurements of the memory on to the subsystems that the loop owns.
+//! Reacts to a shortage of memory: passes the measured usage to the subsystems, and reports a nearly used
+//! budget.
 
 use std::time::Instant;
 
@@ -21,6 +22,7 @@ pub(super) fn poll(mesh: &mut Router, rooms: &mut Rooms, large: &mut LargeValues
     }
 }
 
+/// Reports a fault while the memory budget is nearly used.
 pub(super) fn review_fault(now: Instant, faults: &FaultList) {
     if let Some(usage) = memory::usage(now).filter(|usage| usage.pressure() == Pressure::Full) {
         let message = format!(

@@ -1,7 +1,7 @@
 //! Handles relays: this node as a relay for others, and the peers that offer to relay for this node.
 //!
-//! The circuits themselves are in `net/relay`. [`Relaying`] owns the services that a relay offers beside circuits.
-//! An ordinary member can relay too, but only for the members of its private rooms.
+//! The circuits themselves are in `net/relay`. [`Relaying`] owns the services that a relay offers beside
+//! circuits. An ordinary member can relay too, but only for the members of its private rooms.
 
 use std::time::Instant;
 
@@ -111,7 +111,8 @@ pub(super) fn update_member(peer: PeerId, rooms: &Rooms, behaviour: &mut Behavio
     }
 }
 
-/// Calls [`update_member`] for all connected peers, after the private rooms or their members may have changed.
+/// Calls [`update_member`] for all connected peers, after the private rooms or their members may have
+/// changed.
 pub(super) fn update_members(rooms: &Rooms, swarm: &mut Swarm<Behaviour>) {
     if RELAYS_FOR_MEMBERS {
         let peers: Vec<PeerId> = swarm.connected_peers().copied().collect();
@@ -145,22 +146,24 @@ pub(super) fn on_relay_found(
     }
 }
 
-/// Whether a peer that offers to relay is an ordinary member. Every `warren relay` attests, and no member does.
+/// Whether a peer that offers to relay is an ordinary member. Every `warren relay` attests, and no member
+/// does.
 fn is_member_relay(info: &Introduction) -> bool {
     features::PRIVATE.is_built
         && info.agent_version.starts_with(AGENT)
         && !info.protocols.contains(&attestation::PROTOCOL)
 }
 
-/// Picks the address of a relay: the one that this node has `dialled`, or else one that the relay has `reported`.
+/// Picks the address of a relay: the one that this node has `dialled`, or else one that the relay has
+/// `reported`.
 fn relay_address<'a>(
     dialled: Option<&'a Multiaddr>,
     reported: &'a [Multiaddr],
     is_member: bool,
     networks: &Networks,
 ) -> Option<&'a Multiaddr> {
-    // A member's public address comes first. The member may have dialled this node from a home network that has the
-    // same private addresses as this one.
+    // A member's public address comes first. The member may have dialled this node from a home network that
+    // has the same private addresses as this one.
     let is_preferred = |addr: &&Multiaddr| {
         is_member && !scope::is_circuit(addr) && scope::ip_of(addr).is_some_and(scope::is_public)
     };

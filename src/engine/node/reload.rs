@@ -1,4 +1,7 @@
-//! Reads the configuration file again. The node applies the options that can change while it runs, and names the others.
+//! Reloads the configuration while the node runs.
+//!
+//! [`Reloads`] owns the configuration in force, and reads the file again. The node then applies the options
+//! that can change at run time, and reports those that need a restart.
 
 mod executable;
 
@@ -30,7 +33,7 @@ use crate::{
     },
 };
 
-/// The configuration in the file, or why there is none.
+/// The configuration that was read again, or the error.
 pub(super) type Reread = Box<Result<Config, ConfigError>>;
 
 /// The configuration in force, and the reload that is under way.
@@ -119,8 +122,8 @@ impl Reloads {
     fn replace(&mut self, mut new: Config, changes: &mut OptionChanges) {
         if features::MQTT.is_built {
             let files = &mut self.config.mqtt_files;
-            // Files that were written for another address may leave the present address without passwords. Nor is
-            // TLS switched on or off while clients are connected.
+            // Files that were written for another address may leave the present address without passwords.
+            // Nor is TLS switched on or off while clients are connected.
             if !changes.restart.iter().any(|option| option == "mqtt" || option == "mqtt-cert") {
                 files.follow(&new.mqtt_files, &mut changes.live);
             }
@@ -149,8 +152,8 @@ impl Reloads {
         }
     }
 
-    /// Reports a failed reload as a fault, which lasts until a reload succeeds. If there is no file that the user
-    /// could fix, the failure is only logged.
+    /// Reports a failed reload as a fault, which lasts until a reload succeeds. If there is no file that the
+    /// user could fix, the failure is only logged.
     fn report_failure(&self, refusal: &Refusal) {
         if self.config.source.is_reloadable {
             faults!(self.config.faults, Kind::Configuration).begin(&"reload", refusal.to_string());
@@ -180,7 +183,8 @@ pub(super) fn apply_access_lists(
     }
 }
 
-/// Each skipped setting is a fault until a reload no longer names it. The script that skipped it has told the log.
+/// Reports each setting that a service's start script has skipped as a fault, and ends the faults of those
+/// that were skipped only `before`. The script has logged them already.
 fn report_skipped(before: &[String], config: &Config) {
     if !features::CONTROL.is_built {
         return;
@@ -203,7 +207,8 @@ impl Node {
     }
 
     fn apply(&mut self, mut new: Config) -> Result<OptionChanges, Refusal> {
-        // A certificate that works is not given up. One that is awaited does not hold up other changes.
+        // Refuse to replace working MQTT files, such as a certificate, by broken ones. Files that are broken
+        // already do not block other changes.
         if let (None, Some(why)) = (self.reloads.config().mqtt_files.obstacle(), new.mqtt_files.obstacle()) {
             return Err(Refusal::Reload(why));
         }
@@ -239,15 +244,16 @@ impl Node {
             );
         }
         self.with_contacts(|contacts, cx| contacts.apply(cx));
-        // The operator may have set the clock or changed the network: members need a new announcement.
+        // The operator may have set the clock or changed the network, so the members need a new announcement.
         self.rooms.membership_mut().announce_soon(now);
         Ok(changes)
     }
 
-    /// Rooms that a frontend joined or left are not changed. The file's first room becomes the first.
+    /// Joins and leaves rooms for a new configuration, and sorts the rooms as the file does.
     fn change_rooms(&mut self, changes: &RoomChanges, new: &Config) {
         for room in changes.to_leave() {
-            // It may have been left before. A private room is not forgotten: the file may name it again.
+            // The user may have left the room already. A private room keeps its keys, since the file may name
+            // it again.
             let _ = self.in_rooms(|rooms, cx| rooms.part(room, cx));
             self.choices.forget_room(room);
             self.choices.remove_paired_room(room);

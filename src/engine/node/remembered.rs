@@ -1,5 +1,5 @@
-//! What the user has chosen, and a restart does not forget: the answer about the mainline DHT, and with
-//! [`Config::remembers`] the nickname and the rooms.
+//! The file `remembered`, which stores the user's choices for the next start: the answer about the mainline
+//! DHT, and with [`Config::remembers`] also the nickname and the rooms.
 //!
 //! ```text
 //! warren remembered 1
@@ -10,10 +10,11 @@
 //! inviter den 16Uiu2HAm...
 //! ```
 //!
-//! `mainline used` is no answer: an option had turned the DHT on, so the rooms may need it.
+//! `mainline used` is not an answer of the user. It records that an option had turned the DHT on, so the
+//! rooms may need it.
 //!
-//! The line `room lobby` stands twice if the user has named the lobby. Releases up to 0.4 read that as one room, while they
-//! would take a line of a new kind for damage.
+//! The line `room lobby` appears twice if the user has named the lobby. Releases up to 0.4 read that as one
+//! room, whereas they would treat a new kind of line as damage.
 
 use libp2p::PeerId;
 
@@ -30,25 +31,28 @@ use crate::{
 
 const HEADER: &str = "warren remembered 1";
 
+/// The contents of the file, and the file itself.
 #[derive(Default)]
 pub(crate) struct Remembered {
     file: StateFile,
-    /// What the file has. Flash is not written for nothing.
+    /// The current contents of the file. An unchanged text is not written again, to spare the flash.
     text: String,
-    /// `None`: the user was never asked.
+    /// The user's answer about the mainline DHT. `None` if there is none yet.
     mainline: Option<bool>,
-    /// Without an answer: the node has run with `--mainline`.
+    /// Whether the node has run with `--mainline` while the user had not answered.
     has_used_mainline: bool,
     nick: Option<Nick>,
-    /// Until the user leaves them, also if a start names other rooms.
+    /// A room stays in this list until the user leaves it, even if a start names other rooms.
     rooms: Vec<Room>,
-    /// The lobby is among them by the user's choice, and not by default.
+    /// Whether the lobby is among the rooms by the user's choice, and not by default.
     is_lobby_named: bool,
-    /// For some public ones of them, the peer whose invitation had a mark. Nothing else leads there through the DHT.
+    /// For some public rooms, the inviter that can be found in the mainline DHT. Nothing else leads to such a
+    /// room through the DHT.
     inviters: Vec<(Room, PeerId)>,
-    /// Otherwise nickname and rooms are not used, and stay as they are.
+    /// Whether the nickname and the rooms are remembered. If not, the stored ones are neither used nor
+    /// changed.
     is_on: bool,
-    /// A person types into this node's terminal.
+    /// Whether a person types into this node's terminal.
     is_interactive: bool,
 }
 
@@ -67,7 +71,7 @@ impl Remembered {
         Remembered { file, is_on: config.remembers, is_interactive: config.is_interactive, ..this }
     }
 
-    /// The contents of a file, and whether all of it was understood.
+    /// Parses a file, and also returns whether all of it was understood.
     pub(crate) fn parse(bytes: Option<&[u8]>) -> (Self, bool) {
         let text = bytes.map_or(HEADER.into(), text_input::decode);
         let mut this = Remembered { text, ..Remembered::default() };
@@ -75,14 +79,15 @@ impl Remembered {
         (this, is_whole)
     }
 
-    /// Returns whether the file has just become readable. Choices since the start win over those in the file.
+    /// Reads the file if it has just become readable, and returns whether it has. Choices since the start win
+    /// over those in the file.
     pub(super) fn take_returned(&mut self) -> bool {
         let Some(bytes) = self.file.take_returned() else { return false };
         let (mut stored, is_whole) = Self::parse(bytes.as_deref());
         if !is_whole {
             self.file.set_damaged();
         }
-        // The lobby has only stood in for the unread rooms.
+        // Unless the user named the lobby, it was only a substitute for the rooms that could not be read.
         self.rooms.retain(|room| !stored.rooms.contains(room) && (self.is_lobby_named || !is_lobby(room)));
         stored.rooms.append(&mut self.rooms);
         stored.rooms.truncate(limits::ROOMS);
@@ -97,7 +102,7 @@ impl Remembered {
         true
     }
 
-    /// Reads what it can of the text, and returns whether that is all.
+    /// Parses the valid lines of `text`, and returns whether all lines were valid.
     fn read(&mut self) -> bool {
         let mut is_whole = self.text.starts_with(HEADER);
         for line in self.text.lines().filter(|line| *line != HEADER && !line.is_empty()) {
@@ -170,7 +175,8 @@ impl Remembered {
         }
     }
 
-    /// Whether the node relies on this file for its rooms, and no prompt shows in which room it is.
+    /// Whether the node relies on this file for its rooms, and has no prompt that shows a person which room
+    /// it is in.
     pub(super) fn is_unattended(&self) -> bool {
         self.is_on() && !self.is_interactive
     }
@@ -194,8 +200,8 @@ impl Remembered {
 
     /// Records whether an option turns the DHT on, which holds for one start.
     ///
-    /// Returns whether this start lacks the option that an earlier start had, so that the user should be asked.
-    /// Returns `None` if the user has answered already, or if nothing is remembered.
+    /// Returns whether this start lacks the option that an earlier start had, so that the user should be
+    /// asked. Returns `None` if the user has answered already, or if nothing is remembered.
     pub(super) fn on_mainline_option(&mut self, is_on: bool) -> Option<bool> {
         if !self.is_on() || self.mainline.is_some() {
             return None;
@@ -214,8 +220,10 @@ impl Remembered {
         }
     }
 
-    /// `joined`: all rooms that the node is in. At a terminal, typed lines go to this room now, and so they do after a
-    /// restart. Programs rely on the order in which they have joined.
+    /// Remembers a room. If the list is full, it first drops the rooms that are not among the `joined` ones.
+    ///
+    /// At a terminal the room goes to the front, because typed lines go to this room now, and should after a
+    /// restart. Otherwise it goes to the end, because programs rely on the order in which they joined.
     pub(super) fn on_joined(&mut self, room: &Room, joined: &[Room]) {
         if !self.is_on() || !self.is_interactive && self.rooms.contains(room) {
             return;
@@ -233,6 +241,7 @@ impl Remembered {
         }
     }
 
+    /// Writes the file, unless its contents would stay the same.
     pub(super) fn save(&mut self) {
         let mut text = format!("{HEADER}\n");
         let mut line = |name: &str, value: &str| text.extend([name, value, "\n"]);

@@ -12,8 +12,9 @@ use crate::{
 
 /// Returns why the page or an operator must not give a command, or `None` if they may.
 ///
-/// They must not invite to a room whose members have permissions here, because the guest would get those. Nor may
-/// they accept an invitation under the name of such a room. `default_room` is the room of a command that names none.
+/// They must not invite to a room whose members have permissions here, because the guest would get those. Nor
+/// may they accept an invitation under the name of such a room. `default_room` is the room of a command that
+/// names none.
 pub(super) fn refusal(
     command: &Command,
     default_room: Option<&Room>,

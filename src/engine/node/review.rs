@@ -1,4 +1,7 @@
-//! Looks for the standing faults that follow from the state of rooms and hosts, and for the ends that no event announces.
+//! Checks periodically for the faults that no event announces, such as a host that has been down for a while.
+//!
+//! A *fault* is a current problem that the node reports until its cause is gone. A review begins and ends
+//! such faults, and puts state files to use that have become readable since the start.
 
 use std::time::Instant;
 
@@ -24,7 +27,8 @@ impl FaultReview {
         FaultReview { reviewed: now }
     }
 
-    /// Returns when to wake up for a review. An idle node does so only to retry a file that it could not read.
+    /// Returns when to wake up for a review. An idle node does so only to retry a file that it could not
+    /// read.
     pub(super) fn next_timeout(&self, faults: &FaultList) -> Option<Instant> {
         faults.has(Kind::Unreadable).then(|| self.reviewed + limits::FAULT_REVIEW)
     }
@@ -41,6 +45,7 @@ impl FaultReview {
 }
 
 impl Node {
+    /// Runs a review if one is due, or if a room was joined or left or has a new roster.
     pub(super) fn poll_faults(&mut self, now: Instant) {
         let has_changed = self.rooms.membership_mut().take_unreviewed();
         if features::PRIVATE.is_built && has_changed {
@@ -52,7 +57,7 @@ impl Node {
         }
     }
 
-    /// Puts the state files to use that could not be read at the start, and can be now.
+    /// Puts the state files to use that could not be read at the start, and have become readable.
     fn take_returned_files(&mut self, now: Instant) {
         self.connections.take_returned(now);
         self.mail.with(|mail| mail.take_returned(&mut self.seen, now));
@@ -61,7 +66,7 @@ impl Node {
         self.join_returned();
     }
 
-    /// Brings the list up to date.
+    /// Brings the list of faults up to date.
     pub(super) fn review_faults(&mut self, now: Instant) {
         self.api.review.begin(&self.api.faults, now);
         self.reloads.review_executable();

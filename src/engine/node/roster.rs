@@ -1,4 +1,8 @@
-//! The commands about who may read a private room.
+//! Carries out the commands about the roster of a private room, which lists the devices that may read the
+//! room.
+//!
+//! The rooms subsystem edits the roster. This module resolves names, revokes the permissions that depended on
+//! a removed member, and builds the answers. Commands about leaves are handled earlier, in `fleet.rs`.
 
 use std::time::Instant;
 
@@ -41,6 +45,7 @@ impl Node {
         Ok(Answer::Devices(self.devices().list(&rooms)))
     }
 
+    /// Carries out a command. The answer to a change waits until the change is stored.
     pub(super) fn on_roster_command(&mut self, room: Option<Room>, command: &RosterCommand, asker: Asker) {
         let result = self.run_roster_command(room, command);
         let is_change = !matches!(
@@ -56,6 +61,9 @@ impl Node {
         self.answer_with_roster(result, is_change, asker);
     }
 
+    /// Removes a device, or all devices of a person, from a private room.
+    ///
+    /// A command that `is_remote`, from the page or an operator, must not remove another owner.
     pub(super) fn remove(
         &mut self,
         room: Option<Room>,
@@ -87,7 +95,8 @@ impl Node {
         self.answer_with_roster(result, true, asker);
     }
 
-    /// Ends the rights of the removed names, and finds what remains. `before`: the roster before the removal.
+    /// Revokes the permissions that were granted to the removed names, and reports what access the devices
+    /// still have. `before` is the roster before the removal.
     fn complete_removal(&mut self, before: Roster, removed: &[Device]) -> Result<RemovalEffects, Refusal> {
         let after = self.rooms.roster(&before.room)?;
         let mut effects = RemovalEffects { closed_invitations: before.invitations, ..Default::default() };
@@ -121,7 +130,8 @@ impl Node {
         Ok(effects)
     }
 
-    /// What was written to a person, and waits for a device, must not reach whoever has that device after its removal.
+    /// Drops the direct messages that wait for a removed device. They were written to a person, and must not
+    /// reach whoever has the device now.
     pub(super) fn give_up_on_removed(&mut self) {
         let (Some(mail), rooms) = (self.mail.get_mut(), &self.rooms) else { return };
         let is_removed = |peer: &PeerId| rooms.membership().is_removed_device(peer);
@@ -168,6 +178,8 @@ impl Node {
         self.devices().roster_after(&room, change)
     }
 
+    /// Opens a room with its recovery code, and makes this node an owner. A preview only returns the
+    /// resulting roster.
     fn recover(&mut self, room: Room, recovery: &Recovery) -> Result<RosterAnswer, Refusal> {
         let Recovery { code, renews_code, is_forced, .. } = recovery;
         self.in_rooms(|rooms, cx| rooms.open_by_code(&room, code, cx))?;
@@ -195,6 +207,8 @@ impl Node {
         })
     }
 
+    /// Sends the answer to a command. If the command `is_change`, the answer waits until the private rooms
+    /// are stored.
     fn answer_with_roster(&mut self, result: Result<RosterAnswer, Refusal>, is_change: bool, asker: Asker) {
         let mut answer = match result {
             Ok(answer) => answer,
@@ -257,12 +271,13 @@ fn listed<'a>(roster: &'a Roster, peer: &PeerId) -> Result<&'a Device, Refusal> 
     roster.devices.iter().find(|device| device.peer == *peer).ok_or(Refusal::NotAMember(*peer))
 }
 
-/// Whether one of the present devices in a list is of the same person as this one.
+/// Whether `devices` contains a device that is not removed and belongs to the same person as `device`.
 fn has_person_of(devices: &[Device], device: &Device) -> bool {
     let mut names = devices.iter().filter(|one| !one.is_removed).filter_map(|one| one.name.as_ref());
     device.name.as_ref().is_some_and(|own| names.any(|name| name.is_of(own.person().as_str())))
 }
 
+/// Wraps a new recovery code for the answer that shows it to the user.
 fn shown(code: RecoveryCode) -> RosterChange {
     RosterChange::Code { code, failure: None }
 }

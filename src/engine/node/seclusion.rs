@@ -1,7 +1,8 @@
 //! Restricts whom a leaf connects to.
 //!
-//! A leaf exchanges messages with one peer only, its hub. If the node is nothing but a leaf, it looks for no other
-//! peers. If it also has a direct connection to the hub, it does not need the other bootstrap peers either.
+//! A leaf exchanges messages with one peer only, its hub. If the node is nothing but a leaf, it looks for no
+//! other peers. If it also has a direct connection to the hub, it does not need the other bootstrap peers
+//! either.
 
 use libp2p::Multiaddr;
 
@@ -48,7 +49,8 @@ impl Seclusion {
         true
     }
 
-    /// Returns the addresses to stay connected to: the `named` ones that are still needed, and those of the hub.
+    /// Returns the addresses to stay connected to: the `named` ones that are still needed, and those of the
+    /// hub.
     pub(super) fn bootstrap_addrs(
         &self,
         named: impl Iterator<Item = Multiaddr>,

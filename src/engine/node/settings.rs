@@ -1,4 +1,5 @@
-//! What each subsystem gets of the configuration.
+//! Extracts the settings of each subsystem from the node's [`Config`], so that no subsystem depends on all of
+//! it.
 
 use crate::{
     base::{features, limits::HISTORY_AGE, model::DiskKeep},
@@ -11,6 +12,7 @@ use crate::{
     net::{connections::access::AccessLists, nat},
 };
 
+/// Returns the lists of the peers that may and may not connect.
 pub(crate) fn access(config: &Config) -> AccessLists {
     AccessLists::from_lists(&config.allow, &config.deny, &config.bootstrap, &config.relays)
 }
@@ -49,12 +51,14 @@ pub(crate) fn nat(config: &Config) -> nat::Settings<'_> {
     }
 }
 
+/// Returns how much history to keep on disk and when to sync it, with the defaults filled in.
 pub(crate) fn disk(config: &Config) -> DiskKeep {
     let Some(dir) = config.history.as_deref().filter(|_| features::HISTORY.is_built) else {
         return DiskKeep::default();
     };
     DiskKeep {
-        // The `Config` of 0.2 has only `keep`.
+        // The `Config` of release 0.2 has only `keep`, so an age that differs from the default applies to the
+        // disk too.
         age: config.disk.age.or(Some(config.keep.age).filter(|age| *age != HISTORY_AGE)),
         bytes: config.disk.bytes,
         memory_bytes: config.keep.bytes as u64,

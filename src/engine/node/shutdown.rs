@@ -1,4 +1,4 @@
-//! The end of a node: state is saved, messages arrive, and peers receive a goodbye.
+//! Shuts the node down: saves its state, lets its last messages arrive, and says goodbye to its peers.
 
 use std::{
     sync::{Arc, OnceLock},
@@ -36,7 +36,8 @@ impl Shutdown {
         self.client = Some(client);
     }
 
-    /// Whether the loop can stop now. If not, the MQTT server finishes its work first, and then stops the node again.
+    /// Whether the loop can stop now. If not, the MQTT server finishes its work first, and then stops the
+    /// node again.
     pub(super) fn may_begin(&mut self, event_bus: &EventBus) -> bool {
         let is_held = features::MQTT.is_built && event_bus.announce_end();
         self.was_held |= is_held;
@@ -66,16 +67,16 @@ impl Shutdown {
 }
 
 impl Node {
-    /// What is set when the node, at its end, has written its files or has failed to.
+    /// Returns a cell that is set during the shutdown, when the node has written its files or has failed to.
     pub(crate) fn saved(&self) -> Arc<OnceLock<()>> {
         self.api.shutdown.saved().clone()
     }
 
     /// Saves the state, says goodbye, closes all connections, and notifies the frontends.
     ///
-    /// This takes [`GOODBYE`], or as long as the router needs to release its port mappings. After a `quit` command
-    /// the node first waits until its messages have arrived. It also does so, for a shorter time, if the MQTT server
-    /// has delayed the shutdown.
+    /// This takes [`GOODBYE`], or as long as the router needs to release its port mappings. After a `quit`
+    /// command the node first waits until its messages have arrived. It also does so, for a shorter time, if
+    /// the MQTT server has delayed the shutdown.
     pub(super) async fn end(mut self) {
         self.connections.store.end(&self.connections.book).await;
         self.rooms.save().await;
@@ -92,7 +93,7 @@ impl Node {
         }
         let released = self.traversal.port_mapping.close();
         future::zip(self.say_goodbye(), released).await;
-        // Messages have arrived and were shown until now.
+        // Save again, because messages were received and shown during the goodbye.
         self.rooms.save().await;
         self.rooms.close();
         self.api.shutdown.answer(&self.api.faults);
@@ -108,18 +109,21 @@ impl Node {
         let deadline = Instant::now() + GOODBYE;
         self.in_rooms(|rooms, cx| rooms.end(cx));
         self.tunnels.with(|tunnels| tunnels.end());
-        // Queued messages go out first: nothing reports when they have, so the network gets half of the time.
+        // Queued messages go out first. Nothing reports when they have left, so they get half of the time.
         self.drive(deadline - GOODBYE / 2).await;
         let peers: Vec<PeerId> = self.swarm.connected_peers().copied().collect();
         for peer in peers {
-            // It may have disconnected in the meantime.
+            // The peer may have disconnected in the meantime.
             let _ = self.swarm.disconnect_peer_id(peer);
         }
         self.drive(deadline).await;
     }
 
-    /// Waits until peers have received the messages of this node: what the system still holds when a process ends may be
-    /// lost. Pings come behind them on the same connections; the first ones may overtake some.
+    /// Waits until peers have received this node's messages, because data that the system still buffers may
+    /// be lost when the process exits.
+    ///
+    /// Pings follow the messages on the same connections. There are two rounds, since the first pings may
+    /// overtake some messages.
     async fn deliver(&mut self, most: Duration) {
         let end = Instant::now() + most;
         let mut pings = 0;
@@ -134,7 +138,7 @@ impl Node {
             let Self { swarm, connections, .. } = self;
             let event = async { Some(Task::Swarm(Box::new(swarm.select_next_some().await))) };
             let checked = async { Some(Task::Connection(connections.next().await)) };
-            // No event tells that a stream has taken bytes.
+            // Check again after a while, because no event reports that a stream has accepted bytes.
             let look = async {
                 Delay::new(DELIVERY_LOOK).await;
                 None

@@ -1,4 +1,4 @@
-//! Puts together the [`Snapshot`] that a frontend asks for.
+//! Assembles the [`Snapshot`] of counters and gauges from which the frontend of `--metrics` makes its page.
 
 use std::time::Instant;
 
@@ -14,7 +14,7 @@ use crate::{
 /// Answers a frontend that asks for a snapshot.
 pub(super) fn answer(node: &Node, request: SnapshotRequest) {
     let stun = node.traversal.stun.counts();
-    // The frontend may have ended.
+    // The frontend may have exited.
     let _ = request.try_send(SnapshotAnswer { snapshot: Box::new(snapshot(node)), stun });
 }
 
@@ -48,7 +48,8 @@ fn snapshot(node: &Node) -> Snapshot {
     }
 }
 
-/// Connections, and peers by the best of theirs. Each combination of labels is there, if only with 0.
+/// Counts the connections by their labels, and the peers by the labels of their best connection. Every
+/// combination of labels is present, even with a count of 0.
 fn connections(table: &ConnectionTable) -> (By<2>, By<3>) {
     let mut connections = By::new();
     let mut peers = By::new();
@@ -65,7 +66,7 @@ fn connections(table: &ConnectionTable) -> (By<2>, By<3>) {
         for pair in &pairs {
             count(&mut connections, *pair);
         }
-        // In the order of the words the best comes first: "direct" and "quic".
+        // The best labels, "direct" and "quic", come first in alphabetical order.
         if let Some([transport, path]) = pairs.into_iter().min_by_key(|[transport, path]| (*path, *transport))
         {
             count(&mut peers, [transport, path, direction]);
@@ -74,7 +75,8 @@ fn connections(table: &ConnectionTable) -> (By<2>, By<3>) {
     (connections, peers)
 }
 
-/// Transport and path of a connection with this address. Through a relay it is the transport to the relay.
+/// Returns the labels for the transport and the path of a connection. For a relayed connection, the transport
+/// is that to the relay.
 fn transport_and_path(addr: &Multiaddr) -> [&'static str; 2] {
     let is_quic = addr.iter().any(|part| part == Protocol::QuicV1);
     let path = if scope::is_circuit(addr) { "relayed" } else { "direct" };

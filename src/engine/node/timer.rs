@@ -1,4 +1,4 @@
-//! The one timer of the node's loop, which also notices that the machine has slept.
+//! The only timer of the node's loop. It also detects that the machine has slept, or is short of CPU.
 
 use std::time::{Duration, Instant, SystemTime};
 
@@ -8,11 +8,11 @@ use crate::base::delay::Delay;
 /// Fires when a subsystem has something to do.
 pub(super) struct Timer {
     delay: Delay,
-    /// Time by which the loop should have woken up.
+    /// The time by which the loop should have woken up.
     expected: Option<Instant>,
-    /// The wall clock at a time of the monotonic one, which stands still while the machine sleeps.
+    /// The latest readings of both clocks. The monotonic clock stands still while the machine sleeps.
     clocks: (Instant, SystemTime),
-    /// The last times at which the loop was late, the earliest first.
+    /// The latest times at which the loop was late, the earliest first.
     late: [Option<Instant>; limits::STARVED_TIMES],
 }
 
@@ -32,12 +32,12 @@ impl Timer {
         &mut self.delay
     }
 
-    /// The wall clock at the latest call of [`Self::has_slept`].
+    /// Returns the wall clock as of the latest call of [`Self::has_slept`].
     pub(super) fn wall_clock(&self) -> SystemTime {
         self.clocks.1
     }
 
-    /// Whether the loop is late again and again. Then this node is short of CPU, and has not slept.
+    /// Whether the loop has been late repeatedly. That shows a lack of CPU, and not sleep.
     pub(super) fn is_starved(&self, now: Instant) -> bool {
         self.late[0].is_some_and(|first| now < first + limits::STARVED_SPAN)
     }

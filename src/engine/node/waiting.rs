@@ -1,4 +1,4 @@
-//! What the node waits for: an event of one of its subsystems, a command, or the time.
+//! Waits for the next task of the node's loop: an event of a subsystem, a command, or a timeout.
 
 use std::{
     pin::{Pin, pin},
@@ -30,12 +30,13 @@ use crate::{
     },
 };
 
-/// One thing to handle.
+/// One unit of work for the node's loop.
 pub(super) enum Task {
     Swarm(Box<SwarmEvent<BehaviourEvent>>),
     Request(Request),
     Connection(peering::Event),
     Path(paths::Event),
+    /// The configuration file was read again.
     Reread(reload::Reread),
     Traversal(nat::Event),
     Transfers(transfers::Event),
@@ -44,6 +45,7 @@ pub(super) enum Task {
     Mail(direct::Input),
     Leaves(leaves::Event),
     Pulse(StreamEvent<PulseResult>),
+    /// A peer asks this relay for the IP addresses at the other ends of its circuits.
     Attestation(Caller, Stream),
     Service(ServiceRequest),
     Tunnel(Caller, Box<Stream>),
@@ -51,11 +53,12 @@ pub(super) enum Task {
     Meeting(crate::engine::meeting::Event),
     Dht(super::dht::Event),
     Snapshot(SnapshotRequest),
+    /// Nothing but the poll that follows every task is needed.
     Timer,
 }
 
 impl Task {
-    /// To whom the memory belongs that handling it takes.
+    /// Returns the account to which the allocations for this task are charged.
     pub(super) fn account(&self) -> Account {
         match self {
             Task::Swarm(_) | Task::Connection(_) | Task::Path(_) => Account::Connections,
@@ -72,7 +75,7 @@ impl Task {
 }
 
 impl Node {
-    /// Waits for the next thing to handle. `None`: end, because that was asked for or no handle is left.
+    /// Waits for the next task. Returns `None` if the node was asked to stop, or if no handle is left.
     pub(super) async fn next(&mut self) -> Option<Task> {
         let due = self.next_timeout();
         let Self { swarm, api, timer, .. } = self;
@@ -84,6 +87,7 @@ impl Node {
         };
         let request = async { inbox.requests.recv(is_blocked).await.map(Task::Request) };
         let (attestation, service) = self.relaying.next();
+        // In the order of priority: the first future that is ready wins.
         let mut others: [(Account, Pin<&mut dyn Future<Output = Task>>); _] = [
             (Account::Node, pin!(self.pulse.next(Pulse::next).map(Task::Pulse))),
             (Account::Connections, pin!(self.connections.next().map(Task::Connection))),
@@ -104,10 +108,10 @@ impl Node {
             (Account::Discovery, pin!(self.meeting.next().map(Task::Meeting))),
             (Account::Node, pin!(api.event_bus.hungry().map(|()| Task::Timer))),
             (Account::Rooms, pin!(self.leaves.next().map(Task::Leaves))),
-            // Late, since strangers can keep them busy.
+            // These two come late, because strangers can keep them busy.
             (Account::Discovery, pin!(service.map(Task::Service))),
             (Account::Discovery, pin!(self.dht.next().map(Task::Dht))),
-            // Last: any event is followed by a poll, and work that is overdue may wait for one.
+            // The timer comes last. Every task is followed by a poll, which also does the overdue work.
             (Account::Node, pin!(timer.fired().map(|()| Task::Timer))),
         ];
         let rest = future::poll_fn(|cx| {
@@ -119,10 +123,12 @@ impl Node {
             polls.find(Poll::is_ready).unwrap_or(Poll::Pending).map(Some)
         });
         let stop = async { inbox.stop.recv().await.ok().and(None) };
-        // The race is decided at random when several are ready: neither frontends nor network starve.
+        // A race picks at random among the futures that are ready, so that neither the frontends nor the
+        // network starve.
         future::or(stop, future::race(swarm, future::race(request, rest))).await
     }
 
+    /// Returns the earliest time at which a subsystem has work to do.
     fn next_timeout(&self) -> Option<Instant> {
         let all = [
             self.listening.next_timeout(),

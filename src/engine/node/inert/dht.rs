@@ -1,4 +1,4 @@
-//! Replaces the DHT in a build without it.
+//! Replaces `node/dht.rs` in a build without Kademlia. Every method does nothing.
 
 use std::time::Instant;
 

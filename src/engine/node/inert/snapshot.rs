@@ -1,4 +1,4 @@
-//! Replaces snapshots in a build without metrics.
+//! Replaces `node/snapshot.rs` in a build without metrics, in which no request for a snapshot can exist.
 
 use super::Node;
 use crate::engine::api::SnapshotRequest;

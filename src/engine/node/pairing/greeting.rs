@@ -1,7 +1,7 @@
 //! The greeting that each end of a pairing sends once the other end has proved that it knows the code.
 //!
-//! A greeting has three lines: the sender's name, the permissions that it grants, and an invitation to a private
-//! room. The last two may be empty.
+//! A greeting has three lines: the sender's name, the permissions that it grants, and an invitation to a
+//! private room. The last two may be empty.
 
 use libp2p::PeerId;
 

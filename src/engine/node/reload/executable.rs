@@ -1,4 +1,5 @@
-//! Notices that the file of the running program was replaced or deleted, as by an upgrade that has not restarted the node.
+//! Notices that the file of the running program was replaced or deleted, as by an upgrade that has not
+//! restarted the node.
 
 use std::{
     env,
@@ -13,11 +14,12 @@ use crate::{
     engine::settings::{Config, source::REPLACED_PROGRAM},
 };
 
-/// The path that the program had at its start. `None`: nothing is watched, or the fault has begun.
+/// The path that the program had at its start. `None` if the program is not watched, or the fault was
+/// reported already.
 pub(super) struct Executable(Option<PathBuf>);
 
 impl Executable {
-    /// Watches the `warren` program, but not another program that has a node within it.
+    /// Watches the `warren` program, but not another program that embeds a node.
     pub(super) fn new(config: &Config) -> Self {
         let is_watched = features::CONTROL.is_built && config.source.options.is_some();
         Executable(if is_watched { env::current_exe().ok() } else { None })
@@ -25,8 +27,9 @@ impl Executable {
 
     /// Begins the fault if the path no longer leads to the running program.
     ///
-    /// The kernel's link to the program follows a rename, and gets a suffix when the file is unlinked. Reading that link touches
-    /// no disk. Comparing inodes would, and would raise false alarms on the overlay file system of a container.
+    /// The kernel's link to the program follows a rename, and gets a suffix when the file is unlinked.
+    /// Reading that link touches no disk. Comparing inodes would, and would raise false alarms on the overlay
+    /// file system of a container.
     pub(super) fn review(&mut self, faults: &FaultList) {
         if !features::CONTROL.is_built {
             return;
@@ -42,8 +45,10 @@ impl Executable {
     }
 }
 
+/// Returns advice on how to restart the node, with the command of its service manager if it has one.
 fn remedy() -> String {
-    // A node that was started by hand is in a service's control group too, such as that of cron.
+    // The control group alone does not show a systemd unit: a node that was started by hand can be in a
+    // service's group too, such as that of cron.
     let is_unit = env::var_os("NOTIFY_SOCKET").is_some();
     let command = if is_unit {
         systemctl(&files::system_text("/proc/self/cgroup"))
