@@ -157,17 +157,14 @@ struct Api {
 
 impl Api {
     fn new(inbox: Inbox, event_bus: EventBus, started: Instant, faults: &FaultList) -> Self {
-        let stats = Stats::default();
-        let metrics = Metrics::default();
-        let faults = faults.clone();
         Api {
             inbox,
             event_bus,
-            stats,
-            metrics,
+            stats: Stats::default(),
+            metrics: Metrics::default(),
             today: Today::default(),
             started,
-            faults,
+            faults: faults.clone(),
             review: FaultReview::new(started),
             readiness: Readiness::new(started),
             shutdown: Shutdown::default(),
@@ -290,7 +287,7 @@ impl Node {
     /// # Errors
     /// With `needs_all`, fails if the node could not listen on one of its addresses yet.
     pub(crate) fn settle(&mut self, needs_all: bool) -> Result<(), StartFault> {
-        if let Some((addr, why)) = self.listening.failure().filter(|_| needs_all) {
+        if needs_all && let Some((addr, why)) = self.listening.failure() {
             return Err(StartFault::Listen { addr: addr.clone(), why: why.into() });
         }
         while let Some(event) = self.swarm.select_next_some().now_or_never() {
@@ -451,12 +448,10 @@ impl Node {
             tunnels.set_seeking(self.meeting.is_on());
             tunnels.poll(&self.rooms, now);
         }
-        let addrs = match self.rooms.membership().is_announcement_due(now) {
-            true => {
-                let addrs = self.connectivity().announced();
-                self.browsers.announced(addrs)
-            }
-            false => Vec::new(),
+        let addrs = if self.rooms.membership().is_announcement_due(now) {
+            self.browsers.announced(self.connectivity().announced())
+        } else {
+            Vec::new()
         };
         // Large values are polled twice: they pass confirmations to the rooms, and the rooms then pass
         // references to bodies back.
@@ -531,7 +526,11 @@ impl Node {
         for (place, addr) in self.listening.due(now) {
             // If the usual port is in use, fall back to any free port.
             let usual = self.browsers.at_usual_port(&addr).and_then(|addr| self.swarm.listen_on(addr).ok());
-            match usual.map_or_else(|| self.swarm.listen_on(addr.clone()), Ok) {
+            let result = match usual {
+                Some(listener) => Ok(listener),
+                None => self.swarm.listen_on(addr.clone()),
+            };
+            match result {
                 Ok(listener) => self.listening.on_listening(place, listener),
                 // A machine without IPv6 causes no warning, unless the operator named the address.
                 Err(e) if !config.is_listen_named && config.listen.len() > 1 && is_missing_family(&e) => {

@@ -84,7 +84,7 @@ impl Behaviour {
             #[cfg(feature = "relay-server")]
             relay_server: relay_server(key, config).into(),
             #[cfg(feature = "mdns")]
-            mdns: config.mdns.then(|| local_discovery(key, config)).flatten().into(),
+            mdns: Toggle::from(if config.mdns { local_discovery(key, config) } else { None }),
         }
     }
 

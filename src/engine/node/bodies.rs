@@ -88,7 +88,10 @@ impl LargeValues {
 
     /// Returns the `quit` command once it no longer waits for a body.
     pub(super) fn take_quit(&mut self) -> Option<Request> {
-        self.quit.take_if(|_| !self.bodies.get().is_some_and(Blobs::is_confirming))
+        if self.quit.is_some() && self.bodies.get().is_some_and(Blobs::is_confirming) {
+            return None;
+        }
+        self.quit.take()
     }
 
     /// Carries out a command. Returns a message if the rooms have to send one.
@@ -146,11 +149,9 @@ impl LargeValues {
     /// returns the command.
     pub(super) fn on_quit(&mut self, request: Request, rooms: &Rooms, mesh: &Router) {
         if let Some((bodies, view)) = self.bodies(rooms, mesh) {
-            view.rooms
-                .membership()
-                .order()
-                .iter()
-                .for_each(|room| bodies.confirm(room.clone(), u32::MAX, None, &view));
+            for room in view.rooms.membership().order() {
+                bodies.confirm(room.clone(), u32::MAX, None, &view);
+            }
         }
         if let Some(earlier) = self.quit.replace(request) {
             reply(&earlier.answer, Ok(Answer::Done));
@@ -187,8 +188,12 @@ impl LargeValues {
         let references = rooms.take_references();
         let replaced = rooms.take_replaced();
         let Some((bodies, view)) = self.bodies(rooms, mesh) else { return };
-        references.into_iter().for_each(|reference| bodies.on_reference(reference, &view));
-        replaced.iter().for_each(|(room, line)| bodies.on_replaced(room, *line, view.now));
+        for reference in references {
+            bodies.on_reference(reference, &view);
+        }
+        for (room, line) in &replaced {
+            bodies.on_replaced(room, *line, view.now);
+        }
         bodies.poll(&view);
         while let Some((bodies, view)) = self.bodies(rooms, mesh)
             && let Some((room, lines, answer)) = bodies.next_confirmed(&view)

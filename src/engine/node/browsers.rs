@@ -38,7 +38,10 @@ impl Browsers {
 
     /// Returns the address with the node's usual port in place of port 0, if there is a usual port.
     pub(super) fn at_usual_port(&self, addr: &Multiaddr) -> Option<Multiaddr> {
-        let port = self.usual_port.filter(|_| features::HAS_BROWSERS)?;
+        if !features::HAS_BROWSERS {
+            return None;
+        }
+        let port = self.usual_port?;
         addr.replace(1, |part| match part {
             Protocol::Tcp(0) => Some(Protocol::Tcp(port)),
             Protocol::Udp(0) => Some(Protocol::Udp(port)),
@@ -83,13 +86,18 @@ impl Browsers {
     ///
     /// This needs no timer, because the previous address stays valid for another period.
     pub(super) fn renew_webtransport(&mut self, behaviour: &mut Behaviour, now: SystemTime) {
-        let Browsers { webtransport, obstacle, .. } = self;
-        let Some(server) = webtransport.as_ref().filter(|_| features::WEBTRANSPORT.is_built) else { return };
+        if !features::WEBTRANSPORT.is_built {
+            return;
+        }
+        let Some(server) = &self.webtransport else { return };
         let suffix = server.suffix(now);
         let why = suffix.as_ref().err().copied();
-        if let (None, Some(why)) = (std::mem::replace(obstacle, why), why) {
+        if self.obstacle.is_none()
+            && let Some(why) = why
+        {
             logs::info!("{why}");
         }
+        self.obstacle = why;
         behaviour.upkeep.set_webtransport(suffix.ok());
     }
 }

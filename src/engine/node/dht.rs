@@ -103,9 +103,12 @@ impl Dht {
     /// Waits for the next event. Kademlia's events are queued only while the node's loop runs, and so need no
     /// waker.
     pub(super) fn next(&mut self) -> impl Future<Output = Event> {
-        future::poll_fn(|cx| match self.kademlia.events.is_empty() {
-            true => self.protocol.next().poll_unpin(cx).map(|event| Event::Stream(Box::new(event))),
-            false => Poll::Ready(Event::Kademlia(self.kademlia.events.remove(0))),
+        future::poll_fn(|cx| {
+            if self.kademlia.events.is_empty() {
+                self.protocol.next().poll_unpin(cx).map(|event| Event::Stream(Box::new(event)))
+            } else {
+                Poll::Ready(Event::Kademlia(self.kademlia.events.remove(0)))
+            }
         })
     }
 
@@ -147,7 +150,9 @@ impl Dht {
             logs::info!("this node is a {} of the DHT now", if is_server { "server" } else { "client" });
             self.is_server = is_server;
             self.protocol.offer(is_server);
-            swarm.connected_peers().for_each(|peer| self.protocol.tell_offer(*peer));
+            for peer in swarm.connected_peers() {
+                self.protocol.tell_offer(*peer);
+            }
         }
     }
 

@@ -30,12 +30,13 @@ use crate::{
     },
     net::{
         connections::{
+            address_book::Source,
             dial_error,
             table::AGENT,
             upkeep::{self, News},
         },
         introduction::Introduction,
-        nat::{self, Traversal, View, uplinks::Uplinks},
+        nat::{self, Traversal, View},
         relay::{self, limits::RESERVATIONS},
         scope::{self, Prefix},
         transport::{self, netlink::routes::gateways},
@@ -246,15 +247,15 @@ impl Node {
     /// The address book forgets a punched address if the mainline DHT can find the peer again. A dial that
     /// the peer does not expect can make its gateway give the port away.
     fn forget_punched(&mut self, peer: PeerId, addr: &Multiaddr, was_relayed: bool) -> bool {
-        use crate::net::connections::address_book::Source;
         let is_punched =
             self.traversal.approaches.on_connected(peer, addr, &mut self.api.metrics) || was_relayed;
         let is_mapped = scope::is_quic(addr)
             && !scope::is_circuit(addr)
             && scope::ip_of(addr).is_some_and(scope::is_public);
-        let forgets = is_punched && is_mapped && self.meeting.is_on();
-        for source in [Source::Dialled, Source::Saved].into_iter().filter(|_| forgets) {
-            self.connections.book.forget_source(peer, Some(addr), source);
+        if is_punched && is_mapped && self.meeting.is_on() {
+            for source in [Source::Dialled, Source::Saved] {
+                self.connections.book.forget_source(peer, Some(addr), source);
+            }
         }
         is_punched
     }
@@ -290,7 +291,9 @@ impl Node {
             return;
         }
         self.traversal.hole_punch.on_dial_failure(peer, id, metrics);
-        self.traversal.uplinks().into_iter().for_each(Uplinks::suspect);
+        if let Some(uplinks) = self.traversal.uplinks() {
+            uplinks.suspect();
+        }
         if let Some(peer) = &peer {
             let cause = || dial_error::host_error(error);
             self.swarm.behaviour_mut().relay_client.on_dial_error(peer, &cause, now);
@@ -405,15 +408,14 @@ impl Node {
     /// addresses of peers can be dialled.
     pub(super) fn on_listeners_changed(&mut self, now: Instant) {
         let listeners: Vec<Multiaddr> = self.swarm.listeners().cloned().collect();
-        match listeners.iter().any(|addr| !scope::is_circuit(addr)) {
-            true => {
-                // A container host has hundreds of addresses, and each causes an event of its own. Hence the
-                // binary search.
-                let mut used: Vec<IpAddr> = listeners.iter().filter_map(scope::ip_of).collect();
-                used.sort_unstable();
-                self.set_networks(&|ip| used.binary_search(&ip.to_canonical()).is_ok(), now);
-            }
-            false => self.guess_networks(),
+        if listeners.iter().any(|addr| !scope::is_circuit(addr)) {
+            // A container host has hundreds of addresses, and each causes an event of its own. Hence the
+            // binary search.
+            let mut used: Vec<IpAddr> = listeners.iter().filter_map(scope::ip_of).collect();
+            used.sort_unstable();
+            self.set_networks(&|ip| used.binary_search(&ip.to_canonical()).is_ok(), now);
+        } else {
+            self.guess_networks();
         }
         self.traversal.on_listeners_changed(&listeners, now);
     }

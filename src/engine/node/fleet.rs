@@ -23,8 +23,7 @@ use crate::{
         api::{
             Answer, Command, Refusal, Request, TunnelCommand, reply,
             roster::{
-                Issue, LeafAccess, LeafState, OtherRoom, Roster, RosterAnswer, RosterChange, RosterCommand,
-                if_private,
+                Issue, LeafAccess, LeafState, OtherRoom, Roster, RosterChange, RosterCommand, if_private,
             },
         },
         directory::{Directory, leaves::FoundLeaf},
@@ -152,9 +151,9 @@ impl Node {
         invitation.addrs.retain(|addr| peer_of(addr) == Some(hub));
         let former = leaves.leaf.hub().cloned();
         let membership = self.rooms.membership();
-        if let Some((_, other)) = former
-            .as_ref()
-            .filter(|(_, other)| other.room != *room && membership.order().contains(&other.room))
+        if let Some((_, other)) = &former
+            && other.room != *room
+            && membership.order().contains(&other.room)
         {
             return Err(Refusal::NotAdmitted(format!(
                 "this node is a leaf in '{}' already; leave that room first",
@@ -173,16 +172,17 @@ impl Node {
         {
             return Err(Refusal::NameTaken(room.clone()));
         }
-        leaves.leaf.file().obstacle().map_or(Ok(()), |why| Err(Refusal::Private(why)))?;
+        if let Some(why) = leaves.leaf.file().obstacle() {
+            return Err(Refusal::Private(why));
+        }
         let is_adopted = membership.is_founded(room) && !leaves.leaf.is_in(room);
         self.in_rooms(|rooms, cx| rooms.found(room, cx))?;
         // The hub must not get the messages of a room that this node had for itself.
         if is_adopted
-            && self.rooms.bridge().is_some_and(|bridge| {
-                bridge
-                    .ledger(room)
-                    .is_some_and(|ledger| ledger.counts.length > 0 && ledger.crossings.all.is_empty())
-            })
+            && let Some(bridge) = self.rooms.bridge()
+            && let Some(ledger) = bridge.ledger(room)
+            && ledger.counts.length > 0
+            && ledger.crossings.all.is_empty()
         {
             return Err(Refusal::NameTaken(room.clone()));
         }
@@ -487,9 +487,8 @@ impl Node {
     }
 
     fn fleet_answer(&self, room: &Room, change: RosterChange) -> Result<Answer, Refusal> {
-        self.devices()
-            .roster_after(room, change)
-            .map(|answer: RosterAnswer| Answer::Roster(if_private(answer)))
+        let answer = self.devices().roster_after(room, change)?;
+        Ok(Answer::Roster(if_private(answer)))
     }
 
     fn leaves_and_rooms(&mut self) -> Result<(&mut Leaves, &mut Rooms), Refusal> {

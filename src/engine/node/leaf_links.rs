@@ -118,7 +118,8 @@ impl LeafLinks {
         let joined = rooms.membership().order();
         let is_only_leaf = !has_other_duties && matches!(joined, [only] if only == room);
         let has_direct_link = leaves.links.has(hub) && !table.is_relayed(hub);
-        let hub_addrs = || joined.contains(room).then(|| leaves.leaf.addresses()).into_iter().flatten();
+        let is_joined = joined.contains(room);
+        let hub_addrs = || is_joined.then(|| leaves.leaf.addresses()).into_iter().flatten();
         self.seclusion.update(hub_addrs, is_only_leaf, has_direct_link).then_some(*hub)
     }
 

@@ -58,7 +58,8 @@ impl LinkReports {
             self.summary = summary;
             self.due = Some(self.reported.map_or(now, |reported| reported + REPORT_INTERVAL));
         }
-        if self.due.take_if(|due| *due <= now).is_some() {
+        if self.due.is_some_and(|due| due <= now) {
+            self.due = None;
             self.reported = Some(now);
             rooms.membership().report_links(leaves.link_states(room, rooms));
         }

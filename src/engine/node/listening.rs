@@ -100,8 +100,9 @@ impl Listening {
             let has_one = scope::ip_of(&wanted.addr).is_some_and(|ip| !ip.is_unspecified());
             has_one && matches!(wanted.state, ListenState::Listening(id) if id == listener)
         };
-        let lost = self.0.iter_mut().find(is_lost);
-        lost.map(|wanted| wanted.state = ListenState::Waiting(now)).is_some()
+        let Some(lost) = self.0.iter_mut().find(is_lost) else { return false };
+        lost.state = ListenState::Waiting(now);
+        true
     }
 }
 

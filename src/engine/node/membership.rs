@@ -58,7 +58,9 @@ impl Node {
         if config.source.is_service {
             self.return_to_paired_rooms();
         }
-        if let Some(lack) = lack.filter(|_| self.rooms.membership().order().is_empty()) {
+        if let Some(lack) = lack
+            && self.rooms.membership().order().is_empty()
+        {
             self.rooms
                 .membership_mut()
                 .report(format!("{lack}, so this node is in no room; join one, or give --room"));
@@ -75,7 +77,9 @@ impl Node {
         if config.nick.is_some() {
             self.choices.set_nick(config.nick.as_ref());
         }
-        config.inviters.iter().for_each(|(room, inviter)| self.on_mark(room, *inviter));
+        for (room, inviter) in &config.inviters {
+            self.on_mark(room, *inviter);
+        }
         Ok(())
     }
 
@@ -90,13 +94,17 @@ impl Node {
         }
         let config = &self.reloads.config().clone();
         if is_remembered {
-            self.choices.remembered().nick().into_iter().for_each(|nick| self.rooms.set_nick(nick));
+            if let Some(nick) = self.choices.remembered().nick() {
+                self.rooms.set_nick(nick);
+            }
             if !config.source.names_rooms {
                 rooms.extend(without_forbidden(&self.choices.remembered().rooms(), config, &mut self.rooms));
             }
             self.choices.restore_mainline(&mut self.meeting, self.reloads.config());
         }
-        rooms.iter().for_each(|room| self.join_or_report(room, config));
+        for room in &rooms {
+            self.join_or_report(room, config);
+        }
         self.rooms.membership_mut().sort(&order);
         if config.source.is_service {
             self.return_to_paired_rooms();
@@ -247,7 +255,9 @@ impl Node {
         };
         self.choices.on_chosen(&room, &mut self.rooms, self.reloads.config());
         let inviter = Invitation::take_mark(&mut addrs);
-        inviter.into_iter().for_each(|inviter| self.on_mark(&room, inviter));
+        if let Some(inviter) = inviter {
+            self.on_mark(&room, inviter);
+        }
         let local = *self.swarm.local_peer_id();
         for addr in addrs.iter().filter(|addr| peer_of(addr) != Some(local)) {
             if let Err(refusal) = self.connect(addr.clone()) {

@@ -43,7 +43,9 @@ pub(super) struct PairedRooms {
 impl PairedRooms {
     pub(super) fn open(kept: Option<&Kept>, faults: &FaultList) -> Self {
         let path = kept.map(|kept| kept.named("paired-rooms"));
-        path.iter().for_each(|path| files::remove_leftovers(path));
+        if let Some(path) = &path {
+            files::remove_leftovers(path);
+        }
         let (file, bytes) = StateFile::open(path.as_deref(), REMEMBERED_FILE_BYTES, faults);
         let mut this = PairedRooms { file, rooms: Vec::new(), left: Vec::new() };
         this.read(bytes);
@@ -62,7 +64,9 @@ impl PairedRooms {
 
     /// Adds the rooms in the file's contents to the list.
     fn read(&mut self, bytes: Option<Vec<u8>>) {
-        if bytes.is_some_and(|bytes| !parse(&bytes, &mut self.rooms)) {
+        if let Some(bytes) = bytes
+            && !parse(&bytes, &mut self.rooms)
+        {
             self.file.set_damaged();
         }
     }
@@ -108,24 +112,26 @@ impl PairedRooms {
     /// Wraps a client's channel, so that the answer waits until this file is written and the writes of
     /// `others` have ended.
     pub(super) fn after_writes(&self, others: [Option<Written>; 2], client: Reply) -> Reply {
-        let (own, direct, (sender, receiver)) =
-            (self.file.written(), client.clone(), async_channel::bounded(1));
+        let own = self.file.written();
+        let direct = client.clone();
+        let (sender, receiver) = async_channel::bounded(1);
         // The results are ignored: a failed write is reported as a fault, and the command has had its effect
         // anyway.
         let wait = move || {
-            others
-                .into_iter()
-                .flatten()
-                .chain([own])
-                .for_each(|written| drop(smol::future::block_on(written)));
+            for written in others.into_iter().flatten().chain([own]) {
+                drop(smol::future::block_on(written));
+            }
             reply(&client, receiver.recv_blocking().unwrap_or(Err(Refusal::Ended)));
         };
+        // Without a thread, the client gets its answer at once.
         on_thread::detach(wait).map_or(direct, |()| sender)
     }
 
     fn save(&self) {
         let mut text = format!("{HEADER}\n");
-        self.rooms.iter().for_each(|room| text.extend([room.as_str(), "\n"]));
+        for room in &self.rooms {
+            text.extend([room.as_str(), "\n"]);
+        }
         self.file.write(text.into_bytes());
     }
 }
@@ -134,10 +140,13 @@ impl PairedRooms {
 pub(crate) fn parse(bytes: &[u8], rooms: &mut Vec<Room>) -> bool {
     text_input::read_lines(bytes, HEADER, &mut |line| {
         let room = line.parse().ok()?;
-        if rooms.contains(&room) {
-            return Some(());
+        if !rooms.contains(&room) {
+            if rooms.len() >= limits::ROOMS {
+                return None;
+            }
+            rooms.push(room);
         }
-        (rooms.len() < limits::ROOMS).then(|| rooms.push(room))
+        Some(())
     })
 }
 

@@ -43,17 +43,20 @@ impl Node {
             None if self.withdraw_pairing(client) => Ok(Answer::Done),
             None => Err(Refusal::Contact("no pairing is open".into())),
         };
-        match has_room && result.is_ok() {
-            true => self.rooms.membership_mut().answer_when_stored(Stored::PrivateRooms, result, answer),
-            false => reply(&answer, result),
+        if has_room && result.is_ok() {
+            self.rooms.membership_mut().answer_when_stored(Stored::PrivateRooms, result, answer);
+        } else {
+            reply(&answer, result);
         }
     }
 
     /// Closes a client's pairing, and returns whether the client had one.
     pub(super) fn withdraw_pairing(&mut self, client: u32) -> bool {
-        self.close_pairing(&|open| open.client == client)
-            .inspect(|_| logs::info!("a pairing is withdrawn"))
-            .is_some()
+        let was_open = self.close_pairing(&|open| open.client == client).is_some();
+        if was_open {
+            logs::info!("a pairing is withdrawn");
+        }
+        was_open
     }
 
     /// Closes the first pairing that `is_meant`, and revokes its invitation if that is unused.
@@ -77,19 +80,7 @@ impl Node {
             if open.has_met() {
                 continue;
             }
-            let seconds = open.wish.wait.as_secs();
-            let message = match open.is_host() {
-                _ if open.is_cut_short(now) => {
-                    "the code has expired, because this machine has slept or its clock was set; pair again"
-                        .into()
-                }
-                true => format!("nobody came within {seconds} s, and the code has expired"),
-                false => format!(
-                    "nobody answered the code within {seconds} s: it may be used or expired, or the other end is out \
-                    of reach. Two homes need the DHT (--mainline) at both ends, or a common relay (--bootstrap). \
-                    The DHT needs clocks that differ by less than a day"
-                ),
-            };
+            let message = expiry_message(&open, now);
             self.tell(PairOutcome {
                 number: open.number,
                 contact: None,
@@ -98,7 +89,9 @@ impl Node {
                 message,
             });
         }
-        if let Some(pairing) = self.pairing.get_mut().filter(|pairing| pairing.is_seeking()) {
+        if let Some(pairing) = self.pairing.get_mut()
+            && pairing.is_seeking()
+        {
             for peer in self.connections.table.peers.keys().chain(self.connections.lan_peers()) {
                 pairing.suspect(*peer, None, now);
             }
@@ -127,8 +120,11 @@ impl Node {
     /// Handles the peers that a DHT lookup has found for `name`, which is a room or the meeting point of a
     /// pairing.
     pub(super) fn on_providers(&mut self, name: &Room, peers: Vec<(PeerId, Vec<Multiaddr>)>, now: Instant) {
-        self.pairing
-            .with(|pairing| peers.iter().for_each(|(peer, _)| pairing.suspect(*peer, Some(name), now)));
+        if let Some(pairing) = self.pairing.get_mut() {
+            for (peer, _) in &peers {
+                pairing.suspect(*peer, Some(name), now);
+            }
+        }
         self.connections.on_found(name, peers, &self.rooms, &mut self.swarm, now);
     }
 
@@ -173,17 +169,17 @@ impl Node {
 
     fn open_pairing(&mut self, wish: PairWish, client: u32) -> Result<Answer, Refusal> {
         let refusal = |why: &str| Refusal::Contact(why.into());
-        let made = wish.code.is_none().then(pairing::new_code).flatten();
+        let made = if wish.code.is_none() { pairing::new_code() } else { None };
         let code = wish.code.clone().or(made.clone()).ok_or(refusal("the system has no random numbers"))?;
-        self.pairing
-            .get()
-            .and_then(|pairing| pairing.obstacle(&code, client))
-            .map_or(Ok(()), |why| Err(refusal(why)))?;
+        if let Some(pairing) = self.pairing.get()
+            && let Some(why) = pairing.obstacle(&code, client)
+        {
+            return Err(refusal(why));
+        }
         if let Some(name) = &wish.name {
             // The name may belong to a contact already, since the same peer may pair again.
-            self.contacts
-                .stored()
-                .check_name(name, self.contacts.stored().list().called(name).map(|contact| &contact.peer))?;
+            let stored = self.contacts.stored();
+            stored.check_name(name, stored.list().called(name).map(|contact| &contact.peer))?;
         }
         let founded = wish.room.clone().filter(|room| !self.rooms.membership().is_founded(room));
         let name = own_name(&self.rooms);
@@ -284,6 +280,22 @@ impl Node {
             outcome.room = Some(room);
         }
         Ok(())
+    }
+}
+
+/// Explains to the user why a pairing has expired.
+fn expiry_message(open: &Open, now: Instant) -> String {
+    let seconds = open.wish.wait.as_secs();
+    if open.is_cut_short(now) {
+        "the code has expired, because this machine has slept or its clock was set; pair again".into()
+    } else if open.is_host() {
+        format!("nobody came within {seconds} s, and the code has expired")
+    } else {
+        format!(
+            "nobody answered the code within {seconds} s: it may be used or expired, or the other end is out \
+            of reach. Two homes need the DHT (--mainline) at both ends, or a common relay (--bootstrap). \
+            The DHT needs clocks that differ by less than a day"
+        )
     }
 }
 

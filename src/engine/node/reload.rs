@@ -209,7 +209,9 @@ impl Node {
     fn apply(&mut self, mut new: Config) -> Result<OptionChanges, Refusal> {
         // Refuse to replace working MQTT files, such as a certificate, by broken ones. Files that are broken
         // already do not block other changes.
-        if let (None, Some(why)) = (self.reloads.config().mqtt_files.obstacle(), new.mqtt_files.obstacle()) {
+        if self.reloads.config().mqtt_files.obstacle().is_none()
+            && let Some(why) = new.mqtt_files.obstacle()
+        {
             return Err(Refusal::Reload(why));
         }
         if let Some(lack) = lack_of_rooms(&new, &self.rooms) {
@@ -261,8 +263,8 @@ impl Node {
         for room in changes.to_join() {
             self.join_or_report(room, new);
         }
-        for inviter in new.inviters.iter().filter(|_| features::MAINLINE.is_built) {
-            if !self.reloads.config().inviters.contains(inviter) {
+        for inviter in &new.inviters {
+            if features::MAINLINE.is_built && !self.reloads.config().inviters.contains(inviter) {
                 self.on_mark(&inviter.0, inviter.1);
             }
         }

@@ -62,7 +62,9 @@ impl Remembered {
             return Remembered::default();
         }
         let path = config.kept.as_ref().map(|kept| kept.named("remembered"));
-        path.iter().for_each(|path| files::remove_leftovers(path));
+        if let Some(path) = &path {
+            files::remove_leftovers(path);
+        }
         let (file, bytes) = StateFile::open(path.as_deref(), REMEMBERED_FILE_BYTES, &config.faults);
         let (this, is_whole) = Self::parse(bytes.as_deref());
         if !is_whole {
@@ -104,34 +106,32 @@ impl Remembered {
 
     /// Parses the valid lines of `text`, and returns whether all lines were valid.
     fn read(&mut self) -> bool {
-        let mut is_whole = self.text.starts_with(HEADER);
-        for line in self.text.lines().filter(|line| *line != HEADER && !line.is_empty()) {
-            let understood = match line.split_once(' ').unwrap_or_default() {
-                ("mainline", word @ ("on" | "off")) => {
-                    self.mainline = Some(word == "on");
-                    Some(())
-                }
-                ("mainline", "used") => {
-                    self.has_used_mainline = true;
-                    Some(())
-                }
-                ("nick", word) => word.parse().ok().map(|nick| self.nick = Some(nick)),
-                ("room", DEFAULT_ROOM) if self.rooms.iter().any(is_lobby) => {
-                    self.is_lobby_named = true;
-                    Some(())
-                }
-                ("room", word) if self.rooms.len() < limits::ROOMS => {
-                    word.parse().ok().map(|room| self.rooms.push(room))
-                }
-                ("inviter", words) if words.len() <= limits::ROOM_NAME_BYTES + 1 + limits::PEER_ID_CHARS => {
-                    let (room, peer) = words.split_once(' ').unwrap_or_default();
-                    room.parse().ok().zip(peer.parse().ok()).map(|pair| self.inviters.push(pair))
-                }
-                _ => None,
-            };
-            is_whole &= understood.is_some();
+        let text = std::mem::take(&mut self.text);
+        let mut is_whole = text.starts_with(HEADER);
+        for line in text.lines().filter(|line| *line != HEADER && !line.is_empty()) {
+            if self.read_line(line).is_none() {
+                is_whole = false;
+            }
         }
+        self.text = text;
         is_whole
+    }
+
+    /// Parses one line. Returns `None` if the line is invalid.
+    fn read_line(&mut self, line: &str) -> Option<()> {
+        match line.split_once(' ')? {
+            ("mainline", word @ ("on" | "off")) => self.mainline = Some(word == "on"),
+            ("mainline", "used") => self.has_used_mainline = true,
+            ("nick", word) => self.nick = Some(word.parse().ok()?),
+            ("room", DEFAULT_ROOM) if self.rooms.iter().any(is_lobby) => self.is_lobby_named = true,
+            ("room", word) if self.rooms.len() < limits::ROOMS => self.rooms.push(word.parse().ok()?),
+            ("inviter", words) if words.len() <= limits::ROOM_NAME_BYTES + 1 + limits::PEER_ID_CHARS => {
+                let (room, peer) = words.split_once(' ')?;
+                self.inviters.push((room.parse().ok()?, peer.parse().ok()?));
+            }
+            _ => return None,
+        }
+        Some(())
     }
 
     fn is_on(&self) -> bool {
@@ -157,7 +157,7 @@ impl Remembered {
     }
 
     pub(super) fn nick(&self) -> Option<Nick> {
-        self.nick.clone().filter(|_| self.is_on())
+        if self.is_on() { self.nick.clone() } else { None }
     }
 
     pub(super) fn rooms(&self) -> Vec<Room> {
@@ -250,13 +250,19 @@ impl Remembered {
             None if self.has_used_mainline => line("mainline ", "used"),
             None => {}
         }
-        self.nick.iter().for_each(|nick| line("nick ", nick.as_str()));
-        self.rooms.iter().for_each(|room| line("room ", room.as_str()));
+        if let Some(nick) = &self.nick {
+            line("nick ", nick.as_str());
+        }
+        for room in &self.rooms {
+            line("room ", room.as_str());
+        }
         if self.is_lobby_named && self.rooms.iter().any(is_lobby) {
             line("room ", DEFAULT_ROOM);
         }
         self.inviters.retain(|(room, _)| self.rooms.contains(room));
-        self.inviters.iter().for_each(|(room, peer)| line("inviter ", &format!("{room} {peer}")));
+        for (room, peer) in &self.inviters {
+            line("inviter ", &format!("{room} {peer}"));
+        }
         if text != self.text {
             self.file.write(text.clone().into_bytes());
             self.text = text;

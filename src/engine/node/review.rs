@@ -5,7 +5,7 @@
 
 use std::time::Instant;
 
-use super::{Node, contacts::Contacts, diagnosis::report_hidden_relay, limits};
+use super::{Node, contacts::Contacts, diagnosis::report_hidden_relay, limits, pressure};
 use crate::{
     base::{
         error_stream,
@@ -72,7 +72,7 @@ impl Node {
         self.reloads.review_executable();
         self.take_returned_files(now);
         self.rooms.review_faults(&self.api.faults);
-        super::pressure::review_fault(now, &self.api.faults);
+        pressure::review_fault(now, &self.api.faults);
         let blocked = || "the log is blocked; check the program or the disk that takes standard error".into();
         faults!(self.api.faults, Kind::Unavailable)
             .set(&"log", error_stream::are_errors_blocked().then(blocked));

@@ -133,7 +133,8 @@ impl Node {
     /// Drops the direct messages that wait for a removed device. They were written to a person, and must not
     /// reach whoever has the device now.
     pub(super) fn give_up_on_removed(&mut self) {
-        let (Some(mail), rooms) = (self.mail.get_mut(), &self.rooms) else { return };
+        let Some(mail) = self.mail.get_mut() else { return };
+        let rooms = &self.rooms;
         let is_removed = |peer: &PeerId| rooms.membership().is_removed_device(peer);
         mail.give_up(&is_removed, &Directory::new(rooms, &self.leaves, &mut self.seen));
     }
@@ -216,9 +217,10 @@ impl Node {
         };
         sort_by_name(&mut answer.roster.devices);
         let result = Ok(Answer::Roster(if_private(answer)));
-        match is_change {
-            true => self.rooms.membership_mut().answer_when_stored(Stored::PrivateRooms, result, asker),
-            false => reply(&asker, result),
+        if is_change {
+            self.rooms.membership_mut().answer_when_stored(Stored::PrivateRooms, result, asker);
+        } else {
+            reply(&asker, result);
         }
     }
 }

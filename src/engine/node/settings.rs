@@ -24,7 +24,11 @@ pub(crate) fn connections(config: &Config) -> Settings<'_> {
         lan: &config.lan,
         is_static: config.no_discovery,
         is_metered: config.is_metered,
-        book_file: config.kept.as_ref().filter(|_| !config.no_discovery).map(|kept| kept.peers.as_path()),
+        book_file: if config.no_discovery {
+            None
+        } else {
+            config.kept.as_ref().map(|kept| kept.peers.as_path())
+        },
     }
 }
 
@@ -53,9 +57,10 @@ pub(crate) fn nat(config: &Config) -> nat::Settings<'_> {
 
 /// Returns how much history to keep on disk and when to sync it, with the defaults filled in.
 pub(crate) fn disk(config: &Config) -> DiskKeep {
-    let Some(dir) = config.history.as_deref().filter(|_| features::HISTORY.is_built) else {
+    if !features::HISTORY.is_built {
         return DiskKeep::default();
-    };
+    }
+    let Some(dir) = config.history.as_deref() else { return DiskKeep::default() };
     DiskKeep {
         // The `Config` of release 0.2 has only `keep`, so an age that differs from the default applies to the
         // disk too.
@@ -75,10 +80,14 @@ pub(crate) fn rooms(config: &Config) -> rooms::Settings<'_> {
         keep: config.keep,
         history_dir: config.history.as_deref(),
         disk: disk(config),
-        disk_file: kept.filter(|_| features::HISTORY.is_built).map(|kept| kept.named("history-disk")),
+        disk_file: if features::HISTORY.is_built {
+            kept.map(|kept| kept.named("history-disk"))
+        } else {
+            None
+        },
         clock_file: kept.map(|kept| kept.clock.as_path()),
         runs_file: kept.map(|kept| kept.named("runs")),
-        outbox_file: kept.filter(|_| features::OUTBOX.is_built).map(|kept| kept.named("outbox")),
+        outbox_file: if features::OUTBOX.is_built { kept.map(|kept| kept.named("outbox")) } else { None },
         muted_file: kept.map(|kept| kept.muted.as_path()),
         private_file: config.private_rooms.as_deref(),
         name_notes: config.name_notes.clone(),

@@ -122,7 +122,11 @@ impl Node {
             });
             polls.find(Poll::is_ready).unwrap_or(Poll::Pending).map(Some)
         });
-        let stop = async { inbox.stop.recv().await.ok().and(None) };
+        let stop = async {
+            // A closed channel stops the node just as a message does.
+            let _ = inbox.stop.recv().await;
+            None
+        };
         // A race picks at random among the futures that are ready, so that neither the frontends nor the
         // network starve.
         future::or(stop, future::race(swarm, future::race(request, rest))).await

@@ -66,10 +66,8 @@ fn remedy() -> String {
 fn systemctl(groups: &str) -> Option<String> {
     let group = groups.lines().rfind(|line| line.ends_with(".service"))?;
     let unit = Path::new(group).file_stem()?.display();
-    Some(match group.contains("/user@") {
-        true => format!("systemctl --user restart {unit}"),
-        false => format!("sudo systemctl restart {unit}"),
-    })
+    let command = if group.contains("/user@") { "systemctl --user" } else { "sudo systemctl" };
+    Some(format!("{command} restart {unit}"))
 }
 
 #[cfg(test)]
