@@ -225,16 +225,16 @@ impl Node {
             Rooms::from_settings(&settings::rooms(config), &key, nick, &streams, event_bus.clone(), now);
         let large = LargeValues::new(config, &rooms, &streams, now);
         let handle = handle.with_largest_body(large.largest());
-        let of_peers = settings::connections(config);
+        let peering = settings::connections(config);
         let given_up = outbound.given_up.clone();
-        let bootstrap = others(&config.bootstrap, local);
+        let bootstrap = without_self(&config.bootstrap, local);
         let meeting = meeting::new(config, &key, side.as_ref());
         let traversal = Traversal::from_settings(&settings::nat(config), &key, side, &streams, &outbound);
         let mut node = Self {
             swarm: Swarm::new(transport, behaviour, local, swarm_config(executor)),
             listening: Listening::new(&config.listen, now),
             browsers,
-            connections: Connections::from_settings(of_peers, local, bootstrap, &streams, now, given_up),
+            connections: Connections::from_settings(peering, local, bootstrap, &streams, now, given_up),
             paths,
             rooms: Box::new(rooms),
             large,
@@ -523,7 +523,7 @@ impl Node {
     /// retried.
     fn listen(&mut self, config: &Config) -> Result<(), StartFault> {
         let now = Instant::now();
-        for (place, addr) in self.listening.due(now) {
+        for (index, addr) in self.listening.due(now) {
             // If the usual port is in use, fall back to any free port.
             let usual = self.browsers.at_usual_port(&addr).and_then(|addr| self.swarm.listen_on(addr).ok());
             let result = match usual {
@@ -531,14 +531,14 @@ impl Node {
                 None => self.swarm.listen_on(addr.clone()),
             };
             match result {
-                Ok(listener) => self.listening.on_listening(place, listener),
+                Ok(listener) => self.listening.on_listening(index, listener),
                 // A machine without IPv6 causes no warning, unless the operator named the address.
                 Err(e) if !config.is_listen_named && config.listen.len() > 1 && is_missing_family(&e) => {
                     logs::info!("not listening on {addr}: {}", detail(&e));
-                    self.listening.omit(place);
+                    self.listening.omit(index);
                 }
                 Err(e) if is_permanent(&e) => return Err(StartFault::Listen { addr, why: detail(&e) }),
-                Err(e) => self.on_listen_failure(place, &addr, detail(&e), now),
+                Err(e) => self.on_listen_failure(index, &addr, detail(&e), now),
             }
         }
         for addr in &config.external {
@@ -549,20 +549,20 @@ impl Node {
 
     /// Retries the addresses on which this node does not listen yet, or no longer listens.
     fn poll_listening(&mut self, now: Instant) {
-        for (place, addr) in self.listening.due(now) {
+        for (index, addr) in self.listening.due(now) {
             match self.swarm.listen_on(addr.clone()) {
                 Ok(listener) => {
-                    self.listening.on_listening(place, listener);
+                    self.listening.on_listening(index, listener);
                     faults!(self.api.faults, Kind::NotListening).end(&addr);
                 }
-                Err(e) => self.on_listen_failure(place, &addr, detail(&e), now),
+                Err(e) => self.on_listen_failure(index, &addr, detail(&e), now),
             }
         }
     }
 
-    fn on_listen_failure(&mut self, place: usize, addr: &Multiaddr, why: String, now: Instant) {
+    fn on_listen_failure(&mut self, index: usize, addr: &Multiaddr, why: String, now: Instant) {
         let message = format!("not listening on {addr} yet, and trying again until that works: {why}");
-        if self.listening.on_failure(place, why, now) {
+        if self.listening.on_failure(index, why, now) {
             faults!(self.api.faults, Kind::NotListening).begin(addr, message);
         }
     }
@@ -601,7 +601,7 @@ impl Node {
     }
 
     fn stats(&self) -> Stats {
-        let [reservations, circuits] = self.swarm.behaviour().given();
+        let [reservations, circuits] = self.swarm.behaviour().relay_usage();
         Stats {
             reservations,
             circuits,
@@ -653,7 +653,7 @@ impl Node {
 }
 
 /// Returns the bootstrap addresses without those that name this node itself, and warns of these.
-fn others(addrs: &[Multiaddr], local: PeerId) -> impl Iterator<Item = Multiaddr> {
+fn without_self(addrs: &[Multiaddr], local: PeerId) -> impl Iterator<Item = Multiaddr> {
     let is_other = move |addr: &&Multiaddr| {
         let is_local = peer_of(addr) == Some(local);
         if is_local {

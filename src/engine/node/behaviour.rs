@@ -51,7 +51,7 @@ impl Behaviour {
     pub(super) fn set_relay_limits(&mut self, config: &Config) {
         if let Some(relay) = self.relay_server_mut().filter(|relay| !relay.is_for_members()) {
             relay.set_limits(config.relay_limits);
-            self.admission.set_most(most_connections(config));
+            self.admission.set_most(max_connections(config));
         }
     }
 
@@ -68,7 +68,7 @@ impl Behaviour {
             handshakes.set_web_origins(&config.web_origins);
             handshakes.set_proxy(config.external.iter().any(scope::is_for_browsers));
         }
-        let mut admission = Admission::new(handshakes.clone(), most_connections(config));
+        let mut admission = Admission::new(handshakes.clone(), max_connections(config));
         admission.set_access(super::settings::access(config));
         let mut mesh = gossip::Behaviour::new(config.plain).with_mesh_sizes(config.mesh_sizes);
         mesh.set_metered(config.is_metered);
@@ -123,7 +123,7 @@ impl Behaviour {
     }
 
     /// Returns the current numbers of reservations and circuits.
-    pub(super) fn given(&self) -> [u32; 2] {
+    pub(super) fn relay_usage(&self) -> [u32; 2] {
         self.relay_server().map_or([0; 2], relay::server::Behaviour::given)
     }
 
@@ -220,7 +220,7 @@ fn local_discovery(key: &Keypair, config: &Config) -> Option<mdns::Behaviour> {
 }
 
 /// Returns the maximum number of connections; see [`Admission`].
-fn most_connections(config: &Config) -> usize {
+fn max_connections(config: &Config) -> usize {
     let serves = config.is_relay && features::RELAY_SERVER.is_built;
     let most = if serves { config.relay_limits.connections() } else { limits::CONNECTIONS };
     most as usize

@@ -31,8 +31,8 @@ pub(super) struct Browsers {
 impl Browsers {
     pub(super) fn new(handshakes: &Handshakes, side: Option<&Side>, config: &Config, key: &Keypair) -> Self {
         let webtransport = side.and_then(|side| side.webtransport.clone());
-        let is_free = features::HAS_BROWSERS && !config.is_listen_named && config.kept.is_some();
-        let usual_port = if is_free { usual_port(key) } else { None };
+        let may_pick_port = features::HAS_BROWSERS && !config.is_listen_named && config.kept.is_some();
+        let usual_port = if may_pick_port { usual_port(key) } else { None };
         Browsers { handshakes: handshakes.clone(), webtransport, obstacle: None, usual_port }
     }
 

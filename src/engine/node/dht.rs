@@ -47,7 +47,7 @@ pub(super) struct Dht {
     rendezvous: Rendezvous,
     /// The size of the routing table that was last reported to `rendezvous`.
     routes: usize,
-    protocol: Protocol<Exchanged>,
+    protocol: Protocol<StreamOutcome>,
     /// The number of this node's requests that are under way.
     requests: usize,
 }
@@ -55,11 +55,11 @@ pub(super) struct Dht {
 /// An event for [`Dht::on_event`].
 pub(super) enum Event {
     Kademlia(kademlia::Event),
-    Stream(Box<StreamEvent<Exchanged>>),
+    Stream(Box<StreamEvent<StreamOutcome>>),
 }
 
 /// The result of a task that runs a stream.
-pub(super) enum Exchanged {
+pub(super) enum StreamOutcome {
     /// A request of this node has ended, with the answer unless it has failed.
     Answer(Ticket, Option<Message>),
     /// A peer has sent a request on its stream.
@@ -161,15 +161,15 @@ impl Dht {
         let task = async move {
             let exchange = wire::exchange(&mut *stream, answer, Wanted::Sender(caller.peer));
             match io_timeout(limits::DHT_QUERY_TIMEOUT, exchange).await {
-                Ok(Some(request)) => return Exchanged::Request(caller, stream, request),
+                Ok(Some(request)) => return StreamOutcome::Request(caller, stream, request),
                 // Closing the stream confirms to the peer that its record has arrived. A failure to close
                 // would change nothing here.
                 Ok(None) => drop(stream.close().await),
                 Err(e) => logs::debug!("a request of {} in the DHT is not answered: {e}", caller.peer),
             }
-            Exchanged::Served
+            StreamOutcome::Served
         };
-        self.protocol.serve(caller, task, Exchanged::Served);
+        self.protocol.serve(caller, task, StreamOutcome::Served);
     }
 
     pub(super) fn begin(&mut self, is_server: bool, swarm: &Swarm<Behaviour>, connections: &Connections) {
@@ -204,8 +204,8 @@ impl Dht {
         while let Some(query) = rendezvous.next(now) {
             kademlia.start(query, now);
         }
-        let (kademlia, mut wires) = Wires::of(self, rooms, swarm, book);
-        kademlia.poll(&mut wires, now);
+        let (kademlia, mut network) = KademliaIo::of(self, rooms, swarm, book);
+        kademlia.poll(&mut network, now);
     }
 
     /// Handles a peer's identify message, which shows whether the peer serves the DHT.
@@ -220,8 +220,8 @@ impl Dht {
     ) {
         let serves = self.is_on && info.protocols.contains(&kademlia::protocol(self.kademlia.dht));
         let dialled = connections.table.reached(&peer);
-        let (kademlia, mut wires) = Wires::of(self, rooms, swarm, &mut connections.book);
-        kademlia.on_identified(peer, serves.then_some(&info.listen_addrs), dialled, &mut wires, now);
+        let (kademlia, mut network) = KademliaIo::of(self, rooms, swarm, &mut connections.book);
+        kademlia.on_identified(peer, serves.then_some(&info.listen_addrs), dialled, &mut network, now);
     }
 
     /// Handles an event of [`Self::next`]. Returns a room and its providers, if a lookup has found some.
@@ -247,16 +247,16 @@ impl Dht {
             }
             Event::Stream(event) => match *event {
                 StreamEvent::Inbound(caller, stream) => self.serve(caller, stream, Vec::new()),
-                StreamEvent::Done(Exchanged::Request(caller, stream, request)) => {
-                    let (kademlia, wires) = Wires::of(self, rooms, swarm, book);
-                    let answer = kademlia.on_request(caller, request, &wires, now);
+                StreamEvent::Done(StreamOutcome::Request(caller, stream, request)) => {
+                    let (kademlia, network) = KademliaIo::of(self, rooms, swarm, book);
+                    let answer = kademlia.on_request(caller, request, &network, now);
                     self.answer(caller, stream, answer, swarm);
                 }
-                StreamEvent::Done(Exchanged::Answer(ticket, answer)) => {
+                StreamEvent::Done(StreamOutcome::Answer(ticket, answer)) => {
                     self.requests -= 1;
                     self.kademlia.on_answer(ticket, answer, now);
                 }
-                StreamEvent::Done(Exchanged::Served) => {}
+                StreamEvent::Done(StreamOutcome::Served) => {}
             },
         }
         None
@@ -285,16 +285,16 @@ impl Dht {
 }
 
 /// The parts of the node through which Kademlia dials peers and sends requests.
-struct Wires<'a> {
+struct KademliaIo<'a> {
     swarm: &'a mut Swarm<Behaviour>,
     book: &'a mut Book,
-    protocol: &'a mut Protocol<Exchanged>,
+    protocol: &'a mut Protocol<StreamOutcome>,
     requests: &'a mut usize,
     rendezvous: &'a Rendezvous,
     rooms: &'a Rooms,
 }
 
-impl<'a> Wires<'a> {
+impl<'a> KademliaIo<'a> {
     fn of(
         dht: &'a mut Dht,
         rooms: &'a Rooms,
@@ -302,11 +302,11 @@ impl<'a> Wires<'a> {
         book: &'a mut Book,
     ) -> (&'a mut Kademlia, Self) {
         let Dht { kademlia, protocol, requests, rendezvous, .. } = dht;
-        (kademlia, Wires { swarm, book, protocol, requests, rendezvous, rooms })
+        (kademlia, KademliaIo { swarm, book, protocol, requests, rendezvous, rooms })
     }
 }
 
-impl Network for Wires<'_> {
+impl Network for KademliaIo<'_> {
     fn is_connected(&self, peer: &PeerId) -> bool {
         self.swarm.is_connected(peer)
     }
@@ -349,7 +349,7 @@ impl Network for Wires<'_> {
                     if e.kind() == io::ErrorKind::InvalidData { log::Level::Info } else { log::Level::Debug };
                 logs::at!(level, "a request to {} in the DHT failed: {e}", ticket.peer);
             }
-            Exchanged::Answer(ticket, answer.ok())
+            StreamOutcome::Answer(ticket, answer.ok())
         }));
         true
     }

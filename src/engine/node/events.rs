@@ -96,7 +96,7 @@ impl Node {
             SwarmEvent::NewExternalAddrCandidate { address } => self.traversal.on_observed(address),
             SwarmEvent::ExternalAddrConfirmed { address } => {
                 logs::info!("this node publishes its external address {address}");
-                self.on_moved(now);
+                self.on_addresses_changed(now);
             }
             SwarmEvent::Dialing { peer_id: Some(peer), .. } => self.connections.book.dialing(peer),
             SwarmEvent::OutgoingConnectionError { peer_id, connection_id, error, .. } => {
@@ -179,7 +179,7 @@ impl Node {
         let change = self.add_connection(Established { peer, id, addr: addr.clone(), is_inbound }, now);
         let is_relayed = scope::is_circuit(&addr);
         let is_punched = if features::MAINLINE.is_built {
-            self.forget_punched(peer, &addr, was_relayed)
+            self.finish_hole_punch(peer, &addr, was_relayed)
         } else {
             was_relayed
         };
@@ -246,7 +246,7 @@ impl Node {
     ///
     /// The address book forgets a punched address if the mainline DHT can find the peer again. A dial that
     /// the peer does not expect can make its gateway give the port away.
-    fn forget_punched(&mut self, peer: PeerId, addr: &Multiaddr, was_relayed: bool) -> bool {
+    fn finish_hole_punch(&mut self, peer: PeerId, addr: &Multiaddr, was_relayed: bool) -> bool {
         let is_punched =
             self.traversal.approaches.on_connected(peer, addr, &mut self.api.metrics) || was_relayed;
         let is_mapped = scope::is_quic(addr)
@@ -332,7 +332,7 @@ impl Node {
         if is_only_for_link {
             return;
         }
-        self.traverse(&mut |traversal, view, _, _| traversal.autonat.on_introduced(peer, info, view));
+        self.with_traversal(&mut |traversal, view, _, _| traversal.autonat.on_introduced(peer, info, view));
         self.dht.on_identified(peer, info, &self.rooms, &mut self.swarm, &mut self.connections, now);
         if info.protocols.contains(&relay::HOP) {
             relaying::on_relay_found(peer, id, info, &self.connections, self.swarm.behaviour_mut());
@@ -381,7 +381,7 @@ impl Node {
         }
         if self.rooms.membership_mut().take_list_change() {
             self.tunnels.with(|tunnels| tunnels.review(&self.rooms));
-            self.give_up_on_removed();
+            self.drop_mail_for_removed();
             relaying::update_members(&self.rooms, &mut self.swarm);
         }
     }
@@ -447,23 +447,23 @@ impl Node {
     }
 
     /// Handles a change of the addresses that this node publishes.
-    fn on_moved(&mut self, now: Instant) {
+    fn on_addresses_changed(&mut self, now: Instant) {
         self.dht.on_moved(now);
         self.rooms.membership_mut().announce_soon(now);
     }
 
     /// Runs an operation of NAT traversal, and carries out the actions that it requests.
-    fn traverse(&mut self, run: &mut TraversalCall<'_>) {
+    fn with_traversal(&mut self, run: &mut TraversalCall<'_>) {
         let mut actions = Vec::new();
         with_nat_view(&self.swarm, &self.connections, &self.exposure, &mut |view| {
             run(&mut self.traversal, view, &mut self.api.metrics, &mut actions);
         });
         for action in actions {
-            self.act(action);
+            self.on_nat_action(action);
         }
     }
 
-    fn act(&mut self, action: nat::Action) {
+    fn on_nat_action(&mut self, action: nat::Action) {
         match action {
             nat::Action::Dial(opts) => {
                 let peer = opts.get_peer_id();
@@ -475,7 +475,7 @@ impl Node {
             }
             nat::Action::AddExternalAddress(addr) => self.swarm.add_external_address(addr),
             nat::Action::RemoveExternalAddress(addr) => self.swarm.remove_external_address(&addr),
-            nat::Action::Announce => self.on_moved(Instant::now()),
+            nat::Action::Announce => self.on_addresses_changed(Instant::now()),
             nat::Action::Uplink(change) if transport::egress::IS_BUILT => {
                 self.ask_peers_for_stun();
                 if change.has_moved {
@@ -499,7 +499,7 @@ impl Node {
 
     pub(super) fn on_traversal(&mut self, event: nat::Event) {
         let mut event = Some(event);
-        self.traverse(&mut |traversal, view, metrics, actions| {
+        self.with_traversal(&mut |traversal, view, metrics, actions| {
             if let Some(event) = event.take() {
                 traversal.on_event(event, view, metrics, actions);
             }
@@ -513,9 +513,9 @@ impl Node {
     /// small cost.
     pub(super) fn poll_traversal(&mut self, now: Instant) {
         if self.traversal.is_due(now) {
-            self.traverse(&mut |traversal, view, _, actions| traversal.poll(view, actions));
+            self.with_traversal(&mut |traversal, view, _, actions| traversal.poll(view, actions));
             if features::MAINLINE.is_built {
-                self.traverse(&mut |traversal, view, metrics, actions| {
+                self.with_traversal(&mut |traversal, view, metrics, actions| {
                     traversal.poll_approaches(view.now, metrics, actions)
                 });
             }
@@ -538,11 +538,11 @@ impl Node {
         let connected = connections.table.addresses(is_helpful).map(|(_, addr)| addr);
         // A peer that is connected by TCP has announced its QUIC addresses. Only those at the IP address of
         // its connection are trusted.
-        let told = connections.table.ips(is_helpful).flat_map(|(peer, ip)| {
+        let announced = connections.table.ips(is_helpful).flat_map(|(peer, ip)| {
             let addrs = connections.book.addresses(peer).map(|(addr, _)| addr);
             addrs.filter(move |addr| scope::ip_of(addr) == Some(ip))
         });
         let by_name = connections.table.quic_by_name(is_helpful);
-        traversal.stun.ask_peers(connected.chain(&by_ipv4).chain(told).chain(&by_name));
+        traversal.stun.ask_peers(connected.chain(&by_ipv4).chain(announced).chain(&by_name));
     }
 }

@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use libp2p::{Multiaddr, PeerId};
 
-use super::{Node, others, paired_rooms::Reply};
+use super::{Node, paired_rooms::Reply, without_self};
 use crate::{
     base::{
         faults::{Kind, faults},
@@ -93,7 +93,7 @@ impl Node {
 
     /// Sets the peers to stay connected to: the `named` ones that are still needed, and the hub of a leaf.
     pub(super) fn set_bootstrap(&mut self, named: &[Multiaddr], now: Instant) {
-        let named = others(named, *self.swarm.local_peer_id());
+        let named = without_self(named, *self.swarm.local_peer_id());
         self.connections.set_bootstrap(self.leaves.seclusion().bootstrap_addrs(named), now);
     }
 

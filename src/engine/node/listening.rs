@@ -14,10 +14,10 @@ use crate::{base::backoff::Backoff, engine::limits, net::scope};
 const RETRY: Backoff = Backoff { first: limits::NAMED_RETRY_FIRST, most: limits::NAMED_RETRY_MOST };
 
 /// The addresses that this node is to listen on, in the operator's order.
-pub(super) struct Listening(Vec<Wanted>);
+pub(super) struct Listening(Vec<ListenAddr>);
 
 /// One configured address.
-struct Wanted {
+struct ListenAddr {
     addr: Multiaddr,
     state: ListenState,
     /// The delay before the next attempt, if this one fails.
@@ -36,23 +36,23 @@ enum ListenState {
 
 impl Listening {
     pub(super) fn new(addrs: &[Multiaddr], now: Instant) -> Self {
-        let wanted = |addr: &Multiaddr| Wanted {
+        let entry = |addr: &Multiaddr| ListenAddr {
             addr: addr.clone(),
             state: ListenState::Waiting(now),
             delay: RETRY.first,
             error: None,
         };
-        Listening(addrs.iter().map(wanted).collect())
+        Listening(addrs.iter().map(entry).collect())
     }
 
     /// Whether only this machine can reach the node.
     pub(super) fn is_loopback(&self) -> bool {
-        let is_loopback = |wanted: &Wanted| scope::ip_of(&wanted.addr).is_some_and(|ip| ip.is_loopback());
+        let is_loopback = |entry: &ListenAddr| scope::ip_of(&entry.addr).is_some_and(|ip| ip.is_loopback());
         !self.0.is_empty() && self.0.iter().all(is_loopback)
     }
 
     pub(super) fn next_timeout(&self) -> Option<Instant> {
-        let waiting = self.0.iter().filter_map(|wanted| match wanted.state {
+        let waiting = self.0.iter().filter_map(|entry| match entry.state {
             ListenState::Waiting(due) => Some(due),
             ListenState::Listening(_) | ListenState::Omitted => None,
         });
@@ -62,43 +62,43 @@ impl Listening {
     /// Returns the addresses to try now, each with its index. For each, the caller has to call
     /// [`Self::on_listening`], [`Self::on_failure`] or [`Self::omit`].
     pub(super) fn due(&self, now: Instant) -> Vec<(usize, Multiaddr)> {
-        let is_due = |wanted: &Wanted| matches!(wanted.state, ListenState::Waiting(due) if due <= now);
-        let all = self.0.iter().enumerate().filter(|(_, wanted)| is_due(wanted));
-        all.map(|(place, wanted)| (place, wanted.addr.clone())).collect()
+        let is_due = |entry: &ListenAddr| matches!(entry.state, ListenState::Waiting(due) if due <= now);
+        let all = self.0.iter().enumerate().filter(|(_, entry)| is_due(entry));
+        all.map(|(index, entry)| (index, entry.addr.clone())).collect()
     }
 
-    pub(super) fn on_listening(&mut self, place: usize, listener: ListenerId) {
-        let wanted = &mut self.0[place];
-        wanted.state = ListenState::Listening(listener);
-        wanted.error = None;
-        wanted.delay = RETRY.first;
+    pub(super) fn on_listening(&mut self, index: usize, listener: ListenerId) {
+        let entry = &mut self.0[index];
+        entry.state = ListenState::Listening(listener);
+        entry.error = None;
+        entry.delay = RETRY.first;
     }
 
     /// Schedules the next attempt. Returns whether the error differs from that of the previous attempt.
-    pub(super) fn on_failure(&mut self, place: usize, error: String, now: Instant) -> bool {
-        let wanted = &mut self.0[place];
-        wanted.state = ListenState::Waiting(now + RETRY.advance(&mut wanted.delay));
-        let is_new = wanted.error.as_ref() != Some(&error);
-        wanted.error = Some(error);
+    pub(super) fn on_failure(&mut self, index: usize, error: String, now: Instant) -> bool {
+        let entry = &mut self.0[index];
+        entry.state = ListenState::Waiting(now + RETRY.advance(&mut entry.delay));
+        let is_new = entry.error.as_ref() != Some(&error);
+        entry.error = Some(error);
         is_new
     }
 
     /// Returns the first address that does not work, with the reason.
     pub(super) fn failure(&self) -> Option<(&Multiaddr, &str)> {
-        self.0.iter().find_map(|wanted| Some((&wanted.addr, wanted.error.as_deref()?)))
+        self.0.iter().find_map(|entry| Some((&entry.addr, entry.error.as_deref()?)))
     }
 
     /// Gives up on an address.
-    pub(super) fn omit(&mut self, place: usize) {
-        self.0[place].state = ListenState::Omitted;
+    pub(super) fn omit(&mut self, index: usize) {
+        self.0[index].state = ListenState::Omitted;
     }
 
     /// Handles the loss of an address of a listener. Returns whether that was the listener's only address. If
     /// so, the caller has to remove the listener, and the next attempt is due.
     pub(super) fn on_expired(&mut self, listener: ListenerId, now: Instant) -> bool {
-        let is_lost = |wanted: &&mut Wanted| {
-            let has_one = scope::ip_of(&wanted.addr).is_some_and(|ip| !ip.is_unspecified());
-            has_one && matches!(wanted.state, ListenState::Listening(id) if id == listener)
+        let is_lost = |entry: &&mut ListenAddr| {
+            let has_one = scope::ip_of(&entry.addr).is_some_and(|ip| !ip.is_unspecified());
+            has_one && matches!(entry.state, ListenState::Listening(id) if id == listener)
         };
         let Some(lost) = self.0.iter_mut().find(is_lost) else { return false };
         lost.state = ListenState::Waiting(now);
@@ -114,8 +114,8 @@ mod tests {
         Listening::new(&addrs.iter().map(|addr| addr.parse().expect("valid")).collect::<Vec<_>>(), now)
     }
 
-    fn places(listening: &Listening, now: Instant) -> Vec<usize> {
-        listening.due(now).into_iter().map(|(place, _)| place).collect()
+    fn indexes(listening: &Listening, now: Instant) -> Vec<usize> {
+        listening.due(now).into_iter().map(|(index, _)| index).collect()
     }
 
     #[test]
@@ -125,7 +125,7 @@ mod tests {
         listening.omit(1);
         let mut waited = Vec::new();
         for error in ["no address", "no address", "no address", "in use", "in use"] {
-            assert_eq!(places(&listening, now), [0]);
+            assert_eq!(indexes(&listening, now), [0]);
             let is_new = listening.on_failure(0, error.into(), now);
             let due = listening.next_timeout().expect("another attempt");
             waited.push((due - now, is_new));
@@ -135,7 +135,7 @@ mod tests {
         let expected = [(first, true), (2 * first, false), (4 * first, false), (most, true), (most, false)];
         assert_eq!(waited, expected);
         listening.on_listening(0, ListenerId::next());
-        assert_eq!((listening.next_timeout(), places(&listening, now).len()), (None, 0));
+        assert_eq!((listening.next_timeout(), indexes(&listening, now).len()), (None, 0));
     }
 
     #[test]
@@ -143,8 +143,8 @@ mod tests {
         let now = Instant::now();
         let mut listening = listening(&["/ip4/192.0.2.1/tcp/1", "/ip4/0.0.0.0/tcp/2"], now);
         let ids = [ListenerId::next(), ListenerId::next()];
-        (0..2).for_each(|place| listening.on_listening(place, ids[place]));
+        (0..2).for_each(|index| listening.on_listening(index, ids[index]));
         assert!(!listening.on_expired(ids[1], now) && listening.on_expired(ids[0], now));
-        assert_eq!(places(&listening, now), [0]);
+        assert_eq!(indexes(&listening, now), [0]);
     }
 }

@@ -81,7 +81,7 @@ impl Node {
                 continue;
             }
             let message = expiry_message(&open, now);
-            self.tell(PairOutcome {
+            self.report_outcome(PairOutcome {
                 number: open.number,
                 contact: None,
                 room: None,
@@ -141,7 +141,7 @@ impl Node {
                     is_incomplete: false,
                     message: String::new(),
                 };
-                if let Err(refusal) = self.take_partner(&wish, &partner, &mut outcome) {
+                if let Err(refusal) = self.add_partner(&wish, &partner, &mut outcome) {
                     outcome.message += &refusal.to_string();
                     outcome.is_incomplete = true;
                 }
@@ -154,7 +154,7 @@ impl Node {
             }
             pairing::Event::Ended(outcome) => {
                 self.close_pairing(&|open| open.number == outcome.number);
-                self.tell(outcome);
+                self.report_outcome(outcome);
             }
             pairing::Event::Found(point, peers) => self.on_providers(&point, peers, Instant::now()),
             pairing::Event::Changed => {}
@@ -162,7 +162,7 @@ impl Node {
     }
 
     /// Reports the outcome of a pairing to the log and the frontends.
-    fn tell(&mut self, outcome: PairOutcome) {
+    fn report_outcome(&mut self, outcome: PairOutcome) {
         logs::info!("{}", outcome.message.replace('\n', "; "));
         self.api.event_bus.emit(Event::Pairing(Box::new(outcome)));
     }
@@ -223,7 +223,7 @@ impl Node {
     ///
     /// Each completed step is recorded in `outcome`, so that a failure can be reported with what has
     /// succeeded.
-    fn take_partner(
+    fn add_partner(
         &mut self,
         wish: &PairWish,
         Partner { peer, secret, greeting, has_refused, .. }: &Partner,
@@ -242,8 +242,8 @@ impl Node {
         // name.
         let holder = self.with_contacts(|contacts, cx| contacts.grant(*peer, &wish.rights, cx))?;
         let mut ours = holder.rights.into_iter().chain(holder.configured);
-        outcome.message += &format!("what {name} may use here: {}", listed(&mut ours));
-        let theirs = listed(&mut greeting.rights().map(|right| right.to_string()));
+        outcome.message += &format!("what {name} may use here: {}", format_rights(&mut ours));
+        let theirs = format_rights(&mut greeting.rights().map(|right| right.to_string()));
         outcome.message += &format!("\nwhat {name} has granted you: {theirs}");
         if theirs.split(", ").any(|right| right == "port 22") {
             outcome.message += &format!("; 'warren ssh USER@{name}' logs in");
@@ -322,7 +322,7 @@ fn own_name(rooms: &Rooms) -> String {
 }
 
 /// Formats permissions for the user, as in `port 22, files`.
-fn listed(rights: &mut dyn Iterator<Item = String>) -> String {
+fn format_rights(rights: &mut dyn Iterator<Item = String>) -> String {
     let word = |right: String| if right.parse::<u16>().is_ok() { format!("port {right}") } else { right };
     let words: Vec<String> = rights.map(word).collect();
     if words.is_empty() { "nothing".into() } else { words.join(", ") }

@@ -6,10 +6,9 @@
 
 use std::time::Instant;
 
-use async_channel::Sender;
 use libp2p::PeerId;
 
-use super::{Node, contacts::Contacts, devices::sort_by_name};
+use super::{Node, contacts::Contacts, devices::sort_by_name, paired_rooms::Reply};
 use crate::{
     base::{
         features,
@@ -29,8 +28,6 @@ use crate::{
     },
 };
 
-type Asker = Sender<Result<Answer, Refusal>>;
-
 impl Node {
     /// Lists the devices of one room, or of all rooms.
     pub(super) fn list_devices(&mut self, room: Option<Room>) -> Result<Answer, Refusal> {
@@ -46,7 +43,7 @@ impl Node {
     }
 
     /// Carries out a command. The answer to a change waits until the change is stored.
-    pub(super) fn on_roster_command(&mut self, room: Option<Room>, command: &RosterCommand, asker: Asker) {
+    pub(super) fn on_roster_command(&mut self, room: Option<Room>, command: &RosterCommand, client: Reply) {
         let result = self.run_roster_command(room, command);
         let is_change = !matches!(
             command,
@@ -54,11 +51,11 @@ impl Node {
                 | RosterCommand::Rollout(_)
                 | RosterCommand::Recover(Recovery { is_preview: true, .. })
         );
-        let asker = match command {
-            RosterCommand::Recover(_) if is_change => self.choices.after_writes(asker, &mut self.rooms),
-            _ => asker,
+        let client = match command {
+            RosterCommand::Recover(_) if is_change => self.choices.after_writes(client, &mut self.rooms),
+            _ => client,
         };
-        self.answer_with_roster(result, is_change, asker);
+        self.answer_with_roster(result, is_change, client);
     }
 
     /// Removes a device, or all devices of a person, from a private room.
@@ -70,14 +67,14 @@ impl Node {
         name: &PeerName,
         is_forced: bool,
         is_remote: bool,
-        asker: Asker,
+        client: Reply,
     ) {
         let result = private_room(&self.rooms, room).and_then(|room| {
             let peers = self.directory().to_remove(&room, name)?;
             let before = self.rooms.roster(&room)?;
             let mut devices = Vec::new();
             for peer in &peers {
-                let device = listed(&before, peer)?;
+                let device = find_device(&before, peer)?;
                 if is_remote && device.role == Role::Owner && !device.is_local {
                     return Err(Refusal::OwnerFromAfar(*peer));
                 }
@@ -92,7 +89,7 @@ impl Node {
             self.devices()
                 .roster_after(&room, RosterChange::Removed { devices, companions, has_rights, effects })
         });
-        self.answer_with_roster(result, true, asker);
+        self.answer_with_roster(result, true, client);
     }
 
     /// Revokes the permissions that were granted to the removed names, and reports what access the devices
@@ -132,7 +129,7 @@ impl Node {
 
     /// Drops the direct messages that wait for a removed device. They were written to a person, and must not
     /// reach whoever has the device now.
-    pub(super) fn give_up_on_removed(&mut self) {
+    pub(super) fn drop_mail_for_removed(&mut self) {
         let Some(mail) = self.mail.get_mut() else { return };
         let rooms = &self.rooms;
         let is_removed = |peer: &PeerId| rooms.membership().is_removed_device(peer);
@@ -173,7 +170,7 @@ impl Node {
                 self.rooms.edit_rosters().revoke_invitation(&room, *id)?;
                 RosterChange::Revoked(*id)
             }
-            RosterCommand::MakeCode => shown(self.rooms.edit_rosters().make_recovery_code(&room)?),
+            RosterCommand::MakeCode => new_code(self.rooms.edit_rosters().make_recovery_code(&room)?),
             RosterCommand::Recover(recovery) => return self.recover(room, recovery),
         };
         self.devices().roster_after(&room, change)
@@ -197,7 +194,7 @@ impl Node {
             let code =
                 self.rooms.edit_rosters().recover(&room, code, &remove, &keep, *renews_code, *is_forced)?;
             self.choices.on_chosen(&room, &mut self.rooms, self.reloads.config());
-            return self.devices().roster_after(&room, code.map_or(RosterChange::None, shown));
+            return self.devices().roster_after(&room, code.map_or(RosterChange::None, new_code));
         }
         let roster = self.rooms.edit_rosters().roster_after_recovery(&room, code, [&remove, &keep])?;
         let is_old_code = !self.rooms.membership().is_code_bound(&room, code);
@@ -210,17 +207,17 @@ impl Node {
 
     /// Sends the answer to a command. If the command `is_change`, the answer waits until the private rooms
     /// are stored.
-    fn answer_with_roster(&mut self, result: Result<RosterAnswer, Refusal>, is_change: bool, asker: Asker) {
+    fn answer_with_roster(&mut self, result: Result<RosterAnswer, Refusal>, is_change: bool, client: Reply) {
         let mut answer = match result {
             Ok(answer) => answer,
-            Err(refusal) => return reply(&asker, Err(refusal)),
+            Err(refusal) => return reply(&client, Err(refusal)),
         };
         sort_by_name(&mut answer.roster.devices);
         let result = Ok(Answer::Roster(if_private(answer)));
         if is_change {
-            self.rooms.membership_mut().answer_when_stored(Stored::PrivateRooms, result, asker);
+            self.rooms.membership_mut().answer_when_stored(Stored::PrivateRooms, result, client);
         } else {
-            reply(&asker, result);
+            reply(&client, result);
         }
     }
 }
@@ -263,13 +260,13 @@ fn resolve_names(
     let mut peers = Vec::new();
     for name in names {
         for peer in directory.in_roster(roster, name, &[prefers_removed, !prefers_removed])? {
-            peers.push(listed(roster, &peer)?.peer);
+            peers.push(find_device(roster, &peer)?.peer);
         }
     }
     Ok(peers)
 }
 
-fn listed<'a>(roster: &'a Roster, peer: &PeerId) -> Result<&'a Device, Refusal> {
+fn find_device<'a>(roster: &'a Roster, peer: &PeerId) -> Result<&'a Device, Refusal> {
     roster.devices.iter().find(|device| device.peer == *peer).ok_or(Refusal::NotAMember(*peer))
 }
 
@@ -280,6 +277,6 @@ fn has_person_of(devices: &[Device], device: &Device) -> bool {
 }
 
 /// Wraps a new recovery code for the answer that shows it to the user.
-fn shown(code: RecoveryCode) -> RosterChange {
+fn new_code(code: RecoveryCode) -> RosterChange {
     RosterChange::Code { code, failure: None }
 }

@@ -124,8 +124,8 @@ impl Node {
     ///
     /// Pings follow the messages on the same connections. There are two rounds, since the first pings may
     /// overtake some messages.
-    async fn deliver(&mut self, most: Duration) {
-        let end = Instant::now() + most;
+    async fn deliver(&mut self, timeout: Duration) {
+        let end = Instant::now() + timeout;
         let mut pings = 0;
         while Instant::now() < end {
             if !self.swarm.behaviour().mesh.has_unsent() && self.connections.is_checked() {
@@ -139,11 +139,11 @@ impl Node {
             let event = async { Some(Task::Swarm(Box::new(swarm.select_next_some().await))) };
             let checked = async { Some(Task::Connection(connections.next().await)) };
             // Check again after a while, because no event reports that a stream has accepted bytes.
-            let look = async {
+            let recheck = async {
                 Delay::new(DELIVERY_LOOK).await;
                 None
             };
-            match future::or(future::or(event, checked), look).await {
+            match future::or(future::or(event, checked), recheck).await {
                 Some(Task::Swarm(event)) => self.on_swarm(*event),
                 Some(Task::Connection(event)) => {
                     self.connections.on_event(event, &mut self.swarm, Instant::now());
