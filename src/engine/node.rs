@@ -103,6 +103,10 @@ use crate::{
     },
 };
 
+/// Maximum time for which the node handles events before it lets the tasks of the connections run. A router
+/// needs longer than this to verify one large message, while its peers wait for acknowledgements.
+const WORK_BEFORE_YIELD: Duration = Duration::from_millis(20);
+
 /// A peer-to-peer node. Create it with [`Node::new`], and drive it with [`Node::run`].
 pub struct Node {
     swarm: Swarm<Behaviour>,
@@ -331,7 +335,7 @@ impl Node {
             // The connections are other tasks on the same executor, and must run even if this task is never
             // idle. The yield comes after the poll, so that a client gets the warnings of a command before
             // the answer to its next command.
-            if handled == limits::EVENTS_BEFORE_YIELD || worked > limits::WORK_BEFORE_YIELD {
+            if handled == limits::EVENTS_BEFORE_YIELD || worked > WORK_BEFORE_YIELD {
                 handled = 0;
                 worked = Duration::ZERO;
                 future::yield_now().await;

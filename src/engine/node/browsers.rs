@@ -4,11 +4,11 @@
 //! announces the hashes of its WebTransport certificates to its rooms. This module also recognises the
 //! connections of browsers.
 
-use std::{sync::Arc, time::SystemTime};
+use std::{ops::Range, sync::Arc, time::SystemTime};
 
 use libp2p::{Multiaddr, identity::Keypair, multiaddr::Protocol};
 
-use super::{behaviour::Behaviour, limits::USUAL_PORTS};
+use super::behaviour::Behaviour;
 use crate::{
     base::{features, logs},
     engine::{limits::PRESENCE_ADDRESSES, settings::Config},
@@ -17,6 +17,10 @@ use crate::{
         transport::{Side, WebTransport, handshakes::Handshakes},
     },
 };
+
+/// The range from which a node without a configured port picks the same port at each start. It lies above
+/// Linux's ephemeral ports, so no outgoing connection occupies the port.
+const USUAL_PORTS: Range<u16> = 61_000..65_535;
 
 /// The node's WebTransport server, and the port that browsers dial.
 pub(super) struct Browsers {

@@ -3,9 +3,9 @@
 //! A *fault* is a current problem that the node reports until its cause is gone. A review begins and ends
 //! such faults, and puts state files to use that have become readable since the start.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use super::{Node, contacts::Contacts, diagnosis::report_hidden_relay, limits, pressure};
+use super::{Node, contacts::Contacts, diagnosis::report_hidden_relay, pressure};
 use crate::{
     base::{
         error_stream,
@@ -15,6 +15,14 @@ use crate::{
     engine::api::advice::remedy,
     net::named_hosts::{HostState, NamedHost},
 };
+
+/// Minimum interval between two reviews, unless a client asks for the faults or a room changes. Usually no
+/// timer is set for it, so that an idle node stays asleep.
+const FAULT_REVIEW: Duration = Duration::from_secs(5);
+
+/// Time for which a named host has to be down before that is a fault. A mere restart of the host needs no
+/// attention.
+const FAULT_HOST_DOWN: Duration = Duration::from_secs(60);
 
 /// The schedule of the reviews.
 pub(super) struct FaultReview {
@@ -30,11 +38,11 @@ impl FaultReview {
     /// Returns when to wake up for a review. An idle node does so only to retry a file that it could not
     /// read.
     pub(super) fn next_timeout(&self, faults: &FaultList) -> Option<Instant> {
-        faults.has(Kind::Unreadable).then(|| self.reviewed + limits::FAULT_REVIEW)
+        faults.has(Kind::Unreadable).then(|| self.reviewed + FAULT_REVIEW)
     }
 
     fn is_due(&self, now: Instant) -> bool {
-        now >= self.reviewed + limits::FAULT_REVIEW
+        now >= self.reviewed + FAULT_REVIEW
     }
 
     /// Begins a review, and ends the faults whose probes find no cause any more.
@@ -89,22 +97,20 @@ impl Node {
 
 /// Keeps a fault active for each of the `hosts` that has been down for long enough, and for no other host.
 fn report_hosts_down(hosts: &[NamedHost], faults: &FaultList) {
-    let is_down = |host: &&NamedHost| host.state == HostState::Down && host.lasted >= limits::FAULT_HOST_DOWN;
+    let is_down = |host: &&NamedHost| host.state == HostState::Down && host.lasted >= FAULT_HOST_DOWN;
     let fault = |host: &NamedHost| (format!("{} {}", host.kind.option(), host.addr), remedy(host));
     faults!(faults, Kind::HostDown).set_all(hosts.iter().filter(is_down).map(fault).collect());
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
     use crate::net::named_hosts::HostKind;
 
     #[test]
     fn an_idle_node_wakes_only_for_an_unreadable_file() {
         let start = Instant::now();
-        let due = start + limits::FAULT_REVIEW;
+        let due = start + FAULT_REVIEW;
         let faults = FaultList::default();
         let mut review = FaultReview::new(start);
         assert_eq!(review.next_timeout(&faults), None);
@@ -120,8 +126,8 @@ mod tests {
         let faults = FaultList::default();
         for (state, lasted, is_fault) in [
             (HostState::Down, Duration::ZERO, false),
-            (HostState::Down, limits::FAULT_HOST_DOWN, true),
-            (HostState::Up, limits::FAULT_HOST_DOWN, false),
+            (HostState::Down, FAULT_HOST_DOWN, true),
+            (HostState::Up, FAULT_HOST_DOWN, false),
         ] {
             let addr = "/ip4/192.0.2.1/tcp/1".into();
             let host =

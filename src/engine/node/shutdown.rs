@@ -10,7 +10,7 @@ use futures::StreamExt;
 use libp2p::PeerId;
 use smol::future;
 
-use super::{Node, Task, limits};
+use super::{Node, Task};
 use crate::{
     base::{delay::Delay, faults::FaultList, features},
     engine::{
@@ -18,6 +18,10 @@ use crate::{
         limits::{DELIVERY, DELIVERY_LOOK, GOODBYE},
     },
 };
+
+/// Maximum wait for peers to receive the last messages, after the MQTT server has delayed the shutdown.
+/// OpenWrt kills a service 5 s after asking it to stop.
+const MQTT_DELIVERY: Duration = Duration::from_millis(2500);
 
 /// The state of the node's shutdown.
 #[derive(Default)]
@@ -51,7 +55,7 @@ impl Shutdown {
 
     /// Returns how long to wait until peers have the last messages, or `None` if the node does not wait.
     fn delivery_time(&self) -> Option<Duration> {
-        if self.client.is_some() { Some(DELIVERY) } else { self.was_held.then_some(limits::MQTT_DELIVERY) }
+        if self.client.is_some() { Some(DELIVERY) } else { self.was_held.then_some(MQTT_DELIVERY) }
     }
 
     /// Answers the `quit` command, with a failure if data of the user could not be stored.
@@ -191,7 +195,7 @@ mod tests {
         assert!(shutdown.may_begin(&EventBus::default()));
         assert_eq!(shutdown.delivery_time(), None);
         shutdown.was_held = true;
-        assert_eq!(shutdown.delivery_time(), Some(limits::MQTT_DELIVERY));
+        assert_eq!(shutdown.delivery_time(), Some(MQTT_DELIVERY));
         shutdown.on_quit(bounded(1).0);
         assert_eq!(shutdown.delivery_time(), Some(DELIVERY));
     }

@@ -5,6 +5,18 @@ use std::time::{Duration, Instant, SystemTime};
 use super::limits;
 use crate::base::delay::Delay;
 
+/// If a timer fires this late, the node had to wait for the CPU. A quarter of the time for checking a
+/// connection has passed by then.
+const LATE: Duration = Duration::from_millis(500);
+
+/// Number of late timers within [`STARVED_SPAN`] that show a lack of CPU. A single pause does not cause that
+/// many.
+const STARVED_TIMES: usize = 3;
+
+/// The period in which late timers are counted. A longer sleep costs the connections, and so always counts as
+/// sleep.
+const STARVED_SPAN: Duration = Duration::from_secs(30);
+
 /// Fires when a subsystem has something to do.
 pub(super) struct Timer {
     delay: Delay,
@@ -13,7 +25,7 @@ pub(super) struct Timer {
     /// The latest readings of both clocks. The monotonic clock stands still while the machine sleeps.
     clocks: (Instant, SystemTime),
     /// The latest times at which the loop was late, the earliest first.
-    late: [Option<Instant>; limits::STARVED_TIMES],
+    late: [Option<Instant>; STARVED_TIMES],
 }
 
 impl Timer {
@@ -39,7 +51,7 @@ impl Timer {
 
     /// Whether the loop has been late repeatedly. That shows a lack of CPU, and not sleep.
     pub(super) fn is_starved(&self, now: Instant) -> bool {
-        self.late[0].is_some_and(|first| now < first + limits::STARVED_SPAN)
+        self.late[0].is_some_and(|first| now < first + STARVED_SPAN)
     }
 
     /// Whether this machine slept, or the program was stopped, since the last call.
@@ -47,7 +59,7 @@ impl Timer {
         let (before, wall_before) = std::mem::replace(&mut self.clocks, (now, wall));
         let elapsed = wall.duration_since(wall_before).unwrap_or_default();
         let delay = self.expected.map_or(Duration::ZERO, |due| now.saturating_duration_since(due));
-        if delay > limits::LATE {
+        if delay > LATE {
             self.late[0] = Some(now);
             self.late.rotate_left(1);
         }
