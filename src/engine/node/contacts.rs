@@ -193,7 +193,9 @@ impl Contacts {
             self.apply(cx);
         }
         for Grant { to, right, .. } in &ended {
-            logs::info!("the right '{right}' of {to} has ended with its name in a roster");
+            logs::info!(
+                "the permission '{right}' of {to} is revoked, since it has lost its name in a roster"
+            );
             if *right == Right::Files {
                 cx.cancel_automatic_transfers(to);
             }

@@ -28,7 +28,7 @@ use crate::{
     },
 };
 
-/// What a diagnosis is made from.
+/// The subsystems and facts from which a diagnosis is made.
 pub(super) struct Sources<'a> {
     pub(super) connectivity: Connectivity<'a>,
     pub(super) rooms: &'a Rooms,
@@ -114,7 +114,7 @@ struct Findings {
     meeting: Option<String>,
     /// The advice if nothing more specific applies.
     general: String,
-    /// What is left to do even if the node has found the peers that it needs at present.
+    /// A task that remains even if the node has found the peers that it needs at present.
     remaining_task: Option<String>,
     /// Whether a host that the node relies on is down.
     is_host_down: bool,

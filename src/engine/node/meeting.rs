@@ -296,7 +296,7 @@ fn reach(request: Reach, own: Option<Nat>, cx: &mut Context<'_>, now: Instant) {
     cx.connections.on_card(peer, addrs, &mut targets, is_trusted, cx.swarm, now);
     let ipv6 = targets[1].as_ref().and_then(|addr| Endpoint::from_quic(addr)?.resolve().ok());
     let other = if targets[0].is_some() { other } else { None };
-    logs::debug!("the mainline DHT has a card of {peer}");
+    logs::debug!("the mainline DHT has an address record of {peer}");
     cx.traversal.approach(Approach { peer, own, other, ipv6, token, may_guess: is_trusted, stage }, now);
 }
 
