@@ -1,22 +1,28 @@
-//! The node: one loop that composes the subsystems. It waits, handles exactly one event, and waits again.
+//! The node: one loop that connects the subsystems. It waits for an event, handles exactly that event, lets
+//! each subsystem do the work that is due, and waits again.
 //!
 //! Each subsystem, such as [`Connections`], [`Rooms`] or [`Traversal`], owns its state. The node passes
-//! commands and events to them, carries out what they want of the swarm, and decides nothing about their subjects.
+//! commands and events to the subsystems, and carries out their requests on the libp2p swarm. The program and
+//! the library each start a node, and talk to it through a [`Handle`].
 
 mod behaviour;
 mod bodies;
 mod browsers;
 mod choice;
 mod commands;
+mod configured_rooms;
+mod connectivity;
 mod contacts;
 mod devices;
 #[cfg_attr(not(feature = "kad"), path = "node/inert/dht.rs")]
 mod dht;
 mod diagnosis;
 mod events;
+mod exposure;
 mod fleet;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
+mod leaf_links;
 pub(crate) mod limits;
 mod link_reports;
 mod listening;
@@ -35,15 +41,18 @@ pub(crate) mod remembered;
 mod remote;
 mod review;
 mod roster;
+mod seclusion;
 pub(crate) mod settings;
 mod shutdown;
 #[cfg_attr(not(feature = "metrics"), path = "node/inert/snapshot.rs")]
 mod snapshot;
+#[cfg(test)]
+mod tests;
 mod timer;
 mod waiting;
 
 use std::{
-    sync::{Arc, OnceLock},
+    sync::Arc,
     time::{Duration, Instant, SystemTime},
 };
 
@@ -52,14 +61,15 @@ use libp2p::{Multiaddr, PeerId, Swarm, identity::Keypair, swarm};
 use smol::{Executor, future};
 
 use self::{
-    behaviour::Behaviour, bodies::LargeValues, browsers::Browsers, dht::Dht, link_reports::LinkReports,
-    listening::Listening, paired_rooms::PairedRooms, reload::Reloads, remembered::Remembered, timer::Timer,
-    waiting::Task,
+    behaviour::Behaviour, bodies::LargeValues, browsers::Browsers, choice::Choices,
+    connectivity::Connectivity, contacts::Contacts, devices::DeviceView, dht::Dht, exposure::Exposure,
+    leaf_links::LeafLinks, listening::Listening, monitoring::Readiness, relaying::Relaying, reload::Reloads,
+    remembered::Remembered, review::FaultReview, shutdown::Shutdown, timer::Timer, waiting::Task,
 };
 use crate::{
     base::{
         accounts::Account,
-        faults::{FaultList, Kind, faults},
+        faults::{FaultList, Kind, StandingFault, faults},
         features::{self, Optional},
         logs,
         metrics::Metrics,
@@ -67,18 +77,19 @@ use crate::{
         task,
     },
     engine::{
-        api::{Command, Event, EventBus, Handle, Inbox, Refusal, Stats, WhoAmI},
+        api::{
+            Answer, Command, Diagnosis, Event, EventBus, Handle, Inbox, Refusal, Stats, WhoAmI,
+            devices::LeafAlerts,
+        },
         direct::Mail,
-        directory::{Directory, Paired, Seen},
-        leaves::Leaves,
+        directory::{Directory, Seen},
         meeting::Meeting,
         pairing::Pairing,
         paths::{self, Paths},
         peering::Connections,
         pulse::Pulse,
-        relay_services::RelayServices,
         rooms::{Context, Rooms},
-        settings::Config,
+        settings::{Config, Grantee},
         transfers::Transfers,
         tunnels::Tunnels,
     },
@@ -86,103 +97,81 @@ use crate::{
         connections::dial_error::{detail, is_missing_family, is_permanent},
         nat::Traversal,
         protocols::{Streams, streams},
-        relay::{Attestor, limits::NEGOTIATING_STREAMS},
+        relay::limits::NEGOTIATING_STREAMS,
         scope::peer_of,
         transport::{self, Built, Outbound, handshakes::Handshakes, meter::Today},
     },
 };
 
-/// A node. Made by [`Node::new`], consumed by [`Node::run`].
+/// Maximum time for which the node handles events before it lets the tasks of the connections run. A router
+/// needs longer than this to verify one large message, while its peers wait for acknowledgements.
+const WORK_BEFORE_YIELD: Duration = Duration::from_millis(20);
+
+/// A peer-to-peer node. Create it with [`Node::new`], and drive it with [`Node::run`].
 pub struct Node {
     swarm: Swarm<Behaviour>,
     listening: Listening,
     browsers: Browsers,
     connections: Connections,
+    /// Looks for other ways to a peer when a connection carries little or nothing.
     paths: Optional<Paths, { paths::IS_BUILT as usize }>,
-    /// Large parts are boxed: a development build has many copies of a node on its stack.
+    /// Boxed, like `traversal`, because a debug build keeps many copies of a node on its stack.
     rooms: Box<Rooms>,
     large: LargeValues,
-    leaves: Optional<Leaves, { features::LEAVES.is_built as usize }>,
-    link_reports: LinkReports,
-    seclusion: fleet::Seclusion,
+    leaves: LeafLinks,
+    /// Detects silent members quickly, with `--offline-after`.
     pulse: Optional<Pulse, { features::PULSE.is_built as usize }>,
     traffic: transport::traffic::Traffic,
+    /// The peers that the node has seen, so that their names still work while they are offline.
     seen: Seen,
-    paired: Paired,
+    contacts: Contacts,
     pairing: Optional<Pairing, { features::PAIRING.is_built as usize }>,
+    /// Finds peers through BitTorrent's mainline DHT.
     meeting: Meeting,
+    /// Direct messages.
     mail: Optional<Mail, { features::MAIL.is_built as usize }>,
+    /// NAT traversal.
     traversal: Box<Traversal>,
     transfers: Optional<Transfers, { features::TRANSFERS.is_built as usize }>,
     dht: Dht,
-    attestor: Optional<Attestor, { features::RELAY_SERVER.is_built as usize }>,
-    services: Optional<RelayServices, { features::RELAY_SERVER.is_built as usize }>,
+    relaying: Relaying,
     tunnels: Optional<Tunnels, { features::HAS_TUNNELS as usize }>,
     reloads: Reloads,
-    remembered: Remembered,
-    paired_rooms: Optional<PairedRooms, { features::PAIRING.is_built as usize }>,
+    choices: Choices,
     exposure: Exposure,
     api: Api,
     timer: Timer,
 }
 
-/// Whether the operator means this node to be dialled from the Internet.
-struct Exposure {
-    /// It is a relay, at addresses that peers know.
-    is_relay: bool,
-    /// It has external addresses.
-    is_external: bool,
-    /// A peer at a public IPv4 address has dialled it.
-    was_dialled: bool,
-    /// The listen addresses that peers are not told.
-    of_containers: Vec<Multiaddr>,
-}
-
-impl Exposure {
-    fn new(config: &Config) -> Self {
-        Exposure {
-            is_relay: config.is_relay,
-            is_external: !config.external.is_empty(),
-            was_dialled: false,
-            of_containers: Vec::new(),
-        }
-    }
-}
-
-/// Commands in; events and counters out.
+/// The node's side of its interface: the incoming commands, the outgoing events, and what it reports about
+/// itself.
 struct Api {
     inbox: Inbox,
     event_bus: EventBus,
     stats: Stats,
     metrics: Metrics,
+    /// The traffic since midnight.
     today: Today,
     started: Instant,
     faults: FaultList,
-    /// When the faults were last brought up to date.
-    reviewed: Instant,
-    /// The node has been ready, and does not take that back when the other members go.
-    has_met: bool,
-    /// Set when the node, at its end, has written its files or has failed to.
-    saved: Arc<OnceLock<()>>,
+    review: FaultReview,
+    readiness: Readiness,
+    shutdown: Shutdown,
 }
 
 impl Api {
     fn new(inbox: Inbox, event_bus: EventBus, started: Instant, faults: &FaultList) -> Self {
-        let stats = Stats::default();
-        let metrics = Metrics::default();
-        let faults = faults.clone();
-        let saved = Arc::default();
         Api {
             inbox,
             event_bus,
-            stats,
-            metrics,
+            stats: Stats::default(),
+            metrics: Metrics::default(),
             today: Today::default(),
             started,
-            faults,
-            reviewed: started,
-            has_met: false,
-            saved,
+            faults: faults.clone(),
+            review: FaultReview::new(started),
+            readiness: Readiness::new(started),
+            shutdown: Shutdown::default(),
         }
     }
 }
@@ -199,7 +188,7 @@ pub(crate) enum StartFault {
 }
 
 impl Node {
-    /// A node that listens, and is in its rooms. Connections run as tasks on `executor`.
+    /// Creates a node that listens and has joined its rooms. Its connections run as tasks on `executor`.
     ///
     /// # Errors
     /// See [`StartFault`].
@@ -240,26 +229,24 @@ impl Node {
             Rooms::from_settings(&settings::rooms(config), &key, nick, &streams, event_bus.clone(), now);
         let large = LargeValues::new(config, &rooms, &streams, now);
         let handle = handle.with_largest_body(large.largest());
-        let of_peers = settings::connections(config);
+        let peering = settings::connections(config);
         let given_up = outbound.given_up.clone();
-        let bootstrap = others(&config.bootstrap, local);
+        let bootstrap = without_self(&config.bootstrap, local);
         let meeting = meeting::new(config, &key, side.as_ref());
         let traversal = Traversal::from_settings(&settings::nat(config), &key, side, &streams, &outbound);
         let mut node = Self {
             swarm: Swarm::new(transport, behaviour, local, swarm_config(executor)),
             listening: Listening::new(&config.listen, now),
             browsers,
-            connections: Connections::from_settings(of_peers, local, bootstrap, &streams, now, given_up),
+            connections: Connections::from_settings(peering, local, bootstrap, &streams, now, given_up),
             paths,
             rooms: Box::new(rooms),
             large,
-            leaves: Optional::new(|| Leaves::new(kept, &key, &handle, &streams, now)),
-            link_reports: LinkReports::default(),
-            seclusion: fleet::Seclusion::default(),
+            leaves: LeafLinks::new(kept, &key, &handle, &streams, now),
             pulse: Optional::new(|| Pulse::new(config.offline_after, &streams, now)),
             traffic,
             seen,
-            paired: Paired::open(kept, faults),
+            contacts: Contacts::open(kept, faults),
             pairing: Optional::new(|| Pairing::new(local, &streams)),
             meeting,
             mail,
@@ -269,12 +256,10 @@ impl Node {
                 Transfers::new(dirs, &streams, &event_bus, faults)
             }),
             dht: Dht::new(config, local, &streams),
-            attestor: Optional::new(|| Attestor::new(&streams, config.is_relay)),
-            services: Optional::new(|| RelayServices::new(&streams, config.is_relay)),
+            relaying: Relaying::new(&streams, config.is_relay),
             tunnels,
             reloads: Reloads::new(config),
-            remembered,
-            paired_rooms: Optional::new(|| PairedRooms::open(kept, faults)),
+            choices: Choices::new(remembered, config),
             exposure: Exposure::new(config),
             api: Api::new(inbox, event_bus, now, faults),
             timer: Timer::new(now, SystemTime::now()),
@@ -285,17 +270,18 @@ impl Node {
         Ok((node, handle))
     }
 
+    /// Starts listening, joins the rooms, and restores the state of earlier runs.
     fn begin(&mut self, config: &Config) -> Result<(), StartFault> {
         let local = *self.swarm.local_peer_id();
         let abridgers = self.rooms.membership().abridgers();
         self.swarm.behaviour_mut().mesh.abridge(local, abridgers);
-        self.dht.begin(self.exposure.is_relay, &self.swarm, &self.connections);
+        self.dht.begin(self.exposure.is_relay(), &self.swarm, &self.connections);
         self.guess_networks();
         self.listen(config)?;
         self.rooms.begin();
-        self.restore_mainline();
+        self.choices.restore_mainline(&mut self.meeting, self.reloads.config());
         self.join_at_start(config)?;
-        self.begin_contacts();
+        self.with_contacts(Contacts::begin);
         self.poll_leaves(Instant::now());
         Ok(())
     }
@@ -303,9 +289,9 @@ impl Node {
     /// Learns the addresses of the listeners before the node runs, so that its first invitation has them.
     ///
     /// # Errors
-    /// With `needs_all`, an address at which the node would have to try again.
+    /// With `needs_all`, fails if the node could not listen on one of its addresses yet.
     pub(crate) fn settle(&mut self, needs_all: bool) -> Result<(), StartFault> {
-        if let Some((addr, why)) = self.listening.failure().filter(|_| needs_all) {
+        if needs_all && let Some((addr, why)) = self.listening.failure() {
             return Err(StartFault::Listen { addr: addr.clone(), why: why.into() });
         }
         while let Some(event) = self.swarm.select_next_some().now_or_never() {
@@ -314,12 +300,13 @@ impl Node {
         Ok(())
     }
 
-    /// For the server of `--web`, which hands the connections of member pages over.
+    /// Returns the handle through which the server of `--web` passes connections of member pages to the node.
     pub(crate) fn handshakes(&self) -> Handshakes {
         self.browsers.handshakes()
     }
 
-    /// If the history's disk is missing or silent, a channel that closes when it has come.
+    /// If the history's disk is missing or does not respond, returns a channel that closes when the disk is
+    /// available.
     pub(crate) fn missing_disk(&self) -> Option<async_channel::Receiver<()>> {
         self.rooms.log().missing_disk()
     }
@@ -328,27 +315,27 @@ impl Node {
     pub async fn run(mut self) {
         self.api.event_bus.emit(Event::Started(self.who_am_i()));
         self.mail.with(|mail| mail.begin(&mut self.rooms));
-        // The short-lived node of a command may have taken them, and told nobody.
-        if features::PAIRING.is_built && self.remembered.is_interactive {
+        // The short-lived node of a shell command may have received file offers without showing them to
+        // anybody.
+        if features::PAIRING.is_built && self.choices.remembered().is_interactive() {
             self.transfers.with(|transfers| transfers.repeat_offers(&self.rooms));
         }
-        // The time since the node was made is no sleep.
+        // Restart the timer, so that the time since the node was created is not mistaken for sleep.
         self.timer = Timer::new(Instant::now(), SystemTime::now());
         let mut handled = 0;
         let mut worked = Duration::ZERO;
-        let mut quit = None;
-        let mut was_held = false;
         loop {
             self.poll();
             if let Some(request) = self.large.take_quit() {
-                quit = Some(request);
-                if self.may_end(&mut was_held) {
+                self.api.shutdown.on_quit(request.answer);
+                if self.api.shutdown.may_begin(&self.api.event_bus) {
                     break;
                 }
             }
-            // The connections are tasks beside this one, and must run even while this one is never idle. This comes after
-            // the poll, so that a client gets the warnings of a command before the answer to its next one.
-            if handled == limits::EVENTS_BEFORE_YIELD || worked > limits::WORK_BEFORE_YIELD {
+            // The connections are other tasks on the same executor, and must run even if this task is never
+            // idle. The yield comes after the poll, so that a client gets the warnings of a command before
+            // the answer to its next command.
+            if handled == limits::EVENTS_BEFORE_YIELD || worked > WORK_BEFORE_YIELD {
                 handled = 0;
                 worked = Duration::ZERO;
                 future::yield_now().await;
@@ -358,54 +345,70 @@ impl Node {
             self.read_clocks(began);
             let entered = task.as_ref().map_or(Account::Node, Task::account).enter();
             match task {
-                Some(Task::Swarm(event)) => self.on_swarm(*event),
-                Some(Task::Request(request)) if matches!(request.command, Command::Quit) => {
-                    self.large.on_quit(request, &self.rooms, &self.swarm.behaviour().mesh)
-                }
-                Some(Task::Request(request)) => self.on_request(request),
-                Some(Task::Internal(request, client)) => self.on_internal_request(request, client),
-                Some(Task::Connection(event)) => self.on_connection_event(event, Instant::now()),
-                Some(Task::Path(event)) => self.on_path(event),
-                Some(Task::Reread(read)) => self.on_reread(read),
-                Some(Task::Traversal(event)) => self.on_traversal(event),
-                Some(Task::Transfers(event)) => {
-                    let directory = &Directory::new(&self.rooms, &self.leaves, &mut self.seen);
-                    self.transfers.with(|transfers| transfers.on_event(event, directory))
-                }
-                Some(Task::Rooms(result)) => self.on_rooms(result),
-                Some(Task::Blobs(event)) => {
-                    self.large.on_event(event, &self.rooms, &self.swarm.behaviour().mesh)
-                }
-                Some(Task::Mail(input)) => self.mail.with(|mail| {
-                    mail.on_input(input, &mut Directory::new(&self.rooms, &self.leaves, &mut self.seen))
-                }),
-                Some(Task::Attestation(asker, stream)) => self.on_attestation(asker, stream),
-                Some(Task::Tunnel(caller, stream)) => {
-                    self.tunnels.with(|tunnels| tunnels.on_stream(caller, stream, &self.rooms))
-                }
-                Some(Task::Service(request)) => self.on_service(request),
-                Some(Task::Pulse(event)) => {
-                    self.pulse.with(|pulse| pulse.on_event(event, &mut self.rooms, Instant::now()))
-                }
-                Some(Task::Leaves(event)) => {
-                    self.link_reports.on_event(&event);
-                    self.on_leaves(event);
-                }
-                Some(Task::Pairing(event)) => self.on_pairing(event),
-                Some(Task::Meeting(event)) => self.meeting.on_event(event, Instant::now()),
-                Some(Task::Dht(event)) => self.on_dht(event),
-                Some(Task::Snapshot(request)) => snapshot::answer(&self, request),
-                None if self.may_end(&mut was_held) => break,
-                Some(Task::Timer) | None => {}
+                Some(task) => self.handle(task),
+                None if self.api.shutdown.may_begin(&self.api.event_bus) => break,
+                None => {}
             }
             drop(entered);
             handled += 1;
             worked += began.elapsed();
         }
-        self.end(quit, was_held).await;
+        self.end().await;
     }
 
-    /// Comes before each event. The first one after a sleep may be a message to send, under a key that was replaced meanwhile.
+    /// Passes a task to the subsystem that it belongs to.
+    #[inline(always)]
+    fn handle(&mut self, task: Task) {
+        match task {
+            Task::Swarm(event) => self.on_swarm(*event),
+            Task::Request(request) if matches!(request.command, Command::Quit) => {
+                self.large.on_quit(request, &self.rooms, &self.swarm.behaviour().mesh)
+            }
+            Task::Request(request) => self.on_request(request),
+            Task::Internal(request, client) => self.on_internal_request(request, client),
+            Task::Connection(event) => self.on_connection_event(event, Instant::now()),
+            Task::Path(event) => self
+                .paths
+                .with(|paths| paths.on_event(event, &self.connections, &mut self.swarm, Instant::now())),
+            Task::Reread(read) => self.on_reread(read),
+            Task::Traversal(event) => self.on_traversal(event),
+            Task::Transfers(event) => {
+                let directory = &Directory::new(&self.rooms, &self.leaves, &mut self.seen);
+                self.transfers.with(|transfers| transfers.on_event(event, directory))
+            }
+            Task::Rooms(result) => self.on_rooms(result),
+            Task::Blobs(event) => self.large.on_event(event, &self.rooms, &self.swarm.behaviour().mesh),
+            Task::Mail(input) => self.mail.with(|mail| {
+                mail.on_input(input, &mut Directory::new(&self.rooms, &self.leaves, &mut self.seen))
+            }),
+            Task::Attestation(caller, stream) => {
+                self.relaying.on_attestation(caller, stream, self.swarm.behaviour(), &self.connections.table)
+            }
+            Task::Tunnel(caller, stream) => {
+                self.tunnels.with(|tunnels| tunnels.on_stream(caller, stream, &self.rooms))
+            }
+            Task::Service(request) => {
+                let limits = &self.reloads.config().relay_limits;
+                self.relaying.on_service(request, limits, &mut self.traversal.autonat, &self.connections)
+            }
+            Task::Pulse(event) => {
+                self.pulse.with(|pulse| pulse.on_event(event, &mut self.rooms, Instant::now()))
+            }
+            Task::Leaves(event) => {
+                self.leaves.on_event(event, &mut self.rooms, &mut self.swarm, &mut self.connections.book);
+            }
+            Task::Pairing(event) => self.on_pairing(event),
+            Task::Meeting(event) => self.meeting.on_event(event, Instant::now()),
+            Task::Dht(event) => self.on_dht(event),
+            Task::Snapshot(request) => snapshot::answer(self, request),
+            Task::Timer => {}
+        }
+    }
+
+    /// Updates the clocks of the rooms, and notifies the subsystems if the machine has slept.
+    ///
+    /// This runs before each event, because the first event after a sleep may be a message to send, and the
+    /// room's key may have been replaced in the meantime.
     fn read_clocks(&mut self, now: Instant) {
         let wall = SystemTime::now();
         let _entered = Account::Node.enter();
@@ -418,14 +421,15 @@ impl Node {
         }
     }
 
-    /// Has each subsystem do what is due.
+    /// Lets each subsystem do the work that is due. Switching the [`Account`] attributes the allocations to
+    /// it.
     fn poll(&mut self) {
         let now = Instant::now();
         let _entered = Account::Node.enter();
-        self.poll_memory(now);
+        pressure::poll(&mut self.swarm.behaviour_mut().mesh, &mut self.rooms, &mut self.large, now);
         self.pulse.with(|pulse| pulse.poll(&mut self.rooms, now));
         self.poll_listening(now);
-        self.poll_contacts(now);
+        self.with_contacts(|contacts, cx| contacts.poll(cx, now));
         self.poll_pairing(now);
         self.connections.is_strained =
             self.timer.is_starved(now) || self.pulse.get().is_some_and(Pulse::is_strained);
@@ -435,9 +439,10 @@ impl Node {
         self.mail.with(|mail| mail.poll(&mut self.connections, &mut self.seen, now));
         Account::Connections.switch();
         self.poll_connections(now);
-        self.poll_paths(now);
+        self.paths
+            .with(|paths| path_events::poll(paths, &self.connections, &self.rooms, &mut self.swarm, now));
         Account::Discovery.switch();
-        if !self.seclusion.is_only_leaf() {
+        if !self.leaves.is_only_leaf() {
             self.dht.poll(&self.rooms, &mut self.swarm, &mut self.connections, now);
         }
         self.poll_meeting(now);
@@ -448,25 +453,37 @@ impl Node {
             tunnels.set_seeking(self.meeting.is_on());
             tunnels.poll(&self.rooms, now);
         }
-        let addrs = match self.rooms.membership().is_announcement_due(now) {
-            true => {
-                let addrs = self.announced();
-                self.browsers.announced(addrs)
-            }
-            false => Vec::new(),
+        let addrs = if self.rooms.membership().is_announcement_due(now) {
+            self.browsers.announced(self.connectivity().announced())
+        } else {
+            Vec::new()
         };
-        // Bodies pass confirmations on to the rooms, which bring references in turn.
+        // Large values are polled twice: they pass confirmations to the rooms, and the rooms then pass
+        // references to bodies back.
         Account::Bodies.switch();
         self.large.poll(&mut self.rooms, &self.swarm.behaviour().mesh);
         self.in_rooms(|rooms, cx| rooms.poll(&addrs, now, cx));
         self.large.poll(&mut self.rooms, &self.swarm.behaviour().mesh);
         Account::Node.switch();
         self.poll_leaves(now);
-        if let Some(leaves) = self.leaves.get() {
-            self.link_reports.poll(leaves, &self.rooms, now);
-        }
+        self.leaves.report_links(&self.rooms, now);
 
         self.poll_faults(now);
+    }
+
+    fn poll_meeting(&mut self, now: Instant) {
+        let mut cx = meeting::Context {
+            rooms: &self.rooms,
+            contacts: self.contacts.stored(),
+            pairing: self.pairing.get(),
+            exposure: &self.exposure,
+            swarm: &mut self.swarm,
+            connections: &mut self.connections,
+            traversal: &mut self.traversal,
+        };
+        if let Some(warning) = meeting::poll(&mut self.meeting, &mut cx, now) {
+            self.api.event_bus.emit(Event::Problem(warning));
+        }
     }
 
     fn on_dht(&mut self, event: dht::Event) {
@@ -480,7 +497,7 @@ impl Node {
         }
     }
 
-    /// Has the rooms do something, and passes on what they report.
+    /// Runs an operation of the rooms, and then handles the events that it has caused.
     fn in_rooms<T>(&mut self, run: impl FnOnce(&mut Rooms, &mut Context<'_>) -> T) -> T {
         let _entered = Account::Rooms.enter();
         let Api { metrics, stats, .. } = &mut self.api;
@@ -492,20 +509,41 @@ impl Node {
         result
     }
 
+    /// Runs an operation of the contacts, with the subsystems that it needs.
+    fn with_contacts<T>(&mut self, run: impl FnOnce(&mut Contacts, &mut contacts::Context<'_>) -> T) -> T {
+        let mut cx = contacts::Context {
+            config: self.reloads.config_mut(),
+            rooms: &mut self.rooms,
+            leaves: &self.leaves,
+            seen: &mut self.seen,
+            tunnels: &mut self.tunnels,
+            transfers: &mut self.transfers,
+            connections: &mut self.connections,
+            swarm: &mut self.swarm,
+        };
+        run(&mut self.contacts, &mut cx)
+    }
+
+    /// Starts listening on the configured addresses. Only a permanent error fails the start; others are
+    /// retried.
     fn listen(&mut self, config: &Config) -> Result<(), StartFault> {
         let now = Instant::now();
-        for (place, addr) in self.listening.due(now) {
-            // If the usual port is taken, any other one will do.
+        for (index, addr) in self.listening.due(now) {
+            // If the usual port is in use, fall back to any free port.
             let usual = self.browsers.at_usual_port(&addr).and_then(|addr| self.swarm.listen_on(addr).ok());
-            match usual.map_or_else(|| self.swarm.listen_on(addr.clone()), Ok) {
-                Ok(listener) => self.listening.on_listening(place, listener),
-                // A machine without IPv6 is no reason to warn, unless the operator asked for it.
+            let result = match usual {
+                Some(listener) => Ok(listener),
+                None => self.swarm.listen_on(addr.clone()),
+            };
+            match result {
+                Ok(listener) => self.listening.on_listening(index, listener),
+                // A machine without IPv6 causes no warning, unless the operator named the address.
                 Err(e) if !config.is_listen_named && config.listen.len() > 1 && is_missing_family(&e) => {
                     logs::info!("not listening on {addr}: {}", detail(&e));
-                    self.listening.omit(place);
+                    self.listening.omit(index);
                 }
                 Err(e) if is_permanent(&e) => return Err(StartFault::Listen { addr, why: detail(&e) }),
-                Err(e) => self.on_listen_failure(place, &addr, detail(&e), now),
+                Err(e) => self.on_listen_failure(index, &addr, detail(&e), now),
             }
         }
         for addr in &config.external {
@@ -514,24 +552,45 @@ impl Node {
         Ok(())
     }
 
-    /// Tries the addresses again on which this node does not listen yet, or no longer.
+    /// Retries the addresses on which this node does not listen yet, or no longer listens.
     fn poll_listening(&mut self, now: Instant) {
-        for (place, addr) in self.listening.due(now) {
+        for (index, addr) in self.listening.due(now) {
             match self.swarm.listen_on(addr.clone()) {
                 Ok(listener) => {
-                    self.listening.on_listening(place, listener);
+                    self.listening.on_listening(index, listener);
                     faults!(self.api.faults, Kind::NotListening).end(&addr);
                 }
-                Err(e) => self.on_listen_failure(place, &addr, detail(&e), now),
+                Err(e) => self.on_listen_failure(index, &addr, detail(&e), now),
             }
         }
     }
 
-    fn on_listen_failure(&mut self, place: usize, addr: &Multiaddr, why: String, now: Instant) {
+    fn on_listen_failure(&mut self, index: usize, addr: &Multiaddr, why: String, now: Instant) {
         let message = format!("not listening on {addr} yet, and trying again until that works: {why}");
-        if self.listening.on_failure(place, why, now) {
+        if self.listening.on_failure(index, why, now) {
             faults!(self.api.faults, Kind::NotListening).begin(addr, message);
         }
+    }
+
+    fn connectivity(&self) -> Connectivity<'_> {
+        Connectivity::new(&self.swarm, &self.connections, &self.traversal, &self.exposure)
+    }
+
+    fn devices(&self) -> DeviceView<'_> {
+        DeviceView::new(&self.rooms, &self.connections.table, &self.leaves, &self.api.faults)
+    }
+
+    /// Whether a peer or a room has a permission here, from the configuration, the stored list or a running
+    /// client.
+    fn has_rights(&self, grantee: &Grantee) -> bool {
+        self.tunnels.get().is_some_and(|tunnels| tunnels.names(grantee))
+            || self.reloads.config().file_rules.iter().any(|rule| rule.from == *grantee)
+            || self.contacts.stored().names(grantee)
+    }
+
+    /// Returns why the page or an operator must not give a command, or `None` if they may.
+    fn refuse_remote(&self, command: &Command) -> Option<Refusal> {
+        remote::refusal(command, self.rooms.membership().order().first(), &|grantee| self.has_rights(grantee))
     }
 
     fn who_am_i(&self) -> WhoAmI {
@@ -547,7 +606,7 @@ impl Node {
     }
 
     fn stats(&self) -> Stats {
-        let [reservations, circuits] = self.swarm.behaviour().given();
+        let [reservations, circuits] = self.swarm.behaviour().relay_usage();
         Stats {
             reservations,
             circuits,
@@ -559,10 +618,47 @@ impl Node {
             ..self.api.stats.clone()
         }
     }
+
+    fn monitoring(&self) -> Result<Arc<crate::engine::api::monitoring::Monitoring>, Refusal> {
+        let fleet = &self.reloads.config().tunnels.fleet;
+        let refused = self.swarm.behaviour().refused();
+        monitoring::collect(
+            &self.devices(),
+            &self.rooms,
+            self.leaves.is_hub(),
+            fleet,
+            &self.relaying,
+            refused,
+        )
+    }
+
+    fn check_ready(&mut self) -> Result<(), Refusal> {
+        let bootstraps = &self.connections.bootstraps;
+        self.api.readiness.check(self.reloads.config(), &self.rooms, bootstraps, Instant::now())
+    }
+
+    /// Works out the advice of `warren status`.
+    fn diagnosis(&mut self, gravest_fault: Option<&StandingFault>, leaf_alerts: &LeafAlerts) -> Diagnosis {
+        let mut diagnosis = diagnosis::diagnose(diagnosis::Sources {
+            connectivity: self.connectivity(),
+            rooms: &self.rooms,
+            meeting: &self.meeting,
+            leaves: &self.leaves,
+            leaf_alerts,
+            listen: &self.reloads.config().listen,
+            has_contacts: !self.contacts.stored().list().contacts.is_empty(),
+            proxy_advice: self.paths.get().and_then(Paths::advice),
+            gravest_fault,
+        });
+        if let Some(uplinks) = self.traversal.uplinks() {
+            diagnosis.uplinks = uplinks.infos();
+        }
+        diagnosis
+    }
 }
 
-/// Addresses that do not name this node itself.
-fn others(addrs: &[Multiaddr], local: PeerId) -> impl Iterator<Item = Multiaddr> {
+/// Returns the bootstrap addresses without those that name this node itself, and warns of these.
+fn without_self(addrs: &[Multiaddr], local: PeerId) -> impl Iterator<Item = Multiaddr> {
     let is_other = move |addr: &&Multiaddr| {
         let is_local = peer_of(addr) == Some(local);
         if is_local {
@@ -573,7 +669,7 @@ fn others(addrs: &[Multiaddr], local: PeerId) -> impl Iterator<Item = Multiaddr>
     addrs.iter().filter(is_other).cloned()
 }
 
-/// Connections run as tasks on `executor`.
+/// Returns the configuration of a swarm whose connections run as tasks on `executor`.
 fn swarm_config(executor: Arc<Executor<'static>>) -> swarm::Config {
     let spawn = move |task| task::spawn_boxed(&executor, Account::Transport, task).detach();
     swarm::Config::with_executor(spawn)
@@ -581,10 +677,10 @@ fn swarm_config(executor: Arc<Executor<'static>>) -> swarm::Config {
         .with_max_negotiating_inbound_streams(NEGOTIATING_STREAMS)
 }
 
-/// The nickname of a node that was given none: the end of the peer ID.
+/// Returns the default nickname of a peer, which is the end of its peer ID.
 fn nick_of(peer: &PeerId) -> Nick {
     let id = peer.to_base58();
     let end: String = id.chars().skip(id.len().saturating_sub(8)).collect();
-    // Base58 is printable and short, so this cannot fail; if it did, the node would still have a name.
+    // Base58 is printable and this part is short, so the first parse cannot fail.
     end.parse().or_else(|_| "somebody".parse()).unwrap_or_else(|_| unreachable!("'somebody' is a nickname"))
 }

@@ -1,11 +1,14 @@
-//! Passes on what the transports know about browsers: which connections are theirs, and the hashes of the certificates. A
-//! browser has neither mDNS nor a DHT, so the node also keeps its port, and announces those hashes to its rooms.
+//! Keeps the node reachable for browsers, which connect by WebSocket or WebTransport.
+//!
+//! A browser has neither mDNS nor a DHT. The node therefore listens on the same port at each start, and
+//! announces the hashes of its WebTransport certificates to its rooms. This module also recognises the
+//! connections of browsers.
 
-use std::{sync::Arc, time::SystemTime};
+use std::{ops::Range, sync::Arc, time::SystemTime};
 
 use libp2p::{Multiaddr, identity::Keypair, multiaddr::Protocol};
 
-use super::{behaviour::Behaviour, limits::USUAL_PORTS};
+use super::behaviour::Behaviour;
 use crate::{
     base::{features, logs},
     engine::{limits::PRESENCE_ADDRESSES, settings::Config},
@@ -15,26 +18,34 @@ use crate::{
     },
 };
 
+/// The range from which a node without a configured port picks the same port at each start. It lies above
+/// Linux's ephemeral ports, so no outgoing connection occupies the port.
+const USUAL_PORTS: Range<u16> = 61_000..65_535;
+
+/// The node's WebTransport server, and the port that browsers dial.
 pub(super) struct Browsers {
     handshakes: Handshakes,
     webtransport: Option<Arc<WebTransport>>,
-    /// Why WebTransport is not offered, as the log has it already.
+    /// Why WebTransport is not offered. The reason has been logged.
     obstacle: Option<&'static str>,
-    /// The port that the node tries first where any port will do.
+    /// The port that the node tries first if the configuration allows any port.
     usual_port: Option<u16>,
 }
 
 impl Browsers {
     pub(super) fn new(handshakes: &Handshakes, side: Option<&Side>, config: &Config, key: &Keypair) -> Self {
         let webtransport = side.and_then(|side| side.webtransport.clone());
-        let is_free = features::HAS_BROWSERS && !config.is_listen_named && config.kept.is_some();
-        let usual_port = if is_free { usual_port(key) } else { None };
+        let may_pick_port = features::HAS_BROWSERS && !config.is_listen_named && config.kept.is_some();
+        let usual_port = if may_pick_port { usual_port(key) } else { None };
         Browsers { handshakes: handshakes.clone(), webtransport, obstacle: None, usual_port }
     }
 
-    /// The address with the node's usual port in place of port 0.
+    /// Returns the address with the node's usual port in place of port 0, if there is a usual port.
     pub(super) fn at_usual_port(&self, addr: &Multiaddr) -> Option<Multiaddr> {
-        let port = self.usual_port.filter(|_| features::HAS_BROWSERS)?;
+        if !features::HAS_BROWSERS {
+            return None;
+        }
+        let port = self.usual_port?;
         addr.replace(1, |part| match part {
             Protocol::Tcp(0) => Some(Protocol::Tcp(port)),
             Protocol::Udp(0) => Some(Protocol::Udp(port)),
@@ -42,7 +53,8 @@ impl Browsers {
         })
     }
 
-    /// The address of a new inbound connection: that of a browser ends with `/ws` or `/webtransport`.
+    /// Returns the full remote address of a new inbound connection. That of a browser ends with `/ws` or
+    /// `/webtransport`.
     pub(super) fn remote(&self, addr: &Multiaddr) -> Multiaddr {
         let browser = if features::HAS_BROWSERS { self.handshakes.take_browser(addr) } else { None };
         browser.unwrap_or_else(|| addr.clone())
@@ -52,12 +64,16 @@ impl Browsers {
         self.handshakes.clone()
     }
 
+    /// Returns why WebTransport is not offered, if it is not.
     pub(super) fn obstacle(&self) -> Option<&'static str> {
         self.obstacle
     }
 
-    /// Completes the addresses for an announcement. The last one may be `/webtransport/certhash/H/certhash/H`, which a page appends to
-    /// those of QUIC. Nodes skip it, as any address that they cannot dial.
+    /// Appends `/webtransport/certhash/H/certhash/H` to the addresses of an announcement, if WebTransport is
+    /// offered.
+    ///
+    /// A page appends that entry to the QUIC addresses. Nodes skip it, like any address that they cannot
+    /// dial.
     pub(super) fn announced(&self, mut addrs: Vec<Multiaddr>) -> Vec<Multiaddr> {
         if features::WEBTRANSPORT.is_built
             && addrs.iter().any(|addr| scope::is_quic(addr) && !scope::is_circuit(addr))
@@ -70,20 +86,28 @@ impl Browsers {
         addrs
     }
 
-    /// Follows the wall clock whenever the node is awake anyway. The earlier address works for another period.
+    /// Updates the WebTransport address, whose certificates change with the wall clock.
+    ///
+    /// This needs no timer, because the previous address stays valid for another period.
     pub(super) fn renew_webtransport(&mut self, behaviour: &mut Behaviour, now: SystemTime) {
-        let Browsers { webtransport, obstacle, .. } = self;
-        let Some(server) = webtransport.as_ref().filter(|_| features::WEBTRANSPORT.is_built) else { return };
+        if !features::WEBTRANSPORT.is_built {
+            return;
+        }
+        let Some(server) = &self.webtransport else { return };
         let suffix = server.suffix(now);
         let why = suffix.as_ref().err().copied();
-        if let (None, Some(why)) = (std::mem::replace(obstacle, why), why) {
+        if self.obstacle.is_none()
+            && let Some(why) = why
+        {
             logs::info!("{why}");
         }
+        self.obstacle = why;
         behaviour.upkeep.set_webtransport(suffix.ok());
     }
 }
 
-/// The port follows from the secret key, so it needs no file, moves with a backup, and does not reveal the peer ID.
+/// Derives the usual port from the secret key. The port therefore needs no file, moves with a backup, and
+/// does not reveal the peer ID.
 fn usual_port(key: &Keypair) -> Option<u16> {
     let [high, low, ..] = key.derive_secret(b"warren port")?;
     Some(USUAL_PORTS.start + u16::from_be_bytes([high, low]) % (USUAL_PORTS.end - USUAL_PORTS.start))

@@ -4,7 +4,7 @@ use std::time::{Instant, SystemTime};
 
 use libp2p::{Multiaddr, PeerId};
 
-use super::{Node, bodies::Publication, monitoring};
+use super::{Node, bodies::Publication, meeting};
 use crate::{
     base::{accounts::Account, features, model::PeerName},
     engine::{
@@ -77,8 +77,8 @@ impl Node {
             Command::WhoAmI => Ok(Answer::WhoAmI(self.who_am_i())),
             Command::Stats => Ok(self.counters()),
             Command::Status => Ok(self.status()),
-            Command::Nat => Ok(Answer::Nat(self.nat_info())),
-            Command::Reload => return self.reload(request.answer),
+            Command::Nat => Ok(Answer::Nat(self.connectivity().nat_info())),
+            Command::Reload => return self.reloads.begin(request.answer),
             Command::Quit => Ok(Answer::Done),
         };
         reply(&request.answer, result);
@@ -142,7 +142,7 @@ impl Node {
             }
             Command::Join(room) => match self.join_named(room) {
                 joined @ Ok(Answer::Joined { is_private: true, .. }) => {
-                    return reply(&self.after_paired_rooms(answer), joined);
+                    return reply(&self.choices.after_writes(answer, &mut self.rooms), joined);
                 }
                 result => result,
             },
@@ -172,21 +172,21 @@ impl Node {
                 self.in_rooms(|rooms, cx| rooms.visit_room(room.clone(), client, sends_only, cx)).map(|()| {
                     Answer::Visiting {
                         queue: self.rooms.check_queue(&room).map(|()| self.large.storage()),
-                        no_leaf: subject.and_then(|subject| self.why_no_leaf(&room, &subject)),
-                        hub_refusal: self.hub_refusal(&room),
+                        no_leaf: subject.and_then(|subject| self.devices().why_no_leaf(&room, &subject)),
+                        hub_refusal: self.devices().hub_refusal(&room),
                     }
                 })
             }
             Command::Muted => Ok(self.muted()),
             Command::Nick(nick) => {
-                self.remembered.set_nick(Some(&nick));
+                self.choices.set_nick(Some(&nick));
                 self.rooms.set_nick(nick);
                 Ok(Answer::Done)
             }
             Command::Rooms => Ok(Answer::Rooms {
                 rooms: self.rooms.membership().infos(&self.swarm.behaviour().mesh),
                 roles: self.rooms.membership().roles(),
-                links: self.room_links(),
+                links: self.devices().room_links(),
             }),
             _ => Err(Refusal::LocalOnly),
         };
@@ -220,7 +220,9 @@ impl Node {
                     mail.on_command(command, answer, &mut self.rooms, &self.leaves, &mut self.seen)
                 });
             }
-            Command::Contact(command) => return self.on_contact_command(command, answer),
+            Command::Contact(command) => {
+                return self.with_contacts(|contacts, cx| contacts.on_command(command, answer, cx));
+            }
             Command::Tunnel(command) => {
                 Account::Tunnels.switch();
                 let directory = &mut Directory::new(&self.rooms, &self.leaves, &mut self.seen);
@@ -289,10 +291,8 @@ impl Node {
             InternalRequest::Payloads(room, subjects, responder) => {
                 responder.send(Ok(self.rooms.payloads(&room, &subjects)))
             }
-            InternalRequest::Monitoring(responder) => responder.send(monitoring::collect(self)),
-            InternalRequest::Ready(responder) => {
-                responder.send(monitoring::check_ready(self, Instant::now()))
-            }
+            InternalRequest::Monitoring(responder) => responder.send(self.monitoring()),
+            InternalRequest::Ready(responder) => responder.send(self.check_ready()),
         }
     }
 
@@ -368,7 +368,7 @@ impl Node {
             traffic: self.bytes(),
             lost: self.api.metrics.losses(),
             reaches: self.rooms.reaches(),
-            mainline: self.mainline_status(),
+            mainline: meeting::status(&self.meeting),
         }
     }
 
@@ -380,7 +380,7 @@ impl Node {
         let faults = self.api.faults.standing(now);
         let stats = Box::new(self.stats());
         let budget = Some(self.rooms.log().keep().bytes);
-        let leaves = self.leaf_alerts();
+        let leaves = self.devices().leaf_alerts();
         Answer::Status {
             me: self.who_am_i(),
             stats,
@@ -389,7 +389,7 @@ impl Node {
             today: self.api.today.bytes,
             keep_bytes: budget,
             reaches: self.rooms.reaches().into(),
-            mainline: self.mainline_status(),
+            mainline: meeting::status(&self.meeting),
             faults: faults.into(),
             neglected: Box::new(Neglected { unjoined: self.rooms.membership().unjoined(), leaves }),
         }

@@ -1,4 +1,8 @@
-//! The DHT in the node: when to look for members of its rooms, its streams and dials, and what the lookups find.
+//! Runs Kademlia, the DHT in which nodes find the other members of their rooms.
+//!
+//! [`Kademlia`] holds the routing table and the queries, and [`Rendezvous`] decides when to query for which
+//! room. Neither does any I/O. This module opens their streams, dials their peers, and returns the members
+//! that a lookup finds.
 
 use std::{io, task::Poll, time::Instant};
 
@@ -33,29 +37,32 @@ use crate::{
     },
 };
 
+/// The Kademlia DHT, with its streams and its schedule of lookups.
 pub(super) struct Dht {
     /// With `--dht off`, Kademlia learns of no peer, and so does nothing.
     kademlia: Kademlia,
     is_on: bool,
+    /// Whether this node answers the requests of other nodes.
     is_server: bool,
     rendezvous: Rendezvous,
-    /// The peers in the routing table, as the rendezvous knows them.
+    /// The size of the routing table that was last reported to `rendezvous`.
     routes: usize,
-    protocol: Protocol<Exchanged>,
-    /// Requests of this node that are under way.
+    protocol: Protocol<StreamOutcome>,
+    /// The number of this node's requests that are under way.
     requests: usize,
 }
 
-/// Something that the DHT has to handle.
+/// An event for [`Dht::on_event`].
 pub(super) enum Event {
     Kademlia(kademlia::Event),
-    Stream(Box<StreamEvent<Exchanged>>),
+    Stream(Box<StreamEvent<StreamOutcome>>),
 }
 
-/// The result of a task.
-pub(super) enum Exchanged {
-    /// A request of this node has ended. `None`: it has failed.
+/// The result of a task that runs a stream.
+pub(super) enum StreamOutcome {
+    /// A request of this node has ended, with the answer unless it has failed.
     Answer(Ticket, Option<Message>),
+    /// A peer has sent a request on its stream.
     Request(Caller, Box<Stream>, Message),
     /// A peer has no more requests on its stream.
     Served,
@@ -84,7 +91,7 @@ impl Dht {
         }
     }
 
-    /// Peers in the routing table.
+    /// Returns the number of peers in the routing table.
     pub(super) fn routes(&self) -> usize {
         self.kademlia.routes()
     }
@@ -93,15 +100,19 @@ impl Dht {
         self.rendezvous.next_due().into_iter().chain(self.kademlia.next_timeout()).min()
     }
 
-    /// Waits for the next event. Those of Kademlia arise in the node's own turn, and so need no waker.
+    /// Waits for the next event. Kademlia's events are queued only while the node's loop runs, and so need no
+    /// waker.
     pub(super) fn next(&mut self) -> impl Future<Output = Event> {
-        future::poll_fn(|cx| match self.kademlia.events.is_empty() {
-            true => self.protocol.next().poll_unpin(cx).map(|event| Event::Stream(Box::new(event))),
-            false => Poll::Ready(Event::Kademlia(self.kademlia.events.remove(0))),
+        future::poll_fn(|cx| {
+            if self.kademlia.events.is_empty() {
+                self.protocol.next().poll_unpin(cx).map(|event| Event::Stream(Box::new(event)))
+            } else {
+                Poll::Ready(Event::Kademlia(self.kademlia.events.remove(0)))
+            }
         })
     }
 
-    /// `meeting_point`: the name under which its members find each other.
+    /// Starts to look for the members of a room. They find each other under the name `meeting_point`.
     pub(super) fn on_joined(&mut self, room: &Room, meeting_point: &Room, now: Instant) {
         self.rendezvous.joined(room, RoomKey::new(meeting_point), now);
     }
@@ -112,7 +123,7 @@ impl Dht {
         }
     }
 
-    /// The addresses of this node have changed.
+    /// Handles a change of this node's addresses.
     pub(super) fn on_moved(&mut self, now: Instant) {
         self.rendezvous.moved(now);
     }
@@ -121,7 +132,7 @@ impl Dht {
         self.kademlia.on_connected(peer, now);
     }
 
-    /// A dial of a peer has failed, and the peer is not connected.
+    /// Handles a failed dial of a peer that is not connected.
     pub(super) fn on_dial_failure(&mut self, peer: PeerId, now: Instant) {
         self.kademlia.on_dial_failure(peer, now);
     }
@@ -130,14 +141,18 @@ impl Dht {
         self.kademlia.networks = networks;
     }
 
-    /// Whether this node answers requests. In the public DHT it never does: a small machine was seen at 650 % CPU and 1
-    /// GB as a member of it.
+    /// Sets whether this node answers requests.
+    ///
+    /// In the public DHT it never does: as a server there, a small machine was seen to use 650 % CPU and 1 GB
+    /// of memory.
     pub(super) fn set_server(&mut self, is_server: bool, swarm: &Swarm<Behaviour>) {
         if self.is_on && self.kademlia.dht == DhtNetwork::Private && self.is_server != is_server {
             logs::info!("this node is a {} of the DHT now", if is_server { "server" } else { "client" });
             self.is_server = is_server;
             self.protocol.offer(is_server);
-            swarm.connected_peers().for_each(|peer| self.protocol.tell_offer(*peer));
+            for peer in swarm.connected_peers() {
+                self.protocol.tell_offer(*peer);
+            }
         }
     }
 
@@ -146,14 +161,15 @@ impl Dht {
         let task = async move {
             let exchange = wire::exchange(&mut *stream, answer, Wanted::Sender(caller.peer));
             match io_timeout(limits::DHT_QUERY_TIMEOUT, exchange).await {
-                Ok(Some(request)) => return Exchanged::Request(caller, stream, request),
-                // Closing tells the peer that its record has arrived. A failure would change nothing here.
+                Ok(Some(request)) => return StreamOutcome::Request(caller, stream, request),
+                // Closing the stream confirms to the peer that its record has arrived. A failure to close
+                // would change nothing here.
                 Ok(None) => drop(stream.close().await),
                 Err(e) => logs::debug!("a request of {} in the DHT is not answered: {e}", caller.peer),
             }
-            Exchanged::Served
+            StreamOutcome::Served
         };
-        self.protocol.serve(caller, task, Exchanged::Served);
+        self.protocol.serve(caller, task, StreamOutcome::Served);
     }
 
     pub(super) fn begin(&mut self, is_server: bool, swarm: &Swarm<Behaviour>, connections: &Connections) {
@@ -161,7 +177,7 @@ impl Dht {
         self.set_server(is_server, swarm);
     }
 
-    /// Begins the queries that are due, and goes on with the others.
+    /// Starts the queries that are due, and advances the running ones.
     pub(super) fn poll(
         &mut self,
         rooms: &Rooms,
@@ -188,11 +204,11 @@ impl Dht {
         while let Some(query) = rendezvous.next(now) {
             kademlia.start(query, now);
         }
-        let (kademlia, mut wires) = Wires::of(self, rooms, swarm, book);
-        kademlia.poll(&mut wires, now);
+        let (kademlia, mut network) = KademliaIo::of(self, rooms, swarm, book);
+        kademlia.poll(&mut network, now);
     }
 
-    /// A peer introduces itself: it may serve the DHT.
+    /// Handles a peer's identify message, which shows whether the peer serves the DHT.
     pub(super) fn on_identified(
         &mut self,
         peer: PeerId,
@@ -204,8 +220,8 @@ impl Dht {
     ) {
         let serves = self.is_on && info.protocols.contains(&kademlia::protocol(self.kademlia.dht));
         let dialled = connections.table.reached(&peer);
-        let (kademlia, mut wires) = Wires::of(self, rooms, swarm, &mut connections.book);
-        kademlia.on_identified(peer, serves.then_some(&info.listen_addrs), dialled, &mut wires, now);
+        let (kademlia, mut network) = KademliaIo::of(self, rooms, swarm, &mut connections.book);
+        kademlia.on_identified(peer, serves.then_some(&info.listen_addrs), dialled, &mut network, now);
     }
 
     /// Handles an event of [`Self::next`]. Returns a room and its providers, if a lookup has found some.
@@ -231,16 +247,16 @@ impl Dht {
             }
             Event::Stream(event) => match *event {
                 StreamEvent::Inbound(caller, stream) => self.serve(caller, stream, Vec::new()),
-                StreamEvent::Done(Exchanged::Request(caller, stream, request)) => {
-                    let (kademlia, wires) = Wires::of(self, rooms, swarm, book);
-                    let answer = kademlia.on_request(caller, request, &wires, now);
+                StreamEvent::Done(StreamOutcome::Request(caller, stream, request)) => {
+                    let (kademlia, network) = KademliaIo::of(self, rooms, swarm, book);
+                    let answer = kademlia.on_request(caller, request, &network, now);
                     self.answer(caller, stream, answer, swarm);
                 }
-                StreamEvent::Done(Exchanged::Answer(ticket, answer)) => {
+                StreamEvent::Done(StreamOutcome::Answer(ticket, answer)) => {
                     self.requests -= 1;
                     self.kademlia.on_answer(ticket, answer, now);
                 }
-                StreamEvent::Done(Exchanged::Served) => {}
+                StreamEvent::Done(StreamOutcome::Served) => {}
             },
         }
         None
@@ -268,17 +284,17 @@ impl Dht {
     }
 }
 
-/// The node, as Kademlia sees it.
-struct Wires<'a> {
+/// The parts of the node through which Kademlia dials peers and sends requests.
+struct KademliaIo<'a> {
     swarm: &'a mut Swarm<Behaviour>,
     book: &'a mut Book,
-    protocol: &'a mut Protocol<Exchanged>,
+    protocol: &'a mut Protocol<StreamOutcome>,
     requests: &'a mut usize,
     rendezvous: &'a Rendezvous,
     rooms: &'a Rooms,
 }
 
-impl<'a> Wires<'a> {
+impl<'a> KademliaIo<'a> {
     fn of(
         dht: &'a mut Dht,
         rooms: &'a Rooms,
@@ -286,11 +302,11 @@ impl<'a> Wires<'a> {
         book: &'a mut Book,
     ) -> (&'a mut Kademlia, Self) {
         let Dht { kademlia, protocol, requests, rendezvous, .. } = dht;
-        (kademlia, Wires { swarm, book, protocol, requests, rendezvous, rooms })
+        (kademlia, KademliaIo { swarm, book, protocol, requests, rendezvous, rooms })
     }
 }
 
-impl Network for Wires<'_> {
+impl Network for KademliaIo<'_> {
     fn is_connected(&self, peer: &PeerId) -> bool {
         self.swarm.is_connected(peer)
     }
@@ -304,7 +320,7 @@ impl Network for Wires<'_> {
     fn dial(&mut self, (peer, addrs): Contact) -> bool {
         match self.swarm.dial(DialOpts::peer_id(peer).addresses(addrs).build()) {
             Ok(()) => self.book.dialing(peer),
-            // Another subsystem dials it already.
+            // Another subsystem is dialling the peer already.
             Err(DialError::DialPeerConditionFalse(_)) => {}
             Err(e) => {
                 logs::debug!("{peer} is not asked in the DHT: {e}");
@@ -327,12 +343,13 @@ impl Network for Wires<'_> {
                 answer.or(ticket.is_record.then(Message::default)).ok_or(io::ErrorKind::UnexpectedEof.into())
             });
             if let Err(e) = &answer {
-                // Peers come and go, but a refused answer may be why nobody is found.
+                // Peers come and go, so most failures are harmless. An invalid answer may explain why nobody
+                // is found.
                 let level =
                     if e.kind() == io::ErrorKind::InvalidData { log::Level::Info } else { log::Level::Debug };
                 logs::at!(level, "a request to {} in the DHT failed: {e}", ticket.peer);
             }
-            Exchanged::Answer(ticket, answer.ok())
+            StreamOutcome::Answer(ticket, answer.ok())
         }));
         true
     }

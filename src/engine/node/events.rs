@@ -1,15 +1,21 @@
-//! Events of the swarm and of the subsystems: each is passed to the subsystems that need it.
+//! Passes the events of the libp2p swarm, the rooms and NAT traversal to the subsystems that need them.
+//!
+//! The loop in `node.rs` calls these methods. Most events concern several subsystems: a new connection, for
+//! example, matters to the address book, the DHT, hole punching and the frontends.
 
 use std::{io, net::IpAddr, time::Instant};
 
 use libp2p::{
-    Multiaddr, PeerId, Stream,
+    Multiaddr, PeerId,
     core::ConnectedPoint,
     ping,
     swarm::{ConnectionId, DialError, SwarmEvent},
 };
 
-use super::{Api, Node, behaviour::BehaviourEvent};
+use super::{
+    Api, Node, behaviour::BehaviourEvent, connectivity::with_nat_view, diagnosis::report_hidden_relay,
+    path_events, relaying,
+};
 use crate::{
     base::{
         features, logs,
@@ -18,32 +24,27 @@ use crate::{
     engine::{
         api::Event,
         directory::Directory,
-        limits,
         peering::{self, Change, Established},
         rooms,
         settings::Grantee,
     },
     net::{
         connections::{
-            containers::is_of_containers,
+            address_book::Source,
             dial_error,
             table::AGENT,
             upkeep::{self, News},
         },
         introduction::Introduction,
-        nat::{
-            self, Traversal, View,
-            report::{NatInfo, Reachability},
-            uplinks::Uplinks,
-        },
-        protocols::Caller,
+        nat::{self, Traversal, View},
         relay::{self, limits::RESERVATIONS},
         scope::{self, Prefix},
         transport::{self, netlink::routes::gateways},
     },
 };
 
-/// Something that NAT traversal does with a view of the rest of the node. It adds what it wants of the node.
+/// An operation of NAT traversal. It gets a view of the rest of the node, and appends the actions that it
+/// requests.
 type TraversalCall<'a> = dyn FnMut(&mut Traversal, &View<'_>, &mut Metrics, &mut Vec<nat::Action>) + 'a;
 
 impl Node {
@@ -52,22 +53,19 @@ impl Node {
         match event {
             SwarmEvent::Behaviour(event) => self.on_behaviour(event, now),
             SwarmEvent::NewListenAddr { address, .. } => {
-                if is_of_containers(&address) {
-                    self.exposure.of_containers.push(address.clone());
-                } else {
-                    self.publish_as_relay(&address);
+                if self.exposure.on_new_listen_addr(&address, self.connections.book.networks()) {
+                    self.swarm.add_external_address(address.clone());
                 }
-                let addr = self.with_peer_id(address);
+                let addr = self.connectivity().with_peer_id(address);
                 logs::info!("listening on {addr}");
                 self.api.event_bus.emit(Event::Listening(addr));
                 self.on_listeners_changed(now);
             }
             SwarmEvent::ExpiredListenAddr { address, listener_id } => {
-                self.exposure.of_containers.retain(|other| *other != address);
-                if self.exposure.is_relay {
+                if self.exposure.on_expired_listen_addr(&address) {
                     self.swarm.remove_external_address(&address);
                 }
-                let addr = self.with_peer_id(address);
+                let addr = self.connectivity().with_peer_id(address);
                 logs::info!("no longer listening on {addr}");
                 self.api.event_bus.emit(Event::ListeningStopped(addr));
                 if self.listening.on_expired(listener_id, now) {
@@ -98,7 +96,7 @@ impl Node {
             SwarmEvent::NewExternalAddrCandidate { address } => self.traversal.on_observed(address),
             SwarmEvent::ExternalAddrConfirmed { address } => {
                 logs::info!("this node publishes its external address {address}");
-                self.on_moved(now);
+                self.on_addresses_changed(now);
             }
             SwarmEvent::Dialing { peer_id: Some(peer), .. } => self.connections.book.dialing(peer),
             SwarmEvent::OutgoingConnectionError { peer_id, connection_id, error, .. } => {
@@ -114,10 +112,11 @@ impl Node {
     }
 
     fn on_listener_closed(&mut self, addrs: Vec<Multiaddr>, reason: io::Result<()>) {
-        // A lost reservation is made again: that is not a problem.
+        // A listener on a relay's circuit is no problem when it closes, because its reservation is made
+        // again.
         let is_own = addrs.iter().any(|addr| !scope::is_circuit(addr));
         for addr in addrs {
-            let addr = self.with_peer_id(addr);
+            let addr = self.connectivity().with_peer_id(addr);
             self.api.event_bus.emit(Event::ListeningStopped(addr));
         }
         if is_own && let Err(e) = reason {
@@ -141,7 +140,7 @@ impl Node {
                 }
                 News::Observed(_) => {}
             },
-            // The relay answers STUN, too.
+            // A relay is also a STUN server.
             BehaviourEvent::RelayClient(relay::client::Event::Reserved { .. }) => self.ask_peers_for_stun(),
             #[cfg(feature = "mdns")]
             BehaviourEvent::Mdns(event) => match event {
@@ -157,12 +156,13 @@ impl Node {
     }
 
     fn on_established(&mut self, peer: PeerId, id: ConnectionId, endpoint: &ConnectedPoint, now: Instant) {
-        self.relay_if_listed(peer);
-        self.welcome_if_leaf(peer);
+        relaying::update_member(peer, &self.rooms, self.swarm.behaviour_mut());
+        self.leaves.admit_if_leaf(peer, &mut self.swarm, &mut self.connections.book);
         self.dht.on_connected(&peer, now);
         let (mut addr, is_inbound) = match endpoint {
             ConnectedPoint::Dialer { address, .. } => (address.clone(), false),
-            // Through a relay, the peer's address says nothing, and ours is the relay's.
+            // The remote address of a relayed connection has no information, while the local address names
+            // the relay.
             ConnectedPoint::Listener { local_addr, .. } if endpoint.is_relayed() => {
                 (local_addr.clone().with_p2p(peer).unwrap_or_else(|addr| addr), true)
             }
@@ -174,23 +174,24 @@ impl Node {
             self.api.metrics.dialled(DialOutcome::Connected);
         }
         let was_relayed = self.connections.table.is_relayed(&peer);
+        // Whether the connection is the dial-back of an AutoNAT test that this node has requested.
         let is_requested = is_inbound && self.traversal.autonat.on_inbound(peer, &addr);
         let change = self.add_connection(Established { peer, id, addr: addr.clone(), is_inbound }, now);
         let is_relayed = scope::is_circuit(&addr);
         let is_punched = if features::MAINLINE.is_built {
-            self.forget_punched(peer, &addr, was_relayed)
+            self.finish_hole_punch(peer, &addr, was_relayed)
         } else {
             was_relayed
         };
-        // A peer that comes through a relay or a punched path could not dial this node.
+        // A connection through a relay or a punched hole does not show that peers can dial this node.
         let is_unaided = is_inbound && !is_relayed && !is_punched && !is_requested;
-        self.exposure.was_dialled |= is_inbound
-            && !is_punched
-            && scope::ip_of(&addr).is_some_and(|ip| ip.is_ipv4() && scope::is_public(ip));
-        let is_private =
-            self.traversal.autonat.is_private() && !self.exposure.is_relay && !self.exposure.is_external;
+        if is_inbound && !is_punched {
+            self.exposure.on_inbound(&addr);
+        }
+        let is_private = self.traversal.autonat.is_private() && !self.exposure.is_declared_dialable();
         if is_unaided && !is_private {
-            // Which others can is for them to judge, by the published addresses.
+            // One peer could dial this node. Other peers can tell from the published addresses whether they
+            // can too.
             self.dht.set_server(true, &self.swarm);
         }
         let is_direct = !self.connections.table.is_relayed(&peer);
@@ -219,8 +220,10 @@ impl Node {
         }
     }
 
-    /// Enters a connection into the table. One that was dialled by name is entered with the IP address that answered, so that
-    /// no subsystem has to tell the two apart.
+    /// Adds a connection to the table.
+    ///
+    /// A connection that was dialled by host name is added with the IP address that answered, so that no
+    /// subsystem has to distinguish the two kinds.
     fn add_connection(&mut self, mut established: Established, now: Instant) -> Change {
         let Established { peer, id, .. } = established;
         let resolution =
@@ -238,23 +241,26 @@ impl Node {
         change
     }
 
-    /// Ends an approach, and returns whether the connection took a punched path. The address book forgets such a path if
-    /// the mainline DHT can find the peer again: a dial that it does not expect can make its gateway give the port away.
-    fn forget_punched(&mut self, peer: PeerId, addr: &Multiaddr, was_relayed: bool) -> bool {
-        use crate::net::connections::address_book::Source;
+    /// Ends any attempt to punch a hole to the peer without a relay, and returns whether the connection uses
+    /// a punched hole.
+    ///
+    /// The address book forgets a punched address if the mainline DHT can find the peer again. A dial that
+    /// the peer does not expect can make its gateway give the port away.
+    fn finish_hole_punch(&mut self, peer: PeerId, addr: &Multiaddr, was_relayed: bool) -> bool {
         let is_punched =
             self.traversal.approaches.on_connected(peer, addr, &mut self.api.metrics) || was_relayed;
         let is_mapped = scope::is_quic(addr)
             && !scope::is_circuit(addr)
             && scope::ip_of(addr).is_some_and(scope::is_public);
-        let forgets = is_punched && is_mapped && self.meeting.is_on();
-        for source in [Source::Dialled, Source::Saved].into_iter().filter(|_| forgets) {
-            self.connections.book.forget_source(peer, Some(addr), source);
+        if is_punched && is_mapped && self.meeting.is_on() {
+            for source in [Source::Dialled, Source::Saved] {
+                self.connections.book.forget_source(peer, Some(addr), source);
+            }
         }
         is_punched
     }
 
-    /// One of several connections to a peer is closed.
+    /// Handles the closing of a connection while other connections to the peer remain.
     fn on_closed(&mut self, peer: PeerId, id: ConnectionId, now: Instant) {
         if self.connections.table.is_identified(&peer, id) {
             self.rooms.on_connection_closed(peer, now);
@@ -266,9 +272,11 @@ impl Node {
         }
     }
 
+    /// Handles the closing of the last connection to a peer.
     fn on_disconnected(&mut self, peer: PeerId, cause: String, now: Instant) {
         logs::info!("disconnected from {peer}: {cause}");
-        self.paths_on_lost(peer, now);
+        self.paths
+            .with(|paths| path_events::on_lost(paths, peer, &self.connections, self.swarm.behaviour(), now));
         self.connections.on_disconnected(peer, now);
         self.rooms.on_lost(&peer, self.swarm.behaviour().mesh.was_in_mesh(&peer));
         self.traversal.on_disconnected(&peer);
@@ -283,11 +291,14 @@ impl Node {
             return;
         }
         self.traversal.hole_punch.on_dial_failure(peer, id, metrics);
-        self.traversal.uplinks().into_iter().for_each(Uplinks::suspect);
+        if let Some(uplinks) = self.traversal.uplinks() {
+            uplinks.suspect();
+        }
         if let Some(peer) = &peer {
             let cause = || dial_error::host_error(error);
             self.swarm.behaviour_mut().relay_client.on_dial_error(peer, &cause, now);
-            // The peer may have moved, and a dial at its old address has ended after one at its new address.
+            // The peer may be connected all the same: it has moved, and a dial to its new address has
+            // succeeded before the dial to its old address failed.
             if !self.swarm.is_connected(peer) {
                 self.dht.on_dial_failure(*peer, now);
             }
@@ -297,23 +308,23 @@ impl Node {
         }
     }
 
-    /// A peer introduces itself, and says which protocols it speaks.
+    /// Handles a peer's identify message, which lists its addresses and its protocols.
     fn on_identified(&mut self, peer: PeerId, id: ConnectionId, info: &Introduction, now: Instant) {
         if !self.connections.table.is_identified(&peer, id) {
             self.mail.with(|mail| mail.on_connected(peer, now));
         }
         self.connections.on_introduced(peer, id, info, now);
         self.paths.with(|paths| paths.on_introduced(peer, &info.listen_addrs, &self.connections));
-        self.paired.note_addresses(peer, &self.connections.book, now);
-        self.learn_hub_addresses(peer, &info.listen_addrs);
-        self.welcome_if_leaf(peer);
-        let is_only_for_link = self.is_only_for_link(&peer);
+        self.contacts.note_addresses(peer, &self.connections.book, now);
+        self.leaves.learn_hub_addresses(peer, &info.listen_addrs, self.connections.book.networks());
+        self.leaves.admit_if_leaf(peer, &mut self.swarm, &mut self.connections.book);
+        let is_only_for_link = self.leaves.is_only_for_link(&peer, &self.rooms);
         let behaviour = self.swarm.behaviour_mut();
         behaviour.streams.on_identified(&peer, id);
         if info.protocols.contains(&rooms::private::PROTOCOL) && !is_only_for_link {
             self.rooms.membership_mut().on_private_peer(peer);
         }
-        // It changes with each start of a warren.
+        // The agent version of a warren changes with each start, so that the mesh can detect a restart.
         if info.agent_version.starts_with(AGENT) {
             behaviour.mesh.on_program(&peer, id, &info.agent_version);
             behaviour.mesh.set_peer_metered(&peer, info.is_metered);
@@ -321,15 +332,16 @@ impl Node {
         if is_only_for_link {
             return;
         }
-        self.traverse(&mut |traversal, view, _, _| traversal.autonat.on_introduced(peer, info, view));
+        self.with_traversal(&mut |traversal, view, _, _| traversal.autonat.on_introduced(peer, info, view));
         self.dht.on_identified(peer, info, &self.rooms, &mut self.swarm, &mut self.connections, now);
         if info.protocols.contains(&relay::HOP) {
-            self.on_relay_found(peer, id, info);
-            // It may just have said where it has QUIC.
+            relaying::on_relay_found(peer, id, info, &self.connections, self.swarm.behaviour_mut());
+            // The relay may just have announced its QUIC address.
             self.ask_peers_for_stun();
         }
     }
 
+    /// Passes the result of one of the rooms' streams back to the rooms.
     pub(super) fn on_rooms(&mut self, result: rooms::StreamResult) {
         let Api { metrics, stats, .. } = &mut self.api;
         let mesh = &mut self.swarm.behaviour_mut().mesh;
@@ -339,20 +351,21 @@ impl Node {
         self.rooms.on_stream(result, |peer| table.has(peer), cx);
     }
 
-    /// Passes on what the rooms report.
+    /// Passes the queued events of the rooms to the other subsystems.
     pub(super) fn on_room_events(&mut self) {
         let now = Instant::now();
         while let Some(event) = self.rooms.membership_mut().next_event() {
             self.large.on_room(&event, &mut self.rooms, now);
             match &event {
-                // Its meeting point would be that of the public room of its name.
+                // A private room without a key is not looked up in the DHT. Its key there would be that of
+                // the public room with the same name.
                 rooms::RoomEvent::Joined(room) if self.rooms.membership().is_keyless(room) => {}
                 rooms::RoomEvent::Joined(room) => {
-                    self.review_relaying();
+                    relaying::update_members(&self.rooms, &mut self.swarm);
                     self.dht.on_joined(room, &self.rooms.membership().meeting_point(room), now);
                 }
                 rooms::RoomEvent::Left(room) => {
-                    self.review_relaying();
+                    relaying::update_members(&self.rooms, &mut self.swarm);
                     self.dht.on_left(room);
                 }
                 rooms::RoomEvent::Neighbour(_, peer) => self.swarm.behaviour_mut().on_member(peer),
@@ -368,8 +381,8 @@ impl Node {
         }
         if self.rooms.membership_mut().take_list_change() {
             self.tunnels.with(|tunnels| tunnels.review(&self.rooms));
-            self.give_up_on_removed();
-            self.review_relaying();
+            self.drop_mail_for_removed();
+            relaying::update_members(&self.rooms, &mut self.swarm);
         }
     }
 
@@ -382,6 +395,7 @@ impl Node {
 
     pub(super) fn poll_connections(&mut self, now: Instant) {
         let messages = (self.api.stats.sent, self.api.stats.delivered);
+        // Peers can find this node if it has a reservation at a relay.
         let is_findable = self.swarm.behaviour().relay_client.reservations().held().next().is_some();
         self.connections.set_findable(is_findable, now);
         self.connections.poll(&self.rooms, messages, &mut self.swarm, now);
@@ -390,28 +404,30 @@ impl Node {
         }
     }
 
-    /// The listen addresses have changed, and with them the networks in which received addresses mean something.
+    /// Handles a change of the listen addresses. They determine the local networks, and so which private
+    /// addresses of peers can be dialled.
     pub(super) fn on_listeners_changed(&mut self, now: Instant) {
         let listeners: Vec<Multiaddr> = self.swarm.listeners().cloned().collect();
-        match listeners.iter().any(|addr| !scope::is_circuit(addr)) {
-            true => {
-                // A container host has hundreds, and each comes with an event of its own.
-                let mut used: Vec<IpAddr> = listeners.iter().filter_map(scope::ip_of).collect();
-                used.sort_unstable();
-                self.set_networks(&|ip| used.binary_search(&ip.to_canonical()).is_ok(), now);
-            }
-            false => self.guess_networks(),
+        if listeners.iter().any(|addr| !scope::is_circuit(addr)) {
+            // A container host has hundreds of addresses, and each causes an event of its own. Hence the
+            // binary search.
+            let mut used: Vec<IpAddr> = listeners.iter().filter_map(scope::ip_of).collect();
+            used.sort_unstable();
+            self.set_networks(&|ip| used.binary_search(&ip.to_canonical()).is_ok(), now);
+        } else {
+            self.guess_networks();
         }
         self.traversal.on_listeners_changed(&listeners, now);
     }
 
-    /// The same while nothing listens.
+    /// Sets the local networks from the configured addresses, for as long as the node does not listen.
     pub(super) fn guess_networks(&mut self) {
         let is_local = self.listening.is_loopback();
         self.set_networks(&|ip| ip.is_loopback() == is_local, Instant::now());
     }
 
-    /// `is_used`: whether this node listens at an address of this machine.
+    /// Passes the local networks to the subsystems. `is_used` selects the addresses of this machine on which
+    /// the node listens.
     fn set_networks(&mut self, is_used: &dyn Fn(IpAddr) -> bool, now: Instant) {
         let local_networks = transport::local_networks().unwrap_or_else(|e| {
             logs::warn!(
@@ -420,7 +436,7 @@ impl Node {
             Vec::new()
         });
         let mut used: Vec<_> = local_networks.into_iter().filter(|(ip, _)| is_used(*ip)).collect();
-        // The home's network before those of containers. Without gateways, all are equal.
+        // Networks with a gateway come first, so that the home network precedes those of containers.
         let gateways = gateways().unwrap_or_default();
         let has_gateway =
             |network: Prefix| gateways.iter().flatten().any(|gateway| network.contains(gateway.ip));
@@ -430,37 +446,24 @@ impl Node {
         self.dht.set_networks(networks);
     }
 
-    /// The published addresses have changed.
-    fn on_moved(&mut self, now: Instant) {
+    /// Handles a change of the addresses that this node publishes.
+    fn on_addresses_changed(&mut self, now: Instant) {
         self.dht.on_moved(now);
         self.rooms.membership_mut().announce_soon(now);
     }
 
-    /// Has NAT traversal do something with a view of the rest of the node, and does what it wants.
-    fn traverse(&mut self, run: &mut TraversalCall<'_>) {
-        let Self { swarm, connections, traversal, api, exposure, .. } = self;
-        let reservations = swarm.behaviour().relay_client.reservations();
-        let view = View {
-            now: Instant::now(),
-            local: *swarm.local_peer_id(),
-            connections: &connections.table,
-            networks: connections.book.networks(),
-            listeners: swarm
-                .listeners()
-                .filter(|addr| !exposure.of_containers.contains(addr))
-                .cloned()
-                .collect(),
-            external: swarm.external_addresses().cloned().collect(),
-            is_named: &|peer| connections.bootstraps.has(peer) || reservations.is_named(peer),
-        };
+    /// Runs an operation of NAT traversal, and carries out the actions that it requests.
+    fn with_traversal(&mut self, run: &mut TraversalCall<'_>) {
         let mut actions = Vec::new();
-        run(traversal, &view, &mut api.metrics, &mut actions);
+        with_nat_view(&self.swarm, &self.connections, &self.exposure, &mut |view| {
+            run(&mut self.traversal, view, &mut self.api.metrics, &mut actions);
+        });
         for action in actions {
-            self.act(action);
+            self.on_nat_action(action);
         }
     }
 
-    fn act(&mut self, action: nat::Action) {
+    fn on_nat_action(&mut self, action: nat::Action) {
         match action {
             nat::Action::Dial(opts) => {
                 let peer = opts.get_peer_id();
@@ -472,7 +475,7 @@ impl Node {
             }
             nat::Action::AddExternalAddress(addr) => self.swarm.add_external_address(addr),
             nat::Action::RemoveExternalAddress(addr) => self.swarm.remove_external_address(&addr),
-            nat::Action::Announce => self.on_moved(Instant::now()),
+            nat::Action::Announce => self.on_addresses_changed(Instant::now()),
             nat::Action::Uplink(change) if transport::egress::IS_BUILT => {
                 self.ask_peers_for_stun();
                 if change.has_moved {
@@ -482,76 +485,48 @@ impl Node {
                 }
             }
             nat::Action::Uplink(_) => {}
-            nat::Action::Router => self.warn_of_hidden_relay(),
+            nat::Action::Router => report_hidden_relay(&self.connectivity(), &self.meeting, &self.api.faults),
             nat::Action::Nat(summary) => self.api.event_bus.emit(Event::Nat(summary)),
             nat::Action::Reachability { verdict, addrs } => {
-                if !self.exposure.is_relay && verdict != Reachability::Unknown {
-                    self.dht.set_server(
-                        self.exposure.is_external || verdict == Reachability::Reachable,
-                        &self.swarm,
-                    );
+                if let Some(is_server) = self.exposure.serves_dht(verdict) {
+                    self.dht.set_server(is_server, &self.swarm);
                 }
                 self.api.event_bus.emit(Event::Reachability { verdict, addrs });
-                self.warn_of_hidden_relay();
+                report_hidden_relay(&self.connectivity(), &self.meeting, &self.api.faults);
             }
         }
     }
 
     pub(super) fn on_traversal(&mut self, event: nat::Event) {
         let mut event = Some(event);
-        self.traverse(&mut |traversal, view, metrics, actions| {
+        self.with_traversal(&mut |traversal, view, metrics, actions| {
             if let Some(event) = event.take() {
                 traversal.on_event(event, view, metrics, actions);
             }
         });
     }
 
-    /// Does what is due, and keeps reservations unless every peer can dial this node. A port that the router maps is a
-    /// good sign, but until a peer has dialled it a reservation costs little.
+    /// Lets NAT traversal do the work that is due, and keeps reservations at relays unless every peer can
+    /// dial this node.
+    ///
+    /// A port that the router maps is not enough: until a peer has dialled it, a reservation is worth its
+    /// small cost.
     pub(super) fn poll_traversal(&mut self, now: Instant) {
         if self.traversal.is_due(now) {
-            self.traverse(&mut |traversal, view, _, actions| traversal.poll(view, actions));
+            self.with_traversal(&mut |traversal, view, _, actions| traversal.poll(view, actions));
             if features::MAINLINE.is_built {
-                self.traverse(&mut |traversal, view, metrics, actions| {
+                self.with_traversal(&mut |traversal, view, metrics, actions| {
                     traversal.poll_approaches(view.now, metrics, actions)
                 });
             }
         }
-        let reservations = if self.is_dialable() || self.seclusion.is_only_leaf() { 0 } else { RESERVATIONS };
+        let reservations =
+            if self.connectivity().is_dialable() || self.leaves.is_only_leaf() { 0 } else { RESERVATIONS };
         self.swarm.behaviour_mut().relay_client.want(reservations);
     }
 
-    /// Whether every peer can dial this node, as its operator says or as AutoNAT has found.
-    pub(super) fn is_dialable(&self) -> bool {
-        self.exposure.is_relay || self.exposure.is_external || self.traversal.autonat.is_reachable()
-    }
-
-    /// How this node is reached.
-    pub(super) fn nat_info(&self) -> NatInfo {
-        NatInfo {
-            nats: self.traversal.stun.summaries(),
-            verdict: self.traversal.autonat.verdict(),
-            relays: self.swarm.behaviour().relay_client.reservations().held().collect(),
-        }
-    }
-
-    /// The addresses for users and their invitations, the best first. The names of `--external` stand for their IP addresses.
-    pub(super) fn advertised(&mut self) -> Vec<Multiaddr> {
-        let mut addrs = self.announced();
-        let names = &self.swarm.behaviour().upkeep.external_names;
-        addrs.retain(|addr| !names.has(addr) || self.swarm.listeners().any(|listener| listener == addr));
-        addrs
-    }
-
-    /// The addresses to announce to peers, the best first.
-    pub(super) fn announced(&mut self) -> Vec<Multiaddr> {
-        let mut addrs = Vec::new();
-        self.traverse(&mut |traversal, view, _, _| addrs = traversal.advertised(view));
-        addrs.truncate(limits::PRESENCE_ADDRESSES);
-        addrs
-    }
-
-    /// Asks the peers that this node depends on how they see it.
+    /// Sends STUN requests to the bootstrap peers and the relays, to learn the address at which they see this
+    /// node.
     pub(super) fn ask_peers_for_stun(&mut self) {
         let Self { swarm, connections, traversal, .. } = self;
         let reservations = swarm.behaviour().relay_client.reservations();
@@ -561,32 +536,13 @@ impl Node {
         };
         let by_ipv4 = traversal.uplinks().map(|uplinks| uplinks.stun_servers()).unwrap_or_default();
         let connected = connections.table.addresses(is_helpful).map(|(_, addr)| addr);
-        // A peer that was reached by TCP has said where it has QUIC. It is believed for its own IP address only.
-        let told = connections.table.ips(is_helpful).flat_map(|(peer, ip)| {
+        // A peer that is connected by TCP has announced its QUIC addresses. Only those at the IP address of
+        // its connection are trusted.
+        let announced = connections.table.ips(is_helpful).flat_map(|(peer, ip)| {
             let addrs = connections.book.addresses(peer).map(|(addr, _)| addr);
             addrs.filter(move |addr| scope::ip_of(addr) == Some(ip))
         });
         let by_name = connections.table.quic_by_name(is_helpful);
-        traversal.stun.ask_peers(connected.chain(&by_ipv4).chain(told).chain(&by_name));
-    }
-
-    /// A relay publishes its listen addresses: by running it, its operator says that peers can dial it there.
-    fn publish_as_relay(&mut self, addr: &Multiaddr) {
-        let is_loopback = scope::ip_of(addr).is_some_and(|ip| ip.is_loopback());
-        if self.exposure.is_relay && (!is_loopback || self.connections.book.networks().may_dial(addr)) {
-            self.swarm.add_external_address(addr.clone());
-        }
-    }
-
-    /// A peer asks where the other ends of its circuits through this relay are.
-    pub(super) fn on_attestation(&mut self, caller: Caller, stream: Stream) {
-        let Some(attestor) = self.attestor.get_mut() else { return };
-        let behaviour = self.swarm.behaviour();
-        let seen = self.connections.table.ips(|peer| behaviour.joins(caller.peer, *peer)).collect();
-        attestor.answer(caller, stream, seen);
-    }
-
-    pub(super) fn with_peer_id(&self, addr: Multiaddr) -> Multiaddr {
-        addr.with_p2p(*self.swarm.local_peer_id()).unwrap_or_else(|addr| addr)
+        traversal.stun.ask_peers(connected.chain(&by_ipv4).chain(announced).chain(&by_name));
     }
 }

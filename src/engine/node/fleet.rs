@@ -1,158 +1,111 @@
-//! What being a hub or a leaf means for the other subsystems, and for the commands about rooms and peers.
+//! Carries out the commands about hubs and leaves, and applies their effects to the other subsystems.
+//!
+//! A *leaf* is no member of a room. It has a private room of its own under the same name, and exchanges its
+//! messages with one member, its *hub*. The links are owned by `LeafLinks`. This module makes a node a leaf,
+//! and lets a hub invite, approve, rename and remove its leaves, which it calls its *fleet*.
 
 use std::time::Instant;
 
 use libp2p::{Multiaddr, PeerId};
 
-use super::{Node, others, paired_rooms::Reply};
+use super::{Node, paired_rooms::Reply, without_self};
 use crate::{
     base::{
         faults::{Kind, faults},
         features,
         model::{
-            Invitation, Nick, PeerName, Role, Room, Secret, Subject, invitation::terms::Terms, leaf, limits,
+            Invitation, Nick, PeerName, Role, Room, Secret, invitation::terms::Terms, leaf, limits,
             roster_name::RosterName,
         },
         random,
     },
     engine::{
         api::{
-            Answer, Command, Holder, Refusal, Request, TunnelCommand,
-            advice::NOTHING_TO_DO,
-            reply,
+            Answer, Command, Refusal, Request, TunnelCommand, reply,
             roster::{
-                Fleet, Issue, LeafAccess, LeafState, OtherRoom, Roster, RosterAnswer, RosterChange,
-                RosterCommand, if_private,
+                Issue, LeafAccess, LeafState, OtherRoom, Roster, RosterChange, RosterCommand, if_private,
             },
         },
         directory::{Directory, leaves::FoundLeaf},
-        leaves::{self, Approval, Leaves, Renaming, hub_of},
+        leaves::{Approval, Leaves, Renaming, hub_of},
         rooms::{Rooms, private::invitation_id},
         settings::{Config, Grantee},
     },
-    net::{connections::address_book::Source, relay::limits::RELAY_CIRCUITS_PER_PEER, scope::peer_of},
+    net::{relay::limits::RELAY_CIRCUITS_PER_PEER, scope::peer_of},
 };
 
 const NOT_BUILT: Refusal = Refusal::NotBuilt(features::LEAVES.noun);
 
-/// Whom a leaf connects to.
-#[derive(Default)]
-pub(super) struct Seclusion {
-    /// The addresses of the hub, while this node is in its room.
-    hub: Vec<Multiaddr>,
-    /// The node is in no other room, and has no other contact. It looks for no peers.
-    is_only_leaf: bool,
-    /// It also has a direct connection to the hub, and so needs no other.
-    is_direct: bool,
-}
-
-impl Seclusion {
-    #[inline]
-    pub(super) fn is_only_leaf(&self) -> bool {
-        features::LEAVES.is_built && self.is_only_leaf
-    }
-}
-
 impl Node {
-    pub(super) fn poll_leaves(&mut self, now: Instant) -> Option<()> {
-        // In another room, a leaf chooses its name anew.
-        while let Some(leaf) = self.leaves.get_mut()?.hub.take_moved(&mut self.rooms) {
-            self.revoke_permissions(leaf, &mut LeafAccess::default());
+    /// Lets the links do the work that is due, and applies what has changed to the other subsystems.
+    pub(super) fn poll_leaves(&mut self, now: Instant) {
+        // A leaf that has moved to another room of this hub chooses its name again, so it loses its
+        // permissions.
+        while let Some(leaves) = self.leaves.get_mut()
+            && let Some(leaf) = leaves.hub.take_moved(&mut self.rooms)
+        {
+            self.with_contacts(|contacts, cx| contacts.revoke_leaf(leaf, &mut LeafAccess::default(), cx));
         }
-        let leaves = self.leaves.get_mut()?;
+        let Some(leaves) = self.leaves.get_mut() else { return };
         let table = &self.connections.table;
         leaves.poll(&mut self.rooms, &|peer| table.has(peer), now);
         if let Some((peer, addrs)) = self.connections.same_key.take_found() {
             leaves.hub.on_same_key(&peer, &addrs);
         }
         if let Some(name) = leaves.leaf.take_new_name() {
-            self.remembered.set_nick(Some(&name));
+            self.choices.set_nick(Some(&name));
             self.rooms.set_nick(name);
         }
         leaves.review(&self.rooms, now);
-        let (hub, Invitation { room, .. }) = leaves.leaf.hub()?;
-        let joined = self.rooms.membership().order();
-        let hub = *hub;
-        let config = &self.reloads.now;
-        let is_only_leaf =
-            joined == [room.clone()] && self.paired.list().contacts.len() <= 1 && !config.is_relay;
-        let is_direct = is_only_leaf && leaves.links.has(&hub) && !table.is_relayed(&hub);
-        let addresses = || joined.contains(room).then(|| leaves.leaf.addresses()).into_iter().flatten();
-        let old = &self.seclusion;
-        if old.is_only_leaf != is_only_leaf || old.is_direct != is_direct || !addresses().eq(&old.hub) {
-            self.seclusion = Seclusion { hub: addresses().cloned().collect(), is_only_leaf, is_direct };
-            self.connections.is_static = config.no_discovery || is_only_leaf;
-            let bootstrap = config.bootstrap.clone();
-            let named: Vec<PeerId> = self
-                .swarm
-                .connected_peers()
-                .filter(|peer| **peer != hub && self.connections.table.dialled(peer).is_some())
-                .copied()
-                .collect();
-            self.set_bootstrap(&bootstrap, now);
-            for peer in named.into_iter().filter(|peer| is_direct && !self.connections.is_leased(peer)) {
-                // It may have disconnected in the meantime.
+        let has_other_duties =
+            self.contacts.stored().list().contacts.len() > 1 || self.reloads.config().is_relay;
+        if let Some(hub) = self.leaves.update_seclusion(&self.rooms, table, has_other_duties) {
+            self.on_seclusion_changed(hub, now);
+        }
+    }
+
+    /// Adapts the bootstrap peers and the connections of a leaf to its new seclusion.
+    fn on_seclusion_changed(&mut self, hub: PeerId, now: Instant) {
+        let is_only_leaf = self.leaves.is_only_leaf();
+        let config = self.reloads.config();
+        self.connections.is_static = config.no_discovery || is_only_leaf;
+        let bootstrap = config.bootstrap.clone();
+        let dialled: Vec<PeerId> = self
+            .swarm
+            .connected_peers()
+            .filter(|peer| **peer != hub && self.connections.table.dialled(peer).is_some())
+            .copied()
+            .collect();
+        self.set_bootstrap(&bootstrap, now);
+        for peer in dialled {
+            if self.leaves.seclusion().is_direct() && !self.connections.is_leased(&peer) {
+                // The peer may have disconnected in the meantime.
                 let _ = self.swarm.disconnect_peer_id(peer);
             }
-            self.ask_peers_for_stun();
-            if !is_only_leaf {
-                self.swarm
-                    .connected_peers()
-                    .for_each(|peer| self.rooms.membership_mut().on_private_peer(*peer));
+        }
+        self.ask_peers_for_stun();
+        if !is_only_leaf {
+            for peer in self.swarm.connected_peers() {
+                self.rooms.membership_mut().on_private_peer(*peer);
             }
         }
-        Some(())
     }
 
-    /// Keeps this node connected to the operator's peers, and to its hub.
+    /// Sets the peers to stay connected to: the `named` ones that are still needed, and the hub of a leaf.
     pub(super) fn set_bootstrap(&mut self, named: &[Multiaddr], now: Instant) {
-        let Seclusion { hub, is_direct, .. } = &self.seclusion;
-        let is_wanted = |addr: &Multiaddr| {
-            !hub.contains(addr) && (!is_direct || peer_of(addr) == hub.first().and_then(peer_of))
-        };
-        self.connections.set_bootstrap(
-            others(named, *self.swarm.local_peer_id()).filter(is_wanted).chain(hub.iter().cloned()),
-            now,
-        );
+        let named = without_self(named, *self.swarm.local_peer_id());
+        self.connections.set_bootstrap(self.leaves.seclusion().bootstrap_addrs(named), now);
     }
 
-    pub(super) fn on_leaves(&mut self, event: leaves::Event) -> Option<()> {
-        for leaf in self.leaves.get_mut()?.on_event(event, &mut self.rooms, Instant::now()) {
-            self.welcome_if_leaf(leaf);
-        }
-        Some(())
-    }
-
-    /// Stores the addresses that a peer announces, if the peer is this leaf's hub.
-    pub(super) fn learn_hub_addresses(&mut self, peer: PeerId, addrs: &[Multiaddr]) {
-        if let Some(leaves) = self.leaves.get_mut() {
-            let networks = self.connections.book.networks();
-            leaves.leaf.on_announced(peer, addrs.iter().filter(|addr| networks.may_dial_peer(addr)).cloned());
-        }
-    }
-
-    /// Gives a connected leaf a place of its own among the connections. No leaf is ever dialled.
-    pub(super) fn welcome_if_leaf(&mut self, peer: PeerId) {
-        if self.leaves.get().is_some_and(|leaves| leaves.hub.has(&peer)) && self.swarm.is_connected(&peer) {
-            self.swarm.behaviour_mut().admission.add_leaf(peer);
-            self.connections.book.forget_source(peer, None, Source::Identify);
-        }
-    }
-
-    /// Whether a peer is a leaf of this node, or this node is nothing but a leaf. They have no use for discovery then.
-    pub(super) fn is_only_for_link(&self, peer: &PeerId) -> bool {
-        self.seclusion.is_only_leaf()
-            || self.leaves.get().is_some_and(|leaves| leaves.hub.has(peer))
-                && !self.rooms.membership().lists(peer)
-    }
-
+    /// Reads the files of the hub and the leaf if they have become readable, and updates the faults about
+    /// leaves.
     pub(super) fn review_leaves(&mut self) {
         let Some(leaves) = self.leaves.get_mut() else { return };
         leaves.hub.take_returned();
         leaves.leaf.take_returned(&mut leaves.links);
         faults!(self.api.faults, Kind::Damaged)
             .set(&"leaves", leaves.lost_file(&self.rooms).map(String::from));
-        // The relay tells only those whom it refuses.
+        // A relay notifies only the leaves that it refuses, so the hub has to count its circuits itself.
         let relayed = self
             .swarm
             .connected_peers()
@@ -163,26 +116,7 @@ impl Node {
             .set(&"leaves", (relayed as u64 + 1 >= RELAY_CIRCUITS_PER_PEER).then(|| why.into()));
     }
 
-    /// The advice for a leaf or a hub, neither of which needs other members. `is_down`: a named host does not work.
-    pub(super) fn fleet_advice(&self, is_down: bool) -> Option<String> {
-        let Leaves { leaf, links, .. } = self.leaves.get()?;
-        match (leaf.hub().filter(|_| self.seclusion.is_only_leaf()), links.count()) {
-            (Some((hub, _)), 0) => leaf.obstacle().or_else(|| {
-                Some(format!(
-                    "this leaf queues its lines until it reaches its hub {hub}: check the uplink and the hub"
-                ))
-            }),
-            (Some(_), _) => {
-                Some(format!("{NOTHING_TO_DO}: this node is a leaf, and its hub takes its lines"))
-            }
-            (None, count @ 1..) if !is_down && leaf.hub().is_none() => {
-                Some(format!("{NOTHING_TO_DO}: connected leaves: {count}"))
-            }
-            (None, _) => None,
-        }
-    }
-
-    /// Takes the invitation of a leaf from the configuration, unless the leaf has moved on from it.
+    /// Accepts a leaf's invitation from the configuration, unless the leaf has moved to another hub since.
     pub(super) fn accept_configured(
         &mut self,
         room: &Room,
@@ -192,12 +126,12 @@ impl Node {
         let invitation =
             Invitation { room: room.clone(), addrs: config.bootstrap.clone(), secret: Some(secret.clone()) };
         let leaf = &self.leaves.get().ok_or(NOT_BUILT)?.leaf;
-        // A file that cannot be read may tell of a move.
+        // A file that cannot be read may record a move.
         if leaf.has_moved_from(&invitation) || leaf.file().obstacle().is_some() {
             return self.in_rooms(|rooms, cx| rooms.found(room, cx));
         }
         match self.become_leaf(invitation) {
-            // The leaf has lost the file that told of its move. It must not return to the old hub.
+            // The leaf has lost the file that recorded its move. It must not return to the old hub.
             Err(Refusal::Contact(_))
                 if self.rooms.log().crossings(room).is_some_and(|crossings| !crossings.all.is_empty()) =>
             {
@@ -207,7 +141,7 @@ impl Node {
         }
     }
 
-    /// Founds the room of a leaf, and makes the hub a contact.
+    /// Makes this node a leaf: creates its own private room, and makes the hub a contact.
     pub(super) fn become_leaf(&mut self, mut invitation: Invitation) -> Result<(), Refusal> {
         let leaves = self.leaves.get().ok_or(NOT_BUILT)?;
         let room = &invitation.room.clone();
@@ -217,16 +151,17 @@ impl Node {
         invitation.addrs.retain(|addr| peer_of(addr) == Some(hub));
         let former = leaves.leaf.hub().cloned();
         let membership = self.rooms.membership();
-        if let Some((_, other)) = former
-            .as_ref()
-            .filter(|(_, other)| other.room != *room && membership.order().contains(&other.room))
+        if let Some((_, other)) = &former
+            && other.room != *room
+            && membership.order().contains(&other.room)
         {
             return Err(Refusal::NotAdmitted(format!(
                 "this node is a leaf in '{}' already; leave that room first",
                 other.room
             )));
         }
-        // After a crash or with a lost file, the room is there without the note that it is that of a leaf.
+        // After a crash or the loss of a file, the room may exist without the record that it belongs to a
+        // leaf. Such a room is adopted if it has no other member and no invitation.
         let is_unshared = self
             .rooms
             .roster(room)
@@ -237,39 +172,43 @@ impl Node {
         {
             return Err(Refusal::NameTaken(room.clone()));
         }
-        leaves.leaf.file().obstacle().map_or(Ok(()), |why| Err(Refusal::Private(why)))?;
+        if let Some(why) = leaves.leaf.file().obstacle() {
+            return Err(Refusal::Private(why));
+        }
         let is_adopted = membership.is_founded(room) && !leaves.leaf.is_in(room);
         self.in_rooms(|rooms, cx| rooms.found(room, cx))?;
-        // The hub must not get what was said in a room of this node's own.
+        // The hub must not get the messages of a room that this node had for itself.
         if is_adopted
-            && self.rooms.bridge().is_some_and(|bridge| {
-                bridge
-                    .ledger(room)
-                    .is_some_and(|ledger| ledger.counts.length > 0 && ledger.crossings.all.is_empty())
-            })
+            && let Some(bridge) = self.rooms.bridge()
+            && let Some(ledger) = bridge.ledger(room)
+            && ledger.counts.length > 0
+            && ledger.crossings.all.is_empty()
         {
             return Err(Refusal::NameTaken(room.clone()));
         }
         self.name_hub(hub, former.map(|(hub, _)| hub))?;
-        self.paired_rooms.with(|paired| paired.add(room, self.rooms.membership().order()));
-        self.leaves.with(|leaves| leaves.leaf.set_hub(hub, invitation, &mut leaves.links, Instant::now()));
+        self.choices.add_paired_room(room, self.rooms.membership().order());
+        if let Some(leaves) = self.leaves.get_mut() {
+            leaves.leaf.set_hub(hub, invitation, &mut leaves.links, Instant::now());
+        }
         self.poll_leaves(Instant::now());
         Ok(())
     }
 
-    /// Makes the hub the contact `hub`. A former hub loses that name and all its rights.
+    /// Adds the hub as the contact named `hub`. A former hub loses that name and all its permissions.
     fn name_hub(&mut self, hub: PeerId, former: Option<PeerId>) -> Result<(), Refusal> {
         if let Some(former) = former.filter(|former| *former != hub) {
-            self.remove_contact(former);
+            self.with_contacts(|contacts, cx| contacts.remove(former, cx));
         }
-        match (self.paired.list().get(&hub), leaf::HUB.parse(), random::bytes()) {
-            (None, Ok(name), Ok(secret)) => self.paired.add(name, hub, secret),
+        match (self.contacts.stored().list().get(&hub), leaf::HUB.parse(), random::bytes()) {
+            (None, Ok(name), Ok(secret)) => self.contacts.add(name, hub, secret),
             _ => Ok(()),
         }
     }
 
     /// Handles a request if it is about leaves, and otherwise returns it.
     pub(super) fn on_fleet_request(&mut self, request: Request) -> Option<Request> {
+        let is_only_leaf = self.leaves.is_only_leaf();
         let Some(leaves) = self.leaves.get_mut() else { return Some(request) };
         let result = match &request.command {
             Command::Confirm { room, .. }
@@ -279,7 +218,7 @@ impl Node {
                 return None;
             }
             Command::Roster(room, _)
-                if room.as_ref().map_or(self.seclusion.is_only_leaf, |room| leaves.leaf.is_in(room)) =>
+                if room.as_ref().map_or(is_only_leaf, |room| leaves.leaf.is_in(room)) =>
             {
                 Err(Refusal::NotAdmitted(
                     "this node is a leaf, and knows no members; run the command at its hub".into(),
@@ -313,17 +252,19 @@ impl Node {
         None
     }
 
-    /// Joins with a leaf's invitation. The answer waits until the hub is stored, and a former hub's permissions are gone.
+    /// Accepts a leaf's invitation. The answer waits until the hub is stored, and the permissions of a former
+    /// hub are gone.
     fn join_hub(&mut self, request: Request) -> Option<Request> {
         let (sender, result) = async_channel::bounded(1);
         self.change_stored(request.command, request.client, sender);
         let leaves = self.leaves.get()?;
-        let writes = vec![leaves.leaf.file().written(), self.paired.file().written()];
+        let writes = vec![leaves.leaf.file().written(), self.contacts.stored().file().written()];
         leaves.reply_when_written(result, writes, request.answer);
         None
     }
 
-    /// Closes the invitations of leaves to a room. Returns whether that is all, since this node cannot close those of members.
+    /// Revokes the invitations of leaves to a room. Returns whether that completes the command, because this
+    /// node is no owner and so cannot revoke the invitations of members.
     fn revoke_leaf_invitations(&mut self, room: Option<Room>) -> Result<bool, Refusal> {
         let (leaves, rooms) = self.leaves_and_rooms()?;
         leaves.hub.check_file()?;
@@ -334,8 +275,11 @@ impl Node {
         Ok(!rooms.roster(&room)?.devices.iter().any(|one| one.is_local && one.role == Role::Owner))
     }
 
-    /// Goes on with the invitations of members unless `is_done`. The answer waits for the hub's file even if no invitation was
-    /// open, because an earlier attempt may have failed to write it.
+    /// Answers a revocation if it `is_done`, and otherwise returns the request so that the invitations of
+    /// members are revoked too.
+    ///
+    /// The answer waits for the hub's file even if no invitation was open, because an earlier attempt may
+    /// have failed to write the file.
     fn finish_revocation(&mut self, mut request: Request, is_done: bool) -> Option<Request> {
         let leaves = self.leaves.get_mut()?;
         let (sender, result) = async_channel::bounded(1);
@@ -355,12 +299,12 @@ impl Node {
         match &answer {
             Answer::Invitation { .. } => {
                 writes.extend(self.rooms.membership_mut().keys_written());
-                sender = self.after_paired_rooms(sender);
+                sender = self.choices.after_writes(sender, &mut self.rooms);
             }
             Answer::Roster(roster) => match &roster.get()?.change {
                 RosterChange::Leaves { removed, .. } if removed.is_empty() => {}
                 RosterChange::Leaves { .. } | RosterChange::LeafRenamed { .. } => {
-                    writes.push(self.paired.file().written());
+                    writes.push(self.contacts.stored().file().written());
                 }
                 _ => {}
             },
@@ -371,7 +315,7 @@ impl Node {
         None
     }
 
-    /// Carries out a command that changes the hub's file. `None`: it is another command.
+    /// Carries out a command that changes the hub's file. Returns `None` for any other command.
     fn change_fleet(&mut self, command: &Command) -> Result<Option<Answer>, Refusal> {
         let (leaves, rooms) = self.leaves_and_rooms()?;
         let (room, command) = match command {
@@ -408,7 +352,8 @@ impl Node {
         }
     }
 
-    /// Renames a leaf, and revokes its permissions. For a member, it only refuses the names of leaves, and returns `None`.
+    /// Renames a leaf, and revokes its permissions. If `device` is no leaf, this only checks that no leaf has
+    /// the new name, and returns `None`.
     fn rename_leaf(
         &mut self,
         device: &PeerName,
@@ -430,13 +375,16 @@ impl Node {
             leaves.hub.rename(&leaf, name, rooms, &mut leaves.links)?;
         if is_changed {
             access.dropped_commands = dropped_commands;
-            self.revoke_permissions(leaf.peer, &mut access);
-            access.holders.extend(self.remaining_access(leaf.peer));
+            self.with_contacts(|contacts, cx| {
+                contacts.revoke_leaf(leaf.peer, &mut access, cx);
+                access.holders.extend(contacts.remaining_access(leaf.peer, cx));
+            });
         }
         let change = RosterChange::LeafRenamed { peer: leaf.peer, former: leaf.name, access };
         self.fleet_answer(&leaf.room, change).map(Some)
     }
 
+    /// Creates an invitation for leaves, which makes this node their hub.
     fn invite_leaves(
         &mut self,
         room: Option<Room>,
@@ -446,6 +394,7 @@ impl Node {
         let room = room.map_or_else(|| self.rooms.membership().named(None), Ok)?;
         let local = *self.swarm.local_peer_id();
         let addrs: Vec<_> = self
+            .connectivity()
             .advertised()
             .into_iter()
             .filter_map(|addr| addr.with_p2p(local).ok())
@@ -469,7 +418,7 @@ impl Node {
         }
         let is_old = membership.is_founded(&room);
         self.in_rooms(|rooms, cx| rooms.found(&room, cx))?;
-        self.on_chosen(&room);
+        self.choices.on_chosen(&room, &mut self.rooms, self.reloads.config());
         self.rooms.membership_mut().introduce_self(&room);
         let group: Nick =
             group.map_or(leaf::GROUP, |name| name.whole().as_str()).parse().map_err(|_| NOT_BUILT)?;
@@ -481,13 +430,15 @@ impl Node {
             .map(|id| if_private(Issue { id, role: secret.role, terms, older_owners: Vec::new() }));
         Ok(Answer::Invitation {
             invitation: Invitation { room, addrs, secret: Some(secret) },
-            is_local: self.is_local_only(),
+            is_local: self.connectivity().is_local_only(&self.meeting),
             is_old,
             issue,
         })
     }
 
-    /// Removes a leaf or a waiting device. A removal can be repeated, since its first attempt may not have reached the disk.
+    /// Removes a leaf, or a device that waits for approval. Returns `None` if `name` means neither.
+    ///
+    /// A removal can be repeated, since its first attempt may not have reached the disk.
     fn remove_leaf(
         &mut self,
         name: &PeerName,
@@ -505,15 +456,16 @@ impl Node {
             .map(Some)
     }
 
-    /// Revokes the permissions of removed leaves, closes all that is open with them, and finds what remains.
+    /// Revokes the permissions of removed leaves, closes all that is open with them, and reports what access
+    /// they still have.
     fn end_access(&mut self, removed: &[PeerId]) -> Box<LeafAccess> {
         let mut access = Box::<LeafAccess>::default();
         for &peer in removed {
-            self.revoke_permissions(peer, &mut access);
+            self.with_contacts(|contacts, cx| contacts.revoke_leaf(peer, &mut access, cx));
             let directory = Directory::new(&self.rooms, &self.leaves, &mut self.seen);
             self.mail.with(|mail| mail.give_up(&|recipient| *recipient == peer, &directory));
-            access.holders.extend(self.remaining_access(peer));
-            // It may not be connected.
+            access.holders.extend(self.with_contacts(|contacts, cx| contacts.remaining_access(peer, cx)));
+            // The leaf may not be connected.
             let _ = self.swarm.disconnect_peer_id(peer);
         }
         for Roster { room, mut devices, .. } in self.rooms.rosters() {
@@ -526,72 +478,17 @@ impl Node {
         access
     }
 
-    /// Describes a leaf that is still a contact, or that has permissions in the configuration.
-    fn remaining_access(&self, peer: PeerId) -> Option<Holder> {
-        let mut holder = self.holder(Grantee::Peer(peer));
-        let config = &self.reloads.now;
-        for (list, permission) in [(&config.allow, "connections"), (&config.mail.owners, "mailbox")] {
-            if list.contains(&peer) {
-                holder.configured.push(permission.into());
-            }
-        }
-        (holder.name.is_some() || !holder.configured.is_empty()).then_some(holder)
-    }
-
-    /// Revokes all permissions of a peer that do not come from the configuration, and ends its tunnels and transfers.
-    fn revoke_permissions(&mut self, peer: PeerId, access: &mut LeafAccess) {
-        let grantee = Grantee::Peer(peer);
-        access.revoked.extend(self.paired.list().grants_to(&grantee).map(|grant| grant.right.to_string()));
-        // A file that cannot be read now may have permissions, too.
-        if self.paired.names(&grantee) || self.paired.file().obstacle().is_some() {
-            self.paired.withdraw(&grantee, &[]);
-            self.change_rights();
-        }
-        if let Some(tunnels) = self.tunnels.get_mut() {
-            access.services.extend(tunnels.served_to(&grantee).map(ToString::to_string));
-            tunnels.forget(peer);
-        }
-        self.transfers.with(|transfers| transfers.cancel(&grantee, true, &self.rooms));
-        self.seen.unaddress(&peer);
-    }
-
-    /// The nodes of `--fleet`, with the leaves of its rooms.
+    /// Lists the nodes of `--fleet`, with the leaves of its rooms. Returns `None` in a build without tunnels.
     fn whole_fleet(&self, or_members: bool) -> Result<Option<Answer>, Refusal> {
-        let Some(mut nodes) =
-            self.tunnels.get().map(|tunnels| tunnels.fleet(or_members, &self.rooms)).transpose()?
-        else {
-            return Ok(None);
-        };
-        let named = &self.reloads.now.tunnels.fleet;
-        let members = nodes.len();
-        for room in self
-            .rooms
-            .membership()
-            .order()
-            .iter()
-            .filter(|room| named.is_empty() || named.contains(&Grantee::Room((*room).clone())))
-        {
-            for leaf in self.fleet(room, None).leaves {
-                if leaf.state == LeafState::Enrolled
-                    && nodes[..members].iter().all(|(other, _)| *other != leaf.peer)
-                {
-                    nodes.push((leaf.peer, Some(leaf.name)));
-                }
-            }
-        }
+        let Some(tunnels) = self.tunnels.get() else { return Ok(None) };
+        let mut nodes = tunnels.fleet(or_members, &self.rooms)?;
+        self.devices().add_leaves_to_fleet(&mut nodes, &self.reloads.config().tunnels.fleet);
         Ok(Some(Answer::Fleet(nodes)))
     }
 
-    /// See [`leaves::Hub::fleet`].
-    pub(super) fn fleet(&self, room: &Room, subject: Option<&Subject>) -> Fleet {
-        self.leaves
-            .get()
-            .map(|leaves| leaves.hub.fleet(room, subject, &self.rooms, &leaves.links))
-            .unwrap_or_default()
-    }
-
     fn fleet_answer(&self, room: &Room, change: RosterChange) -> Result<Answer, Refusal> {
-        self.roster_after(room, change).map(|answer: RosterAnswer| Answer::Roster(if_private(answer)))
+        let answer = self.devices().roster_after(room, change)?;
+        Ok(Answer::Roster(if_private(answer)))
     }
 
     fn leaves_and_rooms(&mut self) -> Result<(&mut Leaves, &mut Rooms), Refusal> {

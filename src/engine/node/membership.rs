@@ -1,8 +1,16 @@
-//! Joining, leaving and inviting: what concerns the rooms, and the connections that they need.
+//! Joins and leaves rooms, makes and accepts invitations, and mutes peers.
+//!
+//! The rooms subsystem holds the membership itself. This module adds what other subsystems have to do: it
+//! records the user's choice for the next start, dials the addresses in an invitation, and delays answers
+//! until the files are written.
 
 use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
 
-use super::{Node, StartFault, paired_rooms::Reply};
+use super::{
+    Node, StartFault,
+    configured_rooms::{lack_of_rooms, without_forbidden},
+    paired_rooms::Reply,
+};
 use crate::{
     base::{
         features, logs,
@@ -10,17 +18,18 @@ use crate::{
     },
     engine::{
         api::{
-            Answer, Command, Event, Refusal, RoomLinks, reply,
-            roster::{Issue, LeafState, if_private},
+            Answer, Command, Event, Refusal, reply, reply_when_stored,
+            roster::{Issue, if_private},
         },
-        directory::{Directory, leaves::LeafList},
-        rooms::{Stored, private::invitation_id},
+        directory::Directory,
+        rooms::{Rooms, Stored, private::invitation_id},
         settings::{Config, is_lobby},
     },
     net::scope::{is_circuit, peer_of},
 };
 
-/// What to add if a room of the configuration cannot be joined. Only the broker's has to be private.
+/// Returns the hint for the error that a configured room cannot be joined. Only the room of the MQTT server
+/// has to be private.
 pub(super) fn remedy(why: &Refusal) -> &'static str {
     match why {
         Refusal::NotPrivate(_) if features::MQTT.is_built => {
@@ -31,37 +40,46 @@ pub(super) fn remedy(why: &Refusal) -> &'static str {
 }
 
 impl Node {
-    /// Joins the rooms that the options name, or else the remembered ones in place of the default one.
+    /// Joins the rooms that the options name. If they name none, it joins the remembered rooms, or else the
+    /// lobby.
     pub(super) fn join_at_start(&mut self, config: &Config) -> Result<(), StartFault> {
         let is_default = !config.rooms.is_empty() && !config.source.names_rooms;
-        let remembered = if is_default { self.remembered.rooms() } else { Vec::new() };
+        let remembered = if is_default { self.choices.remembered().rooms() } else { Vec::new() };
+        // An unattended node with private rooms must not fall back to the public lobby.
         let is_forgotten =
-            is_default && self.remembered.is_unattended() && self.rooms.membership().has_private();
-        let lack = self.lack_of_rooms(config).or(is_forgotten.then(|| "no room is remembered".into()));
+            is_default && self.choices.remembered().is_unattended() && self.rooms.membership().has_private();
+        let lack =
+            lack_of_rooms(config, &self.rooms).or(is_forgotten.then(|| "no room is remembered".into()));
         let rooms = if remembered.is_empty() && lack.is_none() { &config.rooms } else { &remembered };
-        let rooms = &self.without_forbidden(rooms, config);
+        let rooms = &without_forbidden(rooms, config, &mut self.rooms);
         for room in rooms {
             self.join_configured(room, config).map_err(|why| StartFault::Room { room: room.clone(), why })?;
         }
         if config.source.is_service {
             self.return_to_paired_rooms();
         }
-        if let Some(lack) = lack.filter(|_| self.rooms.membership().order().is_empty()) {
+        if let Some(lack) = lack
+            && self.rooms.membership().order().is_empty()
+        {
             self.rooms
                 .membership_mut()
                 .report(format!("{lack}, so this node is in no room; join one, or give --room"));
         }
-        // The first room stays the first: at a terminal, each one goes before the others.
+        // At a terminal, each remembered room is put in front of the others. The first room is therefore
+        // remembered once more, so that it stays the first.
         if remembered.is_empty() {
             for room in rooms.iter().chain(rooms.first()) {
-                self.remembered.on_joined(room, rooms);
+                self.choices.remember_room(room, rooms);
             }
         }
-        self.set_lobby_named(config.names_lobby() || self.remembered.is_lobby_named());
+        let is_lobby_named = config.names_lobby() || self.choices.remembered().is_lobby_named();
+        self.choices.set_lobby_named(is_lobby_named, &mut self.rooms);
         if config.nick.is_some() {
-            self.remembered.set_nick(config.nick.as_ref());
+            self.choices.set_nick(config.nick.as_ref());
         }
-        config.inviters.iter().for_each(|(room, inviter)| self.on_mark(room, *inviter));
+        for (room, inviter) in &config.inviters {
+            self.on_mark(room, *inviter);
+        }
         Ok(())
     }
 
@@ -69,65 +87,45 @@ impl Node {
     pub(super) fn join_returned(&mut self) {
         let order = self.rooms.membership().order().to_vec();
         let mut rooms = self.in_rooms(|rooms, cx| rooms.take_returned(cx));
-        let is_remembered = features::HISTORY.is_built && self.remembered.take_returned();
-        let is_paired = self.paired_rooms.get_mut().is_some_and(|paired| paired.take_returned());
+        let is_remembered = self.choices.take_returned_remembered();
+        let is_paired = self.choices.take_returned_paired_rooms();
         if rooms.is_empty() && !is_remembered && !is_paired {
             return;
         }
-        let config = &self.reloads.now.clone();
+        let config = &self.reloads.config().clone();
         if is_remembered {
-            self.remembered.nick().into_iter().for_each(|nick| self.rooms.set_nick(nick));
-            if !config.source.names_rooms {
-                rooms.extend(self.without_forbidden(&self.remembered.rooms(), config));
+            if let Some(nick) = self.choices.remembered().nick() {
+                self.rooms.set_nick(nick);
             }
-            self.restore_mainline();
+            if !config.source.names_rooms {
+                rooms.extend(without_forbidden(&self.choices.remembered().rooms(), config, &mut self.rooms));
+            }
+            self.choices.restore_mainline(&mut self.meeting, self.reloads.config());
         }
-        rooms.iter().for_each(|room| self.join_or_report(room, config));
+        for room in &rooms {
+            self.join_or_report(room, config);
+        }
         self.rooms.membership_mut().sort(&order);
         if config.source.is_service {
             self.return_to_paired_rooms();
         }
     }
 
-    /// With `--no-public-rooms`, leaves out the public rooms that no option names: the lobby, and remembered ones. They are
-    /// no reason not to start, since only a running node can forget them.
-    pub(super) fn without_forbidden(&mut self, rooms: &[Room], config: &Config) -> Vec<Room> {
-        let mut allowed = Vec::new();
-        for room in rooms {
-            if !config.source.forbids_public_rooms
-                || config.source.names_rooms
-                || self.rooms.membership().is_private(room)
-            {
-                allowed.push(room.clone());
-            } else if !is_lobby(room) {
-                self.rooms.membership_mut().report(format!(
-                    "--no-public-rooms keeps this node out of the remembered room '{room}'; leave the room to forget it"
-                ));
-            }
-        }
-        allowed
-    }
-
-    /// Names the empty file because of which the default room, a public one, would take the place of the user's.
-    pub(super) fn lack_of_rooms(&self, config: &Config) -> Option<String> {
-        let file = config.source.empty_file.as_ref()?;
-        (config.source.names_rooms || self.rooms.membership().has_private())
-            .then(|| format!("'{file}' names no room"))
-    }
-
-    /// Joins a room that a reload has added.
+    /// Joins a room of the configuration while the node runs, and reports a failure to the frontends.
     pub(super) fn join_or_report(&mut self, room: &Room, config: &Config) {
         match self.join_configured(room, config) {
-            Ok(()) => self.remembered.on_joined(room, self.rooms.membership().order()),
+            Ok(()) => self.choices.remember_room(room, self.rooms.membership().order()),
             Err(why) => {
                 self.api.event_bus.emit(Event::Problem(format!("room '{room}' was not joined: {why}")))
             }
         }
     }
 
-    /// Joins a room of the configuration. One that stays closed is no reason not to run.
+    /// Joins a room of the configuration. If its invitation is refused, the room is kept as a closed room and
+    /// the node runs anyway.
     fn join_configured(&mut self, room: &Room, config: &Config) -> Result<(), Refusal> {
-        // A leaf depends on its hub.
+        // An inviting member may be offline without causing a fault. That does not hold for the hub of a
+        // leaf.
         if config.secrets.iter().all(|(_, secret)| !secret.is_leaf) {
             self.connections.bootstraps.friends.clone_from(&config.invited);
         }
@@ -157,26 +155,29 @@ impl Node {
         }
     }
 
+    /// Joins a room by its name, without remembering it for the next start.
     pub(super) fn join(&mut self, room: Room) -> Result<(), Refusal> {
         self.in_rooms(|rooms, cx| rooms.join_room(room.clone(), cx))?;
         self.rooms.membership_mut().note_public(&room);
         Ok(())
     }
 
-    /// See [`Handle::found`](crate::engine::api::Handle::found).
+    /// Joins a private room, and creates it first if there is none of that name. Answers when its key is
+    /// stored.
     pub(super) fn found(&mut self, room: Room, answer: Reply) {
         match self.in_rooms(|rooms, cx| rooms.found(&room, cx)) {
             Ok(()) => {
-                self.on_chosen(&room);
+                self.choices.on_chosen(&room, &mut self.rooms, self.reloads.config());
                 let joined = self.joined(room);
-                let answer = self.after_paired_rooms(answer);
+                let answer = self.choices.after_writes(answer, &mut self.rooms);
                 self.rooms.membership_mut().answer_when_stored(Stored::PrivateRooms, Ok(joined), answer);
             }
             Err(refusal) => reply(&answer, Err(refusal)),
         }
     }
 
-    /// Carries out a command that may change a file of the store, and answers when that is written.
+    /// Carries out a command that may change the private rooms or the muted peers, and answers when the
+    /// change is stored.
     pub(super) fn change_stored(&mut self, command: Command, client: u32, answer: Reply) {
         let is_accepted = matches!(&command, Command::Accept(invitation) if invitation.secret.is_some());
         let result = match command {
@@ -186,9 +187,9 @@ impl Node {
                 let is_old =
                     role.is_some() && name.is_some_and(|name| self.rooms.membership().is_founded(name));
                 self.invite(room, role, guest.as_ref(), terms, client).map(|line| Answer::Invitation {
-                    issue: self.issue(&line, terms).map(if_private),
+                    issue: issue(&self.rooms, &line, terms).map(if_private),
                     invitation: line,
-                    is_local: self.is_local_only(),
+                    is_local: self.connectivity().is_local_only(&self.meeting),
                     is_old,
                 })
             }
@@ -213,49 +214,26 @@ impl Node {
             Ok(Answer::Peer(..)) => Stored::Muted,
             Ok(_) => Stored::PrivateRooms,
         };
-        let answer = self.after_paired_rooms(answer);
+        let answer = self.choices.after_writes(answer, &mut self.rooms);
         self.rooms.membership_mut().answer_when_stored(stored, result, answer);
         if is_accepted {
             self.rooms.membership_mut().open_when_stored();
         }
     }
 
-    /// Returns a sender whose answer reaches the client when all files are written by which a restart finds the rooms.
-    pub(super) fn after_paired_rooms(&mut self, answer: Reply) -> Reply {
-        let Some(paired) = self.paired_rooms.get() else { return answer };
-        let others = [Some(self.remembered.file.written()), self.rooms.membership_mut().keys_written()];
-        paired.after_writes(others, answer)
-    }
-
-    /// Joins a room by its name, as the user has asked.
+    /// Joins a room that the user has named, and remembers it.
     pub(super) fn join_named(&mut self, room: Room) -> Result<Answer, Refusal> {
         self.join(room.clone())?;
-        self.on_chosen(&room);
+        self.choices.on_chosen(&room, &mut self.rooms, self.reloads.config());
         Ok(self.joined(room))
-    }
-
-    /// Remembers a room that the user has joined or created by a command. Every such command has to call this.
-    pub(super) fn on_chosen(&mut self, room: &Room) {
-        // A room that the options name is left to them, so that deleting its line still takes the node out of it.
-        if self.rooms.membership().is_private(room) && !self.reloads.now.rooms.contains(room) {
-            self.paired_rooms.with(|paired| paired.add(room, self.rooms.membership().order()));
-        }
-        self.remembered.on_joined(room, self.rooms.membership().order());
-        if is_lobby(room) {
-            self.set_lobby_named(true);
-        }
-    }
-
-    pub(super) fn set_lobby_named(&mut self, is_named: bool) {
-        self.rooms.membership_mut().set_lobby_named(is_named);
-        self.remembered.set_lobby_named(is_named);
     }
 
     pub(super) fn joined(&self, room: Room) -> Answer {
         Answer::Joined { is_private: self.rooms.membership().is_private(&room), room }
     }
 
-    /// Joins the room of an invitation, and returns the name that it has here.
+    /// Joins the room of an invitation, and dials its addresses. Returns the name that the room has at this
+    /// node.
     pub(super) fn accept(
         &mut self,
         Invitation { room, mut addrs, secret }: Invitation,
@@ -275,16 +253,19 @@ impl Node {
                 room
             }
         };
-        self.on_chosen(&room);
+        self.choices.on_chosen(&room, &mut self.rooms, self.reloads.config());
         let inviter = Invitation::take_mark(&mut addrs);
-        inviter.into_iter().for_each(|inviter| self.on_mark(&room, inviter));
+        if let Some(inviter) = inviter {
+            self.on_mark(&room, inviter);
+        }
         let local = *self.swarm.local_peer_id();
         for addr in addrs.iter().filter(|addr| peer_of(addr) != Some(local)) {
             if let Err(refusal) = self.connect(addr.clone()) {
                 logs::info!("an address of the invitation is left out: {refusal}");
             }
         }
-        // These dials fail from any other network, and the meeting or the dial through the relay says what matters.
+        // The direct dials fail from any other network, so their failures are not reported to the user. The
+        // result that matters comes from the mainline DHT, or from the dial through the relay.
         if features::MAINLINE.is_built && (inviter.is_some() || addrs.iter().any(is_circuit)) {
             let matters = |addr: &Multiaddr| !addrs.contains(addr) || inviter.is_none() && is_circuit(addr);
             self.connections.table.asked.retain(|_, addr| matters(addr));
@@ -292,6 +273,7 @@ impl Node {
         Ok(room)
     }
 
+    /// Creates an invitation. With a `role` it is for a private room, which is created if necessary.
     pub(super) fn invite(
         &mut self,
         room: Option<Room>,
@@ -301,7 +283,7 @@ impl Node {
         client: u32,
     ) -> Result<Invitation, Refusal> {
         let room = match room {
-            // It need not exist.
+            // A private room need not exist yet.
             Some(room) if role.is_some() => room,
             room => self.rooms.membership().named(room)?,
         };
@@ -311,30 +293,40 @@ impl Node {
             self.api.event_bus.emit_except(Some(client), Event::RoomFounded(room.clone()));
         }
         if role.is_some() {
-            self.on_chosen(&room);
+            self.choices.on_chosen(&room, &mut self.rooms, self.reloads.config());
         }
-        // A keeper does not even learn its name.
+        // A keeper stores a room's history without reading it, and does not even learn the room's name.
         let room = if role == Some(Role::Keeper) { self.rooms.membership().kept_name(&room) } else { room };
         let local = *self.swarm.local_peer_id();
         let with_peer = |addr: Multiaddr| addr.with_p2p(local).ok();
-        let mut addrs = self.advertised();
+        let mut addrs = self.connectivity().advertised();
         if features::MAINLINE.is_built && self.meeting.is_on() {
             if secret.is_none() {
                 self.meeting.on_invitation(&room, local);
             }
+            // A bare peer ID marks an inviter that can be found in the mainline DHT.
             addrs.insert(0, Protocol::P2p(local).into());
         }
         let addrs = addrs.into_iter().filter_map(with_peer);
         Ok(Invitation { room, addrs: addrs.take(limits::INVITATION_ADDRESSES).collect(), secret })
     }
 
-    pub(super) fn issue(&self, invitation: &Invitation, terms: Terms) -> Option<Issue> {
-        if !features::PRIVATE.is_built {
-            return None;
+    /// Handles an invitation whose inviter can be found in the mainline DHT.
+    pub(super) fn on_mark(&mut self, room: &Room, inviter: PeerId) {
+        self.choices.on_mark(room, inviter, &mut self.meeting, &mut self.rooms, self.reloads.config());
+    }
+
+    /// Turns the mainline DHT on or off, and answers when the choice is stored.
+    pub(super) fn choose_mainline(&mut self, is_on: bool, answer: Reply) {
+        match self.choices.choose_mainline(is_on, &mut self.meeting, self.reloads.config()) {
+            Ok(()) => reply_when_stored(answer, self.mainline_answer(), self.choices.remembered().file()),
+            Err(refusal) => reply(&answer, Err(refusal)),
         }
-        let secret = invitation.secret.as_ref()?;
-        let older_owners = self.rooms.membership().private().owners_without_terms(&invitation.room);
-        Some(Issue { id: invitation_id(secret).ok()?, role: secret.role, terms, older_owners })
+    }
+
+    pub(super) fn mainline_answer(&self) -> Answer {
+        let is_local = self.connectivity().is_local_only(&self.meeting);
+        self.choices.mainline_answer(&self.meeting, self.reloads.config(), is_local)
     }
 
     fn set_muted(&mut self, peer: PeerId, is_muted: bool) -> Result<Answer, Refusal> {
@@ -347,7 +339,7 @@ impl Node {
         })
     }
 
-    /// Lets the rooms know the present names of the muted leaves.
+    /// Passes the current names of the muted leaves to the rooms.
     pub(super) fn review_muted_leaves(&mut self) {
         if features::LEAVES.is_built {
             let leaves = self.directory().muted_leaves();
@@ -355,33 +347,15 @@ impl Node {
         }
     }
 
-    /// Lists the links of each joined room, in the order of the rooms.
-    pub(super) fn room_links(&self) -> Vec<RoomLinks> {
-        let Some(leaves) = self.leaves.get() else { return Vec::new() };
-        let membership = self.rooms.membership();
-        let mut online = self.leaves.all(&self.rooms);
-        online.retain(|entry| entry.state == LeafState::Enrolled && leaves.links.has(entry.peer));
-        online.sort_unstable_by_key(|entry| entry.name.as_str());
-        let links_of = |room: &Room| {
-            let hub = leaves.leaf.hub().filter(|(hub, own)| own.room == *room && leaves.links.has(hub));
-            let in_room = online.iter().filter(|entry| entry.room == room);
-            RoomLinks {
-                hub: hub.map(|(hub, _)| (*hub, membership.name_of(hub))),
-                leaves: in_room.map(|entry| (*entry.peer, Some(entry.name.clone()))).collect(),
-            }
-        };
-        membership.order().iter().map(links_of).collect()
-    }
-
     pub(super) fn directory(&mut self) -> Directory<'_> {
         Directory::new(&self.rooms, &self.leaves, &mut self.seen)
     }
 
-    /// Joins the paired rooms after the others. A room that cannot be joined is no reason not to run.
+    /// Joins the private rooms that were entered by a pairing or a command. A failure only causes a warning.
     fn return_to_paired_rooms(&mut self) {
-        let Some(paired) = self.paired_rooms.get() else { return };
-        for room in paired.rooms().to_vec() {
-            // If the keys were deleted, or an older warren has left the room, its name means a public one.
+        for room in self.choices.paired_rooms().to_vec() {
+            // If the keys were deleted, or an older warren has left the room, the name would mean a public
+            // room.
             if self.rooms.membership().is_private(&room)
                 && let Err(why) = self.join(room.clone())
             {
@@ -390,21 +364,32 @@ impl Node {
         }
     }
 
-    /// Leaves a room. For a paired one, the answer waits until no restart leads back there.
+    /// Leaves a room at the user's request. For a paired room, the answer waits until a restart would not
+    /// join it again.
     pub(super) fn leave_for_good(&mut self, room: &Room, answer: Reply) {
         let dropped = self.rooms.only_copies(room);
         let result =
             self.leave(room).map(|()| if dropped > 0 { Answer::Left(dropped) } else { Answer::Done });
-        let was_paired = self.paired_rooms.get_mut().is_some_and(|paired| paired.remove(room));
-        let answer = if was_paired { self.after_paired_rooms(answer) } else { answer };
+        let was_paired = self.choices.remove_paired_room(room);
+        let answer = if was_paired { self.choices.after_writes(answer, &mut self.rooms) } else { answer };
         reply(&answer, result);
     }
 
     pub(super) fn leave(&mut self, room: &Room) -> Result<(), Refusal> {
-        self.remembered.on_left(room);
+        self.choices.forget_room(room);
         if is_lobby(room) {
-            self.set_lobby_named(false);
+            self.choices.set_lobby_named(false, &mut self.rooms);
         }
         self.in_rooms(|rooms, cx| rooms.leave_room(room, cx))
     }
+}
+
+/// Describes a new invitation to a private room for the owner that has made it.
+pub(super) fn issue(rooms: &Rooms, invitation: &Invitation, terms: Terms) -> Option<Issue> {
+    if !features::PRIVATE.is_built {
+        return None;
+    }
+    let secret = invitation.secret.as_ref()?;
+    let older_owners = rooms.membership().private().owners_without_terms(&invitation.room);
+    Some(Issue { id: invitation_id(secret).ok()?, role: secret.role, terms, older_owners })
 }

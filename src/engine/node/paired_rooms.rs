@@ -1,5 +1,7 @@
-//! The private rooms into which a pairing or a command has taken this node. A service returns to them after a restart, since
-//! nobody is there to join them again.
+//! The file `paired-rooms`, which lists the private rooms that this node has entered by a pairing or a
+//! command.
+//!
+//! A service joins these rooms again after a restart, since no user is there to do that.
 //!
 //! ```text
 //! warren paired rooms 1
@@ -26,8 +28,10 @@ use crate::{
 
 const HEADER: &str = "warren paired rooms 1";
 
+/// The channel for the answer to a command.
 pub(super) type Reply = Sender<Result<Answer, Refusal>>;
 
+/// The list of the paired rooms, and its file.
 pub(super) struct PairedRooms {
     file: StateFile,
     /// The rooms, the oldest first.
@@ -39,14 +43,17 @@ pub(super) struct PairedRooms {
 impl PairedRooms {
     pub(super) fn open(kept: Option<&Kept>, faults: &FaultList) -> Self {
         let path = kept.map(|kept| kept.named("paired-rooms"));
-        path.iter().for_each(|path| files::remove_leftovers(path));
+        if let Some(path) = &path {
+            files::remove_leftovers(path);
+        }
         let (file, bytes) = StateFile::open(path.as_deref(), REMEMBERED_FILE_BYTES, faults);
         let mut this = PairedRooms { file, rooms: Vec::new(), left: Vec::new() };
         this.read(bytes);
         this
     }
 
-    /// Returns whether the file has just become readable.
+    /// Reads the file if it has just become readable, and returns whether it has. Changes since the start are
+    /// kept.
     pub(super) fn take_returned(&mut self) -> bool {
         let Some(bytes) = self.file.take_returned() else { return false };
         self.read(bytes);
@@ -55,9 +62,11 @@ impl PairedRooms {
         true
     }
 
-    /// Adds the rooms of the file.
+    /// Adds the rooms in the file's contents to the list.
     fn read(&mut self, bytes: Option<Vec<u8>>) {
-        if bytes.is_some_and(|bytes| !parse(&bytes, &mut self.rooms)) {
+        if let Some(bytes) = bytes
+            && !parse(&bytes, &mut self.rooms)
+        {
             self.file.set_damaged();
         }
     }
@@ -66,7 +75,7 @@ impl PairedRooms {
         &self.rooms
     }
 
-    /// Delivers the result of the writes that have begun.
+    /// Returns a future for the result of the pending writes.
     pub(super) fn written(&self) -> Written {
         self.file.written()
     }
@@ -75,7 +84,7 @@ impl PairedRooms {
         self.file.flush()
     }
 
-    /// `joined`: all rooms that the node is in. The others make way if there are too many.
+    /// Adds a room. If the list is full, it first drops the rooms that are not among the `joined` ones.
     pub(super) fn add(&mut self, room: &Room, joined: &[Room]) {
         self.left.retain(|other| other != room);
         if !self.rooms.contains(room) {
@@ -87,7 +96,7 @@ impl PairedRooms {
         }
     }
 
-    /// Returns whether the room was in the list.
+    /// Removes a room, and returns whether it was in the list.
     pub(super) fn remove(&mut self, room: &Room) -> bool {
         if self.file.obstacle().is_some() && !self.left.contains(room) {
             self.left.push(room.clone());
@@ -100,25 +109,29 @@ impl PairedRooms {
         was_there
     }
 
-    /// Returns a sender whose answer reaches the client when this file is written, and the writes of `others` have ended.
+    /// Wraps a client's channel, so that the answer waits until this file is written and the writes of
+    /// `others` have ended.
     pub(super) fn after_writes(&self, others: [Option<Written>; 2], client: Reply) -> Reply {
-        let (own, direct, (sender, receiver)) =
-            (self.file.written(), client.clone(), async_channel::bounded(1));
-        // A write that fails is a standing fault, and the command has had its effect all the same.
+        let own = self.file.written();
+        let direct = client.clone();
+        let (sender, receiver) = async_channel::bounded(1);
+        // The results are ignored: a failed write is reported as a fault, and the command has had its effect
+        // anyway.
         let wait = move || {
-            others
-                .into_iter()
-                .flatten()
-                .chain([own])
-                .for_each(|written| drop(smol::future::block_on(written)));
+            for written in others.into_iter().flatten().chain([own]) {
+                drop(smol::future::block_on(written));
+            }
             reply(&client, receiver.recv_blocking().unwrap_or(Err(Refusal::Ended)));
         };
+        // Without a thread, the client gets its answer at once.
         on_thread::detach(wait).map_or(direct, |()| sender)
     }
 
     fn save(&self) {
         let mut text = format!("{HEADER}\n");
-        self.rooms.iter().for_each(|room| text.extend([room.as_str(), "\n"]));
+        for room in &self.rooms {
+            text.extend([room.as_str(), "\n"]);
+        }
         self.file.write(text.into_bytes());
     }
 }
@@ -127,10 +140,13 @@ impl PairedRooms {
 pub(crate) fn parse(bytes: &[u8], rooms: &mut Vec<Room>) -> bool {
     text_input::read_lines(bytes, HEADER, &mut |line| {
         let room = line.parse().ok()?;
-        if rooms.contains(&room) {
-            return Some(());
+        if !rooms.contains(&room) {
+            if rooms.len() >= limits::ROOMS {
+                return None;
+            }
+            rooms.push(room);
         }
-        (rooms.len() < limits::ROOMS).then(|| rooms.push(room))
+        Some(())
     })
 }
 

@@ -1,27 +1,36 @@
-//! Pairing in the node: its command, where the other end is looked for, and what becomes of an end that was met.
+//! Carries out `warren pair`, by which two nodes that share a short code become contacts.
+//!
+//! The protocol is in `engine/pairing.rs`. There, the *host* makes the code, and the *guest* is given it.
+//! This module opens and closes pairings, suggests peers that may be the host, and stores the new contact
+//! with its permissions and its room.
+
+mod greeting;
 
 use std::time::Instant;
 
 use async_channel::Sender;
 use libp2p::{Multiaddr, PeerId};
 
-use super::{Node, limits, nick_of, paired_rooms::PairedRooms};
+use self::greeting::Greeting;
+use super::{Node, connectivity::Connectivity, membership::issue, nick_of};
 use crate::{
     base::{
         features, files, logs,
-        model::{Invitation, Nick, Role, Room, invitation::terms::Terms},
+        model::{Role, Room, invitation::terms::Terms},
     },
     engine::{
         api::{Answer, Command, Event, PairOutcome, PairWish, Refusal, directions::Directions, reply},
+        meeting::Meeting,
         pairing::{self, Open, Partner},
-        rooms::Stored,
-        settings::{Grantee, MainlineConfig, contacts::Right},
+        rooms::{Rooms, Stored},
+        settings::{Config, MainlineConfig},
     },
     net::scope,
 };
 
 impl Node {
-    /// Opens a pairing in place of the one that the client has, or only ends that.
+    /// Opens a pairing in place of the client's current one. Without a `wish`, it only closes the current
+    /// one.
     pub(super) fn pair(
         &mut self,
         wish: Option<Box<PairWish>>,
@@ -34,19 +43,23 @@ impl Node {
             None if self.withdraw_pairing(client) => Ok(Answer::Done),
             None => Err(Refusal::Contact("no pairing is open".into())),
         };
-        match has_room && result.is_ok() {
-            true => self.rooms.membership_mut().answer_when_stored(Stored::PrivateRooms, result, answer),
-            false => reply(&answer, result),
+        if has_room && result.is_ok() {
+            self.rooms.membership_mut().answer_when_stored(Stored::PrivateRooms, result, answer);
+        } else {
+            reply(&answer, result);
         }
     }
 
-    /// Returns whether the client had one.
+    /// Closes a client's pairing, and returns whether the client had one.
     pub(super) fn withdraw_pairing(&mut self, client: u32) -> bool {
-        self.close_pairing(&|open| open.client == client)
-            .inspect(|_| logs::info!("a pairing is withdrawn"))
-            .is_some()
+        let was_open = self.close_pairing(&|open| open.client == client).is_some();
+        if was_open {
+            logs::info!("a pairing is withdrawn");
+        }
+        was_open
     }
 
+    /// Closes the first pairing that `is_meant`, and revokes its invitation if that is unused.
     fn close_pairing(&mut self, is_meant: &dyn Fn(&Open) -> bool) -> Option<Open> {
         let open = self.pairing.get_mut()?.close(is_meant)?;
         self.dht.on_left(&open.meeting_point);
@@ -58,6 +71,7 @@ impl Node {
         Some(open)
     }
 
+    /// Closes the expired pairings, and lets a guest ask the peers that may be the host.
     pub(super) fn poll_pairing(&mut self, now: Instant) {
         if !features::PAIRING.is_built {
             return;
@@ -66,20 +80,8 @@ impl Node {
             if open.has_met() {
                 continue;
             }
-            let seconds = open.wish.wait.as_secs();
-            let message = match open.is_host() {
-                _ if open.is_cut_short(now) => {
-                    "the code has expired, because this machine has slept or its clock was set; pair again"
-                        .into()
-                }
-                true => format!("nobody came within {seconds} s, and the code has expired"),
-                false => format!(
-                    "nobody answered the code within {seconds} s: it may be used or expired, or the other end is out \
-                    of reach. Two homes need the DHT (--mainline) at both ends, or a common relay (--bootstrap). \
-                    The DHT needs clocks that differ by less than a day"
-                ),
-            };
-            self.tell(PairOutcome {
+            let message = expiry_message(&open, now);
+            self.report_outcome(PairOutcome {
                 number: open.number,
                 contact: None,
                 room: None,
@@ -87,7 +89,9 @@ impl Node {
                 message,
             });
         }
-        if let Some(pairing) = self.pairing.get_mut().filter(|pairing| pairing.is_seeking()) {
+        if let Some(pairing) = self.pairing.get_mut()
+            && pairing.is_seeking()
+        {
             for peer in self.connections.table.peers.keys().chain(self.connections.lan_peers()) {
                 pairing.suspect(*peer, None, now);
             }
@@ -96,6 +100,7 @@ impl Node {
         self.ask_servers(now);
     }
 
+    /// In a build without Kademlia, looks for the other end at the connected bootstrap peers and relays.
     fn ask_servers(&mut self, now: Instant) {
         let Some(pairing) = self.pairing.get_mut() else { return };
         if features::KAD.is_built || pairing.servers_due().is_none_or(|due| now < due) {
@@ -103,7 +108,7 @@ impl Node {
         }
         let reservations = self.swarm.behaviour().relay_client.reservations();
         let is_server = |peer: &PeerId| {
-            self.reloads.now.dht.is_some()
+            self.reloads.config().dht.is_some()
                 && (self.connections.bootstraps.has(peer) || reservations.held().any(|relay| relay == *peer))
         };
         let servers: Vec<PeerId> = self.connections.table.peers.keys().copied().filter(is_server).collect();
@@ -112,10 +117,14 @@ impl Node {
         pairing.ask_servers(&servers, &own, self.connections.book.networks(), now);
     }
 
-    /// Kademlia has these peers under a name, which is a room or the meeting point of a pairing.
+    /// Handles the peers that a DHT lookup has found for `name`, which is a room or the meeting point of a
+    /// pairing.
     pub(super) fn on_providers(&mut self, name: &Room, peers: Vec<(PeerId, Vec<Multiaddr>)>, now: Instant) {
-        self.pairing
-            .with(|pairing| peers.iter().for_each(|(peer, _)| pairing.suspect(*peer, Some(name), now)));
+        if let Some(pairing) = self.pairing.get_mut() {
+            for (peer, _) in &peers {
+                pairing.suspect(*peer, Some(name), now);
+            }
+        }
         self.connections.on_found(name, peers, &self.rooms, &mut self.swarm, now);
     }
 
@@ -132,65 +141,69 @@ impl Node {
                     is_incomplete: false,
                     message: String::new(),
                 };
-                if let Err(refusal) = self.take_partner(&wish, &partner, &mut outcome) {
+                if let Err(refusal) = self.add_partner(&wish, &partner, &mut outcome) {
                     outcome.message += &refusal.to_string();
                     outcome.is_incomplete = true;
                 }
-                let mut stored = vec![self.paired.file().written()];
+                let mut stored = vec![self.contacts.stored().file().written()];
                 if outcome.room.is_some() {
                     stored.extend(self.rooms.membership_mut().keys_written());
-                    stored.extend(self.paired_rooms.get().map(PairedRooms::written));
+                    stored.extend(self.choices.paired_rooms_written());
                 }
                 self.pairing.with(|pairing| pairing.confirm(partner, stored, outcome));
             }
             pairing::Event::Ended(outcome) => {
                 self.close_pairing(&|open| open.number == outcome.number);
-                self.tell(outcome);
+                self.report_outcome(outcome);
             }
             pairing::Event::Found(point, peers) => self.on_providers(&point, peers, Instant::now()),
             pairing::Event::Changed => {}
         }
     }
 
-    fn tell(&mut self, outcome: PairOutcome) {
+    /// Reports the outcome of a pairing to the log and the frontends.
+    fn report_outcome(&mut self, outcome: PairOutcome) {
         logs::info!("{}", outcome.message.replace('\n', "; "));
         self.api.event_bus.emit(Event::Pairing(Box::new(outcome)));
     }
 
     fn open_pairing(&mut self, wish: PairWish, client: u32) -> Result<Answer, Refusal> {
         let refusal = |why: &str| Refusal::Contact(why.into());
-        let made = wish.code.is_none().then(pairing::new_code).flatten();
+        let made = if wish.code.is_none() { pairing::new_code() } else { None };
         let code = wish.code.clone().or(made.clone()).ok_or(refusal("the system has no random numbers"))?;
-        self.pairing
-            .get()
-            .and_then(|pairing| pairing.obstacle(&code, client))
-            .map_or(Ok(()), |why| Err(refusal(why)))?;
+        if let Some(pairing) = self.pairing.get()
+            && let Some(why) = pairing.obstacle(&code, client)
+        {
+            return Err(refusal(why));
+        }
         if let Some(name) = &wish.name {
-            // It may be the name of the same peer, which pairs again.
-            self.paired.check_name(name, self.paired.list().called(name).map(|contact| &contact.peer))?;
+            // The name may belong to a contact already, since the same peer may pair again.
+            let stored = self.contacts.stored();
+            stored.check_name(name, stored.list().called(name).map(|contact| &contact.peer))?;
         }
         let founded = wish.room.clone().filter(|room| !self.rooms.membership().is_founded(room));
-        let mut greeting = self.own_name() + "\n";
-        wish.rights.iter().for_each(|right| greeting += &format!("{right} "));
-        greeting += "\n";
-        let mut unused = None;
+        let name = own_name(&self.rooms);
+        let mut invitation = None;
         if let Some(room) = &wish.room {
-            // Two ends that both name a new room would found one each.
+            // If both ends named a new room, each would create its own.
             if made.is_none() && !self.rooms.membership().is_private(room) {
                 return Err(Refusal::Contact(format!(
                     "there is no private room '{room}' here; leave --room out: the end that makes the code names it"
                 )));
             }
-            let invitation = self.invite(
+            invitation = Some(self.invite(
                 Some(room.clone()),
                 Some(Role::Member),
                 wish.roster_name.as_ref(),
                 Terms::ONCE,
                 client,
-            )?;
-            unused = self.issue(&invitation, Terms::ONCE).map(|issue| issue.id);
-            greeting += &invitation.to_string();
+            )?);
         }
+        let unused = invitation
+            .as_ref()
+            .and_then(|invitation| issue(&self.rooms, invitation, Terms::ONCE))
+            .map(|issue| issue.id);
+        let greeting = Greeting::compose(&name, &wish.rights, invitation.as_ref());
         let wait = wish.wait;
         self.withdraw_pairing(client);
         let pairing = self.pairing.get_mut().ok_or(Refusal::NotBuilt(features::PAIRING.noun))?;
@@ -198,34 +211,19 @@ impl Node {
         open.unused = unused;
         self.dht.on_joined(&open.meeting_point, &open.meeting_point, Instant::now());
         let number = open.number;
-        let options = if made.is_some() { self.directions() } else { Vec::new() };
+        let options = if made.is_some() {
+            directions(&self.connectivity(), &self.meeting, self.reloads.config())
+        } else {
+            Vec::new()
+        };
         Ok(Answer::Pairing { number, code: made, wait, founded, options })
     }
 
-    /// The options with which a machine in another network finds this node.
-    fn directions(&mut self) -> Vec<String> {
-        let mut named = self.named(Instant::now());
-        named.retain(|host| self.needs(host));
-        let open = self.open_addresses();
-        let hosts = &self.reloads.now.mainline.hosts;
-        let is_built_in = *hosts == MainlineConfig::off().hosts;
-        let hosts: Vec<String> =
-            if is_built_in { Vec::new() } else { hosts.iter().map(ToString::to_string).collect() };
-        let mainline = self.meeting.is_on().then_some(&hosts[..]);
-        Directions { named: &named, open: &open, mainline }.options()
-    }
-
-    /// The nickname if the user has chosen one, and otherwise the name of this machine.
-    fn own_name(&self) -> String {
-        let nick = self.rooms.membership().nick();
-        match files::host_name() {
-            Some(host) if *nick == nick_of(self.swarm.local_peer_id()) => host,
-            _ => nick.to_string(),
-        }
-    }
-
-    /// Stores the contact with its rights, and joins the room to which it invites. `outcome` says how far that has come.
-    fn take_partner(
+    /// Stores the other end as a contact with its permissions, and joins the room to which it invites.
+    ///
+    /// Each completed step is recorded in `outcome`, so that a failure can be reported with what has
+    /// succeeded.
+    fn add_partner(
         &mut self,
         wish: &PairWish,
         Partner { peer, secret, greeting, has_refused, .. }: &Partner,
@@ -234,28 +232,18 @@ impl Node {
         if *has_refused {
             return Err(Refusal::Contact("the other end has refused the contact, and says why".into()));
         }
-        let mut lines = greeting.split('\n');
-        let [nick, theirs, invitation] = [(); 3].map(|()| lines.next().unwrap_or_default());
-        let nick = match &wish.roster_name {
-            // A contact with the name of the person would hide the person's other devices.
-            Some(name) if name.is_of(nick) => format!("{nick}-{}", name.device().unwrap_or("device")),
-            _ => nick.into(),
-        };
-        let nick: Nick = nick.parse().unwrap_or_else(|_| nick_of(peer));
-        let name = wish.name.clone().unwrap_or_else(|| self.paired.free_name(&nick, peer));
-        self.paired.add(name.clone(), *peer, *secret)?;
+        let greeting = Greeting::parse(greeting);
+        let nick = greeting.nick(peer, wish.roster_name.as_ref());
+        let name = wish.name.clone().unwrap_or_else(|| self.contacts.stored().free_name(&nick, peer));
+        self.contacts.add(name.clone(), *peer, *secret)?;
         outcome.contact = Some((*peer, name.clone()));
         outcome.message = format!("paired with {name} ({peer})\n");
-        let grantee = Grantee::Peer(*peer);
-        self.paired.grant_all(&grantee, &wish.rights)?;
-        // Also those of an earlier pairing, and those that the configuration gives to this name.
-        self.change_rights();
-        let holder = self.holder(grantee);
+        // This includes the permissions of an earlier pairing, and those that the configuration gives to this
+        // name.
+        let holder = self.with_contacts(|contacts, cx| contacts.grant(*peer, &wish.rights, cx))?;
         let mut ours = holder.rights.into_iter().chain(holder.configured);
-        outcome.message += &format!("what {name} may use here: {}", listed(&mut ours));
-        let theirs =
-            theirs.split(' ').take(limits::PAIRING_RIGHTS).filter_map(|word| word.parse::<Right>().ok());
-        let theirs = listed(&mut theirs.map(|right| right.to_string()));
+        outcome.message += &format!("what {name} may use here: {}", format_rights(&mut ours));
+        let theirs = format_rights(&mut greeting.rights().map(|right| right.to_string()));
         outcome.message += &format!("\nwhat {name} has granted you: {theirs}");
         if theirs.split(", ").any(|right| right == "port 22") {
             outcome.message += &format!("; 'warren ssh USER@{name}' logs in");
@@ -272,9 +260,10 @@ impl Node {
             outcome.message += &format!("\n{name} is admitted to the private room {room}");
             outcome.room = Some(room.clone());
         }
-        if let Ok(invitation @ Invitation { secret: Some(_), .. }) = invitation.parse() {
+        if let Some(invitation) = greeting.invitation() {
             outcome.message += "\n";
-            // The other end has chosen the name of the room, which must not bring its members any rights.
+            // The other end has chosen the room's name. Its members must not get the permissions that this
+            // node has configured for that name.
             if let Some(Refusal::GrantsRights(room)) =
                 self.refuse_remote(&Command::Accept(invitation.clone()))
                 && !self.rooms.membership().is_private(&room)
@@ -294,8 +283,46 @@ impl Node {
     }
 }
 
-/// As `port 22, files`.
-fn listed(rights: &mut dyn Iterator<Item = String>) -> String {
+/// Explains to the user why a pairing has expired.
+fn expiry_message(open: &Open, now: Instant) -> String {
+    let seconds = open.wish.wait.as_secs();
+    if open.is_cut_short(now) {
+        "the code has expired, because this machine has slept or its clock was set; pair again".into()
+    } else if open.is_host() {
+        format!("nobody came within {seconds} s, and the code has expired")
+    } else {
+        format!(
+            "nobody answered the code within {seconds} s: it may be used or expired, or the other end is out \
+            of reach. Two homes need the DHT (--mainline) at both ends, or a common relay (--bootstrap). \
+            The DHT needs clocks that differ by less than a day"
+        )
+    }
+}
+
+/// Returns the options with which a machine in another network can find this node.
+fn directions(connectivity: &Connectivity<'_>, meeting: &Meeting, config: &Config) -> Vec<String> {
+    let mut named = connectivity.named_hosts(Instant::now());
+    named.retain(|host| connectivity.relies_on(host));
+    let open = connectivity.open_addresses();
+    let hosts = &config.mainline.hosts;
+    let is_built_in = *hosts == MainlineConfig::off().hosts;
+    let hosts: Vec<String> =
+        if is_built_in { Vec::new() } else { hosts.iter().map(ToString::to_string).collect() };
+    let mainline = meeting.is_on().then_some(&hosts[..]);
+    Directions { named: &named, open: &open, mainline }.options()
+}
+
+/// Returns the nickname if the user has chosen one, and otherwise the name of this machine.
+fn own_name(rooms: &Rooms) -> String {
+    let nick = rooms.membership().nick();
+    match files::host_name() {
+        Some(host) if *nick == nick_of(&rooms.membership().local()) => host,
+        _ => nick.to_string(),
+    }
+}
+
+/// Formats permissions for the user, as in `port 22, files`.
+fn format_rights(rights: &mut dyn Iterator<Item = String>) -> String {
     let word = |right: String| if right.parse::<u16>().is_ok() { format!("port {right}") } else { right };
     let words: Vec<String> = rights.map(word).collect();
     if words.is_empty() { "nothing".into() } else { words.join(", ") }

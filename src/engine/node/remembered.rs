@@ -1,5 +1,5 @@
-//! What the user has chosen, and a restart does not forget: the answer about the mainline DHT, and with
-//! [`Config::remembers`] the nickname and the rooms.
+//! The file `remembered`, which stores the user's choices for the next start: the answer about the mainline
+//! DHT, and with [`Config::remembers`] also the nickname and the rooms.
 //!
 //! ```text
 //! warren remembered 1
@@ -10,10 +10,11 @@
 //! inviter den 16Uiu2HAm...
 //! ```
 //!
-//! `mainline used` is no answer: an option had turned the DHT on, so the rooms may need it.
+//! `mainline used` is not an answer of the user. It records that an option had turned the DHT on, so the
+//! rooms may need it.
 //!
-//! The line `room lobby` stands twice if the user has named the lobby. Releases up to 0.4 read that as one room, while they
-//! would take a line of a new kind for damage.
+//! The line `room lobby` appears twice if the user has named the lobby. Releases up to 0.4 read that as one
+//! room, whereas they would treat a new kind of line as damage.
 
 use libp2p::PeerId;
 
@@ -30,28 +31,29 @@ use crate::{
 
 const HEADER: &str = "warren remembered 1";
 
+/// The contents of the file, and the file itself.
 #[derive(Default)]
 pub(crate) struct Remembered {
-    pub(super) file: StateFile,
-    /// What the file has. Flash is not written for nothing.
-    pub(super) text: String,
-    /// `None`: the user was never asked.
-    pub(super) mainline: Option<bool>,
-    /// Without an answer: the node has run with `--mainline`.
+    file: StateFile,
+    /// The current contents of the file. An unchanged text is not written again, to spare the flash.
+    text: String,
+    /// The user's answer about the mainline DHT. `None` if there is none yet.
+    mainline: Option<bool>,
+    /// Whether the node has run with `--mainline` while the user had not answered.
     has_used_mainline: bool,
     nick: Option<Nick>,
-    /// Until the user leaves them, also if a start names other rooms.
+    /// A room stays in this list until the user leaves it, even if a start names other rooms.
     rooms: Vec<Room>,
-    /// The lobby is among them by the user's choice, and not by default.
+    /// Whether the lobby is among the rooms by the user's choice, and not by default.
     is_lobby_named: bool,
-    /// For some public ones of them, the peer whose invitation had a mark. Nothing else leads there through the DHT.
+    /// For some public rooms, the inviter that can be found in the mainline DHT. Nothing else leads to such a
+    /// room through the DHT.
     inviters: Vec<(Room, PeerId)>,
-    /// Otherwise nickname and rooms are not used, and stay as they are.
+    /// Whether the nickname and the rooms are remembered. If not, the stored ones are neither used nor
+    /// changed.
     is_on: bool,
-    /// A person types into this node's terminal.
-    pub(super) is_interactive: bool,
-    /// Since the last answer, a room was joined by an invitation that may need the DHT.
-    pub(super) is_mainline_wanted: bool,
+    /// Whether a person types into this node's terminal.
+    is_interactive: bool,
 }
 
 impl Remembered {
@@ -60,7 +62,9 @@ impl Remembered {
             return Remembered::default();
         }
         let path = config.kept.as_ref().map(|kept| kept.named("remembered"));
-        path.iter().for_each(|path| files::remove_leftovers(path));
+        if let Some(path) = &path {
+            files::remove_leftovers(path);
+        }
         let (file, bytes) = StateFile::open(path.as_deref(), REMEMBERED_FILE_BYTES, &config.faults);
         let (this, is_whole) = Self::parse(bytes.as_deref());
         if !is_whole {
@@ -69,7 +73,7 @@ impl Remembered {
         Remembered { file, is_on: config.remembers, is_interactive: config.is_interactive, ..this }
     }
 
-    /// The contents of a file, and whether all of it was understood.
+    /// Parses a file, and also returns whether all of it was understood.
     pub(crate) fn parse(bytes: Option<&[u8]>) -> (Self, bool) {
         let text = bytes.map_or(HEADER.into(), text_input::decode);
         let mut this = Remembered { text, ..Remembered::default() };
@@ -77,14 +81,15 @@ impl Remembered {
         (this, is_whole)
     }
 
-    /// Returns whether the file has just become readable. Choices since the start win over those in the file.
+    /// Reads the file if it has just become readable, and returns whether it has. Choices since the start win
+    /// over those in the file.
     pub(super) fn take_returned(&mut self) -> bool {
         let Some(bytes) = self.file.take_returned() else { return false };
         let (mut stored, is_whole) = Self::parse(bytes.as_deref());
         if !is_whole {
             self.file.set_damaged();
         }
-        // The lobby has only stood in for the unread rooms.
+        // Unless the user named the lobby, it was only a substitute for the rooms that could not be read.
         self.rooms.retain(|room| !stored.rooms.contains(room) && (self.is_lobby_named || !is_lobby(room)));
         stored.rooms.append(&mut self.rooms);
         stored.rooms.truncate(limits::ROOMS);
@@ -99,44 +104,60 @@ impl Remembered {
         true
     }
 
-    /// Reads what it can of the text, and returns whether that is all.
-    pub(super) fn read(&mut self) -> bool {
-        let mut is_whole = self.text.starts_with(HEADER);
-        for line in self.text.lines().filter(|line| *line != HEADER && !line.is_empty()) {
-            let understood = match line.split_once(' ').unwrap_or_default() {
-                ("mainline", word @ ("on" | "off")) => {
-                    self.mainline = Some(word == "on");
-                    Some(())
-                }
-                ("mainline", "used") => {
-                    self.has_used_mainline = true;
-                    Some(())
-                }
-                ("nick", word) => word.parse().ok().map(|nick| self.nick = Some(nick)),
-                ("room", DEFAULT_ROOM) if self.rooms.iter().any(is_lobby) => {
-                    self.is_lobby_named = true;
-                    Some(())
-                }
-                ("room", word) if self.rooms.len() < limits::ROOMS => {
-                    word.parse().ok().map(|room| self.rooms.push(room))
-                }
-                ("inviter", words) if words.len() <= limits::ROOM_NAME_BYTES + 1 + limits::PEER_ID_CHARS => {
-                    let (room, peer) = words.split_once(' ').unwrap_or_default();
-                    room.parse().ok().zip(peer.parse().ok()).map(|pair| self.inviters.push(pair))
-                }
-                _ => None,
-            };
-            is_whole &= understood.is_some();
+    /// Parses the valid lines of `text`, and returns whether all lines were valid.
+    fn read(&mut self) -> bool {
+        let text = std::mem::take(&mut self.text);
+        let mut is_whole = text.starts_with(HEADER);
+        for line in text.lines().filter(|line| *line != HEADER && !line.is_empty()) {
+            if self.read_line(line).is_none() {
+                is_whole = false;
+            }
         }
+        self.text = text;
         is_whole
+    }
+
+    /// Parses one line. Returns `None` if the line is invalid.
+    fn read_line(&mut self, line: &str) -> Option<()> {
+        match line.split_once(' ')? {
+            ("mainline", word @ ("on" | "off")) => self.mainline = Some(word == "on"),
+            ("mainline", "used") => self.has_used_mainline = true,
+            ("nick", word) => self.nick = Some(word.parse().ok()?),
+            ("room", DEFAULT_ROOM) if self.rooms.iter().any(is_lobby) => self.is_lobby_named = true,
+            ("room", word) if self.rooms.len() < limits::ROOMS => self.rooms.push(word.parse().ok()?),
+            ("inviter", words) if words.len() <= limits::ROOM_NAME_BYTES + 1 + limits::PEER_ID_CHARS => {
+                let (room, peer) = words.split_once(' ')?;
+                self.inviters.push((room.parse().ok()?, peer.parse().ok()?));
+            }
+            _ => return None,
+        }
+        Some(())
     }
 
     fn is_on(&self) -> bool {
         features::HISTORY.is_built && self.is_on
     }
 
+    pub(super) fn file(&self) -> &StateFile {
+        &self.file
+    }
+
+    #[cfg(any(test, feature = "fuzzing"))]
+    pub(super) fn text(&self) -> &str {
+        &self.text
+    }
+
+    /// Returns the user's answer about the mainline DHT, if there is one.
+    pub(super) fn mainline(&self) -> Option<bool> {
+        self.mainline
+    }
+
+    pub(super) fn is_interactive(&self) -> bool {
+        self.is_interactive
+    }
+
     pub(super) fn nick(&self) -> Option<Nick> {
-        self.nick.clone().filter(|_| self.is_on())
+        if self.is_on() { self.nick.clone() } else { None }
     }
 
     pub(super) fn rooms(&self) -> Vec<Room> {
@@ -154,7 +175,8 @@ impl Remembered {
         }
     }
 
-    /// Whether the node relies on this file for its rooms, and no prompt shows in which room it is.
+    /// Whether the node relies on this file for its rooms, and has no prompt that shows a person which room
+    /// it is in.
     pub(super) fn is_unattended(&self) -> bool {
         self.is_on() && !self.is_interactive
     }
@@ -173,22 +195,22 @@ impl Remembered {
 
     pub(super) fn set_mainline(&mut self, is_on: bool) {
         self.mainline = Some(is_on);
-        self.is_mainline_wanted = false;
         self.save();
     }
 
-    /// `is_on`: an option turns the DHT on, which holds for one start. Returns whether this start lacks the option that
-    /// an earlier one had, so that the user should be asked.
-    pub(super) fn on_mainline_option(&mut self, is_on: bool) -> bool {
+    /// Records whether an option turns the DHT on, which holds for one start.
+    ///
+    /// Returns whether this start lacks the option that an earlier start had, so that the user should be
+    /// asked. Returns `None` if the user has answered already, or if nothing is remembered.
+    pub(super) fn on_mainline_option(&mut self, is_on: bool) -> Option<bool> {
         if !self.is_on() || self.mainline.is_some() {
-            return false;
+            return None;
         }
         if is_on {
             self.has_used_mainline = true;
             self.save();
         }
-        self.is_mainline_wanted = self.has_used_mainline && !is_on;
-        self.is_mainline_wanted
+        Some(self.has_used_mainline && !is_on)
     }
 
     pub(super) fn set_nick(&mut self, nick: Option<&Nick>) {
@@ -198,8 +220,10 @@ impl Remembered {
         }
     }
 
-    /// `joined`: all rooms that the node is in. At a terminal, typed lines go to this room now, and so they do after a
-    /// restart. Programs rely on the order in which they have joined.
+    /// Remembers a room. If the list is full, it first drops the rooms that are not among the `joined` ones.
+    ///
+    /// At a terminal the room goes to the front, because typed lines go to this room now, and should after a
+    /// restart. Otherwise it goes to the end, because programs rely on the order in which they joined.
     pub(super) fn on_joined(&mut self, room: &Room, joined: &[Room]) {
         if !self.is_on() || !self.is_interactive && self.rooms.contains(room) {
             return;
@@ -217,6 +241,7 @@ impl Remembered {
         }
     }
 
+    /// Writes the file, unless its contents would stay the same.
     pub(super) fn save(&mut self) {
         let mut text = format!("{HEADER}\n");
         let mut line = |name: &str, value: &str| text.extend([name, value, "\n"]);
@@ -225,13 +250,19 @@ impl Remembered {
             None if self.has_used_mainline => line("mainline ", "used"),
             None => {}
         }
-        self.nick.iter().for_each(|nick| line("nick ", nick.as_str()));
-        self.rooms.iter().for_each(|room| line("room ", room.as_str()));
+        if let Some(nick) = &self.nick {
+            line("nick ", nick.as_str());
+        }
+        for room in &self.rooms {
+            line("room ", room.as_str());
+        }
         if self.is_lobby_named && self.rooms.iter().any(is_lobby) {
             line("room ", DEFAULT_ROOM);
         }
         self.inviters.retain(|(room, _)| self.rooms.contains(room));
-        self.inviters.iter().for_each(|(room, peer)| line("inviter ", &format!("{room} {peer}")));
+        for (room, peer) in &self.inviters {
+            line("inviter ", &format!("{room} {peer}"));
+        }
         if text != self.text {
             self.file.write(text.clone().into_bytes());
             self.text = text;

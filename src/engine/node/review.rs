@@ -1,69 +1,139 @@
-//! Looks for the standing faults that follow from the state of rooms and hosts, and for the ends that no event announces.
+//! Checks periodically for the faults that no event announces, such as a host that has been down for a while.
+//!
+//! A *fault* is a current problem that the node reports until its cause is gone. A review begins and ends
+//! such faults, and puts state files to use that have become readable since the start.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use super::{Node, limits};
+use super::{Node, contacts::Contacts, diagnosis::report_hidden_relay, pressure};
 use crate::{
     base::{
         error_stream,
-        faults::{Kind, faults},
+        faults::{FaultList, Kind, faults},
         features,
     },
     engine::api::advice::remedy,
     net::named_hosts::{HostState, NamedHost},
 };
 
+/// Minimum interval between two reviews, unless a client asks for the faults or a room changes. Usually no
+/// timer is set for it, so that an idle node stays asleep.
+const FAULT_REVIEW: Duration = Duration::from_secs(5);
+
+/// Time for which a named host has to be down before that is a fault. A mere restart of the host needs no
+/// attention.
+const FAULT_HOST_DOWN: Duration = Duration::from_secs(60);
+
+/// The schedule of the reviews.
+pub(super) struct FaultReview {
+    /// When the latest review began.
+    reviewed: Instant,
+}
+
+impl FaultReview {
+    pub(super) fn new(now: Instant) -> Self {
+        FaultReview { reviewed: now }
+    }
+
+    /// Returns when to wake up for a review. An idle node does so only to retry a file that it could not
+    /// read.
+    pub(super) fn next_timeout(&self, faults: &FaultList) -> Option<Instant> {
+        faults.has(Kind::Unreadable).then(|| self.reviewed + FAULT_REVIEW)
+    }
+
+    fn is_due(&self, now: Instant) -> bool {
+        now >= self.reviewed + FAULT_REVIEW
+    }
+
+    /// Begins a review, and ends the faults whose probes find no cause any more.
+    fn begin(&mut self, faults: &FaultList, now: Instant) {
+        self.reviewed = now;
+        faults.probe(now);
+    }
+}
+
 impl Node {
+    /// Runs a review if one is due, or if a room was joined or left or has a new roster.
     pub(super) fn poll_faults(&mut self, now: Instant) {
         let has_changed = self.rooms.membership_mut().take_unreviewed();
         if features::PRIVATE.is_built && has_changed {
             self.rooms.membership_mut().review_names();
-            self.review_named_rights();
+            self.with_contacts(Contacts::review_named_rights);
         }
-        if has_changed || now >= self.api.reviewed + limits::FAULT_REVIEW {
+        if has_changed || self.api.review.is_due(now) {
             self.review_faults(now);
         }
     }
 
-    /// An idle node wakes only to try a file again that it could not read.
-    pub(super) fn next_review(&self) -> Option<Instant> {
-        self.api.faults.has(Kind::Unreadable).then(|| self.api.reviewed + limits::FAULT_REVIEW)
-    }
-
-    /// Puts the state files to use that could not be read at the start, and can be now.
+    /// Puts the state files to use that could not be read at the start, and have become readable.
     fn take_returned_files(&mut self, now: Instant) {
         self.connections.take_returned(now);
         self.mail.with(|mail| mail.take_returned(&mut self.seen, now));
         self.transfers.with(|transfers| transfers.take_returned(&self.rooms));
-        if features::PAIRING.is_built && self.paired.take_returned() {
-            self.begin_contacts();
-        }
+        self.with_contacts(Contacts::take_returned);
         self.join_returned();
     }
 
-    /// Brings the list up to date.
+    /// Brings the list of faults up to date.
     pub(super) fn review_faults(&mut self, now: Instant) {
-        self.api.reviewed = now;
-        self.api.faults.probe(now);
-        self.reloads.executable.review(&self.api.faults);
+        self.api.review.begin(&self.api.faults, now);
+        self.reloads.review_executable();
         self.take_returned_files(now);
         self.rooms.review_faults(&self.api.faults);
-        super::pressure::review_fault(now, &self.api.faults);
+        pressure::review_fault(now, &self.api.faults);
         let blocked = || "the log is blocked; check the program or the disk that takes standard error".into();
         faults!(self.api.faults, Kind::Unavailable)
             .set(&"log", error_stream::are_errors_blocked().then(blocked));
-        self.warn_of_hidden_relay();
-        if self.exposure.is_relay {
-            self.services
-                .with(|services| services.review(self.swarm.behaviour().refused(), &self.api.faults));
-        }
+        report_hidden_relay(&self.connectivity(), &self.meeting, &self.api.faults);
+        self.relaying.review_refusals(self.swarm.behaviour().refused(), &self.api.faults);
         self.review_leaves();
         self.review_muted_leaves();
-        let is_down =
-            |host: &NamedHost| host.state == HostState::Down && host.lasted >= limits::FAULT_HOST_DOWN;
-        let fault = |host: NamedHost| (format!("{} {}", host.kind.option(), host.addr), remedy(&host));
-        faults!(self.api.faults, Kind::HostDown).set_all(
-            self.named(now).into_iter().filter(|host| is_down(host) && self.needs(host)).map(fault).collect(),
-        );
+        let connectivity = self.connectivity();
+        let mut hosts = connectivity.named_hosts(now);
+        hosts.retain(|host| connectivity.relies_on(host));
+        report_hosts_down(&hosts, &self.api.faults);
+    }
+}
+
+/// Keeps a fault active for each of the `hosts` that has been down for long enough, and for no other host.
+fn report_hosts_down(hosts: &[NamedHost], faults: &FaultList) {
+    let is_down = |host: &&NamedHost| host.state == HostState::Down && host.lasted >= FAULT_HOST_DOWN;
+    let fault = |host: &NamedHost| (format!("{} {}", host.kind.option(), host.addr), remedy(host));
+    faults!(faults, Kind::HostDown).set_all(hosts.iter().filter(is_down).map(fault).collect());
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::net::named_hosts::HostKind;
+
+    #[test]
+    fn an_idle_node_wakes_only_for_an_unreadable_file() {
+        let start = Instant::now();
+        let due = start + FAULT_REVIEW;
+        let faults = FaultList::default();
+        let mut review = FaultReview::new(start);
+        assert_eq!(review.next_timeout(&faults), None);
+        faults!(faults, Kind::Unreadable).begin(&"contacts", "no permission".into());
+        assert_eq!(review.next_timeout(&faults), Some(due));
+        assert!(review.is_due(due));
+        review.begin(&faults, due);
+        assert!(!review.is_due(due));
+    }
+
+    #[test]
+    fn a_host_is_a_fault_from_a_while_after_its_failure_until_it_returns() {
+        let faults = FaultList::default();
+        for (state, lasted, is_fault) in [
+            (HostState::Down, Duration::ZERO, false),
+            (HostState::Down, FAULT_HOST_DOWN, true),
+            (HostState::Up, FAULT_HOST_DOWN, false),
+        ] {
+            let addr = "/ip4/192.0.2.1/tcp/1".into();
+            let host =
+                NamedHost { kind: HostKind::Bootstrap, addr, state, lasted, cause: None, next_try: None };
+            report_hosts_down(&[host], &faults);
+            assert_eq!(faults.has(Kind::HostDown), is_fault);
+        }
     }
 }

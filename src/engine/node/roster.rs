@@ -1,12 +1,18 @@
-//! The commands about who may read a private room.
+//! Carries out the commands about the roster of a private room, which lists the devices that may read the
+//! room.
+//!
+//! The rooms subsystem edits the roster. This module resolves names, revokes the permissions that depended on
+//! a removed member, and builds the answers. Commands about leaves are handled earlier, in `fleet.rs`.
 
-use async_channel::Sender;
+use std::time::Instant;
+
 use libp2p::PeerId;
 
-use super::Node;
+use super::{Node, contacts::Contacts, devices::sort_by_name, paired_rooms::Reply};
 use crate::{
-    base::model::{
-        PeerName, Role, Room, Subject, invitation::terms::InvitationId, recovery_code::RecoveryCode,
+    base::{
+        features,
+        model::{PeerName, Role, Room, invitation::terms::InvitationId, recovery_code::RecoveryCode},
     },
     engine::{
         api::{
@@ -17,15 +23,27 @@ use crate::{
             },
         },
         directory::{Directory, only},
-        rooms::Stored,
+        rooms::{Rooms, Stored},
         settings::Grantee,
     },
 };
 
-type Asker = Sender<Result<Answer, Refusal>>;
-
 impl Node {
-    pub(super) fn on_roster_command(&mut self, room: Option<Room>, command: &RosterCommand, asker: Asker) {
+    /// Lists the devices of one room, or of all rooms.
+    pub(super) fn list_devices(&mut self, room: Option<Room>) -> Result<Answer, Refusal> {
+        if !features::PRIVATE.is_built {
+            return Err(Refusal::NotBuilt(features::PRIVATE.noun));
+        }
+        let rooms = match room {
+            Some(room) => vec![self.rooms.membership().named(Some(room))?],
+            None => self.rooms.membership().order().to_vec(),
+        };
+        self.review_faults(Instant::now());
+        Ok(Answer::Devices(self.devices().list(&rooms)))
+    }
+
+    /// Carries out a command. The answer to a change waits until the change is stored.
+    pub(super) fn on_roster_command(&mut self, room: Option<Room>, command: &RosterCommand, client: Reply) {
         let result = self.run_roster_command(room, command);
         let is_change = !matches!(
             command,
@@ -33,27 +51,30 @@ impl Node {
                 | RosterCommand::Rollout(_)
                 | RosterCommand::Recover(Recovery { is_preview: true, .. })
         );
-        let asker = match command {
-            RosterCommand::Recover(_) if is_change => self.after_paired_rooms(asker),
-            _ => asker,
+        let client = match command {
+            RosterCommand::Recover(_) if is_change => self.choices.after_writes(client, &mut self.rooms),
+            _ => client,
         };
-        self.answer_with_roster(result, is_change, asker);
+        self.answer_with_roster(result, is_change, client);
     }
 
+    /// Removes a device, or all devices of a person, from a private room.
+    ///
+    /// A command that `is_remote`, from the page or an operator, must not remove another owner.
     pub(super) fn remove(
         &mut self,
         room: Option<Room>,
         name: &PeerName,
         is_forced: bool,
         is_remote: bool,
-        asker: Asker,
+        client: Reply,
     ) {
-        let result = self.private_room(room).and_then(|room| {
+        let result = private_room(&self.rooms, room).and_then(|room| {
             let peers = self.directory().to_remove(&room, name)?;
             let before = self.rooms.roster(&room)?;
             let mut devices = Vec::new();
             for peer in &peers {
-                let device = listed(&before, peer)?;
+                let device = find_device(&before, peer)?;
                 if is_remote && device.role == Role::Owner && !device.is_local {
                     return Err(Refusal::OwnerFromAfar(*peer));
                 }
@@ -65,23 +86,28 @@ impl Node {
             };
             let effects = Box::new(self.complete_removal(before, &devices)?);
             let has_rights = peers.iter().any(|peer| self.has_rights(&Grantee::Peer(*peer)));
-            self.roster_after(&room, RosterChange::Removed { devices, companions, has_rights, effects })
+            self.devices()
+                .roster_after(&room, RosterChange::Removed { devices, companions, has_rights, effects })
         });
-        self.answer_with_roster(result, true, asker);
+        self.answer_with_roster(result, true, client);
     }
 
-    /// Ends the rights of the removed names, and finds what remains. `before`: the roster before the removal.
+    /// Revokes the permissions that were granted to the removed names, and reports what access the devices
+    /// still have. `before` is the roster before the removal.
     fn complete_removal(&mut self, before: Roster, removed: &[Device]) -> Result<RemovalEffects, Refusal> {
         let after = self.rooms.roster(&before.room)?;
         let mut effects = RemovalEffects { closed_invitations: before.invitations, ..Default::default() };
         effects.closed_invitations.retain(|old| after.invitations.iter().all(|open| open.id != old.id));
-        for right in self.review_named_rights().iter().map(|grant| grant.right.to_string()) {
+        let ended = self.with_contacts(Contacts::review_named_rights);
+        for right in ended.iter().map(|grant| grant.right.to_string()) {
             if !effects.ended_rights.contains(&right) {
                 effects.ended_rights.push(right);
             }
         }
         self.tunnels.with(|tunnels| tunnels.review(&self.rooms));
-        effects.holders = removed.iter().map(|device| self.holder(Grantee::Peer(device.peer))).collect();
+        effects.holders = self.with_contacts(|contacts, cx| {
+            removed.iter().map(|device| contacts.holder(Grantee::Peer(device.peer), cx)).collect()
+        });
         effects
             .holders
             .retain(|one| one.name.is_some() || !one.rights.is_empty() || !one.configured.is_empty());
@@ -101,41 +127,13 @@ impl Node {
         Ok(effects)
     }
 
-    /// What was written to a person, and waits for a device, must not reach whoever has that device after its removal.
-    pub(super) fn give_up_on_removed(&mut self) {
-        let (Some(mail), rooms) = (self.mail.get_mut(), &self.rooms) else { return };
+    /// Drops the direct messages that wait for a removed device. They were written to a person, and must not
+    /// reach whoever has the device now.
+    pub(super) fn drop_mail_for_removed(&mut self) {
+        let Some(mail) = self.mail.get_mut() else { return };
+        let rooms = &self.rooms;
         let is_removed = |peer: &PeerId| rooms.membership().is_removed_device(peer);
         mail.give_up(&is_removed, &Directory::new(rooms, &self.leaves, &mut self.seen));
-    }
-
-    /// The first room is often the public one that is the default, so the first private one is meant.
-    fn private_room(&self, room: Option<Room>) -> Result<Room, Refusal> {
-        self.rooms.membership().named(room.or_else(|| {
-            self.rooms
-                .membership()
-                .order()
-                .iter()
-                .find(|room| self.rooms.membership().is_private(room))
-                .cloned()
-        }))
-    }
-
-    fn room_of_invitation(&self, room: Option<Room>, id: InvitationId) -> Result<Room, Refusal> {
-        let mut rosters = match room {
-            Some(_) => vec![self.rooms.roster(&self.rooms.membership().named(room)?)?],
-            None => self.rooms.rosters(),
-        };
-        rosters.retain(|roster| roster.invitations.iter().any(|open| open.id == id));
-        match &rosters[..] {
-            [roster] => Ok(roster.room.clone()),
-            [] => Err(Refusal::Private(format!(
-                "the invitation '{id}' is not open here; it may be used, expired or of another room, and 'warren members ROOM' \
-                 lists the open ones"
-            ))),
-            _ => Err(Refusal::Private(format!(
-                "several rooms have an invitation '{id}'; name one with --room"
-            ))),
-        }
     }
 
     fn run_roster_command(
@@ -145,12 +143,12 @@ impl Node {
     ) -> Result<RosterAnswer, Refusal> {
         let room = match (room, command) {
             (Some(room), RosterCommand::Recover(_)) => room,
-            (room, RosterCommand::Revoke(id)) => self.room_of_invitation(room, *id)?,
-            (room, _) => self.private_room(room)?,
+            (room, RosterCommand::Revoke(id)) => room_of_invitation(&self.rooms, room, *id)?,
+            (room, _) => private_room(&self.rooms, room)?,
         };
         let change = match command {
             RosterCommand::List => RosterChange::None,
-            RosterCommand::Rollout(subject) => return self.rollout(&room, subject),
+            RosterCommand::Rollout(subject) => return self.devices().rollout(&room, subject),
             RosterCommand::Approve { board: name, .. } | RosterCommand::RemoveLeaf(name) => {
                 return Err(Refusal::Private(format!(
                     "'{name}' is no leaf of this node; 'warren members' lists those"
@@ -172,19 +170,21 @@ impl Node {
                 self.rooms.edit_rosters().revoke_invitation(&room, *id)?;
                 RosterChange::Revoked(*id)
             }
-            RosterCommand::MakeCode => shown(self.rooms.edit_rosters().make_recovery_code(&room)?),
+            RosterCommand::MakeCode => new_code(self.rooms.edit_rosters().make_recovery_code(&room)?),
             RosterCommand::Recover(recovery) => return self.recover(room, recovery),
         };
-        self.roster_after(&room, change)
+        self.devices().roster_after(&room, change)
     }
 
+    /// Opens a room with its recovery code, and makes this node an owner. A preview only returns the
+    /// resulting roster.
     fn recover(&mut self, room: Room, recovery: &Recovery) -> Result<RosterAnswer, Refusal> {
         let Recovery { code, renews_code, is_forced, .. } = recovery;
         self.in_rooms(|rooms, cx| rooms.open_by_code(&room, code, cx))?;
-        self.remembered.on_joined(&room, self.rooms.membership().order());
+        self.choices.remember_room(&room, self.rooms.membership().order());
         let roster = self.rooms.roster(&room)?;
-        let remove = self.all_named(&roster, &recovery.remove, false)?;
-        let mut keep = self.all_named(&roster, &recovery.keep, true)?;
+        let remove = resolve_names(&self.directory(), &roster, &recovery.remove, false)?;
+        let mut keep = resolve_names(&self.directory(), &roster, &recovery.keep, true)?;
         keep.retain(|peer| !remove.contains(peer));
         let local = self.rooms.membership().local();
         if remove.contains(&local) {
@@ -193,8 +193,8 @@ impl Node {
         if !recovery.is_preview {
             let code =
                 self.rooms.edit_rosters().recover(&room, code, &remove, &keep, *renews_code, *is_forced)?;
-            self.on_chosen(&room);
-            return self.roster_after(&room, code.map_or(RosterChange::None, shown));
+            self.choices.on_chosen(&room, &mut self.rooms, self.reloads.config());
+            return self.devices().roster_after(&room, code.map_or(RosterChange::None, new_code));
         }
         let roster = self.rooms.edit_rosters().roster_after_recovery(&room, code, [&remove, &keep])?;
         let is_old_code = !self.rooms.membership().is_code_bound(&room, code);
@@ -205,81 +205,78 @@ impl Node {
         })
     }
 
-    /// `is_removed`: which devices are meant if both present and removed ones have a name.
-    fn all_named(
-        &mut self,
-        roster: &Roster,
-        names: &[PeerName],
-        is_removed: bool,
-    ) -> Result<Vec<PeerId>, Refusal> {
-        let mut peers = Vec::new();
-        for name in names {
-            for peer in self.directory().in_roster(roster, name, &[is_removed, !is_removed])? {
-                peers.push(listed(roster, &peer)?.peer);
-            }
-        }
-        Ok(peers)
-    }
-
-    pub(super) fn roster_after(&self, room: &Room, change: RosterChange) -> Result<RosterAnswer, Refusal> {
-        let mut roster = self.rooms.roster(room)?;
-        for device in &mut roster.devices {
-            if device.is_local {
-                device.version = Some(env!("CARGO_PKG_VERSION").into());
-                device.backlog = Some(self.rooms.log().reach(room).queued);
-            } else if let Some(version) = self.connections.table.version(&device.peer) {
-                device.version = Some(version.into());
-            }
-        }
-        Ok(RosterAnswer { roster, fleet: self.fleet(room, None), change })
-    }
-
-    fn rollout(&self, room: &Room, subject: &Subject) -> Result<RosterAnswer, Refusal> {
-        let fleet = self.fleet(room, Some(subject));
-        if fleet.leaves.iter().all(|leaf| leaf.has_value.is_none()) {
-            return Err(Refusal::Contact(format!(
-                "'{room}/{subject}' has no retained value for a leaf of this node; those are below all/ and to/NAME/"
-            )));
-        }
-        Ok(RosterAnswer { fleet, ..self.roster_after(room, RosterChange::None)? })
-    }
-
-    fn answer_with_roster(&mut self, result: Result<RosterAnswer, Refusal>, is_change: bool, asker: Asker) {
+    /// Sends the answer to a command. If the command `is_change`, the answer waits until the private rooms
+    /// are stored.
+    fn answer_with_roster(&mut self, result: Result<RosterAnswer, Refusal>, is_change: bool, client: Reply) {
         let mut answer = match result {
             Ok(answer) => answer,
-            Err(refusal) => return reply(&asker, Err(refusal)),
+            Err(refusal) => return reply(&client, Err(refusal)),
         };
-        sort(&mut answer.roster.devices);
+        sort_by_name(&mut answer.roster.devices);
         let result = Ok(Answer::Roster(if_private(answer)));
-        match is_change {
-            true => self.rooms.membership_mut().answer_when_stored(Stored::PrivateRooms, result, asker),
-            false => reply(&asker, result),
+        if is_change {
+            self.rooms.membership_mut().answer_when_stored(Stored::PrivateRooms, result, client);
+        } else {
+            reply(&client, result);
         }
     }
 }
 
-fn listed<'a>(roster: &'a Roster, peer: &PeerId) -> Result<&'a Device, Refusal> {
+/// Resolves the room of a command about a roster.
+///
+/// The default is the first private room, because the first of all rooms is often the public lobby.
+fn private_room(rooms: &Rooms, room: Option<Room>) -> Result<Room, Refusal> {
+    let membership = rooms.membership();
+    let first_private = || membership.order().iter().find(|room| membership.is_private(room)).cloned();
+    membership.named(room.or_else(first_private))
+}
+
+/// Finds the room in which an invitation is open. Without a `room`, it searches all private rooms.
+fn room_of_invitation(rooms: &Rooms, room: Option<Room>, id: InvitationId) -> Result<Room, Refusal> {
+    let mut rosters = match room {
+        Some(_) => vec![rooms.roster(&rooms.membership().named(room)?)?],
+        None => rooms.rosters(),
+    };
+    rosters.retain(|roster| roster.invitations.iter().any(|open| open.id == id));
+    match &rosters[..] {
+        [roster] => Ok(roster.room.clone()),
+        [] => Err(Refusal::Private(format!(
+            "the invitation '{id}' is not open here; it may be used, expired or of another room, and 'warren members ROOM' \
+             lists the open ones"
+        ))),
+        _ => Err(Refusal::Private(format!("several rooms have an invitation '{id}'; name one with --room"))),
+    }
+}
+
+/// Resolves names to devices of a roster.
+///
+/// If both present and removed devices have a name, `prefers_removed` decides which of them are meant.
+fn resolve_names(
+    directory: &Directory<'_>,
+    roster: &Roster,
+    names: &[PeerName],
+    prefers_removed: bool,
+) -> Result<Vec<PeerId>, Refusal> {
+    let mut peers = Vec::new();
+    for name in names {
+        for peer in directory.in_roster(roster, name, &[prefers_removed, !prefers_removed])? {
+            peers.push(find_device(roster, &peer)?.peer);
+        }
+    }
+    Ok(peers)
+}
+
+fn find_device<'a>(roster: &'a Roster, peer: &PeerId) -> Result<&'a Device, Refusal> {
     roster.devices.iter().find(|device| device.peer == *peer).ok_or(Refusal::NotAMember(*peer))
 }
 
-/// Whether one of the present devices in a list is of the same person as this one.
+/// Whether `devices` contains a device that is not removed and belongs to the same person as `device`.
 fn has_person_of(devices: &[Device], device: &Device) -> bool {
     let mut names = devices.iter().filter(|one| !one.is_removed).filter_map(|one| one.name.as_ref());
     device.name.as_ref().is_some_and(|own| names.any(|name| name.is_of(own.person().as_str())))
 }
 
-fn shown(code: RecoveryCode) -> RosterChange {
+/// Wraps a new recovery code for the answer that shows it to the user.
+fn new_code(code: RecoveryCode) -> RosterChange {
     RosterChange::Code { code, failure: None }
-}
-
-/// By their names, then those without one, then keepers.
-pub(super) fn sort(devices: &mut [Device]) {
-    fn key(device: &Device) -> (bool, bool, Option<&str>) {
-        (
-            device.role == Role::Keeper,
-            device.name.is_none(),
-            device.name.as_ref().map(|name| name.whole().as_str()),
-        )
-    }
-    devices.sort_by(|one, other| key(one).cmp(&key(other)));
 }

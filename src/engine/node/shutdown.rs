@@ -1,63 +1,106 @@
-//! The end of a node: state is saved, messages arrive, and peers receive a goodbye.
+//! Shuts the node down: saves its state, lets its last messages arrive, and says goodbye to its peers.
 
 use std::{
     sync::{Arc, OnceLock},
     time::{Duration, Instant},
 };
 
+use async_channel::Sender;
 use futures::StreamExt;
 use libp2p::PeerId;
 use smol::future;
 
-use super::{Node, Task, limits};
+use super::{Node, Task};
 use crate::{
-    base::{delay::Delay, features},
+    base::{delay::Delay, faults::FaultList, features},
     engine::{
-        api::{Answer, Event, Refusal, Request, reply},
+        api::{Answer, Event, EventBus, Refusal, reply},
         limits::{DELIVERY, DELIVERY_LOOK, GOODBYE},
     },
 };
 
-impl Node {
-    /// What is set when the node, at its end, has written its files or has failed to.
-    pub(crate) fn saved(&self) -> Arc<OnceLock<()>> {
-        self.api.saved.clone()
+/// Maximum wait for peers to receive the last messages, after the MQTT server has delayed the shutdown.
+/// OpenWrt kills a service 5 s after asking it to stop.
+const MQTT_DELIVERY: Duration = Duration::from_millis(2500);
+
+/// The state of the node's shutdown.
+#[derive(Default)]
+pub(super) struct Shutdown {
+    /// The channel for the answer to the `quit` command, if a client has requested the shutdown.
+    client: Option<Sender<Result<Answer, Refusal>>>,
+    /// Whether the MQTT server has delayed the shutdown, to send its last messages.
+    was_held: bool,
+    /// Set when the node has written its files, or has failed to.
+    saved: Arc<OnceLock<()>>,
+}
+
+impl Shutdown {
+    /// Records the client of a `quit` command, which gets its answer at the very end.
+    pub(super) fn on_quit(&mut self, client: Sender<Result<Answer, Refusal>>) {
+        self.client = Some(client);
     }
 
-    /// Whether the node can end now. Otherwise the MQTT server has its last turns, and then stops it again.
-    pub(super) fn may_end(&self, was_held: &mut bool) -> bool {
-        let is_held = features::MQTT.is_built && self.api.event_bus.announce_end();
-        *was_held |= is_held;
+    /// Whether the loop can stop now. If not, the MQTT server finishes its work first, and then stops the
+    /// node again.
+    pub(super) fn may_begin(&mut self, event_bus: &EventBus) -> bool {
+        let is_held = features::MQTT.is_built && event_bus.announce_end();
+        self.was_held |= is_held;
         !is_held
     }
 
-    /// Says goodbye, closes all connections, and informs the frontends. Takes [`GOODBYE`], or as long as the router
-    /// takes to release its mappings; a client that asked for the end first waits until its messages have arrived, and so does a node that
-    /// `was_held` by its MQTT server, for a shorter time.
-    pub(super) async fn end(mut self, quit: Option<Request>, was_held: bool) {
+    /// Returns the cell that is set when the files are written.
+    fn saved(&self) -> &Arc<OnceLock<()>> {
+        &self.saved
+    }
+
+    /// Returns how long to wait until peers have the last messages, or `None` if the node does not wait.
+    fn delivery_time(&self) -> Option<Duration> {
+        if self.client.is_some() { Some(DELIVERY) } else { self.was_held.then_some(MQTT_DELIVERY) }
+    }
+
+    /// Answers the `quit` command, with a failure if data of the user could not be stored.
+    fn answer(&mut self, faults: &FaultList) {
+        if let Some(client) = self.client.take() {
+            let result = match faults.why_unsaved() {
+                Some(why) => Err(Refusal::NotStored(why)),
+                None => Ok(Answer::Done),
+            };
+            reply(&client, result);
+        }
+    }
+}
+
+impl Node {
+    /// Returns a cell that is set during the shutdown, when the node has written its files or has failed to.
+    pub(crate) fn saved(&self) -> Arc<OnceLock<()>> {
+        self.api.shutdown.saved().clone()
+    }
+
+    /// Saves the state, says goodbye, closes all connections, and notifies the frontends.
+    ///
+    /// This takes [`GOODBYE`], or as long as the router needs to release its port mappings. After a `quit`
+    /// command the node first waits until its messages have arrived. It also does so, for a shorter time, if
+    /// the MQTT server has delayed the shutdown.
+    pub(super) async fn end(mut self) {
         self.connections.store.end(&self.connections.book).await;
         self.rooms.save().await;
         self.large.end().await;
-        self.leaves.run(|leaves| leaves.flush()).await;
+        self.leaves.flush().await;
         self.mail.run(|mail| mail.end(&mut self.seen)).await;
-        features::run_if(|| features::PAIRING.is_built, self.paired.end()).await;
-        self.paired_rooms.run(|paired| paired.flush()).await;
-        if features::MAINLINE.is_built || features::HISTORY.is_built {
-            self.remembered.file.flush().await;
-        }
-        self.api.saved.get_or_init(|| ());
-        if (quit.is_some() || was_held) && self.rooms.has_just_sent() {
-            self.deliver(if quit.is_some() { DELIVERY } else { limits::MQTT_DELIVERY }).await;
+        self.contacts.flush().await;
+        self.choices.flush().await;
+        self.api.shutdown.saved().get_or_init(|| ());
+        if let Some(time) = self.api.shutdown.delivery_time()
+            && self.rooms.has_just_sent()
+        {
+            self.deliver(time).await;
         }
         let released = self.traversal.port_mapping.close();
         future::zip(self.say_goodbye(), released).await;
-        // Messages have arrived and were shown until now.
+        // Save again, because messages were received and shown during the goodbye.
         self.rooms.save().await;
         self.rooms.close();
-        if let Some(request) = quit {
-            let unsaved = self.api.faults.why_unsaved().map(Refusal::NotStored);
-            reply(&request.answer, unsaved.map_or(Ok(Answer::Done), Err));
-        }
+        self.api.shutdown.answer(&self.api.faults);
         // Commands that are still queued are refused rather than forgotten.
         for request in self.api.inbox.requests.drain() {
             request.refuse(Refusal::Ended);
@@ -70,20 +113,23 @@ impl Node {
         let deadline = Instant::now() + GOODBYE;
         self.in_rooms(|rooms, cx| rooms.end(cx));
         self.tunnels.with(|tunnels| tunnels.end());
-        // Queued messages go out first: nothing reports when they have, so the network gets half of the time.
+        // Queued messages go out first. Nothing reports when they have left, so they get half of the time.
         self.drive(deadline - GOODBYE / 2).await;
         let peers: Vec<PeerId> = self.swarm.connected_peers().copied().collect();
         for peer in peers {
-            // It may have disconnected in the meantime.
+            // The peer may have disconnected in the meantime.
             let _ = self.swarm.disconnect_peer_id(peer);
         }
         self.drive(deadline).await;
     }
 
-    /// Waits until peers have received the messages of this node: what the system still holds when a process ends may be
-    /// lost. Pings come behind them on the same connections; the first ones may overtake some.
-    async fn deliver(&mut self, most: Duration) {
-        let end = Instant::now() + most;
+    /// Waits until peers have received this node's messages, because data that the system still buffers may
+    /// be lost when the process exits.
+    ///
+    /// Pings follow the messages on the same connections. There are two rounds, since the first pings may
+    /// overtake some messages.
+    async fn deliver(&mut self, timeout: Duration) {
+        let end = Instant::now() + timeout;
         let mut pings = 0;
         while Instant::now() < end {
             if !self.swarm.behaviour().mesh.has_unsent() && self.connections.is_checked() {
@@ -96,12 +142,12 @@ impl Node {
             let Self { swarm, connections, .. } = self;
             let event = async { Some(Task::Swarm(Box::new(swarm.select_next_some().await))) };
             let checked = async { Some(Task::Connection(connections.next().await)) };
-            // No event tells that a stream has taken bytes.
-            let look = async {
+            // Check again after a while, because no event reports that a stream has accepted bytes.
+            let recheck = async {
                 Delay::new(DELIVERY_LOOK).await;
                 None
             };
-            match future::or(future::or(event, checked), look).await {
+            match future::or(future::or(event, checked), recheck).await {
                 Some(Task::Swarm(event)) => self.on_swarm(*event),
                 Some(Task::Connection(event)) => {
                     self.connections.on_event(event, &mut self.swarm, Instant::now());
@@ -125,5 +171,41 @@ impl Node {
                 None => return,
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use async_channel::bounded;
+
+    use super::*;
+    use crate::base::faults::{Kind, faults};
+
+    fn answer_to_quit(faults: &FaultList) -> Result<Answer, Refusal> {
+        let (client, answer) = bounded(1);
+        let mut shutdown = Shutdown::default();
+        shutdown.on_quit(client);
+        shutdown.answer(faults);
+        answer.try_recv().expect("an answer")
+    }
+
+    #[test]
+    fn the_node_waits_for_its_messages_only_after_quit_or_for_mqtt() {
+        let mut shutdown = Shutdown::default();
+        assert!(shutdown.may_begin(&EventBus::default()));
+        assert_eq!(shutdown.delivery_time(), None);
+        shutdown.was_held = true;
+        assert_eq!(shutdown.delivery_time(), Some(MQTT_DELIVERY));
+        shutdown.on_quit(bounded(1).0);
+        assert_eq!(shutdown.delivery_time(), Some(DELIVERY));
+    }
+
+    #[test]
+    fn quit_fails_if_data_of_the_user_is_not_stored() {
+        let faults = FaultList::default();
+        faults!(faults, Kind::NotCached).begin(&"peers", "read-only".into());
+        assert!(matches!(answer_to_quit(&faults), Ok(Answer::Done)));
+        faults!(faults, Kind::NotStored).begin(&"mail", "full".into());
+        assert!(matches!(answer_to_quit(&faults), Err(Refusal::NotStored(why)) if why == "full"));
     }
 }

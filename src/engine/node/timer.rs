@@ -1,19 +1,31 @@
-//! The one timer of the node's loop, which also notices that the machine has slept.
+//! The only timer of the node's loop. It also detects that the machine has slept, or is short of CPU.
 
 use std::time::{Duration, Instant, SystemTime};
 
 use super::limits;
 use crate::base::delay::Delay;
 
+/// If a timer fires this late, the node had to wait for the CPU. A quarter of the time for checking a
+/// connection has passed by then.
+const LATE: Duration = Duration::from_millis(500);
+
+/// Number of late timers within [`STARVED_SPAN`] that show a lack of CPU. A single pause does not cause that
+/// many.
+const STARVED_TIMES: usize = 3;
+
+/// The period in which late timers are counted. A longer sleep costs the connections, and so always counts as
+/// sleep.
+const STARVED_SPAN: Duration = Duration::from_secs(30);
+
 /// Fires when a subsystem has something to do.
 pub(super) struct Timer {
     delay: Delay,
-    /// Time by which the loop should have woken up.
+    /// The time by which the loop should have woken up.
     expected: Option<Instant>,
-    /// The wall clock at a time of the monotonic one, which stands still while the machine sleeps.
+    /// The latest readings of both clocks. The monotonic clock stands still while the machine sleeps.
     clocks: (Instant, SystemTime),
-    /// The last times at which the loop was late, the earliest first.
-    late: [Option<Instant>; limits::STARVED_TIMES],
+    /// The latest times at which the loop was late, the earliest first.
+    late: [Option<Instant>; STARVED_TIMES],
 }
 
 impl Timer {
@@ -32,14 +44,14 @@ impl Timer {
         &mut self.delay
     }
 
-    /// The wall clock at the latest call of [`Self::has_slept`].
+    /// Returns the wall clock as of the latest call of [`Self::has_slept`].
     pub(super) fn wall_clock(&self) -> SystemTime {
         self.clocks.1
     }
 
-    /// Whether the loop is late again and again. Then this node is short of CPU, and has not slept.
+    /// Whether the loop has been late repeatedly. That shows a lack of CPU, and not sleep.
     pub(super) fn is_starved(&self, now: Instant) -> bool {
-        self.late[0].is_some_and(|first| now < first + limits::STARVED_SPAN)
+        self.late[0].is_some_and(|first| now < first + STARVED_SPAN)
     }
 
     /// Whether this machine slept, or the program was stopped, since the last call.
@@ -47,7 +59,7 @@ impl Timer {
         let (before, wall_before) = std::mem::replace(&mut self.clocks, (now, wall));
         let elapsed = wall.duration_since(wall_before).unwrap_or_default();
         let delay = self.expected.map_or(Duration::ZERO, |due| now.saturating_duration_since(due));
-        if delay > limits::LATE {
+        if delay > LATE {
             self.late[0] = Some(now);
             self.late.rotate_left(1);
         }

@@ -1,4 +1,4 @@
-//! What the node waits for: an event of one of its subsystems, a command, or the time.
+//! Waits for the next task of the node's loop: an event of a subsystem, a command, or a timeout.
 
 use std::{
     pin::{Pin, pin},
@@ -15,30 +15,29 @@ use crate::{
     base::accounts::Account,
     engine::{
         api::{self, Queued, Request, SnapshotRequest, internal::InternalRequest},
-        direct,
-        leaves::{self, Leaves},
+        direct, leaves,
         pairing::Pairing,
         paths::{self, Paths},
         peering,
         pulse::{Pulse, PulseResult},
-        relay_services::{RelayServices, ServiceRequest},
+        relay_services::ServiceRequest,
         rooms, transfers,
         tunnels::Tunnels,
     },
     net::{
         nat,
         protocols::{Caller, StreamEvent},
-        relay::Attestor,
     },
 };
 
-/// One thing to handle.
+/// One unit of work for the node's loop.
 pub(super) enum Task {
     Swarm(Box<SwarmEvent<BehaviourEvent>>),
     Request(Request),
     Internal(InternalRequest, u32),
     Connection(peering::Event),
     Path(paths::Event),
+    /// The configuration file was read again.
     Reread(reload::Reread),
     Traversal(nat::Event),
     Transfers(transfers::Event),
@@ -47,6 +46,7 @@ pub(super) enum Task {
     Mail(direct::Input),
     Leaves(leaves::Event),
     Pulse(StreamEvent<PulseResult>),
+    /// A peer asks this relay for the IP addresses at the other ends of its circuits.
     Attestation(Caller, Stream),
     Service(ServiceRequest),
     Tunnel(Caller, Box<Stream>),
@@ -54,11 +54,12 @@ pub(super) enum Task {
     Meeting(crate::engine::meeting::Event),
     Dht(super::dht::Event),
     Snapshot(SnapshotRequest),
+    /// Nothing but the poll that follows every task is needed.
     Timer,
 }
 
 impl Task {
-    /// To whom the memory belongs that handling it takes.
+    /// Returns the account to which the allocations for this task are charged.
     pub(super) fn account(&self) -> Account {
         match self {
             Task::Swarm(_) | Task::Connection(_) | Task::Path(_) => Account::Connections,
@@ -75,7 +76,7 @@ impl Task {
 }
 
 impl Node {
-    /// Waits for the next thing to handle. `None`: end, because that was asked for or no handle is left.
+    /// Waits for the next task. Returns `None` if the node was asked to stop, or if no handle is left.
     pub(super) async fn next(&mut self) -> Option<Task> {
         let due = self.next_timeout();
         let Self { swarm, api, timer, .. } = self;
@@ -91,6 +92,8 @@ impl Node {
                 Queued::Internal(request, client) => Task::Internal(request, client),
             })
         };
+        let (attestation, service) = self.relaying.next();
+        // In the order of priority: the first future that is ready wins.
         let mut others: [(Account, Pin<&mut dyn Future<Output = Task>>); _] = [
             (Account::Node, pin!(self.pulse.next(Pulse::next).map(Task::Pulse))),
             (Account::Connections, pin!(self.connections.next().map(Task::Connection))),
@@ -101,14 +104,7 @@ impl Node {
             (Account::Rooms, pin!(self.rooms.next().map(Task::Rooms))),
             (Account::Bodies, pin!(self.large.next().map(Task::Blobs))),
             (Account::Mail, pin!(self.mail.next(direct::Mail::next).map(Task::Mail))),
-            (
-                Account::Nat,
-                pin!(
-                    self.attestor
-                        .next(Attestor::next)
-                        .map(|(asker, stream)| Task::Attestation(asker, stream))
-                ),
-            ),
+            (Account::Nat, pin!(attestation.map(|(caller, stream)| Task::Attestation(caller, stream)))),
             (Account::Node, pin!(api::next_snapshot_request(&inbox.snapshots).map(Task::Snapshot))),
             (
                 Account::Tunnels,
@@ -117,11 +113,11 @@ impl Node {
             (Account::Node, pin!(self.pairing.next(Pairing::next).map(Task::Pairing))),
             (Account::Discovery, pin!(self.meeting.next().map(Task::Meeting))),
             (Account::Node, pin!(api.event_bus.hungry().map(|()| Task::Timer))),
-            (Account::Rooms, pin!(self.leaves.next(Leaves::next).map(Task::Leaves))),
-            // Late, since strangers can keep them busy.
-            (Account::Discovery, pin!(self.services.next(RelayServices::next).map(Task::Service))),
+            (Account::Rooms, pin!(self.leaves.next().map(Task::Leaves))),
+            // These two come late, because strangers can keep them busy.
+            (Account::Discovery, pin!(service.map(Task::Service))),
             (Account::Discovery, pin!(self.dht.next().map(Task::Dht))),
-            // Last: any event is followed by a poll, and work that is overdue may wait for one.
+            // The timer comes last. Every task is followed by a poll, which also does the overdue work.
             (Account::Node, pin!(timer.fired().map(|()| Task::Timer))),
         ];
         let rest = future::poll_fn(|cx| {
@@ -132,11 +128,17 @@ impl Node {
             });
             polls.find(Poll::is_ready).unwrap_or(Poll::Pending).map(Some)
         });
-        let stop = async { inbox.stop.recv().await.ok().and(None) };
-        // The race is decided at random when several are ready: neither frontends nor network starve.
+        let stop = async {
+            // A closed channel stops the node just as a message does.
+            let _ = inbox.stop.recv().await;
+            None
+        };
+        // A race picks at random among the futures that are ready, so that neither the frontends nor the
+        // network starve.
         future::or(stop, future::race(swarm, future::race(request, rest))).await
     }
 
+    /// Returns the earliest time at which a subsystem has work to do.
     fn next_timeout(&self) -> Option<Instant> {
         let all = [
             self.listening.next_timeout(),
@@ -146,13 +148,12 @@ impl Node {
             self.large.next_timeout(),
             self.mail.get().and_then(direct::Mail::next_timeout),
             self.traversal.next_timeout(),
-            if self.seclusion.is_only_leaf() { None } else { self.dht.next_timeout() },
-            self.leaves.get().and_then(Leaves::next_timeout),
-            self.link_reports.next_timeout(),
+            if self.leaves.is_only_leaf() { None } else { self.dht.next_timeout() },
+            self.leaves.next_timeout(),
             self.tunnels.get().and_then(Tunnels::next_timeout),
             self.meeting.next_timeout(),
-            self.paired.next_timeout(),
-            self.next_review(),
+            self.contacts.next_timeout(),
+            self.api.review.next_timeout(&self.api.faults),
             self.pulse.get().and_then(Pulse::next_timeout),
             self.pairing.get().and_then(Pairing::next_timeout),
         ];
