@@ -78,8 +78,8 @@ use crate::{
     },
     engine::{
         api::{
-            Answer, Command, Diagnosis, Event, EventBus, Handle, Inbox, Refusal, Stats, WhoAmI,
-            devices::LeafAlerts,
+            Command, Diagnosis, Event, EventBus, Handle, Inbox, Refusal, Stats, WhoAmI, devices::LeafAlerts,
+            monitoring::Monitoring,
         },
         direct::Mail,
         directory::{Directory, Seen},
@@ -619,7 +619,7 @@ impl Node {
         }
     }
 
-    fn monitoring(&self) -> Result<Arc<crate::engine::api::monitoring::Monitoring>, Refusal> {
+    fn monitoring(&self) -> Result<Arc<Monitoring>, Refusal> {
         let fleet = &self.reloads.config().tunnels.fleet;
         let refused = self.swarm.behaviour().refused();
         monitoring::collect(
