@@ -115,6 +115,7 @@ fn receiver(Offer { token, name, traits, .. }: Offer, size: usize, scratch: &Scr
         skipped,
         list: None,
         has_begun: false,
+        first_number: None,
         file,
         faults: Default::default(),
     };

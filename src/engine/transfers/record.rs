@@ -33,6 +33,8 @@ pub(super) const NOT_ALLOWED: &str = "the peer takes no files from this node, or
 #[derive(Clone)]
 pub(crate) struct Record {
     pub(super) transfer: Transfer,
+    /// The number that the transfer had before [`Self::renumber`]. Its hidden files keep that number.
+    pub(super) first_number: Option<u64>,
     /// Identifies the transfer between the two peers.
     pub(super) token: u64,
     /// The modification time of the file to send in nanoseconds, or the fingerprint of a folder. If it
@@ -146,17 +148,19 @@ impl Record {
         // here.
         let mut traits = Traits::default();
         let mut skipped = String::new();
+        let mut first_number = None;
         if let word @ [_, ..] = fields.next()?.as_bytes() {
             traits.kind = Kind::ALL.into_iter().find(|kind| kind.word().as_bytes() == word)?;
             traits.modified = fields.next()?.parse().ok();
             skipped = fields.next()?;
-            fields.next()?;
+            first_number = fields.next()?.parse().ok();
         }
         let is_inbound = is_inbound == 1;
         let transfer =
             Transfer { number, peer, nick: None, is_inbound, name, size, offset: 0, state, path, cause };
         Some(Record {
             transfer,
+            first_number,
             token,
             modified,
             traits,
@@ -191,6 +195,9 @@ impl Record {
             &self.skipped,
         ] {
             bytes.extend(os_text::decode(field).as_os_str().as_bytes().iter().chain(&[0]));
+        }
+        if let Some(number) = self.first_number {
+            bytes.extend(format!("{number}\0").bytes());
         }
         if self.file.is_empty() {
             return None;
@@ -257,7 +264,14 @@ impl Record {
     /// Returns the path of a hidden file with the extension `kind` in [`Self::dir`]. No received file has
     /// such a name.
     pub(super) fn hidden_path(&self, kind: &str) -> PathBuf {
-        os_text::decode(format!("{}/.warren-{}-{}.{kind}", self.dir(), self.transfer.number, self.token))
+        let number = self.first_number.unwrap_or(self.transfer.number);
+        os_text::decode(format!("{}/.warren-{number}-{}.{kind}", self.dir(), self.token))
+    }
+
+    /// Changes the number by which users know the transfer. What it has received so far stays in place.
+    pub(super) fn renumber(&mut self, number: u64) {
+        self.first_number.get_or_insert(self.transfer.number);
+        self.transfer.number = number;
     }
 
     pub(super) fn set(&mut self, state: State, cause: &str) {

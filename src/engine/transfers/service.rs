@@ -384,6 +384,7 @@ impl Transfers {
             skipped,
             list: None,
             has_begun: false,
+            first_number: None,
             file,
             faults: self.faults.clone(),
         });

@@ -129,7 +129,7 @@ impl PendingRecords {
 fn late_slot(mut record: Record, others: &[Slot]) -> Slot {
     let numbers = || others.iter().map(|slot| slot.record.transfer.number);
     if numbers().any(|number| number == record.transfer.number) {
-        record.transfer.number = numbers().max().unwrap_or_default().saturating_add(1);
+        record.renumber(numbers().max().unwrap_or_default().saturating_add(1));
     }
     slot_of(record)
 }
@@ -142,4 +142,30 @@ fn slot_of(record: Record) -> Slot {
     }
     slot.shown = Some(slot.state());
     slot
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{base::files::TestDir, tests::peer};
+
+    #[test]
+    fn a_renumbered_download_keeps_its_partial_file_across_a_restart() {
+        let dir = TestDir::new();
+        std::fs::create_dir(dir.0.join("transfers")).expect("a directory");
+        let file = os_text::encode(dir.0.join("transfers/0"));
+        let faults = FaultList::default();
+        let download = |token: u64| {
+            let fields = format!("1|100|1|{token}|0|1|{}|waiting|photo|/inbox/photo||", peer(1));
+            Record::decode(fields.replace('|', "\0").as_bytes(), &file, &faults).expect("a record")
+        };
+        let partial = download(7).hidden_path("part");
+
+        let late = late_slot(download(7), &[slot_of(download(8))]).record;
+        assert_eq!((late.transfer.number, late.hidden_path("part")), (2, partial.clone()));
+
+        assert_eq!(late.save(), None);
+        let loaded = Record::load(file.clone(), &faults).ok().expect("the saved record");
+        assert_eq!((loaded.transfer.number, loaded.hidden_path("part")), (2, partial));
+    }
 }
