@@ -8,8 +8,8 @@ use std::{
 use libp2p::{Multiaddr, multiaddr::Protocol};
 use rustix::net::{AddressFamily, SocketFlags, SocketType, netdevice, socket_with};
 
-/// The machine with which a multiaddress begins: `/ip4/IP`, `/ip6/IP` or `/ip6zone/LINK/ip6/IP`. Each reader of addresses
-/// uses this, so that all accept the same ones.
+/// The host at the start of a multiaddress: `/ip4/IP`, `/ip6/IP` or `/ip6zone/LINK/ip6/IP`. All address
+/// parsers use this type, so that they accept the same forms.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Host {
     pub ip: IpAddr,
@@ -18,7 +18,8 @@ pub struct Host {
 }
 
 impl Host {
-    /// Takes the parts of the host, and leaves the others. `None`: it begins with something else.
+    /// Consumes the host's components from `parts` and leaves the rest. Returns `None` if the address does
+    /// not begin with a host.
     pub fn read<'a>(parts: &mut impl Iterator<Item = Protocol<'a>>) -> Option<Self> {
         match parts.next()? {
             Protocol::Ip4(ip) => Some(Host { ip: ip.into(), zone: None }),
@@ -31,7 +32,7 @@ impl Host {
         }
     }
 
-    /// Whether the address is that of several machines as long as its link is not named.
+    /// Whether this is an IPv6 link-local address without a zone, and therefore ambiguous.
     pub fn lacks_zone(&self) -> bool {
         self.zone.is_none() && needs_zone(self.ip)
     }
@@ -49,8 +50,8 @@ pub struct Endpoint {
 }
 
 impl Endpoint {
-    /// Reads `/ip4/IP/tcp/PORT`, `/ip6/IP/tcp/PORT` or `/ip6zone/LINK/ip6/IP/tcp/PORT`, each with or without
-    /// `/p2p/PEER` behind it. `None` for everything else.
+    /// Parses `/ip4/IP/tcp/PORT`, `/ip6/IP/tcp/PORT` or `/ip6zone/LINK/ip6/IP/tcp/PORT`, each optionally
+    /// followed by `/p2p/PEER`. Returns `None` for any other address.
     pub(crate) fn from_tcp(addr: &Multiaddr) -> Option<Self> {
         Endpoint::read(addr, |parts| match parts.next()? {
             Protocol::Tcp(port) => Some(port),
@@ -58,7 +59,7 @@ impl Endpoint {
         })
     }
 
-    /// Likewise with `/udp/PORT/quic-v1` in place of `/tcp/PORT`.
+    /// Parses a QUIC address: the forms accepted for TCP, with `/udp/PORT/quic-v1` in place of `/tcp/PORT`.
     pub fn from_quic(addr: &Multiaddr) -> Option<Self> {
         Endpoint::read(addr, |parts| match (parts.next()?, parts.next()?) {
             (Protocol::Udp(port), Protocol::QuicV1) => Some(port),
@@ -81,7 +82,7 @@ impl Endpoint {
         self.port != 0 && !self.ip.is_unspecified() && (self.zone.is_some() || !needs_zone(self.ip))
     }
 
-    /// The socket address, with the zone's interface index as it is now.
+    /// Returns the socket address, with the zone resolved to the current interface index.
     ///
     /// # Errors
     /// `ENODEV` when there is no interface of that name.
@@ -109,7 +110,7 @@ pub(crate) fn tcp_multiaddr(addr: SocketAddr) -> Multiaddr {
     ip_multiaddr(addr).with(Protocol::Tcp(addr.port()))
 }
 
-/// Likewise of a QUIC address.
+/// The multiaddress of a QUIC socket address; a zone is written as `/ip6zone`.
 pub fn quic_multiaddr(addr: SocketAddr) -> Multiaddr {
     ip_multiaddr(addr).with(Protocol::Udp(addr.port())).with(Protocol::QuicV1)
 }
@@ -133,7 +134,7 @@ fn is_link_local(ip: Ipv6Addr) -> bool {
     ip.segments()[0] & 0xffc0 == 0xfe80
 }
 
-/// RFC 4007, section 11.2: a zone is a name or a number.
+/// Resolves a zone, which is an interface name or a number (RFC 4007, section 11.2).
 fn interface_index(zone: &str) -> io::Result<u32> {
     match zone.parse() {
         Ok(index) => Ok(index),
@@ -141,14 +142,15 @@ fn interface_index(zone: &str) -> io::Result<u32> {
     }
 }
 
-/// The number replaces a name that cannot be resolved: the interface may just have been removed.
+/// Returns the name of an interface, or its index as text if the lookup fails: the interface may just have
+/// been removed.
 pub(super) fn interface_name(index: u32) -> String {
     any_socket()
         .and_then(|socket| Ok(netdevice::index_to_name(socket, index)?))
         .unwrap_or_else(|_| index.to_string())
 }
 
-/// The interface ioctls require a socket of any kind.
+/// Opens a throwaway socket, which the interface ioctls require.
 fn any_socket() -> io::Result<std::os::fd::OwnedFd> {
     Ok(socket_with(AddressFamily::INET6, SocketType::DGRAM, SocketFlags::CLOEXEC, None)?)
 }

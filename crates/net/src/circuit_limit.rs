@@ -1,11 +1,12 @@
-//! What a relay announces about its circuits.
+//! The limits that a relay announces for its circuits (relayed connections), reduced to whether they hinder
+//! bulk transfers.
 
 use crate::limits;
 
-/// When a relay cuts a circuit, as far as that hinders bulk data.
+/// The limit at which a relay closes a circuit, if it is low enough to hinder bulk transfers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum CircuitLimit {
-    /// Never, or seldom enough.
+    /// There is no limit, or it is high enough.
     #[default]
     Ample,
     Bytes(u64),
@@ -13,7 +14,7 @@ pub enum CircuitLimit {
 }
 
 impl CircuitLimit {
-    /// 0 means no limit.
+    /// Classifies the announced limits, in which 0 means unlimited.
     pub(crate) fn new(bytes: u64, seconds: u32) -> Self {
         match (bytes, seconds) {
             (1..limits::AMPLE_CIRCUIT_BYTES, _) => Self::Bytes(bytes),

@@ -1,16 +1,19 @@
-//! The bound on DNS messages that the resolver and mDNS give to simple-dns. Pure.
+//! Limits the work of parsing a DNS message. The resolver and mDNS apply it before they pass a message to
+//! simple-dns.
 
-/// Offset of the number of entries in each of the four sections, with which the header ends (RFC 1035, section 4.1.1).
+/// Offset of the entry counts of the four sections, which end the header (RFC 1035, section 4.1.1).
 pub(crate) const COUNTS: usize = 4;
 
-/// Bytes of the header.
+/// Length of the header in bytes.
 pub(crate) const HEADER: usize = 12;
 
-/// Questions and records that are read of one message. simple-dns makes up to 3 kB of a compressed name of two bytes, and a
-/// datagram holds thousands of those. An honest list of addresses may have some hundred records.
+/// Maximum number of questions and records parsed from one message. simple-dns expands a compressed name of
+/// two bytes to up to 3 kB, and a datagram can hold thousands of them. A legitimate address list may have a
+/// few hundred records.
 const ENTRIES: u16 = 512;
 
-/// A copy of a message whose header announces only the first [`ENTRIES`] entries.
+/// Returns a copy of `message` whose header announces only the first [`ENTRIES`] entries, or `None` if the
+/// header is incomplete.
 pub(crate) fn bounded(message: &[u8]) -> Option<Vec<u8>> {
     let mut message = message.to_vec();
     let mut left = ENTRIES;

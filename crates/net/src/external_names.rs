@@ -1,7 +1,7 @@
-//! The IP addresses behind the names in `--external`.
+//! Resolves the DNS names in `--external` and publishes their IP addresses.
 //!
-//! Peers dial no name that another peer reports ([`scope`]). So a node looks its own names up, and publishes their public
-//! addresses beside them.
+//! Peers never dial a name that another peer reports (see [`scope`]). A node therefore resolves its own names
+//! periodically, and publishes their public addresses in addition to the names.
 
 use std::{
     task::{Context, Poll},
@@ -17,8 +17,8 @@ use super::{scope, transport::dns};
 /// Interval between the lookups of a name. Records of dynamic DNS last about this long.
 const REFRESH: Duration = Duration::from_secs(60);
 
-/// Addresses that are published for one name: both IP families, or both transports of a `/dnsaddr`. An announcement has room
-/// for only a few.
+/// Maximum number of addresses published for one name: enough for both IP families, or both transports of a
+/// `/dnsaddr`. An announcement has room for only a few.
 const ADDRESSES_PER_NAME: usize = 2;
 
 /// The names of this node, and the addresses that it publishes for them.
@@ -46,7 +46,8 @@ pub(crate) enum Change {
 }
 
 impl ExternalNames {
-    /// A browser needs the name for its certificate, so addresses for browsers are not looked up.
+    /// Schedules a lookup for each name in `external`. Addresses for browsers are skipped, since a browser
+    /// needs the name to check the certificate.
     pub fn new(external: &[Multiaddr]) -> Self {
         let mut this = Self::default();
         for addr in external.iter().filter(|addr| !scope::is_for_browsers(addr)) {
@@ -87,7 +88,8 @@ impl ExternalNames {
 }
 
 impl Name {
-    /// After a failed lookup the earlier addresses stay, since only the name server may be down.
+    /// Stores the result of a lookup. A failure keeps the earlier addresses, since only the name server may
+    /// be down.
     fn on_lookup(&mut self, result: Option<Vec<Multiaddr>>) {
         let Some(mut addrs) = result else { return };
         // A router without hairpinning answers with a private address, which the node announces as a listener.

@@ -5,7 +5,7 @@ use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
 };
 
-/// The unspecified address of the same family.
+/// Returns the unspecified address in the IP family of `like`.
 pub fn unspecified(like: IpAddr) -> IpAddr {
     match like {
         IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
@@ -13,13 +13,14 @@ pub fn unspecified(like: IpAddr) -> IpAddr {
     }
 }
 
-/// The address in 4 or 16 bytes.
+/// Parses an IPv4 address from 4 bytes, or an IPv6 address from 16.
 pub fn ip_from_bytes(bytes: &[u8]) -> Option<IpAddr> {
     let v4 = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
     v4.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from)).ok()
 }
 
-/// A UDP socket on a free port, connected to an address. This sends nothing, but fails without a route.
+/// Opens a UDP socket on a free port and connects it to `to`. This sends nothing, but fails if there is no
+/// route.
 pub fn connect_udp(to: SocketAddr) -> io::Result<UdpSocket> {
     let socket = UdpSocket::bind((unspecified(to.ip()), 0))?;
     socket.connect(to).map(|()| socket)

@@ -1,4 +1,4 @@
-//! Limits of connections and streams, and others that several parts of `net` share.
+//! Limits of connections and streams, and other limits that several modules of this crate share.
 
 use std::time::Duration;
 
@@ -6,96 +6,108 @@ use std::time::Duration;
 #[cfg(test)]
 pub(crate) use crate::nat::limits::STUN_ANSWER_BYTES;
 
-/// Inbound connections still in their handshake. For one more, the youngest of the network with most makes way.
+/// Maximum number of inbound handshakes. A further one evicts the youngest handshake of the network that has
+/// the most.
 pub const PENDING_INBOUND: u32 = 32;
 
-/// Outbound connections still in their handshake.
+/// Maximum number of outbound handshakes.
 pub const PENDING_OUTBOUND: u32 = 32;
 
-/// Streams on one yamux connection: gossipsub, identify and ping use 5. [`UNREAD_BYTES`] limits what they hold together.
+/// Maximum number of streams on one yamux connection; gossipsub, identify and ping use 5. [`UNREAD_BYTES`]
+/// limits the data that they buffer together.
 pub const YAMUX_STREAMS: usize = 32;
 
-/// Inbound streams of one protocol that wait for its subsystem. Unit: streams. Networks share them.
+/// Maximum number of inbound streams of one protocol that wait to be accepted. Remote networks compete for
+/// these slots.
 pub const INBOUND_STREAMS: usize = 4;
 
-/// Streams of one protocol that are served, or wait, for one peer. Unit: streams. For one more, its oldest one ends: that is
-/// often one of a connection that has died.
+/// Maximum number of one peer's streams of one protocol that are being served, or are waiting. A further
+/// stream evicts the peer's oldest one, which often belongs to a dead connection.
 pub const STREAMS_PER_PEER: usize = 2;
 
-/// A stream that takes longer than this makes way for another one when no slot is free. Unit: time. Most exchanges are two
+/// Age after which a stream can be evicted for any other one when no slot is free. Most exchanges take two
 /// round trips.
 pub const STREAM_PATIENCE: Duration = Duration::from_secs(2);
 
 const _: () = assert!(STREAMS_PER_PEER < INBOUND_STREAMS);
 
-/// Reconnecting to a bootstrap peer starts with this delay and doubles ...
+/// Initial delay before redialling a peer. It doubles with each failure.
 pub const REDIAL_FIRST: Duration = Duration::from_secs(1);
 
-/// ... up to this one, less a random part of up to a half, for ever.
+/// Maximum delay before redialling a bootstrap peer. Jitter shortens each delay by up to a half. Redials
+/// never stop.
 pub const REDIAL_MOST: Duration = Duration::from_secs(60);
 
-/// Longest address that is kept. Unit: bytes, binary. A circuit through an IPv6 relay over QUIC has 72.
+/// Maximum length of a stored address, in bytes of its binary form. A circuit through an IPv6 relay over QUIC
+/// has 72.
 pub const ADDRESS_BYTES: usize = 128;
 
-/// The longest time between two dials of a leased peer. Unit: time. Each may cost a request at a relay, which allows six a minute.
+/// Maximum delay between dials of a leased peer. Each dial may cost a request at a relay, which allows six a
+/// minute.
 pub const LEASE_REDIAL_MOST: Duration = Duration::from_secs(120);
 
-/// Wakers for a leased peer beyond one for each lease. Unit: wakers. Each keeps the memory of a task that may have ended.
+/// Number of wakers stored for a leased peer in addition to one per lease. Each waker keeps the memory of a
+/// task that may have finished.
 pub const LEASE_WAKERS: usize = 8;
 
-/// Bytes of an answer: an Ethernet frame. One with a value of 1,000 bytes and 8 nodes fits.
+/// Maximum size of a mainline DHT response: one Ethernet frame. A response with a 1,000-byte value and 8
+/// nodes fits.
 pub(crate) const MAINLINE_ANSWER_BYTES: usize = 1500;
 
-/// Datagrams, or other events, that the STUN driver handles before other tasks run.
+/// Maximum number of datagrams or other events that the STUN driver handles before it yields to other tasks.
 pub const STUN_TURNS: usize = 8;
 
-/// A relay whose circuits carry less is avoided for bulk data. Unit: bytes. libp2p's default is 128 KiB.
+/// A relay whose circuits carry fewer bytes is avoided for bulk data. libp2p's default is 128 KiB.
 pub(crate) const AMPLE_CIRCUIT_BYTES: u64 = 16 << 20;
 
-/// The same for their duration. Unit: seconds. libp2p's default is 120.
+/// A relay whose circuits last fewer seconds is avoided for bulk data. libp2p's default is 120.
 pub(crate) const AMPLE_CIRCUIT_SECONDS: u32 = 10 * 60;
 
-/// Bytes that peers sent and this node has not read, on all connections together. Unit: bytes of memory.
+/// Memory budget for data that peers have sent and this node has not read yet, over all connections.
 ///
-/// An honest node reads at once, and hardly needs it. With what Noise holds of unfinished messages, 64 KiB for each of
-/// `CONNECTIONS`, a node grows by 12 MB at most, apart from the buffers of Noise. When half is used, windows shrink to
-/// `YAMUX_WINDOW_CROWDED`.
+/// Honest traffic is read at once and hardly uses the budget. Including the incomplete messages held by Noise
+/// (64 KiB for each of `CONNECTIONS`), a node grows by at most 12 MB, apart from Noise's buffers. When half
+/// of the budget is used, windows shrink to `YAMUX_WINDOW_CROWDED`.
 pub const UNREAD_BYTES: usize = 6 * 1024 * 1024;
 
-/// How much more it is for each circuit that a relay serves. Unit: bytes.
+/// Bytes added to [`UNREAD_BYTES`] for each circuit that this node relays.
 ///
 /// A circuit fills the windows of both its streams when each end sends more than the other reads.
 pub const UNREAD_BYTES_OF_CIRCUIT: usize = 2 * YAMUX_WINDOW as usize;
 
-/// The same for the connections with which AutoNAT tests the addresses of others. Each carries one message.
+/// Separate budget of unread bytes for the connections with which AutoNAT tests other peers' addresses. Each
+/// carries one message.
 pub const UNREAD_BYTES_BESIDE: usize = 1024 * 1024;
 
-/// The greatest window of a connection's bulk streams. Unit: bytes. 200 Mbit/s at 100 ms.
+/// Maximum window of a connection's bulk streams, in bytes. It allows 200 Mbit/s at 100 ms.
 pub(crate) const BULK_WINDOW: usize = UNREAD_BYTES / 2;
 
-/// Added to the time in which the demand for such a window is measured. Unit: time. On a LAN, a task waits longer for its
-/// turn than a packet for its acknowledgement.
+/// Time added to the period over which the demand for a bulk window is measured. On a LAN, a task waits
+/// longer to be scheduled than a packet waits for its acknowledgement.
 pub(crate) const BULK_PERIOD: Duration = Duration::from_millis(5);
 
-/// Bytes of one stream that may be in flight or wait to be read. Unit: bytes.
+/// Maximum number of bytes of one yamux stream that are in flight or unread.
 ///
-/// The protocol's for a new stream, which no peer can be told to change; 5 MB/s at 50 ms.
+/// This is the protocol's initial window, which cannot be negotiated. It allows 5 MB/s at 50 ms.
 pub const YAMUX_WINDOW: u32 = 256 * 1024;
 
-/// Dials by name of which the address that answered is remembered. Only the operator gives names. Unit: addresses.
+/// Maximum number of dialled names for which the responding address is remembered. Only the operator supplies
+/// names.
 pub const DNS_RESOLVED: usize = 32;
 
-/// Addresses given with `--bootstrap`, `--listen` or `--external`, each.
+/// Maximum number of addresses for each of `--bootstrap`, `--listen` and `--external`.
 pub const ADDRESSES: usize = 64;
 
-/// Requests of one protocol that a `Responder` reads or answers at once. Unit: streams. A dial that a NAT drops keeps one for seconds.
+/// Maximum number of requests that a `Responder` reads or answers concurrently. A request that causes a dial
+/// holds its slot for seconds if a NAT drops the dial.
 pub(crate) const RESPONSES: usize = 128;
 
-/// Those of one peer. A program registers in all its namespaces at once, and must get the refusal for one too many.
+/// Maximum number of concurrent requests from one peer. A client registers in all its namespaces at once, and
+/// must receive the refusal if it has one too many.
 pub(crate) const RESPONSES_PER_PEER: usize = 48;
 
-/// Bytes of such a request: enough for the addresses of a host with many containers.
+/// Maximum size of a request: enough for the addresses of a host with many containers.
 pub(crate) const RESPONDER_BYTES: usize = 16 * 1024;
 
-/// How long a request may take, and its response with a dial.
+/// Timeout for reading a request, and for producing and sending its response, which may include a dial.
 pub(crate) const RESPONSE_STEP: Duration = Duration::from_secs(15);

@@ -1,25 +1,28 @@
-//! The hosts that the operator named: bootstrap peers, relays and STUN servers. Each subsystem keeps a [`Health`] for its
-//! own ones, from which a [`NamedHost`] is made on request.
+//! Status of the hosts that the operator configured: bootstrap peers, relays and STUN servers.
+//!
+//! Each subsystem tracks a [`Health`] for each of its hosts, and converts it to a [`NamedHost`] for status
+//! reports.
 
 use std::time::{Duration, Instant};
 
 use crate::outcomes::DialOutcome;
 
-/// A host that the operator named, and how it does.
+/// Status report for a configured host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NamedHost {
     pub kind: HostKind,
-    /// As the option has it.
+    /// The address as written in the option.
     pub addr: String,
     pub state: HostState,
-    /// How long it has been in this state.
+    /// How long the host has been in this state.
     pub lasted: Duration,
-    /// Why it does not work.
+    /// Why the host does not work.
     pub cause: Option<HostError>,
-    /// When it is tried again; zero: a try is under way. `None`: there is no need.
+    /// Time until the next attempt. Zero while an attempt is in progress, and `None` if none is needed.
     pub next_try: Option<Duration>,
 }
 
+/// The role for which a host was configured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HostKind {
     Bootstrap,
@@ -28,7 +31,7 @@ pub enum HostKind {
 }
 
 impl HostKind {
-    /// The word for programs.
+    /// Returns the name used in machine-readable output.
     pub fn word(self) -> &'static str {
         match self {
             HostKind::Bootstrap => "bootstrap",
@@ -37,7 +40,7 @@ impl HostKind {
         }
     }
 
-    /// The option that names it.
+    /// Returns the command-line option that configures this kind of host.
     pub fn option(self) -> &'static str {
         match self {
             HostKind::Bootstrap => "--bootstrap",
@@ -47,19 +50,21 @@ impl HostKind {
     }
 }
 
+/// Whether a configured host works.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HostState {
-    /// Connected; a relay has a reservation for this node; a STUN server answers.
+    /// A bootstrap peer is connected, a relay holds a reservation for this node, or a STUN server responds.
     Up,
-    /// The first try has not ended.
+    /// The first attempt is still in progress.
     Trying,
     Down,
-    /// This node does not need it now: peers can dial it, others do the same, or it is this node itself.
+    /// The host is not needed at present: peers can dial this node directly, other hosts do the job, or the
+    /// host is this node itself.
     Unused,
 }
 
 impl HostState {
-    /// The word for programs.
+    /// Returns the name used in machine-readable output.
     pub fn word(self) -> &'static str {
         match self {
             HostState::Up => "up",
@@ -84,7 +89,7 @@ impl HostError {
     }
 }
 
-/// The state of a host, since when, and the latest error. Pure.
+/// Tracks the state of a host, when that state began, and the latest error.
 #[derive(Clone, Debug)]
 pub struct Health {
     state: HostState,
@@ -111,13 +116,13 @@ impl Health {
         self.cause = Some(cause);
     }
 
-    /// The address leads to this node itself.
+    /// Records that the address leads to this node itself.
     pub fn on_itself(&mut self, cause: HostError, now: Instant) {
         self.enter(HostState::Unused, now);
         self.cause = Some(cause);
     }
 
-    /// The connection has ended.
+    /// Records that the connection was closed.
     pub fn on_loss(&mut self, now: Instant) {
         self.on_failure(HostError::new(DialOutcome::Failed, "the connection was closed"), now);
     }
@@ -128,7 +133,7 @@ impl Health {
         }
     }
 
-    /// `due`: when the next try begins, if one will.
+    /// Builds a status report. `due` is the time of the next attempt, if one is planned.
     pub fn report(&self, kind: HostKind, addr: String, due: Option<Instant>, now: Instant) -> NamedHost {
         NamedHost {
             kind,

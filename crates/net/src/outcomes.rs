@@ -1,4 +1,4 @@
-//! How dials and hole punches end, for whoever counts them.
+//! Results of dials and hole punches, as counted by metrics and shown in status reports.
 
 use std::ops::DerefMut;
 
@@ -18,7 +18,7 @@ pub enum DialOutcome {
 }
 
 impl DialOutcome {
-    /// The words for programs, in the order of the variants.
+    /// The names used in machine-readable output, in the order of the variants.
     pub const WORDS: [&str; 8] = [
         "connected",
         "no_answer",
@@ -35,7 +35,7 @@ impl DialOutcome {
     }
 }
 
-/// How a relayed connection is to be replaced by a direct one.
+/// The technique used to replace a relayed connection by a direct one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PunchMethod {
     Dcutr,
@@ -51,9 +51,9 @@ pub enum PunchMethod {
 pub enum PunchOutcome {
     /// There is a direct connection, or a punched path for one.
     Opened,
-    /// Both peers did as agreed, and no packet passed.
+    /// Both peers followed the plan, but no packet got through.
     Missed,
-    /// The peers did not agree.
+    /// The peers did not agree on a plan.
     Failed,
 }
 
@@ -62,7 +62,7 @@ pub trait PunchCounter {
     fn punched(&mut self, method: PunchMethod, outcome: PunchOutcome);
 }
 
-/// Counts nothing.
+/// A [`PunchCounter`] that discards all results.
 pub struct Uncounted;
 
 impl PunchCounter for Uncounted {

@@ -1,5 +1,8 @@
-//! Which addresses of this machine concern peers in other networks. The rest are *inner* addresses, as those of bridges. On a host
-//! of containers they come and go all the time, and that must cost no traffic.
+//! Separates the addresses of this machine that matter to peers in other networks from those that do not.
+//!
+//! An *inner* address is a private one that is not the source address of traffic to the Internet, such as the
+//! address of a bridge. All other addresses are *outer*. On a container host, inner addresses change all the
+//! time, and these changes must not cause traffic.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
@@ -7,15 +10,15 @@ use libp2p::Multiaddr;
 
 use super::scope;
 
-/// The addresses from which packets go to the Internet, by IPv4 and by IPv6.
+/// The source addresses of packets to the Internet, for IPv4 and IPv6.
 pub(crate) struct Outward([Option<IpAddr>; 2]);
 
-/// Tells the changes of a list of addresses that are not only about inner ones.
+/// Remembers the outer addresses of a list, to detect changes that affect more than inner addresses.
 #[derive(Default)]
 pub(crate) struct OuterAddresses(Vec<Multiaddr>);
 
 impl Outward {
-    /// Asks the kernel, and sends nothing.
+    /// Queries the kernel's current routes. No packet is sent.
     pub(crate) fn now() -> Self {
         // Documentation networks (RFC 5737, RFC 3849).
         let far: [IpAddr; 2] =
@@ -27,14 +30,15 @@ impl Outward {
         self.0.contains(&Some(ip))
     }
 
-    /// A machine without a way out has no inner address: all of its peers are nearby.
+    /// Whether `ip` is an inner address. A machine without a route to the Internet has none, since all its
+    /// peers are nearby.
     pub(crate) fn is_inner(&self, ip: IpAddr) -> bool {
         scope::is_local(ip) && !self.has(ip) && self.0 != [None; 2]
     }
 }
 
 impl OuterAddresses {
-    /// Returns whether the outer ones of `all` differ from those of the last call.
+    /// Stores the outer addresses among `all`, and returns whether they changed since the last call.
     pub(crate) fn update(&mut self, all: &mut dyn Iterator<Item = &Multiaddr>) -> bool {
         let outward = Outward::now();
         let outer: Vec<Multiaddr> =

@@ -1,5 +1,8 @@
-//! Which of its own addresses a node tells others. A container host has hundreds, most of which no other machine can
-//! reach, and a message has space for a few.
+//! Selects which of its own addresses a node advertises.
+//!
+//! A container host has hundreds of addresses, most of them unreachable from other machines, and a message
+//! has room for only a few. [`OwnAddresses`] filters the swarm's address events, so that a protocol sees only
+//! the best addresses.
 
 use libp2p::{
     Multiaddr,
@@ -12,29 +15,32 @@ use libp2p::{
 
 use super::{outward::Outward, scope};
 
-/// The addresses of a node, as a protocol of the swarm learns them.
+/// The addresses of this node, ranked and limited for one protocol.
 pub struct OwnAddresses {
-    /// How many the protocol learns, and how many bytes of them: each takes three more in a message.
+    /// Maximum number of advertised addresses.
     most: usize,
+    /// Maximum total size of the advertised addresses. Each counts three extra bytes for its encoding in a
+    /// message.
     most_bytes: usize,
-    /// The best first.
+    /// All addresses, the best first.
     known: Vec<OwnAddress>,
 }
 
 #[derive(Debug)]
 struct OwnAddress {
     addr: Multiaddr,
-    /// Smaller for a better address.
+    /// Sort key, lower is better: the result of [`rank`], then whether this is not the source address of
+    /// traffic to the Internet.
     rank: (u8, bool),
-    /// The node listens there.
+    /// Whether the node listens at the address.
     is_listener: bool,
-    /// It is confirmed, or the operator has named it.
+    /// Whether the address is confirmed as external, or was configured by the operator.
     is_external: bool,
-    /// The protocol has learnt it.
+    /// Whether the protocol has been notified of the address.
     is_told: bool,
 }
 
-/// Sorts the addresses of this node: those first that most peers can reach.
+/// Returns a sort key for an address of this node. Addresses that more peers can reach sort first.
 pub fn rank(addr: &Multiaddr) -> u8 {
     let is_whole = || matches!(addr.iter().last(), Some(Protocol::P2p(_)));
     match scope::ip_of(addr) {
@@ -44,12 +50,14 @@ pub fn rank(addr: &Multiaddr) -> u8 {
         // A name, which the operator has given.
         None if !scope::is_circuit(addr) => 0,
         None if is_whole() => 1,
-        // What a relay lists beside the address at which this node reserved.
+        // A circuit address that a relay lists in addition to the one at which this node made its
+        // reservation.
         None => 3,
     }
 }
 
-/// The address by which other homes reach a reservation that was made within the relay's own network, if the relay lists one.
+/// Returns a circuit address by which other networks can reach a `reservation` that was made at a non-public
+/// address of the relay. Returns `None` for other reservations, or if `listeners` has no such address.
 pub(crate) fn from_outside(reservation: &Multiaddr, listeners: &[Multiaddr]) -> Option<Multiaddr> {
     let is_inside = |addr: &Multiaddr| scope::next_hop(addr).is_some_and(|ip| !scope::is_public(ip));
     let relay = scope::relay_of(reservation).filter(|_| is_inside(reservation))?;
@@ -64,27 +72,27 @@ impl OwnAddresses {
         OwnAddresses { most, most_bytes, known: Vec::new() }
     }
 
-    /// The best addresses.
+    /// Returns the best addresses, as many as fit the limits.
     pub fn iter(&self) -> impl Iterator<Item = &Multiaddr> {
         self.known.iter().take(self.room()).map(|own| &own.addr)
     }
 
-    /// Those of them at which the node listens.
+    /// Returns the advertised addresses at which the node listens.
     pub(crate) fn listeners(&self) -> impl Iterator<Item = &Multiaddr> {
         self.known.iter().filter(|own| own.is_told && own.is_listener).map(|own| &own.addr)
     }
 
-    /// Whether an address is among the best ones, and confirmed.
+    /// Whether an address is advertised and confirmed as external.
     pub(crate) fn is_external(&self, addr: &Multiaddr) -> bool {
         self.known.iter().any(|own| own.is_told && own.is_external && own.addr == *addr)
     }
 
-    /// Whether the protocol learns all addresses.
+    /// Whether all addresses fit the limits.
     pub fn is_complete(&self) -> bool {
         self.room() == self.known.len()
     }
 
-    /// How many of the known addresses there is room for.
+    /// Returns how many of the known addresses fit the limits.
     fn room(&self) -> usize {
         let mut bytes = 0;
         let fits = |own: &&OwnAddress| {
@@ -94,8 +102,8 @@ impl OwnAddresses {
         self.known.iter().take(self.most).take_while(fits).count()
     }
 
-    /// Handles an event of the swarm: calls `tell` with it or, if it is about an address of this node, with the events that
-    /// the protocol gets in its place.
+    /// Filters a swarm event for the protocol. Events about this node's addresses are replaced by events
+    /// about the selected addresses; all others are passed to `tell` unchanged.
     pub fn on_swarm_event(&mut self, event: FromSwarm<'_>, mut tell: impl FnMut(FromSwarm<'_>)) {
         let (addr, is_listener, is_new) = match &event {
             FromSwarm::NewListenAddr(new) => (new.addr, true, true),
@@ -105,7 +113,8 @@ impl OwnAddresses {
             _ => return tell(event),
         };
         let at = self.known.iter().position(|own| own.addr == *addr).unwrap_or_else(|| {
-            // Of the addresses in local networks, that in the direction of the Internet is in the network with the most peers.
+            // Among local addresses, prefer the one that leads to the Internet: its network has the most
+            // peers.
             let rank = (rank(addr), !scope::ip_of(addr).is_some_and(|ip| Outward::now().has(ip)));
             let at = self.known.partition_point(|own| own.rank <= rank);
             let addr = addr.clone();
@@ -122,7 +131,7 @@ impl OwnAddresses {
         self.choose(&mut tell);
     }
 
-    /// Withdraws the addresses that there is no room for any more, and tells those that there is room for now.
+    /// Withdraws the addresses that no longer fit, and advertises those that fit now.
     fn choose(&mut self, tell: &mut impl FnMut(FromSwarm<'_>)) {
         let room = self.room();
         for own in self.known.iter_mut().skip(room).filter(|own| own.is_told) {
@@ -137,6 +146,7 @@ impl OwnAddresses {
 }
 
 impl OwnAddress {
+    /// Emits the events that advertise or withdraw this address.
     fn tell(&self, tell: &mut impl FnMut(FromSwarm<'_>)) {
         // Protocols do not distinguish listeners.
         let addr = &self.addr;

@@ -1,4 +1,5 @@
-//! Where dials by name have connected. The swarm knows such a connection only by the name.
+//! Remembers which IP address answered when a DNS name was dialled. The swarm knows such a connection only by
+//! the name, but per-network limits and identify need the IP address.
 
 use std::{net::IpAddr, sync::Arc};
 
@@ -7,7 +8,7 @@ use warren_base::mutex::Mutex;
 
 use crate::{limits, scope};
 
-/// The results of successful dials by name, the latest first. Clones share them.
+/// The results of successful dials by name, the latest first. Clones share the list.
 #[derive(Clone, Default)]
 pub struct ResolvedNames(Arc<Mutex<Vec<Resolution>>>);
 
@@ -30,7 +31,8 @@ impl ResolvedNames {
         known.truncate(limits::DNS_RESOLVED);
     }
 
-    /// Where the latest dial of `named` has connected. The result ends with `peer`, which the dial need not have named.
+    /// Returns the address that answered the latest dial of `named`. The result ends with `peer`, even if the
+    /// dialled address did not.
     pub fn get(&self, named: &Multiaddr, peer: PeerId) -> Option<Multiaddr> {
         Some(self.resolution(named, peer)?.answered)
     }

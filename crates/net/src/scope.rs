@@ -18,9 +18,10 @@ use crate::features;
 /// The networks of this machine.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Networks {
-    /// Those of its interfaces, and those given with `--lan`.
+    /// The networks of its interfaces, and those given with `--lan`.
     prefixes: Vec<Prefix>,
-    /// No other machine can reach this one, so its own addresses are the only useful ones, and they reveal nothing.
+    /// Whether the node listens on loopback only. No other machine can reach it then, so loopback addresses
+    /// are the only useful ones, and they reveal nothing.
     is_loopback: bool,
     /// The addresses of this machine.
     own: Vec<IpAddr>,
@@ -28,7 +29,7 @@ pub struct Networks {
     listeners: Vec<DialTarget>,
 }
 
-/// What a dial reaches.
+/// The IP address, port and transport protocol that a dial reaches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct DialTarget {
     ip: IpAddr,
@@ -39,9 +40,9 @@ struct DialTarget {
 /// The kind of an address, as far as the policy is concerned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum AddressKind {
-    /// The same machine everywhere.
+    /// Refers to the same machine everywhere.
     Public,
-    /// A different machine in every network.
+    /// Refers to a different machine in every network.
     Local,
     Loopback,
     /// Not the address of any machine.
@@ -49,9 +50,8 @@ enum AddressKind {
 }
 
 impl Networks {
-    /// `local_networks`: the addresses of this machine with their prefix lengths, only those that the node listens on, the
-    /// most useful first.
-    /// `lan`: further networks given by the operator.
+    /// Creates the policy from `local_networks`, the addresses on which the node listens with their prefix
+    /// lengths, the most useful first; and from `lan`, the additional networks given by the operator.
     ///
     /// Without any address, only public addresses may be dialled. If all are loopback addresses, those of this machine
     /// may be dialled too: this is a test, or a node that connects only to others on the same machine.
@@ -69,15 +69,15 @@ impl Networks {
         Self { prefixes, is_loopback, own, listeners: Vec::new() }
     }
 
-    /// The same for a node that listens at these addresses. Many machines have the same address on a bridge for
-    /// containers, and peers report theirs: this node must not dial itself there.
+    /// Records the node's listen addresses, so that it does not dial itself. Many machines have the same
+    /// address on a container bridge, and peers report theirs.
     pub fn with_listeners<'a>(self, addrs: impl IntoIterator<Item = &'a Multiaddr>) -> Self {
         let listeners = addrs.into_iter().filter(|addr| !is_circuit(addr)).filter_map(Shape::read);
         Self { listeners: listeners.map(|shape| shape.target).collect(), ..self }
     }
 
-    /// Removes addresses of this machine from those that a peer reports, if the peer is on another machine: then it has
-    /// an address of its own in a network of ours.
+    /// Removes this machine's addresses from those that a peer reports, if the peer is evidently on another
+    /// machine: it also reports a different address in one of our local networks.
     pub fn remove_own(&self, reported: &mut Vec<Multiaddr>) {
         let is_own = |ip: IpAddr| self.own.contains(&ip);
         let is_elsewhere = |ip: IpAddr| is_local(ip) && self.is_ours(ip) && !is_own(ip);
@@ -106,14 +106,15 @@ impl Networks {
         }
     }
 
-    /// Whether an address that is said to be another peer's may be dialled: [`Self::may_dial`], and this node itself does
-    /// not listen there.
+    /// Whether an address reported for another peer may be dialled: it passes [`Self::may_dial`], and this
+    /// node does not listen there itself.
     pub fn may_dial_peer(&self, addr: &Multiaddr) -> bool {
         let is_here = || Shape::read(addr).is_some_and(|shape| self.listeners.contains(&shape.target));
         self.may_dial(addr) && !is_here()
     }
 
-    /// The place of an address of this machine among its addresses, which are in the order given to [`Self::new`].
+    /// Returns the position of the address's IP in the list given to [`Self::new`], or `usize::MAX` if it is
+    /// not there.
     pub fn rank(&self, addr: &Multiaddr) -> usize {
         let ip = ip_of(addr);
         self.own.iter().position(|own| Some(*own) == ip).unwrap_or(usize::MAX)
@@ -214,7 +215,7 @@ pub fn relay_of(addr: &Multiaddr) -> Option<PeerId> {
     relay.filter(|_| is_circuit(addr))
 }
 
-/// The parts of an address for one of our transports.
+/// A parsed address of one of our transports.
 struct Shape {
     target: DialTarget,
     zone: bool,
@@ -247,8 +248,8 @@ fn kind(ip: IpAddr) -> AddressKind {
     }
 }
 
-/// The IANA registry of special addresses (RFC 6890). The documentation networks (RFC 5737) count as public: they are
-/// unused, and labs are built with them.
+/// Classifies an IPv4 address by the IANA registry of special addresses (RFC 6890). The documentation
+/// networks (RFC 5737) count as public: they are unused, and test networks are built with them.
 fn kind_v4(ip: Ipv4Addr) -> AddressKind {
     match ip.octets() {
         [0 | 224..=255, ..] => AddressKind::Unusable,
@@ -263,7 +264,7 @@ fn kind_v4(ip: Ipv4Addr) -> AddressKind {
     }
 }
 
-/// Likewise; addresses outside of the global range (2000::/3) are local or unusable.
+/// Classifies an IPv6 address. Addresses outside the global range (2000::/3) are generally local or unusable.
 fn kind_v6(ip: Ipv6Addr) -> AddressKind {
     let embedded = |high: u16, low: u16| {
         let ([a, b], [c, d]) = (high.to_be_bytes(), low.to_be_bytes());
@@ -285,7 +286,7 @@ fn kind_v6(ip: Ipv6Addr) -> AddressKind {
     }
 }
 
-/// The peer that an address names at its end.
+/// Returns the peer ID at the end of an address.
 pub fn peer_of(addr: &Multiaddr) -> Option<PeerId> {
     match addr.iter().last() {
         Some(Protocol::P2p(peer)) => Some(peer),
@@ -293,7 +294,7 @@ pub fn peer_of(addr: &Multiaddr) -> Option<PeerId> {
     }
 }
 
-/// Whether an address is a direct one of WebSocket or WebTransport.
+/// Whether an address is a direct WebSocket or WebTransport address.
 pub fn is_for_browsers(addr: &Multiaddr) -> bool {
     features::WEB && addr.iter().any(|part| is_browser_suffix(&part)) && !is_circuit(addr)
 }

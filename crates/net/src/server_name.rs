@@ -1,4 +1,5 @@
-//! Names of STUN servers, as in the configuration.
+//! Parses and formats the host and port of a STUN server, as written in the configuration. The bootstrap
+//! hosts of the mainline DHT use the same type.
 
 use std::{fmt, str::FromStr};
 
@@ -7,7 +8,7 @@ use warren_base::spelling;
 
 use crate::scope;
 
-/// RFC 8489, section 18.6.
+/// The default STUN port (RFC 8489, section 18.6).
 const PORT: u16 = 3478;
 
 /// A STUN server: `stun.example.org`, `stun.example.org:19302`, `192.0.2.1`, `[2001:db8::1]:3478`, or the address of a relay.
@@ -30,7 +31,8 @@ pub enum NameError {
 }
 
 impl ServerName {
-    /// The server of a relay at this address. Its UDP port has the same number as that of TCP.
+    /// Returns the STUN server of the relay at `addr`. Its UDP port has the same number as the relay's TCP
+    /// port.
     pub fn at(addr: &Multiaddr) -> Option<Self> {
         let mut parts = addr.iter();
         let host = match parts.next()? {
@@ -47,7 +49,8 @@ impl ServerName {
         }
     }
 
-    /// Like [`Self::at`], and also for a `/dnsaddr`. Only its records have the ports, so the whole address is kept as the host.
+    /// Like [`Self::at`], but also accepts a `/dnsaddr`. The ports are then known only from its DNS records,
+    /// so the whole address is stored as the host.
     pub fn of_relay(addr: &Multiaddr) -> Option<Self> {
         match addr.iter().next()? {
             Protocol::Dnsaddr(_) if !scope::is_circuit(addr) => {
@@ -76,7 +79,7 @@ impl FromStr for ServerName {
                 .and_then(ServerName::of_relay)
                 .ok_or_else(bad_host);
         }
-        // The URI of RFC 7064, unless the host is called so.
+        // Strip the URI scheme of RFC 7064, unless `stun` is the host name.
         let named = plain.strip_prefix("stun:").filter(|rest| rest.contains('.') && !rest.starts_with('/'));
         let is_one = |(host, _): &(String, _)| !host.is_empty() && !host.contains(['*', '%']);
         let (host, port) =

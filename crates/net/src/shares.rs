@@ -1,9 +1,9 @@
-//! Shares: how networks share what is limited, such as slots, connections, streams or bytes. Pure.
+//! Fair sharing of limited resources, such as slots, connections, streams or bytes, among remote networks.
 //!
-//! Peer IDs cost nothing and IP addresses cost something, so shares belong to networks, not to peers: to the likely
-//! range of one owner ([`Prefix::of_owner`]), and within it to one home ([`Prefix::of_host`]). There are no fixed
-//! portions, since thousands of honest homes may be behind one carrier's network. What is free is given to any; only
-//! when little is left does it matter how much a network has already.
+//! Peer IDs are free to create and IP addresses are not, so usage is counted per network instead of per peer:
+//! per address range that probably has one owner ([`Prefix::of_owner`]), and within it per home
+//! ([`Prefix::of_host`]). There are no fixed quotas, since thousands of honest homes may share one carrier's
+//! network. A network's current usage matters only when little of the resource is left.
 
 use std::net::IpAddr;
 
@@ -11,12 +11,15 @@ use warren_base::flat::FlatMap;
 
 use crate::scope::Prefix;
 
-/// The IP address of a peer. `None`: it is exempt, as a peer in a network of this machine is.
+/// The IP address to which a peer's usage is charged. `None` if the peer is exempt, for example in a local
+/// network.
 pub type Origin = Option<IpAddr>;
 
-/// Whether a peer at `origin` gets one more of `most` slots when the peers at `taken` have one each: only while more
-/// slots are free than its network has. So each network takes at most half of what the others left, and one IP address a
-/// third.
+/// Returns whether a peer at `origin` may take one of `most` slots. `taken` yields the origin of each
+/// occupied slot.
+///
+/// A slot is granted only while more slots are free than the peer's network holds. Each network thus gets at
+/// most half of what the others leave, and one IP address a third.
 pub(crate) fn has_slot(origin: Origin, most: usize, taken: impl Iterator<Item = Origin>) -> bool {
     let mut all = 0;
     let mut of_owner = 0;
@@ -33,11 +36,11 @@ pub(crate) fn has_slot(origin: Origin, most: usize, taken: impl Iterator<Item = 
     of_owner < free && 2 * of_host < free
 }
 
-/// Which holder makes way for `newcomer` when nothing is free, where holders can be displaced. `taken`: the holders with
-/// their sizes, the oldest first.
+/// Selects the holder to evict for `newcomer` (its origin and size) when nothing is free. `taken` yields the
+/// holders with their origins and sizes, the oldest first.
 ///
-/// It is the largest holder, and of equal ones the youngest, in the network that has most. `None`: no network would have
-/// more than the newcomer's has then, so the newcomer is refused.
+/// The victim is the largest holder in the network that uses the most, and the youngest in a tie. Returns
+/// `None` if no network uses more than the newcomer's network would; the newcomer is then refused.
 pub(crate) fn displaced<K>(
     newcomer: (Origin, usize),
     mut taken: impl Iterator<Item = (K, Origin, usize)> + Clone,
@@ -49,7 +52,7 @@ pub(crate) fn displaced<K>(
     taken.nth(shares.displaced(newcomer)?).map(|(holder, _, _)| holder)
 }
 
-/// The network that has most of what is limited, where the holders at `taken` have one each. `None`: all are exempt.
+/// Returns the network that occurs most often in `taken`, or `None` if all origins are exempt.
 pub fn greatest(taken: impl Iterator<Item = Origin>) -> Option<Prefix> {
     let mut shares = Shares::default();
     for origin in taken {
@@ -58,18 +61,19 @@ pub fn greatest(taken: impl Iterator<Item = Origin>) -> Option<Prefix> {
     shares.greatest().map(|(network, _)| *network)
 }
 
-/// What each network has. It knows holders by their numbers, so that the binary has it once.
+/// The usage of each network. Holders are identified by index, so that this code is not generic and is
+/// compiled only once.
 #[derive(Default)]
 struct Shares {
     networks: FlatMap<Prefix, Share>,
-    /// Those that were added, also exempt ones.
+    /// Number of holders added, including exempt ones.
     holders: usize,
 }
 
 #[derive(Default)]
 struct Share {
     sum: usize,
-    /// The size and the number of the holder that would make way.
+    /// The size and index of the holder that would be evicted.
     largest: (usize, usize),
 }
 
@@ -87,7 +91,7 @@ impl Shares {
         self.networks.iter().max_by_key(|(_, share)| share.sum)
     }
 
-    /// The number of the holder that makes way for a newcomer.
+    /// Returns the index of the holder to evict for a newcomer.
     fn displaced(&self, (origin, size): (Origin, usize)) -> Option<usize> {
         let (_, most) = self.greatest()?;
         let own = |ip| self.networks.get(&Prefix::of_owner(ip)).map_or(0, |share| share.sum);

@@ -1,8 +1,10 @@
-//! One budget for the bytes that peers sent and this node has not read, over all connections of a transport.
+//! A shared memory budget for data that peers have sent and this node has not read, over all connections of a
+//! transport.
 //!
-//! An honest node reads what it receives, so these bytes are few. A peer that wants to fill the memory sends to streams
-//! that this node does not read. When the sum is above the budget, the connection with most, in the network with most, ends its
-//! stream with most. No peer is exempt, neighbours and peers behind relays neither: what is counted is what they hold.
+//! Honest traffic is read promptly, so little of it is buffered. An attacker can fill memory by sending on
+//! streams that this node does not read. When the total exceeds the budget, the stream with the most unread
+//! data is ended, on the connection with the most, in the network with the most. No peer is exempt, not even
+//! local or relayed ones.
 
 pub mod bulk;
 
@@ -20,13 +22,13 @@ use crate::{limits, shares};
 
 /// A connection with unread bytes.
 pub(crate) trait Holder: Send + Sync {
-    /// The IP address that the bytes come from: for a circuit that of the relay.
+    /// Returns the IP address that the data comes from. For a circuit, this is the relay's address.
     fn origin(&self) -> IpAddr;
 
-    /// How many there are.
+    /// Returns the number of unread bytes.
     fn unread(&self) -> usize;
 
-    /// Ends the stream with most of them. `false`: there is none.
+    /// Ends the stream with the most unread bytes. Returns `false` if there is no such stream.
     fn end_largest_stream(&self) -> bool;
 }
 
@@ -49,12 +51,14 @@ impl Share {
         self.bytes.load(Ordering::Relaxed)
     }
 
-    /// The greatest window for bulk data: half of what the other connections have left of the budget, if the memory allows.
+    /// Returns the maximum window for bulk data: half of what the other connections leave of the budget, if
+    /// memory allows.
     pub(crate) fn bulk_room(&self) -> usize {
         let others = self.budget.sum.load(Ordering::Relaxed).saturating_sub(self.get());
         (self.budget.most.load(Ordering::Relaxed).saturating_sub(others) / 2).min(memory::window())
     }
 
+    /// Sets the number of unread bytes on this connection, and updates the budget's total.
     pub(crate) fn set(&self, bytes: usize) {
         let before = self.bytes.swap(bytes, Ordering::Relaxed);
         // Addition wraps, so this also subtracts.
@@ -68,11 +72,13 @@ impl Drop for Share {
     }
 }
 
-/// The budget.
+/// The limit on unread bytes, and the connections that share it.
 pub struct Budget {
-    /// Without circuits.
+    /// The limit while this node relays no circuits.
     least: usize,
+    /// The current limit.
     most: AtomicUsize,
+    /// Unread bytes on all connections.
     sum: AtomicUsize,
     holders: Mutex<Vec<Weak<dyn Holder>>>,
 }
@@ -87,7 +93,7 @@ impl Budget {
         })
     }
 
-    /// There is more room while this node serves so many circuits as a relay.
+    /// Adjusts the limit to the number of circuits that this node relays.
     pub(crate) fn set_circuits(&self, circuits: usize) {
         let most = self.least.saturating_add(circuits.saturating_mul(limits::UNREAD_BYTES_OF_CIRCUIT));
         self.most.store(most, Ordering::Relaxed);
@@ -100,17 +106,17 @@ impl Budget {
         holders.push(holder);
     }
 
-    /// Whether half of the budget is used: peers are promised less than usual.
+    /// Whether more than half of the budget is used. Peers then get smaller windows.
     pub(crate) fn is_crowded(&self) -> bool {
         self.sum.load(Ordering::Relaxed) > self.most.load(Ordering::Relaxed) / 2
     }
 
-    /// The same, or more is used than the memory of the process allows.
+    /// Whether the budget is crowded, or more is buffered than the memory of the process allows.
     pub(crate) fn is_tight(&self) -> bool {
         self.is_crowded() || self.sum.load(Ordering::Relaxed) / 2 > memory::window()
     }
 
-    /// Ends streams until the budget suffices. The caller must not hold the lock of a connection.
+    /// Ends streams until the total is within the budget. The caller must not hold the lock of a connection.
     pub(crate) fn enforce(&self) {
         while self.sum.load(Ordering::Relaxed) > self.most.load(Ordering::Relaxed) {
             let holders = self.holders();

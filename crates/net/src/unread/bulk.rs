@@ -1,8 +1,9 @@
-//! Streams that carry much data: they go after all others, and their windows grow to fill the path.
+//! Bulk streams: streams that carry much data. They have the lowest send priority, and their windows grow to
+//! fill the path.
 //!
-//! libp2p hides a multiplexer's stream behind types that pass on nothing but reads and writes. So the mark travels beside a
-//! flush: a stream that is flushed within [`marking`] becomes bulk. That also reaches through Noise, from a relayed
-//! connection to the stream of its circuit.
+//! libp2p wraps a multiplexer's stream in types that forward only reads and writes, so there is no direct way
+//! to mark it. Instead, a stream becomes bulk when it is flushed inside `marking`, which sets a thread-local
+//! flag. This also works through Noise, from a relayed connection to the stream of its circuit.
 
 use std::{
     cell::Cell,
@@ -15,7 +16,7 @@ use futures::AsyncWrite;
 
 use crate::{features, limits};
 
-/// Whether this build has protocols with such streams.
+/// Whether this build has protocols that use bulk streams.
 pub(crate) const IS_BUILT: bool = features::BULK;
 
 thread_local! {
@@ -24,13 +25,14 @@ thread_local! {
     static IS_MARKING: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Makes a stream bulk, at this end. Only for a peer that has a right, since it may then fill more memory.
+/// Marks the local end of a stream as bulk. Call it only for an authorised peer, which can then occupy more
+/// memory.
 pub fn mark_bulk(stream: &mut (dyn AsyncWrite + Unpin)) {
     // The next read or write reports an error.
     let _ = marking(true, || Pin::new(stream).poll_flush(&mut Context::from_waker(Waker::noop())));
 }
 
-/// If `is_bulk`, the streams that `flush` flushes become bulk.
+/// Runs `flush`. If `is_bulk` is set, the streams that it flushes become bulk.
 pub(crate) fn marking<R>(is_bulk: bool, flush: impl FnOnce() -> R) -> R {
     let set = |is_bulk| IS_BUILT.then(|| IS_MARKING.set(is_bulk));
     set(is_bulk);
@@ -39,17 +41,18 @@ pub(crate) fn marking<R>(is_bulk: bool, flush: impl FnOnce() -> R) -> R {
     result
 }
 
-/// For a stream that is being flushed.
+/// Whether the stream that is being flushed should become bulk.
 pub(crate) fn is_marking() -> bool {
     IS_BUILT && IS_MARKING.get()
 }
 
-/// The window that the reader of bulk data needs: what it reads in three round trips, which covers a packet that is lost
-/// twice. A larger one would only let a queue grow in front of a slow reader. Pure.
+/// Estimates the window that the reader of a bulk stream needs: what it reads in three round trips, which
+/// covers a packet that is lost twice. A larger window would only let a queue grow in front of a slow reader.
 #[derive(Default)]
 pub(crate) struct Demand {
-    /// When the present period began, and the bytes that were read in it.
+    /// When the current measuring period began.
     since: Option<Instant>,
+    /// Bytes read in the current period.
     read: usize,
     window: usize,
 }
@@ -67,7 +70,7 @@ impl Demand {
         self.window = self.window.max(2 * self.read);
     }
 
-    /// Unit: bytes.
+    /// Returns the estimated window in bytes.
     pub(crate) fn window(&self) -> usize {
         self.window
     }
