@@ -1,9 +1,12 @@
-//! Protocols that exchange one stream: inbound streams, the tasks that handle streams, and their results.
+//! Support for protocols whose exchanges each use one stream. A subsystem owns a [`Protocol`], which yields
+//! inbound streams, runs a task for each exchange, and returns the results of these tasks.
 //!
-//! [`streams`] negotiates them, so they need no connection handler of their own. Peers share what a protocol serves at once
-//! ([`slots`]), and cannot take from what this node begins itself.
+//! [`streams`] negotiates the streams, so a protocol needs no connection handler of its own. Tasks that serve
+//! peers compete for a limited number of slots. Tasks that this node starts are counted separately, so peers
+//! cannot starve them.
 //!
-//! A protocol that moves much data calls `mark_bulk` for its stream, at both ends, once the peer's right is known.
+//! A protocol that transfers much data calls `mark_bulk` on its stream, at both ends, once the peer is
+//! authorised.
 
 mod exchanges;
 pub mod frame;
@@ -62,7 +65,7 @@ impl Streams {
         self.control.clone().open(StreamTarget::Peer(peer), name)
     }
 
-    /// The same on one connection of the peer.
+    /// Like [`Self::open`], but on a specific connection.
     pub fn open_on(
         &self,
         peer: PeerId,
@@ -72,12 +75,13 @@ impl Streams {
         self.control.clone().open(StreamTarget::Connection(peer, connection), name)
     }
 
-    /// Has a peer dialled, with back-off, and its connection kept, while the result lives.
+    /// Keeps a peer connected while the returned lease exists, dialling it with back-off when necessary.
     pub fn lease(&self, peer: PeerId) -> Lease {
         Lease::new(peer, true, self.leases.clone(), self.control.clone())
     }
 
-    /// The same without dials, for the end that serves: the peer comes back by itself.
+    /// Like [`Self::lease`], but never dials. This is for the serving side, where the peer reconnects by
+    /// itself.
     pub fn keep(&self, peer: PeerId) -> Lease {
         Lease::new(peer, false, self.leases.clone(), self.control.clone())
     }
@@ -93,24 +97,25 @@ impl Streams {
     }
 }
 
-/// One such protocol. `T` is the result of a task.
+/// The inbound streams and running tasks of one protocol. `T` is the result of a task.
 pub struct Protocol<T>(Runner, PhantomData<fn() -> T>);
 
-/// The result of any task.
+/// The type-erased result of a task.
 type Erased = Box<dyn Any + Send>;
 
-/// A [`Protocol`] without the type of its results, so that the binary has its channel and its tasks only once.
+/// The non-generic part of a [`Protocol`], so that its channel and task code are compiled only once.
 struct Runner {
     name: StreamProtocol,
     streams: Streams,
     is_offered: bool,
-    /// Rings for a result and for an inbound stream. The node asks all protocols at each turn, so that has to be cheap.
+    /// Signals that a result or an inbound stream is ready. The node polls all protocols in each iteration of
+    /// its loop, so an idle poll must be cheap.
     bell: Bell,
     sender: Sender<(Option<SlotId>, Erased)>,
     results: Receiver<(Option<SlotId>, Erased)>,
-    /// Tasks that this node began itself.
+    /// Number of running tasks that this node started itself.
     running: usize,
-    /// Limit of these tasks, see `Self::has_room`, and also of those that serve peers.
+    /// Maximum for `running`, and separately for the tasks that serve peers.
     limit: usize,
     /// The tasks that serve peers. Each ends when its sender is dropped.
     serving: Slots<Sender<()>>,
@@ -125,25 +130,27 @@ pub enum StreamEvent<T> {
 }
 
 impl<T: Send + 'static> Protocol<T> {
-    /// Offers the protocol if `is_offered`; [`Self::offer`] changes that.
+    /// Creates a protocol that runs up to `limit` own tasks and as many for peers. It accepts inbound streams
+    /// if `is_offered`, which [`Self::offer`] can change.
     pub fn new(streams: &Streams, name: StreamProtocol, limit: usize, is_offered: bool) -> Self {
         Protocol(Runner::new(streams, name, limit, is_offered), PhantomData)
     }
 
-    /// For a protocol in which an honest peer has more than [`limits::STREAMS_PER_PEER`] streams at once. Call it before the
-    /// protocol is offered.
+    /// Sets the number of concurrent streams allowed per peer, for a protocol that needs more than
+    /// [`limits::STREAMS_PER_PEER`]. Call it before the protocol is offered.
     pub fn with_share(mut self, streams: usize) -> Self {
         self.0.serving.share = streams;
         self
     }
 
-    /// Has a connected peer learn at once that the offer has changed, and not only with the next use of its connection.
+    /// Notifies a connected peer at once that the offered protocols have changed, instead of at the next use
+    /// of its connection.
     pub fn tell_offer(&self, peer: PeerId) {
         // A request that nobody waits for only wakes the connection, which then notices the change.
         self.open(peer).now_or_never();
     }
 
-    /// Accepts inbound streams from now on, or refuses them.
+    /// Starts or stops accepting inbound streams.
     pub fn offer(&mut self, is_offered: bool) {
         self.0.offer(is_offered);
     }
@@ -153,7 +160,7 @@ impl<T: Send + 'static> Protocol<T> {
         self.0.streams.open(peer, self.0.name.clone())
     }
 
-    /// The same on one connection of the peer.
+    /// Like [`Self::open`], but on a specific connection.
     pub(crate) fn open_on(
         &self,
         peer: PeerId,
@@ -186,13 +193,16 @@ impl<T: Send + 'static> Protocol<T> {
         self.0.serving.has_one(caller, Instant::now())
     }
 
-    /// Runs a task that serves a peer, in the same way. It is dropped at once, without a result, if there is no slot for it,
-    /// and later if it has to make way for another peer's; then its result is `displaced`.
+    /// Runs a task that serves a peer. Its result is a [`StreamEvent::Done`].
+    ///
+    /// If there is no slot, the task is dropped at once without a result. If it is evicted later for another
+    /// stream, its result is `displaced`.
     pub fn serve(&mut self, caller: Caller, task: impl Future<Output = T> + Send + 'static, displaced: T) {
         self.serve_for(limits::STREAM_PATIENCE, caller, task, displaced);
     }
 
-    /// The same for a task that makes way for any other one only after `patience`.
+    /// Like [`Self::serve`], but the task counts as slow, and can be evicted for any other one, only after
+    /// `patience`.
     pub fn serve_for(
         &mut self,
         patience: Duration,
@@ -287,7 +297,7 @@ impl Runner {
         ready!(self.bell.poll(cx));
         let event = if let Ok((id, result)) = self.results.try_recv() {
             match id {
-                // A displaced task has none any more.
+                // An evicted task has lost its slot already.
                 Some(id) => drop(self.serving.free(id)),
                 None => self.running -= 1,
             }
@@ -297,7 +307,7 @@ impl Runner {
         {
             StreamEvent::Inbound(caller, Box::new(stream))
         } else {
-            // Not earlier, since the subsystem may pass the stream of one task on to the next.
+            // Report idleness only here, since the subsystem may pass a stream from one task to the next.
             self.streams.control.set_busy(&self.name, !self.is_idle());
             return Poll::Pending;
         };

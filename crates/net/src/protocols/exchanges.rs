@@ -1,4 +1,4 @@
-//! Which connections may carry an exchange that is under way. Pure.
+//! Tracks which connections may be carrying an unfinished exchange.
 //!
 //! libp2p does not report the end of a stream. So a connection counts as used from the opening of a stream until the
 //! stream's protocol has no task left.
@@ -18,7 +18,8 @@ impl Exchanges {
         }
     }
 
-    /// A stream of a protocol without tasks does not count: tunnels and files move to the best connection by themselves.
+    /// Records that a protocol has a new stream on a connection. This is ignored for a protocol without
+    /// tasks: tunnels and file transfers move to the best connection by themselves.
     pub(super) fn on_stream(&mut self, name: &StreamProtocol, connection: ConnectionId) {
         for (other, used) in &mut self.0 {
             if other == name && !used.contains(&connection) {

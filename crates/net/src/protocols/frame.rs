@@ -8,7 +8,7 @@ use prost::Message;
 /// Writes a message, and flushes.
 ///
 /// # Errors
-/// Those of the stream.
+/// Any error of the stream.
 pub fn write(
     stream: &mut (impl AsyncWrite + Unpin),
     message: &impl Message,
@@ -16,13 +16,14 @@ pub fn write(
     write_encoded(stream, message.encode_length_delimited_to_vec())
 }
 
-/// The same for a message that is encoded already, with its length.
+/// Writes a message that is already encoded with its length prefix, and flushes.
 pub async fn write_encoded(stream: &mut (impl AsyncWrite + Unpin), bytes: Vec<u8>) -> io::Result<()> {
     stream.write_all(&bytes).await?;
     stream.flush().await
 }
 
-/// Reads a message of up to `limit` bytes, and no byte behind it: the next one may belong to another protocol.
+/// Reads a message of up to `limit` bytes. It never reads past the message, since the next byte may belong to
+/// another protocol.
 ///
 /// # Errors
 /// [`io::ErrorKind::InvalidData`] if the message is longer or malformed; otherwise those of the stream.
@@ -33,7 +34,7 @@ pub fn read<M: Message + Default>(
     read_bytes(stream, limit).map(|bytes| M::decode(&*bytes?).map_err(|_| malformed()))
 }
 
-/// The same without decoding it. Its length is below 2^21.
+/// Like [`read`], but returns the message undecoded. The length must be below 2^21.
 pub(crate) async fn read_bytes(stream: &mut (impl AsyncRead + Unpin), limit: usize) -> io::Result<Vec<u8>> {
     let mut length = 0;
     for shift in [0, 7, 14] {

@@ -1,7 +1,8 @@
-//! Leases: a subsystem needs a connection to one peer, which may be no neighbour in any room.
+//! Leases, by which a subsystem asks for a connection to a specific peer, whether or not gossip needs that
+//! peer.
 //!
-//! The connection manager reads the table of leases: it dials these peers, does not prune them, and enters the best connection to
-//! each.
+//! The connection manager reads the [`LeaseTable`]. It dials the leased peers, exempts them from pruning, and
+//! records the best connection to each.
 
 use std::{
     future::poll_fn,
@@ -17,10 +18,10 @@ use warren_base::{backoff::Backoff, mutex::Mutex};
 use super::streams::{Control, StreamTarget};
 use crate::{CircuitLimit, limits};
 
-/// Between the dials of a peer.
+/// Back-off between dials of a leased peer.
 const REDIAL: Backoff = Backoff { first: limits::REDIAL_FIRST, most: limits::LEASE_REDIAL_MOST };
 
-/// Keeps a peer connected until it is dropped.
+/// Keeps a peer connected until the lease is dropped.
 pub struct Lease {
     peer: PeerId,
     dials: bool,
@@ -28,14 +29,15 @@ pub struct Lease {
     control: Control,
 }
 
-/// All leases. Each subsystem limits its own.
+/// Shared handle to the table of all leases. Each subsystem limits the number of its own leases.
 #[derive(Clone, Default)]
 pub struct Leases(Arc<Mutex<LeaseTable>>);
 
+/// The peers that have leases.
 #[derive(Default)]
 pub struct LeaseTable {
     pub peers: Vec<Leased>,
-    /// A lease needs something that the manager has not seen yet.
+    /// Whether there is a change that the connection manager has not seen yet.
     is_changed: bool,
     manager: Option<Waker>,
 }
@@ -44,16 +46,16 @@ pub struct LeaseTable {
 pub struct Leased {
     pub peer: PeerId,
     leases: usize,
-    /// Those of them for which the peer is dialled.
+    /// Number of leases that want the peer to be dialled.
     dialing_leases: usize,
     connection: Option<ConnectionId>,
-    /// That of the latest connection.
+    /// The relay's limit on the latest connection.
     pub circuit_limit: CircuitLimit,
     /// The tasks that wait for another connection.
     wakers: Vec<Waker>,
     /// When the peer was last dialled, or the lease began.
     dialled: Instant,
-    /// The time from then to the next dial.
+    /// Delay from `dialled` to the next dial.
     pause: Duration,
 }
 
@@ -69,7 +71,7 @@ impl Lease {
         lease
     }
 
-    /// Waits until the peer is connected, for ever if need be, and opens a stream on the best connection.
+    /// Waits without a timeout until the peer is connected, and opens a stream on the best connection.
     ///
     /// # Errors
     /// The connection has closed meanwhile; [`io::ErrorKind::Unsupported`] if the peer does not support the protocol.
@@ -78,7 +80,7 @@ impl Lease {
         self.open_on(connection, name).await
     }
 
-    /// The same on one connection.
+    /// Opens a stream on a specific connection.
     pub fn open_on(
         &self,
         connection: ConnectionId,
@@ -87,7 +89,7 @@ impl Lease {
         self.control.clone().open(StreamTarget::Connection(self.peer, connection), name)
     }
 
-    /// The best connection now. The task is woken when that changes.
+    /// Returns the current best connection, and wakes the task when it changes.
     pub fn connection(&self, cx: &Context<'_>) -> Option<ConnectionId> {
         let mut table = self.leases.lock();
         let leased = table.entry(self.peer);
@@ -101,17 +103,18 @@ impl Lease {
         leased.connection
     }
 
-    /// When a relay cuts the connections with the peer.
+    /// Returns the limit that a relay imposes on the latest connection to the peer.
     pub fn circuit_limit(&self) -> CircuitLimit {
         self.leases.lock().entry(self.peer).circuit_limit
     }
 
-    /// The connection is of use, so the first dial after its end has no pause.
+    /// Reports that the connection was useful. This resets the back-off, so the peer is redialled at once if
+    /// it closes.
     pub fn on_progress(&self) {
         self.leases.lock().entry(self.peer).pause = Duration::ZERO;
     }
 
-    /// A user waits for the peer: ends the back-off.
+    /// Shortens the back-off to its initial delay, because a user is waiting for the peer.
     pub fn hurry(&self) {
         let mut table = self.leases.lock();
         table.entry(self.peer).hurry();
@@ -137,7 +140,7 @@ impl Leases {
         self.0.lock()
     }
 
-    /// Ready when the manager has to look at the table.
+    /// Returns `Ready` when the connection manager has to process the table.
     pub fn poll_changed(&self, cx: &Context<'_>) -> Poll<()> {
         let mut table = self.lock();
         table.manager = Some(cx.waker().clone());
@@ -194,7 +197,7 @@ impl Leased {
         self.pause = REDIAL.after(self.pause);
     }
 
-    /// There is a reason to expect that the next dial succeeds.
+    /// Shortens the back-off to its initial delay, because the next dial is likely to succeed.
     pub fn hurry(&mut self) {
         self.pause = self.pause.min(REDIAL.first);
     }

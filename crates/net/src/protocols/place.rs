@@ -1,4 +1,5 @@
-//! Where the peer at the other end of a connection is, for the shares of networks. Pure.
+//! Determines the IP address to which a connection is charged when networks share a resource (see
+//! [`crate::shares`]).
 
 use std::net::IpAddr;
 
@@ -10,7 +11,8 @@ use crate::{
     shares::Origin,
 };
 
-/// The place of a peer. One behind a relay is where the relay is: only the relay knows more.
+/// The machine from which a connection's packets come: the peer or, for a relayed connection, the relay. Only
+/// the relay knows the address of a relayed peer.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Place {
     ip: Option<IpAddr>,
@@ -18,7 +20,7 @@ pub(crate) struct Place {
 }
 
 impl Place {
-    /// From the two addresses of a connection.
+    /// Derives the next hop from the local and remote addresses of a connection.
     pub(super) fn new(local: &Multiaddr, remote: &Multiaddr) -> Self {
         let circuit = [local, remote].into_iter().find(|addr| scope::is_circuit(addr));
         let host = Host::read(&mut circuit.unwrap_or(remote).iter());
@@ -32,7 +34,8 @@ impl Place {
         }
     }
 
-    /// The peer's origin. Anybody may come through a relay, also through one in a network of this machine.
+    /// Returns the address to charge, or `None` for an exempt peer in a local network. Relayed peers are
+    /// never exempt, since anybody can connect through a relay, even a local one.
     pub(crate) fn origin(self, networks: &Networks) -> Origin {
         self.ip.filter(|ip| self.is_relayed || !networks.is_neighbour(*ip))
     }

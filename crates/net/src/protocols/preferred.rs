@@ -1,7 +1,8 @@
-//! Which of several connections to a peer a protocol uses.
+//! Selects which of several connections to a peer a protocol uses.
 //!
-//! One of them may have died unnoticed, and one may serve a single purpose, as AutoNAT's does. So it is the one over which the
-//! peer last identified itself. libp2p's behaviours take any ([`libp2p::swarm::NotifyHandler::Any`]), at random.
+//! libp2p's behaviours pick one at random ([`libp2p::swarm::NotifyHandler::Any`]). But a connection may have
+//! died unnoticed, or serve a single purpose such as AutoNAT's dial-back. This module picks the connection
+//! over which the peer last identified itself.
 
 use libp2p::{
     PeerId,
@@ -12,14 +13,14 @@ use warren_base::flat::FlatMap;
 use super::place::Place;
 use crate::{scope::Networks, shares::Origin};
 
-/// The connections of each peer, the one to use last.
+/// The connections of each peer. The preferred connection is last in its list.
 #[derive(Default)]
 pub struct Preferred(FlatMap<PeerId, Vec<(ConnectionId, Place)>>);
 
 impl Preferred {
     pub fn on_swarm_event(&mut self, event: &FromSwarm<'_>) {
         match event {
-            // It is not known yet what a new one is good for.
+            // A new connection is least preferred until the peer identifies itself on it.
             FromSwarm::ConnectionEstablished(made) => {
                 let connection = (made.connection_id, Place::of(made.endpoint));
                 self.0.get_or_insert(made.peer_id, Vec::new()).insert(0, connection);
@@ -36,7 +37,7 @@ impl Preferred {
         }
     }
 
-    /// A peer identified itself over this connection.
+    /// Prefers `connection`, over which the peer has just identified itself.
     pub fn on_identified(&mut self, peer: &PeerId, connection: ConnectionId) {
         if let Some(ids) = self.0.get_mut(peer)
             && let Some(at) = ids.iter().position(|(id, _)| *id == connection)
@@ -49,12 +50,13 @@ impl Preferred {
         self.0.keys()
     }
 
-    /// The connection to use.
+    /// Returns the preferred connection to a peer.
     pub fn get(&self, peer: &PeerId) -> Option<ConnectionId> {
         self.0.get(peer)?.last().map(|(id, _)| *id)
     }
 
-    /// Where a connected peer is. Only `v0_2` asks, which the unit tests are built without.
+    /// Returns the origin of a connected peer. Only the `v0_2` compatibility layer calls this, and unit tests
+    /// are built without it.
     #[cfg_attr(test, allow(dead_code))]
     pub fn origin(&self, peer: &PeerId, networks: &Networks) -> Origin {
         self.0.get(peer)?.last()?.1.origin(networks)

@@ -1,4 +1,5 @@
-//! The server's side of a protocol of requests and responses, each behind its length.
+//! The server side of a request-response protocol with length-prefixed messages. The owner takes requests
+//! from [`Responder::next`] and answers them with [`Responder::respond`].
 
 use std::{io, time::Duration};
 
@@ -10,8 +11,9 @@ use warren_base::{delay::Delay, protobuf::write_varint, timeout::io_timeout};
 use super::{Caller, Protocol, StreamEvent, Streams, frame};
 use crate::limits;
 
-/// Streams that wait for a further request at once. Each holds a task and no buffer. Peers and networks share these slots as
-/// they share those for requests; a stream that gets none is closed after its response.
+/// Maximum number of streams that wait for a further request. Each holds a task but no buffer. Peers and
+/// networks share these slots like the slots for requests; a stream that gets none is closed after its
+/// response.
 const IDLE_STREAMS: usize = 512;
 
 /// How long a stream waits for a further request. Go's rendezvous client polls every two minutes.
@@ -20,14 +22,15 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 /// Pause before the next request of a stream is read. It bounds the work for requests that are refused, or have no response.
 const REQUEST_PAUSE: Duration = Duration::from_millis(10);
 
-/// Names the slots of idle streams. It is never offered to peers.
+/// Placeholder protocol name for the slots of idle streams. It is never offered to peers.
 const IDLE: StreamProtocol = StreamProtocol::new("/idle");
 
+/// Reads requests from the inbound streams of one protocol, and writes the responses.
 pub struct Responder {
     /// The streams on which a request is being read or answered.
     active: Protocol<Option<Step>>,
-    /// The streams between two requests, in slots of their own so that they keep no request from being served.
-    /// `None`: a stream has only one request.
+    /// The streams that are between two requests. They have separate slots, so that they cannot block active
+    /// requests. `None` if each stream carries only one request.
     idle: Option<Protocol<Option<Step>>>,
 }
 
@@ -38,7 +41,7 @@ pub struct Request {
     stream: Box<Stream>,
 }
 
-/// The result of a task, unless its stream has ended.
+/// The step that a task has completed on a stream that is still open.
 enum Step {
     Received(Request),
     Answered(Caller, Box<Stream>),
@@ -61,6 +64,7 @@ impl Responder {
         Responder { idle: Some(idle), ..self }
     }
 
+    /// Waits for the next complete request.
     pub async fn next(&mut self) -> Request {
         loop {
             let event = match &mut self.idle {
@@ -79,7 +83,7 @@ impl Responder {
         }
     }
 
-    /// An empty response is not sent.
+    /// Sends the output of `response` to the client. An empty response is not sent.
     pub fn respond(
         &mut self,
         Request { caller, mut stream, .. }: Request,

@@ -1,6 +1,6 @@
-//! The slots of a protocol for the streams of peers, and which stream makes way for a later one. Pure.
+//! Limits the inbound streams of a protocol, and selects the stream to evict when the limit is reached.
 //!
-//! A peer that opens streams and is silent would otherwise keep all others from being served.
+//! Without eviction, a peer that opens streams and stays silent could keep all others from being served.
 
 use std::time::{Duration, Instant};
 
@@ -15,17 +15,17 @@ use crate::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Caller {
     pub peer: PeerId,
-    /// Where it is. A peer behind a relay is where the relay is: only the relay knows more.
+    /// The IP address to which the stream is charged. For a relayed peer, this is the relay's address.
     pub origin: Origin,
 }
 
-/// Names a slot that is or was in use. Wraps.
+/// Identifies one use of a slot. The counter wraps around.
 pub(super) type SlotId = u32;
 
-/// Up to `most` slots, each with a `T` that ends the use of the slot when it is dropped.
+/// Up to `most` slots. Each holds a `T`, which is dropped on eviction to stop the slot's user.
 pub(super) struct Slots<T> {
     most: usize,
-    /// The most of one peer.
+    /// Maximum number of slots for one peer.
     pub(super) share: usize,
     /// The oldest first.
     taken: Vec<Taken<T>>,
@@ -35,7 +35,7 @@ pub(super) struct Slots<T> {
 struct Taken<T> {
     id: SlotId,
     caller: Caller,
-    /// From then on it makes way for any other one when no slot is free.
+    /// From this time on, the slot can be evicted for any other stream when none is free.
     due: Instant,
     content: T,
 }
@@ -64,16 +64,16 @@ impl<T> Slots<T> {
         Some(id)
     }
 
-    /// Whether [`Self::take`] succeeds.
+    /// Whether [`Self::take`] would succeed.
     pub(super) fn has_one(&self, caller: Caller, now: Instant) -> bool {
         self.successor(caller, now).is_some()
     }
 
-    /// The index of the slot that makes way for one more of a peer; `Some(None)`: none has to. `None`: the peer is
-    /// refused.
+    /// Decides how a new stream of `caller` gets a slot. Returns `Some(Some(index))` to evict that slot,
+    /// `Some(None)` if a slot is free, and `None` to refuse the stream.
     ///
-    /// A peer with its share gives up its own oldest one: that may belong to a connection that has died. When all slots
-    /// are taken, networks share them, and a slow stream makes way for any other one.
+    /// A peer at its own limit loses its oldest slot, which may belong to a dead connection. When all slots
+    /// are taken, the network with the most loses one; failing that, a slow stream does.
     fn successor(&self, caller: Caller, now: Instant) -> Option<Option<usize>> {
         let mut own = self.taken.iter().enumerate().filter(|(_, taken)| taken.caller.peer == caller.peer);
         let oldest = own.next();
@@ -90,7 +90,7 @@ impl<T> Slots<T> {
         displaced((caller.origin, 1), taken).or_else(|| self.taken.iter().position(is_slow)).map(Some)
     }
 
-    /// Frees a slot. `None`: it is free already.
+    /// Frees a slot and returns its content, or `None` if it is free already.
     pub(super) fn free(&mut self, id: SlotId) -> Option<T> {
         let at = self.taken.iter().position(|taken| taken.id == id)?;
         Some(self.taken.remove(at).content)

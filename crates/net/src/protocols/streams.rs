@@ -1,7 +1,7 @@
 //! Opens and accepts the streams of protocols that need no connection handler of their own.
 //!
-//! A stream is opened on the [`preferred`](super::preferred) connection of a peer, or on a given one. Inbound streams wait in
-//! [`Slots`] until their subsystem accepts them, so that no peer occupies all of these.
+//! A stream is opened on the [`preferred`](super::preferred) connection of a peer, or on a given one. Inbound
+//! streams wait in a bounded queue until their subsystem accepts them; no single peer can fill that queue.
 
 use std::{
     collections::VecDeque,
@@ -36,7 +36,7 @@ use super::{
 };
 use crate::{limits, resolved::ResolvedNames, scope::Networks};
 
-/// Where the result of a request goes.
+/// Channel for the result of a request.
 type Reply = oneshot::Sender<io::Result<Stream>>;
 
 /// A request for a stream.
@@ -44,7 +44,7 @@ type Reply = oneshot::Sender<io::Result<Stream>>;
 pub struct OpenStream {
     name: StreamProtocol,
     reply: Reply,
-    /// The peer seems to have refused it once.
+    /// Whether this is a retry after an apparent refusal.
     is_repeated: bool,
 }
 
@@ -55,10 +55,12 @@ pub struct Opening {
 }
 
 impl Opening {
-    /// Returns the request if it has to be repeated.
+    /// Handles a failed negotiation. Returns the request if it should be retried, and otherwise reports the
+    /// error.
     ///
-    /// A peer ends the stream if it could not answer in time, or is closing the connection. libp2p reports that as a refusal,
-    /// which callers take as final. So only a second refusal counts: a connection that is closing gives none.
+    /// A peer ends the stream if it could not answer in time, or is closing the connection. libp2p reports
+    /// both as a refusal, which callers treat as final. So only a second refusal counts: a closing connection
+    /// does not produce one.
     fn fail(self, error: StreamUpgradeError<Infallible>, now: Instant) -> Option<OpenStream> {
         let error = match error {
             StreamUpgradeError::NegotiationFailed if now < self.deadline => {
@@ -85,22 +87,23 @@ pub(super) enum StreamTarget {
     Connection(PeerId, ConnectionId),
 }
 
-/// Requests streams, and offers protocols.
+/// Handle for opening streams and offering protocols from outside the swarm.
 #[derive(Clone)]
 pub struct Control {
     requests: mpsc::Sender<(StreamTarget, OpenStream)>,
     offers: Offers,
 }
 
-/// The protocols that this node offers, each with its inbound streams that wait.
+/// State shared by the controls, the behaviour and the connection handlers.
 type Offers = Arc<Mutex<Offered>>;
 
+/// The protocols that this node offers, and what is needed to admit their inbound streams.
 #[derive(Default)]
 struct Offered {
     protocols: Vec<OfferedProtocol>,
-    /// The networks of this machine: peers in them are exempt from shares.
+    /// The networks of this machine. Peers in them are exempt from per-network limits.
     networks: Networks,
-    /// Connected peers that the operator named, which are exempt, too.
+    /// Connected peers that the operator configured. They are exempt too.
     named: FlatSet<PeerId>,
     exchanges: Exchanges,
 }
@@ -108,7 +111,7 @@ struct Offered {
 struct OfferedProtocol {
     name: StreamProtocol,
     waiting: Slots<Stream>,
-    /// Says that a stream waits.
+    /// Woken when a stream is waiting.
     signal: Waker,
 }
 
@@ -129,8 +132,8 @@ impl Control {
         result.await.unwrap_or(Err(io::ErrorKind::NotConnected.into()))
     }
 
-    /// Offers a protocol until [`Self::withdraw`]. `signal` is woken when [`Self::accept`] has a stream. `share`: the
-    /// streams of one peer that may wait.
+    /// Offers a protocol until [`Self::withdraw`]. `signal` is woken when [`Self::accept`] has a stream.
+    /// `share` is the number of streams that may wait for one peer.
     pub(super) fn offer(&self, name: StreamProtocol, signal: Waker, share: usize) {
         self.withdraw(&name);
         let mut waiting = Slots::new(limits::INBOUND_STREAMS * share / limits::STREAMS_PER_PEER);
@@ -143,7 +146,7 @@ impl Control {
         self.offers.lock().protocols.retain(|offer| offer.name != *name);
     }
 
-    /// Says whether a protocol has tasks.
+    /// Records whether a protocol has running tasks.
     pub(super) fn set_busy(&self, name: &StreamProtocol, is_busy: bool) {
         self.offers.lock().exchanges.set_busy(name, is_busy);
     }
@@ -158,7 +161,7 @@ impl Control {
     }
 }
 
-/// The part in the swarm.
+/// The network behaviour that routes requests for streams to the right connection.
 pub struct Behaviour {
     requests: mpsc::Receiver<(StreamTarget, OpenStream)>,
     control: Control,
@@ -179,22 +182,23 @@ impl Behaviour {
         self.control.clone()
     }
 
-    /// A peer identified itself over this connection.
+    /// Prefers `connection`, over which the peer has just identified itself.
     pub fn on_identified(&mut self, peer: &PeerId, connection: ConnectionId) {
         self.connections.on_identified(peer, connection);
     }
 
-    /// The operator named this connected peer.
+    /// Exempts a connected peer that the operator configured from per-network limits.
     pub fn on_named(&mut self, peer: PeerId) {
         self.control.offers.lock().named.insert(peer);
     }
 
-    /// Peers that are dialled by name count for the shares of the networks in which they have answered.
+    /// Sets the record of dials by name, so that such peers are charged to the network of the address that
+    /// answered.
     pub fn set_resolved_names(&mut self, resolved: ResolvedNames) {
         self.resolved = resolved;
     }
 
-    /// The networks of this machine.
+    /// Sets the networks of this machine.
     pub fn set_networks(&mut self, networks: Networks) {
         self.control.offers.lock().networks = networks;
     }
@@ -262,7 +266,7 @@ impl NetworkBehaviour for Behaviour {
     }
 }
 
-/// The part in each connection.
+/// The connection handler, which opens requested streams and queues inbound ones.
 pub struct Handler {
     peer: PeerId,
     connection: ConnectionId,
