@@ -1,6 +1,8 @@
-//! Connections: the table of them, the addresses of known peers, and which connections to refuse or close.
-//! Pure, except [`admission`] and `upkeep`, which are behaviours of the swarm, and [`checks`] and [`same_key`], which
-//! open streams.
+//! Connection management: the table of connections, the addresses of known peers, and the rules for refusing
+//! or closing connections.
+//!
+//! Most of these modules are state machines without I/O. [`admission`] and [`upkeep`] are behaviours of the
+//! swarm, and [`checks`] and [`same_key`] open streams.
 
 pub mod access;
 pub mod address_book;

@@ -1,14 +1,14 @@
-//! Which peers may connect, as the operator says with `--allow` and `--deny`. Pure.
+//! Decides which peers may connect, according to the options `--allow` and `--deny`.
 
 use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
 use warren_base::flat::FlatSet;
 
 use crate::{features, scope::peer_of};
 
-/// The lists of the operator. Without any, every peer may connect.
+/// The operator's allow and deny lists. If both are empty, every peer may connect.
 #[derive(Clone, Debug, Default)]
 pub struct AccessLists {
-    /// If there are some, only these may connect, and those that the operator named.
+    /// If this is not empty, only these peers, the bootstrap peers and the relays may connect.
     allowed: FlatSet<PeerId>,
     denied: FlatSet<PeerId>,
     /// Bootstrap peers and relays.
@@ -18,7 +18,8 @@ pub struct AccessLists {
 }
 
 impl AccessLists {
-    /// The operator has named the bootstrap peers and relays, so these may connect, too.
+    /// Builds the lists. Bootstrap peers and relays are implicitly allowed, since the operator configured
+    /// them.
     pub fn from_lists(
         allow: &[PeerId],
         deny: &[PeerId],
@@ -38,7 +39,7 @@ impl AccessLists {
         }
     }
 
-    /// The same lists with the peers that were found at named addresses so far.
+    /// Carries over from `before` the peers that were found at bootstrap addresses without a peer ID.
     pub fn after(mut self, before: &AccessLists) -> Self {
         for (addr, peer) in &mut self.places {
             *peer = before.places.iter().find(|(other, _)| other == addr).and_then(|(_, peer)| *peer);
@@ -46,7 +47,7 @@ impl AccessLists {
         self
     }
 
-    /// Whether there may be a connection with a peer.
+    /// Whether a connection with `peer` is allowed.
     pub fn admits(&self, peer: &PeerId) -> bool {
         if !features::ACCESS_LISTS {
             return true;
@@ -56,7 +57,8 @@ impl AccessLists {
         !self.denied.contains(peer) && (self.allowed.is_empty() || self.allowed.contains(peer) || is_named())
     }
 
-    /// This node reached a peer at an address, which the operator may have named.
+    /// Records that a dial of `addr` reached `peer`. If that is a bootstrap address without a peer ID, the
+    /// peer counts as a bootstrap peer.
     pub fn found(&mut self, addr: &Multiaddr, peer: PeerId) {
         if !features::ACCESS_LISTS {
             return;

@@ -1,9 +1,9 @@
 //! The address book: the addresses of peers, their sources, and the results of dials.
 //!
-//! Any peer can fill the book with reports, so they are ranked by their source ([`Source`]). What this node knows
-//! itself comes before what a peer reports about itself, and that before reports of third parties: both in the order
-//! of dialling and in what stays in a full book. Each kind of report has a quota below the size of the book, so that
-//! a flood of one kind displaces no other.
+//! Any peer can flood the book with reports, so addresses are ranked by their [`Source`]. This node's own
+//! knowledge ranks above a peer's reports about itself, and those rank above third-party reports (*hearsay*).
+//! The rank decides both the dial order and what stays in a full book. Each kind of report has a quota below
+//! the size of the book, so that a flood of one kind cannot evict the others.
 
 mod entry;
 pub mod file;
@@ -35,7 +35,7 @@ pub enum Source {
     Dht,
     /// A host in the local network.
     Mdns,
-    /// The peer itself, in a signed message in a room of this node.
+    /// The peer itself, in a signed message on a topic that this node has joined.
     Member,
     /// The peer itself, over its own connection.
     Identify,
@@ -59,9 +59,9 @@ pub struct Book {
     peers: FlatMap<PeerId, KnownPeer>,
     generation: u32,
     access: AccessLists,
-    /// All absent peers are seldom dialled.
+    /// Whether this node's link is metered. All absent peers are then dialled rarely.
     pub is_metered: bool,
-    /// This node has a reservation at a relay.
+    /// Whether this node has a reservation at a relay.
     is_findable: bool,
 }
 
@@ -88,7 +88,7 @@ impl Book {
         }
     }
 
-    /// Other peers are not to be dialled.
+    /// Sets the access lists. Peers that they do not admit are never due for a dial.
     pub fn set_access(&mut self, access: AccessLists) {
         self.access = access;
     }
@@ -103,7 +103,8 @@ impl Book {
         &self.networks
     }
 
-    /// A source reports these addresses of `peer`. Invalid ones and those of other peers are left out.
+    /// Adds addresses of `peer` that `source` reports. Invalid addresses and those of other peers are
+    /// ignored.
     ///
     /// With [`Source::Identify`] and [`Source::Member`], the list is complete: addresses that the peer reported there
     /// before, but no longer does, are forgotten unless another source reports them. [`Source::Member`] also means that
@@ -147,7 +148,8 @@ impl Book {
         self.note_change(&peer, before);
     }
 
-    /// A source withdraws `addr` of `peer`, as with a goodbye of mDNS. `None`: all addresses.
+    /// Withdraws the report of `source` for one address of `peer`, as after an mDNS goodbye, or for all if
+    /// `addr` is `None`.
     pub fn forget_source(&mut self, peer: PeerId, addr: Option<&Multiaddr>, source: Source) {
         let before = self.worth_saving(&peer);
         let addr = addr.map(|addr| without_peer(addr.clone(), peer));
@@ -192,17 +194,18 @@ impl Book {
         self.peers.get(&peer).filter(|_| self.access.admits(&peer))?.next_due(&self.networks)
     }
 
-    /// A dial of `peer` is under way, for any reason.
+    /// Records that a dial of `peer` has started, for whatever reason.
     pub fn dialing(&mut self, peer: PeerId) {
         if let Some(known) = self.peers.get_mut(&peer) {
             known.dialing();
         }
     }
 
-    /// There is a connection to `peer`. `dialled`: the address at which this node reached it; `None` if the peer
-    /// dialled.
+    /// Records a connection to `peer`. `dialled` is the address at which this node reached it, or `None` if
+    /// the peer dialled.
     ///
-    /// Call it for every connection. Of the peers that are long gone, it leaves as many as a restart would.
+    /// Call it for every connection. It also evicts long-absent peers beyond the number that a restart would
+    /// keep.
     pub fn connected(&mut self, peer: PeerId, dialled: Option<&Multiaddr>, now: Instant) {
         if peer == self.local {
             return;
@@ -219,10 +222,14 @@ impl Book {
         self.evict_beyond(limits::SAVED_PEERS, &|known| known.is_long_gone(now));
     }
 
-    /// A dial of `peer` failed at the addresses `tried`: those of `DialError::Transport`; none if it could not even
-    /// start, or after [`Self::on_wrong_peer`]. Also call it after [`Self::connected`] for the addresses that failed
-    /// in a successful dial: then only their failures are counted. `jitter`: random, from 0 to 1. Returns the delay
-    /// before the next dial, if the peer is in the book and not connected.
+    /// Records a failed dial of `peer`. Returns the delay before the next dial, if the peer is in the book
+    /// and not connected.
+    ///
+    /// `tried` are the addresses from `DialError::Transport`. Pass none if the dial could not start, or after
+    /// [`Self::on_wrong_peer`]. `jitter` is random, from 0 to 1.
+    ///
+    /// Also call this after [`Self::connected`] for the addresses that failed during a successful dial; then
+    /// only the failures of these addresses are counted.
     pub fn failed<'a>(
         &mut self,
         peer: PeerId,
@@ -244,7 +251,8 @@ impl Book {
         delay
     }
 
-    /// The DHT has `peer` at a relay that this node uses, too.
+    /// Records that the DHT lists `peer` at a relay that this node also uses, so the peer will find this node
+    /// when it returns.
     pub fn on_shared_relay(&mut self, peer: PeerId) {
         if let Some(known) = self.peers.get_mut(&peer) {
             known.calls_back = true;
@@ -255,8 +263,8 @@ impl Book {
         self.is_findable
     }
 
-    /// Whether this node has a reservation at a relay. Without one, a peer that returns may call in vain.
-    /// Returns whether that has changed, and with it the times of dials.
+    /// Sets whether this node has a reservation at a relay. Without one, a returning peer may be unable to
+    /// reach it. Returns whether the value changed, in which case dial times may have changed too.
     pub fn set_findable(&mut self, is_findable: bool, now: Instant) -> bool {
         let has_changed = std::mem::replace(&mut self.is_findable, is_findable) != is_findable;
         if has_changed {
@@ -272,15 +280,15 @@ impl Book {
         }
     }
 
-    /// This node could not dial `peer` now, which says nothing of the peer: it may be dialled after the same delay again.
+    /// Postpones a dial that this node could not start for reasons of its own. The back-off does not grow.
     pub fn postpone(&mut self, peer: PeerId, now: Instant) {
         if let Some(known) = self.peers.get_mut(&peer) {
             known.postpone(now);
         }
     }
 
-    /// A dial of `peer` at this address reached another peer. The address is forgotten unless the operator named it.
-    /// Call [`Self::failed`], too.
+    /// Records that a dial of `peer` at `addr` reached a different peer. The address is forgotten unless the
+    /// operator named it. Also call [`Self::failed`].
     pub fn on_wrong_peer(&mut self, peer: PeerId, addr: &Multiaddr) {
         let before = self.worth_saving(&peer);
         let addr = without_peer(addr.clone(), peer);
@@ -292,8 +300,8 @@ impl Book {
         self.note_change(&peer, before);
     }
 
-    /// The last connection to `peer` is closed. It may be dialled again after a while; soon, if the connection lasted
-    /// for long. `jitter`: random, from 0 to 1.
+    /// Records that the last connection to `peer` has closed, and schedules the next dial. The back-off is
+    /// reset if the connection lasted long enough. `jitter` is random, from 0 to 1.
     pub fn disconnected(&mut self, peer: PeerId, now: Instant, jitter: f64) {
         if let Some(known) = self.peers.get_mut(&peer) {
             known.disconnected(now, jitter);
@@ -301,7 +309,8 @@ impl Book {
         self.drop_if_empty(&peer);
     }
 
-    /// `peer` is in a room of this node, so it is worth keeping. Has no effect on a peer that is not in the book.
+    /// Marks `peer` as sharing a topic with this node, which makes it worth keeping. Unknown peers are
+    /// ignored.
     pub fn on_room_member(&mut self, peer: PeerId) {
         let before = self.worth_saving(&peer);
         if let Some(known) = self.peers.get_mut(&peer) {
@@ -362,7 +371,7 @@ impl Book {
         first.into_iter().chain(rest).take(limits::SAVED_PEERS).map(save).collect()
     }
 
-    /// Changes whenever the peers to save change. While it is equal, they are the same.
+    /// Returns a counter that changes whenever the data to save changes.
     pub fn generation(&self) -> u32 {
         self.generation
     }
@@ -396,7 +405,7 @@ impl Book {
         }
     }
 
-    /// The address as it is stored, if it is accepted.
+    /// Returns the address in its stored form, or `None` if it is rejected.
     fn admit(&self, peer: PeerId, addr: Multiaddr, source: Source) -> Option<Multiaddr> {
         let addr = without_peer(addr, peer);
         let is_allowed = match source {
@@ -432,8 +441,8 @@ impl Book {
         self.evict_beyond(limits::BOOK_PEERS, &|_| true);
     }
 
-    /// Of hearsay about peers in one network, the earliest stays unless it has failed: a flood of later reports changes
-    /// nothing.
+    /// Limits the peers in one network that only the DHT reported. The earliest stay unless their dials have
+    /// failed, so a flood of later reports changes nothing.
     fn shrink_owner(&mut self, owner: Prefix) {
         let is_there = |known: &KnownPeer| {
             known.source() == Some(Source::Dht) && known.owner(&self.networks) == Some(owner)
@@ -459,8 +468,8 @@ impl Book {
         }
     }
 
-    /// The peer to evict first: of those with the least credible source, the one with the most failures, then in the
-    /// network with the most peers, then without membership, then with the oldest news.
+    /// Selects the peer to evict: by least credible source, then most failures, then the network with the
+    /// most peers, then non-members, then the oldest update.
     fn worst(&self, counts: &dyn Fn(&KnownPeer) -> bool) -> Option<PeerId> {
         let may_go = |known: &KnownPeer| counts(known) && !known.is_pinned();
         let least = self.peers.values().filter(|known| may_go(known)).map(KnownPeer::source).min()?;
@@ -480,7 +489,8 @@ impl Book {
         candidates.min_by_key(|(_, known)| order(known)).map(|(peer, _)| *peer)
     }
 
-    /// A hash of what would be saved of a peer, without the order of peers, which changes all the time.
+    /// Returns a hash of the data that would be saved for a peer, or `None` if nothing would be. It ignores
+    /// the order of peers, which changes all the time.
     fn worth_saving(&self, peer: &PeerId) -> Option<u64> {
         let known = self.peers.get(peer).filter(|known| known.is_worth_saving())?;
         let worth = known.entries.iter().filter(|entry| entry.is_worth_saving());
@@ -493,6 +503,7 @@ impl Book {
         Some(worth.map(hash).fold(u64::from(known.missed > 1), u64::wrapping_add))
     }
 
+    /// Increments the generation if the peer's data to save no longer has the hash `before`.
     fn note_change(&mut self, peer: &PeerId, before: Option<u64>) {
         if self.worth_saving(peer) != before {
             self.generation = self.generation.wrapping_add(1);

@@ -1,5 +1,7 @@
-//! Admission: a behaviour that decides which connections begin, and which handshakes make way for others. It exchanges no
-//! messages. It replaces `libp2p-connection-limits`, which remembers each peer that was ever connected.
+//! A network behaviour that enforces the connection limits: it accepts or refuses connections, and evicts
+//! handshakes. It exchanges no messages.
+//!
+//! It replaces `libp2p-connection-limits`, which remembers every peer that was ever connected.
 
 use std::{
     collections::HashMap,
@@ -30,32 +32,34 @@ use crate::{
 
 /// Accepts or refuses connections. A refusal is a [`Denied`] within a `Denied` error of the swarm.
 ///
-/// While all is taken, a network gets something only if another one has more (`shares::displaced`). Of the handshakes,
-/// the one that makes way is ended here; of the established connections, the manager closes one, since it knows their
-/// value. For a peer with a reservation or a circuit at this relay, one connection does not make way: the relay has its own
-/// limits for these.
+/// At a limit, a connection is admitted only if another network has more (see `shares::displaced`). A
+/// handshake is evicted here. An established connection is evicted by the connection manager, which knows
+/// each connection's value. A peer with a reservation or a circuit at this relay has one connection that is
+/// exempt from eviction, since the relay has its own limits for such peers.
 pub struct Admission {
     handshakes: Handshakes,
     /// The connections in both directions, during their handshake and afterwards, the oldest first.
     connections: FlatMap<ConnectionId, Connection>,
     /// Peers with a reservation or a circuit at this relay, each with its exempt connection.
     served: HashMap<PeerId, Option<ConnectionId>>,
-    /// How many established connections there may be.
+    /// Maximum number of established connections.
     most: usize,
-    /// The connected leaves of this hub. Each has an exempt connection beyond that number.
+    /// The connected leaves (devices attached to this node as their hub). Each has one exempt connection in
+    /// addition to `most`.
     leaves: FlatSet<PeerId>,
     access: AccessLists,
 }
 
 struct Connection {
-    /// Where the peer is, or its relay. `None` if this node dialled: then it is never evicted.
+    /// The IP address of the peer or its relay. `None` if the peer is local or this node dialled; such a
+    /// connection is not evicted.
     origin: Origin,
     stage: Stage,
 }
 
 enum Stage {
     Dialing,
-    /// In its inbound handshake, and what ends that.
+    /// In its inbound handshake, which the handle can abort.
     Handshake(Option<AbortHandle>),
     Established(PeerId),
 }
@@ -63,22 +67,22 @@ enum Stage {
 /// Why a connection is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Denied {
-    /// Nothing is free, and no network has more than this one.
+    /// The limit is reached, and no network has more connections than this one.
     Share(Prefix),
-    /// Nothing is free, and all belongs to peers that do not make way.
+    /// The limit is exceeded, and too many connections are still waiting to be closed.
     Full,
-    /// The handshake was to make way for another one, but was complete already.
+    /// The handshake was evicted for another one, but completed before it could be aborted.
     Displaced,
-    /// There are enough connections to this peer.
+    /// The limit of connections to this peer is reached.
     Peer,
     /// Too many dials are under way.
     Dials,
-    /// The operator does not want this peer.
+    /// The access lists do not admit this peer.
     Access,
 }
 
 impl Admission {
-    /// `most`: how many established connections there may be.
+    /// Creates the behaviour with a limit of `most` established connections.
     pub fn new(handshakes: Handshakes, most: usize) -> Self {
         Admission {
             handshakes,
@@ -94,33 +98,34 @@ impl Admission {
         self.most = most;
     }
 
-    /// Which peers may connect from now on. Connections that there are stay.
+    /// Replaces the access lists. Existing connections stay open.
     pub fn set_access(&mut self, access: AccessLists) {
         self.access = access.after(&self.access);
     }
 
-    /// Whether there may be a connection with a peer.
+    /// Whether the access lists admit `peer`.
     pub fn admits(&self, peer: &PeerId) -> bool {
         self.access.admits(peer)
     }
 
-    /// How many established connections are above the limit. The manager closes as many.
+    /// Returns the number of established connections above the limit, which the connection manager has to
+    /// close.
     pub fn excess(&self) -> usize {
         self.established().count().saturating_sub(self.most + self.leaves.len())
     }
 
-    /// The networks of this machine: peers in them do not make way.
+    /// Sets the networks of this machine. Peers in them are exempt from eviction.
     pub fn set_networks(&mut self, networks: Networks) {
         self.handshakes.set_networks(networks);
     }
 
-    /// A peer has a reservation or a circuit at this relay.
+    /// Exempts one connection of a peer that has a reservation or a circuit at this relay.
     pub fn hold(&mut self, peer: PeerId) {
         self.served.entry(peer).or_insert(None);
         self.exempt(peer);
     }
 
-    /// A connected peer is a leaf of this hub, until its last connection closes.
+    /// Treats a connected peer as a leaf of this hub until its last connection closes.
     pub fn add_leaf(&mut self, peer: PeerId) {
         self.leaves.insert(peer);
         self.hold(peer);
@@ -130,12 +135,12 @@ impl Admission {
         &self.leaves
     }
 
-    /// A peer has neither a reservation nor a circuit any more.
+    /// Removes the exemption of a peer that no longer has a reservation or a circuit.
     pub fn lose(&mut self, peer: PeerId) {
         self.served.remove(&peer);
     }
 
-    /// Exempts one connection of such a peer, unless one is exempt already.
+    /// Exempts one connection of a peer in `served`, unless one is exempt already.
     fn exempt(&mut self, peer: PeerId) {
         let Some(exempted @ None) = self.served.get_mut(&peer) else { return };
         let is_of_peer = |stage: &Stage| matches!(stage, Stage::Established(of) if *of == peer);
@@ -152,12 +157,12 @@ impl Admission {
         }
     }
 
-    /// Whether one more connection may begin. If all handshakes are taken, one of them ends.
+    /// Decides whether an inbound handshake may begin, and evicts another one if the limit is reached.
     fn admit(&mut self, ip: IpAddr, origin: Origin) -> Result<(), Denied> {
         let network = Prefix::of_owner(ip);
         let newcomer = (origin, 1);
         if self.established().count() >= self.most + self.leaves.len() {
-            // The manager closes one if this one is established.
+            // The connection manager evicts a connection once the new one is established.
             shares::displaced(newcomer, self.settled()).ok_or(Denied::Share(network))?;
         }
         if self.pending().count() >= PENDING_INBOUND as usize {
@@ -184,14 +189,15 @@ impl Admission {
         })
     }
 
-    /// The established connections that may make way.
+    /// The established connections that can be evicted.
     fn settled(&self) -> impl Iterator<Item = (ConnectionId, Origin, usize)> + Clone {
         let may_go =
             |(id, peer, _): &(ConnectionId, PeerId, Origin)| self.served.get(peer) != Some(&Some(*id));
         self.established().filter(may_go).map(|(id, _, origin)| (id, origin, 1))
     }
 
-    /// Whether there is room for one more connection to a peer, until the manager has closed another one.
+    /// Checks whether a connection that has completed its handshake may stay. The limit can be exceeded
+    /// temporarily, until the connection manager has closed another connection.
     fn check_established(&self, peer: PeerId) -> Result<THandler<Self>, ConnectionDenied> {
         if !self.admits(&peer) {
             return Err(ConnectionDenied::new(Denied::Access));

@@ -1,4 +1,7 @@
-//! The bootstrap addresses, which are dialled again and again.
+//! Schedules the dials of bootstrap peers, which are redialled with back-off whenever they are not connected.
+//!
+//! This module does no I/O. The caller asks which dial is due, and reports the result. A *target* is one
+//! bootstrap peer with all its addresses.
 
 use std::time::{Duration, Instant};
 
@@ -16,16 +19,17 @@ use crate::{
 #[derive(Debug)]
 pub struct BootstrapPeers {
     targets: Vec<BootstrapPeer>,
-    /// The node has found members of its rooms: dials are rarer.
+    /// Whether the node has found the peers that it needs. Dials are then less frequent.
     calm: bool,
-    /// The addresses of members that have invited this node. It is no fault when those are offline.
+    /// The addresses of members that invited this node. Failing to reach them is not worth a warning.
     pub friends: Vec<Multiaddr>,
 }
 
 /// A peer, or an address of an unknown one, and the state of its dials.
 #[derive(Debug)]
 struct BootstrapPeer {
-    /// All named addresses of this peer. They are dialled together, so that the transport can prefer one.
+    /// All configured addresses of this peer. They are dialled together, so that the transport can prefer
+    /// one.
     addrs: Vec<Multiaddr>,
     /// The peer ID: from the address, or known since the first connection.
     peer: Option<PeerId>,
@@ -33,7 +37,7 @@ struct BootstrapPeer {
     /// The delay before the next dial, if this one fails.
     delay: Duration,
     health: Health,
-    /// A failed dial was reported since the last connection.
+    /// Whether a failed dial was reported since the last connection.
     is_reported: bool,
 }
 
@@ -48,7 +52,7 @@ enum DialState {
 }
 
 impl BootstrapPeers {
-    /// All of `addrs` are due at `now`.
+    /// Creates the schedule with all of `addrs` due at `now`.
     pub fn new(addrs: impl IntoIterator<Item = Multiaddr>, now: Instant) -> Self {
         let mut targets: Vec<BootstrapPeer> = Vec::new();
         for addr in addrs {
@@ -68,8 +72,8 @@ impl BootstrapPeers {
         Self { targets, calm: false, friends: Vec::new() }
     }
 
-    /// The operator names other peers. Those that `is_connected` need not be dialled. Targets that are named again keep
-    /// their state. Existing connections are not closed.
+    /// Replaces the bootstrap addresses. Unchanged targets keep their state, and new ones are not dialled if
+    /// `is_connected` returns true. Existing connections are not closed.
     pub fn replace(
         &mut self,
         addrs: impl IntoIterator<Item = Multiaddr>,
@@ -88,7 +92,7 @@ impl BootstrapPeers {
         }
     }
 
-    /// Whether the node has found members of its rooms. While it has, dials are rarer.
+    /// Sets whether the node has found the peers that it needs. While it has, the back-off may grow longer.
     pub fn set_steady(&mut self, calm: bool, now: Instant) {
         if std::mem::replace(&mut self.calm, calm) && !calm {
             let soon = now + REDIAL_MOST;
@@ -101,7 +105,7 @@ impl BootstrapPeers {
         }
     }
 
-    /// There is another way to the peers, so earlier failures do not count.
+    /// Resets all back-offs and makes waiting dials due, because there is a new route to the peers.
     pub fn hurry(&mut self, now: Instant) {
         for target in &mut self.targets {
             target.delay = REDIAL_FIRST;
@@ -124,8 +128,8 @@ impl BootstrapPeers {
         if self.calm { limits::REDIAL_STEADY } else { REDIAL_MOST }
     }
 
-    /// The addresses of one peer to dial at `now`, if one is due. Then call [`Self::dialing`], [`Self::connected`] or
-    /// [`Self::failed_at_once`].
+    /// Returns the index and addresses of a target whose dial is due. The caller must then call
+    /// [`Self::dialing`], [`Self::connected`] or [`Self::failed_at_once`].
     pub fn due(&self, now: Instant) -> Option<(usize, &[Multiaddr])> {
         let due = |t: &BootstrapPeer| matches!(t.state, DialState::Waiting(at) if at <= now);
         self.targets.iter().position(due).map(|i| (i, self.targets[i].addrs.as_slice()))
@@ -140,7 +144,7 @@ impl BootstrapPeers {
         self.targets.iter().filter_map(at).min()
     }
 
-    /// The dial of target `i` is under way.
+    /// Records that the dial of target `i` has started.
     pub fn dialing(&mut self, i: usize, id: ConnectionId) {
         if let Some(target) = self.targets.get_mut(i) {
             target.state = DialState::Dialing(id);
@@ -155,22 +159,22 @@ impl BootstrapPeers {
         })
     }
 
-    /// Another dial has found out which peer is at an address.
+    /// Records the peer that another dial found at `addr`.
     pub fn set_peer_at(&mut self, addr: &Multiaddr, peer: PeerId) {
         for target in self.targets.iter_mut().filter(|target| target.addrs.contains(addr)) {
             target.peer = Some(peer);
         }
     }
 
-    /// The dial with this ID has failed for this reason. Call it before [`Self::failed`] or [`Self::failed_at_once`].
+    /// Records why dial `id` failed. Call it before [`Self::failed`] or [`Self::failed_at_once`].
     pub fn on_error(&mut self, id: ConnectionId, cause: &dyn Fn() -> HostError, now: Instant) {
         if let Some(target) = self.targets.iter_mut().find(|t| t.state == DialState::Dialing(id)) {
             target.health.on_failure(cause(), now);
         }
     }
 
-    /// The level at which to log that the dial with this ID has failed. Only the first failure of an outage is a warning,
-    /// since a chat shows those. Call it before [`Self::failed`] or [`Self::failed_at_once`].
+    /// Returns the log level for the failure of dial `id`. Only the first failure of an outage is a warning,
+    /// since a chat displays warnings. Call it before [`Self::failed`] or [`Self::failed_at_once`].
     pub fn report_failure(&mut self, id: ConnectionId) -> log::Level {
         let target = self.targets.iter_mut().find(|t| t.state == DialState::Dialing(id));
         let is_reported = target.is_some_and(|target| {
@@ -180,15 +184,15 @@ impl BootstrapPeers {
         if is_reported { log::Level::Info } else { log::Level::Warn }
     }
 
-    /// The dial with this ID led to this node itself, which is no fault: a group may be given one list of names. Later
-    /// the name may lead elsewhere. Call it instead of [`Self::on_error`].
+    /// Records that dial `id` reached this node itself. This is not a fault: all nodes of a group may share
+    /// one list of names, and the name may resolve differently later. Call it instead of [`Self::on_error`].
     pub fn on_itself(&mut self, id: ConnectionId, cause: HostError, now: Instant) {
         if let Some(target) = self.targets.iter_mut().find(|t| t.state == DialState::Dialing(id)) {
             target.health.on_itself(cause, now);
         }
     }
 
-    /// The dial of target `i` could not even start. `jitter` is random in 0..1.
+    /// Backs off target `i`, whose dial could not be started. `jitter` is random in 0..1.
     pub fn failed_at_once(&mut self, i: usize, now: Instant, jitter: f64) {
         let max_delay = self.max_delay();
         if let Some(target) = self.targets.get_mut(i) {
@@ -196,7 +200,8 @@ impl BootstrapPeers {
         }
     }
 
-    /// A dial failed. Returns the addresses and the delay if it was a dial of a bootstrap peer.
+    /// Handles a failed dial. If it was for a bootstrap peer, returns the addresses and the delay until the
+    /// next dial.
     pub fn failed(
         &mut self,
         id: ConnectionId,
@@ -209,8 +214,8 @@ impl BootstrapPeers {
         Some((&target.addrs, delay))
     }
 
-    /// There is a connection to `peer`: by the dial `id`, or by any other one. No target with this peer needs a dial
-    /// any more.
+    /// Handles a new connection to `peer`, whichever side dialled. Targets with this peer are no longer
+    /// dialled.
     pub fn connected(&mut self, id: ConnectionId, peer: PeerId, now: Instant) {
         for target in &mut self.targets {
             if target.state == DialState::Dialing(id) {
@@ -233,7 +238,7 @@ impl BootstrapPeers {
         self.targets.iter().filter_map(|target| target.peer)
     }
 
-    /// The last connection to `peer` is closed.
+    /// Schedules a redial after the last connection to `peer` has closed.
     pub fn disconnected(&mut self, peer: PeerId, now: Instant, jitter: f64) {
         let max_delay = self.max_delay();
         for target in &mut self.targets {
@@ -249,7 +254,7 @@ impl BootstrapPeers {
         }
     }
 
-    /// All addresses, and how their peers do.
+    /// Returns a status report for each bootstrap address.
     pub fn named(&self, now: Instant) -> impl Iterator<Item = NamedHost> {
         self.targets.iter().flat_map(move |target| {
             let due = match target.state {
@@ -271,7 +276,8 @@ impl BootstrapPeer {
         self.health.on_success(now);
     }
 
-    /// Waits for the current delay, less up to a half of it, and doubles the next one up to `max_delay`.
+    /// Schedules the next dial after the current delay, shortened by up to a half, and doubles the delay up
+    /// to `max_delay`. Returns the time until that dial.
     fn back_off(&mut self, max_delay: Duration, now: Instant, jitter: f64) -> Duration {
         let redial = Backoff { first: REDIAL_FIRST, most: max_delay };
         let delay = backoff::shorten(redial.advance(&mut self.delay), 0.5, jitter);

@@ -1,7 +1,8 @@
-//! The addresses at which browsers reach this node and its relays. Pure.
+//! Tracks the addresses at which browsers can reach this node and its relays.
 //!
-//! Each is an address of TCP or QUIC with a suffix. The swarm does not know them, so they take no place in announcements,
-//! invitations, mDNS or the DHT. Only identify and the frontends tell them.
+//! Each is a TCP or QUIC address with a WebSocket or WebTransport suffix. The swarm does not know these
+//! addresses, so they use no space in announcements, invitations, mDNS or the DHT. Only identify and the
+//! frontends report them.
 
 use libp2p::{
     Multiaddr, PeerId,
@@ -20,16 +21,16 @@ use crate::{
 
 #[derive(Default)]
 pub struct BrowserAddresses {
-    /// Those of this node, the best first.
+    /// The browser addresses of this node, the best first.
     pub(super) own: Vec<Multiaddr>,
-    /// Those of the connected relays.
+    /// The browser addresses of the connected relays.
     relays: Vec<(PeerId, Multiaddr)>,
-    /// What follows `/quic-v1`, while WebTransport is offered.
+    /// The suffix that follows `/quic-v1` in WebTransport addresses. `None` if WebTransport is not offered.
     pub webtransport: Option<Multiaddr>,
 }
 
 impl BrowserAddresses {
-    /// Derives the addresses of this node anew, and calls `tell` with each change.
+    /// Recomputes this node's browser addresses from its `native` ones, and calls `tell` for each change.
     pub fn update(&mut self, native: &OwnAddresses, tell: &mut dyn FnMut(FromSwarm<'_>)) {
         let mut bytes: usize = native.iter().map(|addr| addr.len() + 3).sum();
         let mut own = Vec::new();
@@ -69,7 +70,8 @@ impl BrowserAddresses {
         }
     }
 
-    /// A relay reports its addresses. A browser is sent only where this node would dial, too.
+    /// Stores the browser addresses that a relay reports. Only addresses that this node itself may dial are
+    /// accepted.
     pub fn on_relay(&mut self, relay: PeerId, addrs: &[Multiaddr], networks: &Networks) {
         self.on_dialled_relay(relay, addrs, networks, None);
     }
@@ -97,7 +99,8 @@ impl BrowserAddresses {
         self.relays.retain(|(relay, _)| relay != peer);
     }
 
-    /// Those of this node, then those of the relays that it uses, each with `/p2p/PEER`.
+    /// Returns the addresses of this node, then those of the relays for which `is_used` is true, each with
+    /// `/p2p/PEER`.
     pub fn all(&self, local: PeerId, is_used: &dyn Fn(&PeerId) -> bool) -> Vec<Multiaddr> {
         let mut all = Vec::new();
         let mut add = |peer, addr: &Multiaddr| all.extend(addr.clone().with_p2p(peer).ok());
@@ -114,7 +117,7 @@ fn name_of(addr: &Multiaddr) -> Option<String> {
     }
 }
 
-/// The address of TCP or QUIC with which an address begins.
+/// Returns the TCP or QUIC address at the start of `addr`.
 fn native(addr: &Multiaddr) -> Multiaddr {
     addr.iter().take_while(|part| !is_browser_suffix(part) && !matches!(part, Protocol::P2p(_))).collect()
 }

@@ -1,10 +1,11 @@
-//! Checks whether a connection still works, by a ping on this very connection.
+//! Checks whether a specific connection still works by sending a ping on it, and watches for network changes
+//! that call for such checks.
 //!
-//! A connection can die without a word: a router gets another address, a laptop sleeps. Its two ends notice at
-//! different times, one of them only when the transport gives up (30 s). Until then it looks better
-//! than the new one that the peer made instead. So an older connection is checked when the peer has made another one;
-//! all are when the addresses or routes of this machine change; and those that carry this node's messages, while it
-//! sends any. The pings of `upkeep` have a fixed interval, which is long.
+//! A connection can die silently, for example when a router gets a new address or a laptop sleeps. One end
+//! may notice only when the transport times out (30 s). Until then, it may prefer the dead connection to the
+//! one that the peer made to replace it. So a connection is checked when the peer makes another one, when the
+//! addresses or routes of this machine change, and while it carries this node's messages. The periodic pings
+//! of `upkeep` are too infrequent for this.
 
 use std::{collections::VecDeque, future::poll_fn, net::IpAddr, time::Duration};
 
@@ -29,16 +30,17 @@ use crate::{
     },
 };
 
-/// Reports that this machine may have another way to its peers.
+/// Watches the addresses and gateways of this machine for changes.
 pub struct NetworkWatch {
-    /// `None`: the kernel does not report changes.
+    /// `None` if the kernel does not report changes.
     changes: Option<Changes>,
     known: NetworkState,
     /// The gateways, and the addresses that are not [inner](crate::outward) ones.
     outer: NetworkState,
 }
 
-/// The gateways and addresses of this machine, as far as they are known.
+/// The gateways of this machine, and its addresses with their prefix lengths. Each is `None` if it could not
+/// be read.
 type NetworkState = (Option<[Option<Gateway>; 2]>, Option<Vec<(IpAddr, u8)>>);
 
 impl NetworkWatch {
@@ -51,7 +53,7 @@ impl NetworkWatch {
         watch
     }
 
-    /// Waits until something has changed, perhaps without consequences: see [`Self::is_different`].
+    /// Waits until the kernel reports a change. The change may be irrelevant; see [`Self::is_different`].
     pub async fn next(&mut self) {
         if let Some(changes) = &mut self.changes {
             match poll_fn(|cx| changes.poll(cx)).await {
@@ -63,13 +65,14 @@ impl NetworkWatch {
         future::pending().await
     }
 
-    /// Whether addresses or gateways are others than at the last call.
+    /// Rereads the addresses and gateways, and returns whether they changed since the last call.
     pub fn is_different(&mut self) -> bool {
         let before = std::mem::replace(&mut self.known, network_state());
         before != self.known
     }
 
-    /// Whether that difference concerns peers in other networks.
+    /// Returns whether the changes that [`Self::is_different`] has read since the last call affect peers in
+    /// other networks.
     pub fn has_moved(&mut self) -> bool {
         let mut outer = self.known.clone();
         let outward = Outward::now();
@@ -82,9 +85,10 @@ fn network_state() -> NetworkState {
     (gateways().ok(), local_networks().ok())
 }
 
+/// Queues and runs liveness checks of connections.
 pub struct Checks {
     protocol: Protocol<Checked>,
-    /// Connections to check, each once, and how long their peers have to answer.
+    /// The queued checks, each with its timeout.
     queue: VecDeque<(PeerId, ConnectionId, Duration)>,
 }
 
@@ -92,8 +96,9 @@ pub struct Checks {
 pub struct Checked {
     pub peer: PeerId,
     pub connection: ConnectionId,
+    /// Whether the ping finished, even with an error, before its timeout.
     pub is_alive: bool,
-    /// The ping came back. An error is no such proof: the end of the connection causes one, too.
+    /// Whether the ping was echoed. An error is weaker evidence, since a closed connection causes one too.
     pub is_echoed: bool,
 }
 
@@ -103,7 +108,7 @@ impl Checks {
         Checks { protocol, queue: VecDeque::new() }
     }
 
-    /// Checks a connection soon. `rtt`: its round-trip time, if that is known.
+    /// Queues a check of a connection, unless one is queued already. `rtt` is its round-trip time, if known.
     pub fn request(&mut self, peer: PeerId, connection: ConnectionId, rtt: Option<Duration>) {
         if !self.queue.iter().any(|(_, other, _)| *other == connection) {
             let time = limits::CHECK_TIMEOUT + (4 * rtt.unwrap_or_default()).min(limits::CHECK_TIMEOUT);
@@ -111,30 +116,32 @@ impl Checks {
         }
     }
 
-    /// Checks all connections of a peer soon.
+    /// Queues a check of each connection to a peer.
     pub fn request_all(&mut self, peer: PeerId, entry: &ConnectedPeer) {
         entry.connections.keys().for_each(|id| self.request(peer, *id, entry.rtt));
     }
 
-    /// The same for a peer that has already had so long to answer in another way.
+    /// Like [`Self::request_all`], but shortens the timeouts by `spent`, the time that the peer already had
+    /// to respond otherwise.
     pub fn request_late(&mut self, peer: PeerId, entry: &ConnectedPeer, spent: Duration) {
         let earlier = self.queue.len();
         self.request_all(peer, entry);
         self.queue.iter_mut().skip(earlier).for_each(|(.., time)| *time = time.saturating_sub(spent));
     }
 
-    /// Pings a peer over each connection behind what was sent before, however long that takes.
+    /// Queues a ping on each connection to a peer, with a long timeout, since it travels behind the data sent
+    /// earlier.
     pub fn follow(&mut self, peer: PeerId, entry: &ConnectedPeer) {
         let pings = entry.connections.keys().map(|id| (peer, *id, limits::DELIVERY_PING));
         self.queue.extend(pings);
     }
 
-    /// Whether each check has its result.
+    /// Whether no check is queued or running.
     pub fn is_done(&self) -> bool {
         self.queue.is_empty() && self.protocol.is_idle()
     }
 
-    /// Begins the checks that there is room for.
+    /// Starts queued checks, up to the concurrency limit.
     pub fn poll(&mut self) {
         while self.protocol.has_room()
             && let Some((peer, connection, time)) = self.queue.pop_front()

@@ -4,8 +4,9 @@ use libp2p::Multiaddr;
 
 use crate::{address::interface_name, outward::Outward, scope, transport::netlink};
 
-/// Whether an address is an inner one on an interface of a container engine. Peers are not told of it: even a container reaches
-/// its host at the host's other addresses.
+/// Whether `addr` is a private address on an interface of a container engine, and not the one that leads to
+/// the Internet. Such addresses are not advertised: even a container reaches its host at the host's other
+/// addresses.
 pub fn is_of_containers(addr: &Multiaddr) -> bool {
     scope::ip_of(addr).is_some_and(|ip| {
         Outward::now().is_inner(ip)

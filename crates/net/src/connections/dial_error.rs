@@ -1,4 +1,5 @@
-//! Errors of dials and listeners, without the layers that the transports put around them.
+//! Classifies and describes the errors of dials and listeners, looking through the wrappers that the
+//! transport stack adds.
 
 use std::{error::Error, io};
 
@@ -12,7 +13,7 @@ use crate::{
     transport::{HandshakeError, dns::LookupError, refused_peer},
 };
 
-/// Whether an address has an IP family that this machine lacks.
+/// Whether the error means that this machine lacks the address's IP family.
 pub fn is_missing_family(error: &TransportError<io::Error>) -> bool {
     let missing = |e: &io::Error| {
         let code = e.raw_os_error().map(Errno::from_raw_os_error);
@@ -22,7 +23,8 @@ pub fn is_missing_family(error: &TransportError<io::Error>) -> bool {
     matches!(error, TransportError::Other(e) if innermost_io(e).is_some_and(missing))
 }
 
-/// Whether listening fails for ever: this node may not use the address, or cannot. Any other reason may pass.
+/// Whether a listen error is permanent: permission is denied, or the address is unsupported. Other errors may
+/// be temporary.
 pub fn is_permanent(error: &TransportError<io::Error>) -> bool {
     match error {
         TransportError::Other(e) => innermost_io(e).unwrap_or(e).kind() == io::ErrorKind::PermissionDenied,
@@ -30,7 +32,7 @@ pub fn is_permanent(error: &TransportError<io::Error>) -> bool {
     }
 }
 
-/// The transport stack wraps errors in errors. Returns the innermost one of the operating system.
+/// Returns the innermost operating system error in a chain of wrapped errors.
 fn innermost_io(error: &io::Error) -> Option<&io::Error> {
     let mut found = Some(error).filter(|e| e.raw_os_error().is_some());
     let mut source: Option<&(dyn Error + 'static)> = error.get_ref().map(|e| e as _);
@@ -45,7 +47,7 @@ fn innermost_io(error: &io::Error) -> Option<&io::Error> {
     found
 }
 
-/// The text of an error, without the layers around it.
+/// Returns the message of an error without its wrappers.
 pub fn detail(error: &TransportError<io::Error>) -> String {
     if let Some(found) = other_peer(error) {
         return format!("the peer there is {found}");
@@ -58,7 +60,7 @@ pub fn detail(error: &TransportError<io::Error>) -> String {
     }
 }
 
-/// Why a dial failed, in one line.
+/// Describes in one line why a dial failed.
 pub fn describe(error: &DialError) -> String {
     match error {
         DialError::Transport(attempts) => {
@@ -80,12 +82,13 @@ pub fn describe(error: &DialError) -> String {
     }
 }
 
-/// The reason for the frontends.
+/// Converts a dial error for status reports.
 pub fn host_error(error: &DialError) -> HostError {
     HostError::new(outcome(error), describe(error))
 }
 
-/// The reason as a metric. Of several addresses, the one that came closest to a connection counts.
+/// Classifies a dial error for metrics. If several addresses failed, the one that came closest to a
+/// connection decides.
 pub fn outcome(error: &DialError) -> DialOutcome {
     let attempts = match error {
         DialError::Transport(attempts) => attempts,
@@ -115,7 +118,8 @@ pub fn outcome(error: &DialError) -> DialOutcome {
     }
 }
 
-/// QUIC refuses a wrong peer in its handshake, so the swarm does not report [`DialError::WrongPeerId`].
+/// Returns the ID of the unexpected peer that answered, if the handshake rejected one. QUIC checks the peer
+/// in its handshake, so the swarm does not report [`DialError::WrongPeerId`].
 pub fn other_peer(error: &TransportError<io::Error>) -> Option<&str> {
     let TransportError::Other(e) = error else { return None };
     sources(e).find_map(refused_peer)
@@ -140,7 +144,7 @@ fn has_kind(error: &(dyn Error + 'static), kinds: &[io::ErrorKind]) -> bool {
     io.any(|io| kinds.contains(&io.kind()))
 }
 
-/// An error and those in it, from the outside in.
+/// Iterates over an error and the errors that it wraps, outermost first.
 fn sources<'a>(error: &'a (dyn Error + 'static)) -> impl Iterator<Item = &'a (dyn Error + 'static)> {
     std::iter::successors(Some(error), |error| inner(*error))
 }

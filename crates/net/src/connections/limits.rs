@@ -8,33 +8,36 @@ use crate::{
     relay::limits::CONNECTIONS,
 };
 
-/// How long a peer that has yet to confirm the last messages may be silent. Unit: time. At 1 Mbit/s, a window of yamux takes 2 s, and the system's buffer more.
+/// How long a peer may stay silent before it confirms the last messages. At 1 Mbit/s, a yamux window takes 2
+/// s, and the system's buffer takes longer.
 pub const DELIVERY_PING: Duration = Duration::from_secs(10);
 
-/// Addresses for browsers, of this node and of each relay: both transports at twelve IP addresses.
+/// Maximum number of browser addresses of this node, and of each relay: both transports at twelve IP
+/// addresses.
 pub const BROWSER_ADDRESSES: usize = 24;
 
-/// Bytes that they have in an identify message, beside what other addresses leave of [`IDENTIFY_ADDRESS_BYTES`].
+/// Bytes reserved for browser addresses in an identify message, in addition to the unused part of
+/// [`IDENTIFY_ADDRESS_BYTES`].
 pub const BROWSER_ADDRESS_BYTES: usize = 512;
 
 /// [`PING_INTERVAL`] for a browser. A page that misses two pings has slept for a week, and loses its connection.
 pub const BROWSER_PING_INTERVAL: Duration = Duration::from_secs(7 * 24 * 3600);
 
-/// Longest time between two dials of a bootstrap peer while every room has neighbours. Unit: time.
+/// Maximum delay between dials of a bootstrap peer while every topic has neighbours.
 ///
-/// It also holds on a metered line. An unanswered QUIC dial may cost a datagram of 1,200 bytes.
+/// It also applies on a metered link. An unanswered QUIC dial may cost a datagram of 1,200 bytes.
 pub const REDIAL_STEADY: Duration = Duration::from_secs(10 * 60);
 
 const _: () = assert!(REDIAL_STEADY.as_secs() > REDIAL_MOST.as_secs());
 
 // ---- connections --------------------------------------------------------------------------------
 
-/// Connections to one peer: simultaneous dials make two, as many through relays, and the direct connection that
-/// replaces those may be two as well.
+/// Maximum number of connections to one peer. Simultaneous dials make two, also through relays, and the
+/// direct connection that replaces those may be duplicated as well.
 pub const CONNECTIONS_PER_PEER: u32 = 5;
 
-/// Connections above the limit that are being closed, since another network has a better right to their place. A peer that
-/// does not read can delay that until `TCP_UNACKED`.
+/// Maximum number of connections above the limit that are being closed in favour of another network. A peer
+/// that does not read can delay the close until `TCP_UNACKED`.
 pub const CLOSING_CONNECTIONS: usize = 32;
 
 /// Interval of pings on a connection. The first one is sent at once and measures the round-trip time. The transports
@@ -42,7 +45,7 @@ pub const CLOSING_CONNECTIONS: usize = 32;
 /// acknowledges what TCP sends. With the pong and what QUIC adds, a ping wakes each end three times, so they are rare.
 pub const PING_INTERVAL: Duration = Duration::from_secs(120);
 
-/// The same over QUIC, whose keep-alive detects a program that hangs, and on a metered line. Unit: time.
+/// Interval of pings on a metered link, and over QUIC, whose keep-alive already detects a hung program.
 pub(crate) const RARE_PING_INTERVAL: Duration = Duration::from_secs(60 * 60);
 
 /// How long a ping may take.
@@ -51,132 +54,142 @@ pub const PING_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long opening a stream may take; libp2p-swarm's default, which the ping protocol does not change.
 pub const PING_STREAM: Duration = Duration::from_secs(10);
 
-/// Likewise: a peer that hangs behind a working link is noticed within this, with QUIC within `DEAD_LINK`. libp2p's
-/// ping does not report the first failure, waits for [`PING_INTERVAL`] again, and then opens a new stream, for which
-/// the swarm gives it [`PING_STREAM`].
+/// Time within which a hung peer behind a working link is detected; with QUIC, `DEAD_LINK` applies. libp2p's
+/// ping does not report the first failure, waits for [`PING_INTERVAL`] again, and then opens a new stream,
+/// which may take [`PING_STREAM`].
 pub const HUNG_PEER: Duration = Duration::from_secs(260);
 
 const _: () = assert!(
     2 * PING_INTERVAL.as_secs() + PING_TIMEOUT.as_secs() + PING_STREAM.as_secs() < HUNG_PEER.as_secs()
 );
 
-/// How long a connection that may have died has to answer a ping, beside four round trips: TCP repeats a lost packet three
-/// times within this. Unit: time. One that is closed wrongly costs another one.
+/// Timeout of a liveness check, in addition to four round trips. TCP retransmits a lost packet three times
+/// within it. A false alarm costs a new connection.
 pub const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Checks in progress. Unit: streams, each with a task.
+/// Maximum number of concurrent liveness checks. Each has a stream and a task.
 pub const CHECKS_AT_ONCE: usize = 32;
 
-/// Peer IDs that two nodes share, of which the log was told. Unit: peers, of 40 bytes.
+/// Number of duplicated peer IDs that are remembered as already logged, at 40 bytes each.
 pub const SAME_KEY_PEERS: usize = 16;
 
-/// Reports of such peer IDs in progress. Unit: streams, each with a task.
+/// Maximum number of concurrent reports of duplicated peer IDs. Each has a stream and a task.
 pub const SAME_KEY_REPORTS: usize = 4;
 
 /// Interval of identify exchanges on a long-lived connection; changes of address are pushed at once.
 pub const IDENTIFY_INTERVAL: Duration = Duration::from_secs(30 * 60);
 
-/// Bytes of this node's addresses in an identify message, the best ones: some 150 of IPv4. Peers keep [`BOOK_ADDRESSES`].
+/// Maximum size of this node's addresses in an identify message: about 150 IPv4 addresses. Peers keep
+/// [`BOOK_ADDRESSES`].
 pub const IDENTIFY_ADDRESS_BYTES: usize = 2048;
 
-/// Bytes of an identify message that rust-libp2p and warren 0.2 read. A longer one is dropped as a whole.
+/// Maximum size of an identify message that rust-libp2p and warren 0.2 accept. They drop a longer one
+/// entirely.
 pub const IDENTIFY_BYTES: usize = 4096;
 
 const _: () = assert!(IDENTIFY_ADDRESS_BYTES >= BOOK_ADDRESSES * (ADDRESS_BYTES + 3));
 
-/// A connection must have lasted this long for the delay to start over after its loss.
+/// Minimum duration of a connection for the back-off to be reset when it closes.
 pub const REDIAL_SETTLED: Duration = Duration::from_secs(30);
 
 // ---- address book, pruning and admission --------------------------------------------------------
 
-/// Peers in the address book, connected ones included. Unit: peers. At 8 addresses of about 120 bytes: 500 kB.
+/// Maximum number of peers in the address book, including connected ones. With 8 addresses of about 120 bytes
+/// each, that is 500 kB.
 pub const BOOK_PEERS: usize = 512;
 
-/// Of the peers that have been away for so long, the book keeps [`SAVED_PEERS`]. It is more than a weekend.
+/// Absence after which a peer counts as long gone. The book keeps only [`SAVED_PEERS`] such peers. It is
+/// longer than a weekend.
 pub(crate) const BOOK_AGE: Duration = Duration::from_secs(3 * 24 * 60 * 60);
 
-/// Addresses kept of one peer: QUIC and TCP, IPv4 and IPv6, in the LAN and outside. Unit: addresses.
+/// Maximum number of addresses kept for one peer: QUIC and TCP, IPv4 and IPv6, in the LAN and outside.
 pub const BOOK_ADDRESSES: usize = 8;
 
-/// Those among them that only third parties reported, so that the peer's own addresses find room. Unit: addresses. Two
-/// relays, and QUIC and TCP over both families.
+/// Maximum number of a peer's addresses that only third parties reported, which leaves room for those that it
+/// reports itself. It allows two relays, and QUIC and TCP over both IP families.
 pub const BOOK_THIRD_PARTY_ADDRESSES: usize = 6;
 
-/// Those among them that a dial has reached, so that new addresses find room. Unit: addresses.
+/// Maximum number of a peer's addresses that are kept because a dial succeeded, which leaves room for new
+/// addresses.
 pub const BOOK_REACHED_ADDRESSES: usize = 4;
 
-/// Peers of the book that only the DHT reported. Unit: peers.
+/// Maximum number of peers in the book that only the DHT reported.
 pub const BOOK_DHT_PEERS: usize = 128;
 
-/// Peers of the book whose best source is mDNS. Unit: peers. Any machine in the LAN can invent them.
+/// Maximum number of peers in the book whose best source is mDNS. Any machine in the LAN can invent them.
 pub const BOOK_MDNS_PEERS: usize = 64;
 
-/// Peers of the book whose best source is their own announcement by gossip. Unit: peers. Keys cost nothing.
+/// Maximum number of peers in the book whose best source is their own gossip announcement. Keys are free to
+/// create.
 pub const BOOK_MEMBER_PEERS: usize = 128;
 
-/// Peers of the book whose best source is identify on an inbound connection. Unit: peers.
+/// Maximum number of peers in the book whose best source is identify on an inbound connection.
 pub const BOOK_IDENTIFY_PEERS: usize = 128;
 
-/// Peers that only the DHT reported and whose addresses are all in one IPv4 /24 or IPv6 /48. Unit: peers.
+/// Maximum number of peers that only the DHT reported and whose addresses are all in one IPv4 /24 or IPv6
+/// /48.
 ///
 /// The owner of such a network can invent any number of peers. Our own networks are exempt.
 pub const BOOK_PREFIX_PEERS: usize = 4;
 
-/// Failed dials in a row after which an address that never worked is forgotten. Unit: dials.
+/// Number of consecutive failed dials after which an address that never worked is forgotten.
 ///
 /// With the delays below these are two minutes. An address that worked once, in this run or an earlier one, stays: our
 /// own link may be down.
 pub const BOOK_TRIES: u32 = 7;
 
-/// Failed dials in a row after which an address is sorted behind those that failed less often. Unit: dials.
+/// Number of consecutive failed dials after which an address is sorted behind those that failed less often.
 pub const BOOK_DEMOTE_AFTER: u32 = 3;
 
-/// The delay between dials of a peer in the book starts with [`REDIAL_FIRST`], doubles, and ends with this. Unit: time.
+/// Maximum of the back-off between dials of a peer in the book, which starts at [`REDIAL_FIRST`] and doubles.
 pub const BOOK_REDIAL_MOST: Duration = Duration::from_secs(5 * 60);
 
-/// The delay after [`BOOK_TRIES`] failed dials of a peer that calls by itself when it returns, or on a metered line. Unit: time.
+/// Delay between dials after [`BOOK_TRIES`] failures, if the peer will dial this node when it returns or the
+/// link is metered.
 pub(crate) const BOOK_REDIAL_ABSENT: Duration = Duration::from_secs(2 * 60 * 60);
 
-/// A new address from the operator or from the LAN cuts a delay short, but not below this time after the last try.
-/// Unit: time. It limits how often a malicious machine in the LAN can make us dial the neighbours.
+/// Minimum delay after a failed dial, even if the operator or the LAN supplies a new address. It limits how
+/// often a malicious machine in the LAN can make this node dial its neighbours.
 pub const BOOK_REDIAL_LEAST: Duration = Duration::from_secs(10);
 
-/// Addresses of one peer that are dialled at once. Unit: addresses. A wrong one costs its owner a packet or two.
+/// Maximum number of a peer's addresses that are dialled at once. A wrong address costs its owner a packet or
+/// two.
 pub const DIAL_ADDRESSES: usize = 8;
 
-/// Hosts that `--mainline-node` may name. Unit: hosts.
+/// Maximum number of hosts given with `--mainline-node`.
 pub const MAINLINE_HOST_NAMES: usize = 16;
 
 const _: () = assert!(HEARSAY_NETWORKS >= BOOK_PEERS && HEARSAY_BURST >= BOOK_TRIES);
 
-/// Peers in the saved address book. Unit: peers. One of them has to be reachable when a router comes back.
+/// Maximum number of peers in the saved address book. One of them has to be reachable when a router comes
+/// back.
 pub const SAVED_PEERS: usize = 64;
 
-/// Addresses saved of one peer. Unit: addresses.
+/// Maximum number of addresses saved for one peer.
 pub const SAVED_ADDRESSES: usize = 4;
 
-/// Peers of one IPv4 /24 or IPv6 /48 that are saved before peers of other networks. Unit: peers.
+/// Maximum number of peers in one IPv4 /24 or IPv6 /48 that are saved ahead of peers in other networks.
 pub const SAVED_PREFIX_PEERS: usize = 8;
 
-/// Bytes of the saved address book that are read. Unit: bytes. The longest lines we write have about 300.
+/// Maximum number of bytes read from the saved address book. The longest lines written have about 300.
 pub const SAVED_FILE_BYTES: u64 = 96 * 1024;
 
 /// Time from the first change worth saving to the first save: a node that crashes at once loses little.
 pub const SAVE_FIRST: Duration = Duration::from_secs(60);
 
-/// The least time between two saves, except at a clean shutdown. Unit: time. Flash wears out: 48 small writes a day.
+/// Minimum interval between saves, except at a clean shutdown. It limits flash wear to 48 small writes a day.
 pub const SAVE_EVERY: Duration = Duration::from_secs(30 * 60);
 
-/// Above this number of connections, some are pruned ... Unit: connections.
+/// Number of connections above which pruning starts.
 pub const CONNECTIONS_HIGH: usize = 80;
 
-/// ... down to this one. Unit: connections. The difference is room for new peers until the next round.
+/// Number of connections at which pruning stops. The gap leaves room for new peers until the next round.
 pub const CONNECTIONS_LOW: usize = 64;
 
-/// A connection is not pruned before it has lasted this long, so that its use can show. Unit: time.
+/// Minimum age of a connection before it can be pruned, so that it has time to prove useful.
 pub const CONNECTION_YOUNG: Duration = Duration::from_secs(10);
 
-/// Neighbours in a room above which connections that we dialled are pruned, except to peers of its mesh. Unit: peers.
+/// Number of neighbours in a topic above which outbound connections are pruned, except those to mesh peers.
 ///
 /// A mesh, and as many again for gossip. Lookups dial the peers near a key, and in a room of 67 these were all: 66
 /// connections on each node, which cost more than all messages.
@@ -203,21 +216,21 @@ const _: () = assert!(CONNECTIONS_LOW < CONNECTIONS_HIGH && CONNECTIONS_HIGH < C
 
 // ---- identify and ping --------------------------------------------------------------------------
 
-/// One message of identify that this node reads. Unit: bytes. go-libp2p has the same limit.
+/// Maximum size of a received identify message. go-libp2p has the same limit.
 pub(crate) const IDENTIFY_READ_BYTES: usize = 8 * 1024;
 
-/// Messages on one stream of identify, as in go-libp2p.
+/// Maximum number of messages on one identify stream, as in go-libp2p.
 pub(crate) const IDENTIFY_MESSAGES: usize = 10;
 
-/// What is kept of a peer's addresses, and also of its protocols. Unit: bytes. Some 340 addresses of IPv4.
+/// Maximum number of bytes kept of a peer's address list, and of its protocol list: about 340 IPv4 addresses.
 pub(crate) const IDENTIFY_LIST_BYTES: usize = 8 * 1024;
 
-/// What each item counts for there beside its length. Unit: bytes.
+/// Overhead in bytes that each list item counts for, in addition to its length.
 pub(crate) const IDENTIFY_ITEM_BYTES: usize = 16;
 
-/// How long sending or receiving one message of identify may take. Unit: time.
+/// Timeout for sending or receiving one identify message.
 pub(crate) const IDENTIFY_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Streams of one connection that this node answers pings on, and also reads pushes from, and identifies itself on.
-/// libp2p's specification of ping has this number.
+/// Maximum number of concurrent streams per connection for each of: answering pings, reading pushes, and
+/// sending this node's identify message. The number is from libp2p's ping specification.
 pub(crate) const UPKEEP_STREAMS: usize = 2;

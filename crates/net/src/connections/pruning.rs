@@ -1,8 +1,8 @@
-//! Pruning: which connections to close if there are too many. Pure.
+//! Selects the connections to close when there are too many. These functions do no I/O.
 //!
-//! Peer IDs cost nothing and IP addresses cost something, so connections are counted by network: by the likely range of
-//! one owner ([`Prefix::of_owner`]). Many nodes behind one CGNAT are honest, so this only matters when there are too many
-//! connections in all. Peers in the networks of this machine are not counted.
+//! Peer IDs are free to create and IP addresses are not, so connections are counted per address range that
+//! probably has one owner ([`Prefix::of_owner`]). Many honest nodes can share one CGNAT, so the count matters
+//! only when there are too many connections in total. Peers in the networks of this machine are not counted.
 
 use std::{cmp::Reverse, net::IpAddr, time::Instant};
 
@@ -15,33 +15,33 @@ use crate::{
     shares,
 };
 
-/// A connection, as far as pruning depends on it.
+/// The facts about a connected peer that pruning depends on.
 #[derive(Clone, Debug)]
 pub struct Link {
     pub peer: PeerId,
     /// The IP address of the peer ([`crate::scope::ip_of`]); `None` behind a relay.
     pub ip: Option<IpAddr>,
-    /// The same, or the IP address of its relay.
+    /// The IP address of the peer or of its relay.
     pub hop: Option<IpAddr>,
     /// How many connections there are to the peer.
     pub count: usize,
-    /// The peer dialled.
+    /// Whether the peer dialled this node.
     pub is_inbound: bool,
     pub since: Instant,
     pub worth: PeerValue,
 }
 
-/// The value of a connection.
+/// How valuable the connection to a peer is, least valuable first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum PeerValue {
-    /// It has no known use.
+    /// The connection has no known use.
     Nothing,
-    /// The peer is in a room of this node, outside of the mesh.
+    /// The peer shares a topic with this node, but is not in its gossip mesh.
     Room,
-    /// The peer is in the mesh of a room. It is closed only for a newcomer, and only in the network with most connections:
-    /// anybody can be a member.
+    /// The peer is in a topic's mesh. Since anybody can join a mesh, it can still be evicted, but only for a
+    /// new connection and only if its network has the most connections.
     Mesh,
-    /// It is never closed: a bootstrap peer, one that the operator named, or a relay that is in use.
+    /// The peer is never evicted: a bootstrap peer, a peer that the operator named, or a relay in use.
     Protected,
 }
 
@@ -54,8 +54,8 @@ pub struct PruneVerdict {
     pub again: Option<Instant>,
 }
 
-/// The connections to close if there are more than [`limits::CONNECTIONS_HIGH`], so that [`limits::CONNECTIONS_LOW`]
-/// remain, if so many may be closed.
+/// Selects connections to close if there are more than [`limits::CONNECTIONS_HIGH`], until
+/// [`limits::CONNECTIONS_LOW`] remain or no more may be closed.
 ///
 /// Those of the network with the most connections are closed first (so a flood displaces itself), then those without
 /// use, then inbound ones (a peer that this node selected is less likely to be hostile), then the youngest. The same
@@ -95,8 +95,9 @@ pub fn verdict(links: &[Link], networks: &Networks, now: Instant) -> PruneVerdic
     verdict
 }
 
-/// The peer of which a connection makes way for a new one while all are taken. `None`: the newcomer has to go, since no
-/// network has more than its own. `links`: the others; those to `newcomer` itself, too, if it has some.
+/// Selects the peer that loses a connection to `newcomer` when the limit is reached. Returns `None` if no
+/// network has more connections than the newcomer's, which must then be closed. `links` are the other
+/// connections, including earlier ones to the newcomer.
 pub fn displaced(newcomer: &Link, links: &[Link], networks: &Networks) -> Option<PeerId> {
     let origin = |link: &Link| {
         let is_near = |ip: IpAddr| link.ip.is_some() && networks.is_neighbour(ip);
@@ -104,16 +105,16 @@ pub fn displaced(newcomer: &Link, links: &[Link], networks: &Networks) -> Option
         link.hop.filter(counts)
     };
     let mut taken: Vec<&Link> = links.iter().filter(|link| link.count > 0).collect();
-    // The last one goes first.
+    // Sort the best candidate for eviction last.
     taken.sort_by_key(|link| (Reverse(link.worth), link.is_inbound, link.since, link.peer));
-    // A peer that this node dialled is one that it wants.
+    // A peer that this node dialled is wanted, so its network is not charged.
     let of_newcomer = origin(newcomer).filter(|_| newcomer.is_inbound);
     shares::displaced((of_newcomer, 1), taken.iter().map(|link| (link.peer, origin(link), link.count)))
 }
 
-/// The connections to close even below the limits: those to peers of which each shared room has more than
-/// [`limits::ROOM_LINKS`] neighbours. Only connections that this node dialled are closed: first relayed ones, then the
-/// youngest. `rooms`: the neighbours in each room.
+/// Selects connections to close even below the limits: those to peers whose shared topics all have more than
+/// [`limits::ROOM_LINKS`] neighbours. Only outbound connections are closed, relayed ones first, then the
+/// youngest. `rooms` holds the neighbours in each topic.
 ///
 /// The end that dialled closes a connection: the other end may need it. Both ends may close some at the same time and
 /// have fewer than intended; but not fewer than the mesh of the room, which is never closed.

@@ -1,8 +1,10 @@
-//! Two running nodes with the same key: a copied state directory, or a cloned memory card.
+//! Detects two running nodes with the same key, as results from a copied state directory or a cloned memory
+//! card.
 //!
-//! They have one peer ID, so peers take them for one node with two connections, and send messages to one of them only. The
-//! two never meet, since neither can dial its own peer ID. Only a peer of both can notice: a connection still works while
-//! another one leads to another run of the program. It tells both ends, by `/warren/same-key/1.0.0`:
+//! Both have the same peer ID, so peers treat them as one node with two connections and send each message to
+//! only one. The two never meet, since neither can dial its own peer ID. Only a peer of both can notice: it
+//! has two working connections that lead to different runs of the program. That peer notifies both nodes
+//! through `/warren/same-key/1.0.0`:
 //!
 //! ```text
 //!   peer of both                          each of the two
@@ -25,7 +27,8 @@ use crate::{
     protocols::{Protocol, StreamEvent, Streams, frame},
 };
 
-/// The advice to the user. A leaf's state directory also has its name and its queue, which a second board must not share.
+/// Advice for the user. A leaf's state directory also holds its name and queue, which a second device must
+/// not share.
 const REMEDY: &str = "Give one a key of its own: stop it, remove its identity.key, and start it again. If it is a leaf, remove \
                       its whole state directory instead, and enrol it under a name of its own";
 
@@ -37,19 +40,21 @@ struct Report {
     addr: Vec<u8>,
 }
 
-/// A report that a peer sent, and the address in it.
+/// The sender of a report and the address in it. `None` if a task received no valid report.
 type Received = Option<(PeerId, Multiaddr)>;
 
 pub type Event = StreamEvent<Received>;
 
+/// Sends and receives reports about duplicated keys.
 pub struct SameKey {
     protocol: Protocol<Received>,
-    /// Peers that were reported in the log, the latest last.
+    /// Peers that were already logged, the latest last.
     known: heapless::Deque<PeerId, { limits::SAME_KEY_PEERS }>,
     /// When a peer last reported that another node has the key of this one.
     warned: Option<Instant>,
     faults: FaultList,
-    /// The latest peer that was found to be two nodes, with their addresses, until the node takes it.
+    /// The latest peer that was found to be two nodes, with their addresses, until [`Self::take_found`] is
+    /// called.
     found: Option<(PeerId, [Multiaddr; 2])>,
 }
 
@@ -68,7 +73,7 @@ impl SameKey {
         self.found.take()
     }
 
-    /// Two working connections of a peer lead to two runs of its program.
+    /// Logs that two connections to `peer` lead to different nodes, and sends each node the other's address.
     pub fn on_found(&mut self, peer: PeerId, ends: [(ConnectionId, &Multiaddr); 2]) {
         let [(one, first), (other, second)] = ends;
         if !self.known.iter().any(|known| *known == peer) {
@@ -113,7 +118,7 @@ impl SameKey {
     }
 
     pub fn on_event(&mut self, event: Event) {
-        // Any peer can send reports, so only one counts while its fault stands.
+        // Any peer can send reports, so further ones are ignored while the fault is active.
         let is_warned = self.warned.is_some_and(|warned| warned.elapsed() < FAULT_LAPSE);
         match event {
             StreamEvent::Inbound(caller, stream) if !is_warned => {

@@ -28,7 +28,7 @@ use crate::{
 /// The prefix of a warren's agent version.
 pub const AGENT: &str = "warren/";
 
-/// All connections, by peer. [`crate::relay::limits::CONNECTIONS`] limits their number.
+/// All connections, by peer. `relay::limits::CONNECTIONS` limits their number.
 #[derive(Default)]
 pub struct ConnectionTable {
     pub peers: HashMap<PeerId, ConnectedPeer>,
@@ -37,7 +37,7 @@ pub struct ConnectionTable {
     pub surplus: Option<Surplus>,
 }
 
-/// A peer has more connections than it needs, and this node has to close them.
+/// A scheduled check for redundant connections to a peer, which this node has to close.
 pub struct Surplus {
     /// When to check whether they can be closed.
     pub due: Instant,
@@ -48,21 +48,23 @@ pub struct Surplus {
 /// A connected peer.
 pub struct ConnectedPeer {
     pub connections: LinearMap<ConnectionId, Connection, { limits::CONNECTIONS_PER_PEER as usize }>,
+    /// Whether the peer dialled the first connection.
     pub inbound: bool,
     pub(crate) since: Instant,
     /// When the latest of its connections was established.
     pub latest: Instant,
-    /// The peer remembers its rooms, so what was lost on a connection arrives later.
+    /// Whether the peer keeps the history of its topics, so that messages lost on a connection arrive later.
     pub recalls: bool,
-    /// The peer offers circuits.
+    /// Whether the peer offers to relay circuits.
     pub is_relay: bool,
-    /// What it has announced about them.
+    /// The limit that the peer has announced for its circuits.
     pub circuit_limit: Option<CircuitLimit>,
-    /// The address of the latest successful dial. A direct one by name stays, since IP addresses may change.
+    /// The address of the latest successful dial. A direct address with a DNS name is not replaced, since IP
+    /// addresses may change.
     pub dialled: Option<Multiaddr>,
     /// The port of a QUIC address that the peer has reported by name.
     pub named_quic_port: Option<u16>,
-    /// A frontend requested this connection.
+    /// Whether a frontend requested this connection.
     pub is_wanted: bool,
     pub rtt: Option<Duration>,
     pub agent: Option<String>,
@@ -70,22 +72,23 @@ pub struct ConnectedPeer {
 
 /// One of the connections to a peer.
 pub struct Connection {
-    /// Has the IP address that answered, if the dial was by name.
+    /// The remote address. After a dial by name, it holds the IP address that answered.
     pub addr: Multiaddr,
     /// The name that was dialled. Boxed, since few connections have one.
     pub resolution: Option<Box<Resolution>>,
-    /// The number of the run of the program at the other end, if that is a warren and has identified itself.
+    /// Identifies the run of the remote program, if that is warren and has identified itself.
     pub boot_id: Option<u32>,
-    /// The peer has identified itself over it. A connection that serves a single purpose, such as the dial-back of
-    /// AutoNAT, carries no messages, so it is no reason to doubt others, nor is its end.
+    /// Whether the peer has identified itself over this connection. A single-purpose connection, such as
+    /// AutoNAT's dial-back, carries no messages, so neither its opening nor its closing casts doubt on other
+    /// connections.
     pub is_identified: bool,
-    /// It has worked since there was a reason to doubt it, such as a newer connection.
+    /// Whether the connection has worked since the last reason to doubt it, such as a newer connection.
     pub is_alive: bool,
-    /// It is dead, or makes way for a connection of another network.
+    /// Whether the connection is being closed, because it is dead or was evicted for another network.
     pub is_closing: bool,
 }
 
-/// The number in the agent version of a warren that changes with each start.
+/// Parses the boot ID from a warren agent version. This number changes with each start of the program.
 pub fn boot_id(agent: &str) -> Option<u32> {
     let (_, number) = agent.strip_prefix(AGENT)?.rsplit_once(' ')?;
     u32::from_str_radix(number, 16).ok()
@@ -94,7 +97,7 @@ pub fn boot_id(agent: &str) -> Option<u32> {
 /// A peer that is being dialled, or that has answered and not yet identified itself.
 pub struct PendingPeer {
     pub peer: PeerId,
-    /// The peer has answered, so a longer wait is likely to pay.
+    /// Whether the peer has answered, so that waiting longer is likely to succeed.
     pub is_online: bool,
     /// When the dial began, if it was made for the wait that is under way.
     pub hurried: Option<Instant>,
@@ -111,7 +114,7 @@ impl ConnectionTable {
         self.peers.is_empty()
     }
 
-    /// Connected peers.
+    /// Returns the number of connected peers.
     pub fn len(&self) -> usize {
         self.peers.len()
     }
@@ -125,7 +128,7 @@ impl ConnectionTable {
         self.peers.get(peer).is_some_and(ConnectedPeer::is_relayed)
     }
 
-    /// An address of its relayed connections, if it is connected only through relays.
+    /// Returns a circuit address of a peer that is connected only through relays.
     pub fn relayed_at(&self, peer: &PeerId) -> Option<&Multiaddr> {
         self.peers.get(peer).filter(|link| link.is_relayed())?.addresses().next()
     }
@@ -144,7 +147,8 @@ impl ConnectionTable {
         self.addresses(is_selected).filter_map(|(peer, addr)| Some((peer, scope::ip_of(addr)?)))
     }
 
-    /// The IP address at which a peer is connected; through a relay, that of the relay. Unspecified if it is not connected any more.
+    /// Returns the IP address of a peer, or of its relay if there is no direct connection. Returns the
+    /// unspecified address if neither is known.
     pub fn ip_of(&self, peer: &PeerId) -> IpAddr {
         let addrs = || self.peers.get(peer).into_iter().flat_map(ConnectedPeer::addresses);
         let relay = || addrs().find_map(|addr| Host::read(&mut addr.iter()));
@@ -152,7 +156,7 @@ impl ConnectionTable {
         direct.or_else(|| Some(relay()?.ip.to_canonical())).unwrap_or(Ipv4Addr::UNSPECIFIED.into())
     }
 
-    /// All connections, by peer: whether the peer dialled the first one, and their addresses.
+    /// Returns for each peer whether it dialled the first connection, and the addresses of its connections.
     pub fn connections(&self) -> impl Iterator<Item = (bool, impl Iterator<Item = &Multiaddr>)> {
         self.peers.values().map(|link| (link.inbound, link.addresses()))
     }
@@ -169,7 +173,7 @@ impl ConnectionTable {
         connections.filter_map(|connection| scope::relay_of(&connection.addr)).collect()
     }
 
-    /// When the first of its current connections was established.
+    /// Returns since when a peer has been connected without interruption.
     pub fn since(&self, peer: &PeerId) -> Option<Instant> {
         Some(self.peers.get(peer)?.since)
     }
@@ -186,8 +190,8 @@ impl ConnectionTable {
         Some(connections.find(|one| one.given_addr() == dialled).map_or(dialled, |one| &one.addr))
     }
 
-    /// Replaces the name in a reported circuit by the address at which this node has reached that relay. Reported names are
-    /// never looked up, and this one need not be.
+    /// Replaces the relay's DNS name in a reported circuit address by the address at which this node reached
+    /// that relay. Reported names are never resolved, and here no lookup is needed.
     pub fn without_relay_name(&self, addr: Multiaddr) -> Multiaddr {
         if scope::has_name(&addr)
             && let Some(relay) = scope::relay_of(&addr)
@@ -221,7 +225,8 @@ impl ConnectionTable {
         addrs
     }
 
-    /// All connected peers, for pruning. `worth` is called with each peer, and whether a frontend requested it.
+    /// Describes all connected peers for pruning. `worth` is called with each peer and whether a frontend
+    /// requested it.
     pub fn links(&self, worth: impl Fn(&PeerId, bool) -> PeerValue) -> Vec<Link> {
         let link = |(peer, link): (&PeerId, &ConnectedPeer)| Link {
             peer: *peer,
@@ -235,7 +240,7 @@ impl ConnectionTable {
         self.peers.iter().map(link).collect()
     }
 
-    /// Connections that are given up, and not closed yet.
+    /// Returns the number of connections that are being closed.
     pub fn closing(&self) -> usize {
         let connections = self.peers.values().flat_map(|peer| peer.connections.values());
         connections.filter(|connection| connection.is_closing).count()
@@ -280,13 +285,14 @@ impl ConnectedPeer {
         self.addresses().all(scope::is_circuit)
     }
 
-    /// Whether one of its connections leads through no relay.
+    /// Whether `id` is a direct connection to this peer.
     pub fn is_direct(&self, id: ConnectionId) -> bool {
         self.connections.get(&id).is_some_and(|connection| !scope::is_circuit(&connection.addr))
     }
 
-    /// Whether it need not answer pings: a browser stops the scripts of a hidden page. The transport still detects a dead
-    /// link, and a second connection shows that the page is awake.
+    /// Whether the peer is excused from answering pings because it is a browser, which suspends the scripts
+    /// of a hidden page. The transport still detects a dead link, and a second connection shows that the page
+    /// is awake.
     pub fn may_sleep(&self) -> bool {
         features::WEB && self.inbound && self.connections.len() == 1 && self.addresses().all(is_for_browsers)
     }
@@ -296,7 +302,8 @@ impl ConnectedPeer {
         self.connections.values().all(|connection| connection.is_alive)
     }
 
-    /// Two working connections that lead to different runs of the peer's program: two nodes have its key.
+    /// Returns two working connections with different boot IDs, which prove that two nodes share the peer's
+    /// key.
     pub fn two_programs(&self) -> Option<[(ConnectionId, &Multiaddr); 2]> {
         let alive = self.connections.iter().filter(|(_, connection)| connection.is_alive);
         let mut known =
@@ -312,9 +319,12 @@ impl ConnectedPeer {
         usable.min_by_key(|(id, connection)| (rank(&connection.addr), Reverse(**id))).map(|(id, _)| *id)
     }
 
-    /// All connections but the best: direct ones go before those through relays, QUIC before TCP (one lost packet holds
-    /// up one stream, and the connection survives a change of address), and a younger one before an older, which may have
-    /// died unnoticed. If two nodes have the peer's key, each keeps one: it would connect again at once.
+    /// Returns all connections except the best one.
+    ///
+    /// Direct connections are preferred to relayed ones, and QUIC to TCP (a lost packet delays only one
+    /// stream, and the connection survives an address change). Then newer ones are preferred, since older
+    /// ones may have died unnoticed. If two nodes share the peer's key, each keeps one connection, or it
+    /// would reconnect at once.
     pub fn surplus(&self) -> Vec<ConnectionId> {
         let ranked = |(id, connection): (&ConnectionId, &Connection)| {
             (rank(&connection.addr), Reverse(*id), connection.boot_id)
@@ -334,7 +344,7 @@ impl ConnectedPeer {
     }
 }
 
-/// The better path is the lesser one.
+/// Returns a sort key for a connection's path. Lower is better.
 fn rank(addr: &Multiaddr) -> (bool, bool) {
     (scope::is_circuit(addr), !scope::is_quic(addr))
 }

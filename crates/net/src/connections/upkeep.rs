@@ -1,8 +1,9 @@
-//! What each connection does by itself: libp2p's [identify] and [ping].
+//! A network behaviour that runs libp2p's [identify] and [ping] protocols on every connection.
 //!
-//! - A peer is asked who it is at once, and then every [`limits::IDENTIFY_INTERVAL`]. It is told of a change in this
-//!   node's protocols or in the [outer addresses](crate::outward) at which it listens.
-//! - Two warrens of 0.4 or later do not ask again. At that interval, each pushes its message if it has changed.
+//! - A peer is asked to identify itself at once, and then every [`limits::IDENTIFY_INTERVAL`]. It is notified
+//!   when this node's protocols change, or the listen addresses that matter to other networks.
+//! - Two warren nodes of version 0.4 or later do not ask again. At that interval, each pushes its message if
+//!   it has changed.
 //! - Peers learn only the best addresses of this node: rust-libp2p does not read a message that is longer than
 //!   [`limits::IDENTIFY_BYTES`], and then knows neither its protocols nor its addresses.
 //! - A browser is pinged only at first, since a hidden page does not answer.
@@ -50,26 +51,27 @@ use crate::{
     transport::handshakes::Handshakes,
 };
 
+/// Runs identify and ping, and reports their results as [`Event`]s.
 pub struct Behaviour {
     own: OwnAddresses,
     outer: OuterAddresses,
     pub browsers: BrowserAddresses,
     pub external_names: ExternalNames,
-    /// For telling a peer that was dialled by name at which IP address it is seen.
+    /// Used to report the IP address at which a peer is seen when it was dialled by name.
     resolved: ResolvedNames,
-    /// The fields of this node's message that never change.
+    /// The encoded fields of this node's identify message that never change.
     name: Vec<u8>,
     shared: Shared,
     connections: Preferred,
     handshakes: Handshakes,
     events: VecDeque<Event>,
-    /// Addresses that peers may reach this node at, to tell the swarm.
+    /// Candidates for this node's external address, waiting to be reported to the swarm.
     candidates: Vec<Multiaddr>,
-    /// The peers that are yet to be told of new addresses.
+    /// The peers that have not been notified of new addresses yet.
     uninformed: Vec<PeerId>,
 }
 
-/// What happened on a connection.
+/// A result of identify or ping on one connection.
 #[derive(Debug)]
 pub struct Event {
     pub peer: PeerId,
@@ -80,23 +82,24 @@ pub struct Event {
 #[derive(Debug)]
 pub enum News {
     Identified(Introduction),
-    /// With the round-trip time. The first of several failures in a row is left out.
+    /// The round-trip time of a ping, or its failure. The first of several consecutive failures is not
+    /// reported.
     Pinged(Result<Duration, Failure>),
-    /// The peer sees this node at another address. The swarm learns that as candidates for an external address.
+    /// The peer observes this node at a new address. The swarm receives it as external address candidates.
     Observed(Multiaddr),
 }
 
-/// What the connections need of the behaviour.
+/// State shared between the behaviour and its connection handlers.
 type Shared = Arc<Mutex<Facts>>;
 
 #[derive(Default)]
 struct Facts {
-    /// The fields of this node's message that are the same on each connection.
+    /// The encoded fields of this node's identify message that are the same on all connections.
     message: Vec<u8>,
-    /// Counts their changes.
+    /// Incremented whenever `message` changes.
     edition: u32,
     handshakes: Handshakes,
-    /// They decide which of a peer's addresses come first.
+    /// Used to sort a peer's dialable addresses first.
     networks: Networks,
 }
 
@@ -128,12 +131,13 @@ impl Behaviour {
         self.resolved = resolved;
     }
 
-    /// The networks of this machine.
+    /// Sets the networks of this machine.
     pub fn set_networks(&mut self, networks: Networks) {
         self.shared.lock().networks = networks;
     }
 
-    /// `suffix`: what follows `/quic-v1` in this node's addresses of WebTransport. Peers learn of a change at once.
+    /// Sets the suffix that follows `/quic-v1` in this node's WebTransport addresses. Peers are notified of a
+    /// change at once.
     pub fn set_webtransport(&mut self, suffix: Option<Multiaddr>) {
         if self.browsers.webtransport != suffix {
             self.browsers.webtransport = suffix;
@@ -146,7 +150,8 @@ impl Behaviour {
         if is_rare { limits::RARE_PING_INTERVAL } else { limits::PING_INTERVAL }
     }
 
-    /// This node's addresses may have changed.
+    /// Rebuilds the identify message after an address change, and schedules pushes if the outer addresses
+    /// changed.
     fn on_addresses(&mut self) {
         if features::WEB {
             self.browsers.update(&self.own, &mut |_| ());
@@ -165,8 +170,9 @@ impl Behaviour {
         }
     }
 
-    /// A peer sees this node at an address. If its port is none at which this node listens, then either a NAT or a dial
-    /// has chosen it, and the candidates have the listeners' ports.
+    /// Derives external address candidates from the address at which a peer observes this node. If this node
+    /// does not listen on the observed port, a NAT or an outbound dial chose it, and the candidates use the
+    /// listeners' ports instead.
     fn on_observed(&mut self, observed: Multiaddr) {
         let listeners = || self.own.listeners().chain(&self.browsers.own);
         let mut candidates = Vec::new();
@@ -189,6 +195,7 @@ impl Behaviour {
     }
 }
 
+/// Returns whether the port of an address is a TCP port, and its number.
 fn port(addr: &Multiaddr) -> Option<(bool, u16)> {
     addr.iter().find_map(|part| match part {
         Protocol::Tcp(port) => Some((true, port)),
@@ -197,7 +204,8 @@ fn port(addr: &Multiaddr) -> Option<(bool, u16)> {
     })
 }
 
-/// Whether an address begins as one of TCP, or is one of QUIC. `None`: neither.
+/// Returns `Some(true)` for an address based on TCP, `Some(false)` for a plain QUIC address, and otherwise
+/// `None`.
 fn is_tcp(addr: &Multiaddr) -> Option<bool> {
     let mut parts = addr.iter().skip(1);
     match parts.next()? {

@@ -19,14 +19,14 @@ pub(super) struct AddressEntry {
     pub(super) sources: Sources,
     /// When this node last reached the peer at this address in this run.
     pub(super) reached: Option<Instant>,
-    /// Dials that failed since then.
+    /// Number of failed dials since the last successful one.
     pub(super) failures: u32,
     learnt: Instant,
     /// The IP address and the network of its owner; `None` behind a relay. Stored because it is often needed.
     pub(super) location: Option<(IpAddr, Prefix)>,
 }
 
-/// Several sources may report the same address, and each one may withdraw it.
+/// The set of sources that report an address, as a bit mask. Each source can withdraw its report.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Sources(u8);
 
@@ -47,7 +47,7 @@ impl Sources {
         self.0 == 0
     }
 
-    /// The most credible one.
+    /// Returns the most credible source.
     pub(super) fn best(self) -> Option<Source> {
         match u8::BITS - self.0.leading_zeros() {
             0 => None,
@@ -62,7 +62,7 @@ impl Sources {
     }
 }
 
-/// [`Source`] is in the order of the bits.
+/// Returns the bit of a source. More credible sources have higher bits.
 fn bit(source: Source) -> u8 {
     1 << source as u8
 }
@@ -75,8 +75,9 @@ impl AddressEntry {
         Self { addr, sources, reached: None, failures: 0, learnt: now, location }
     }
 
-    /// An address that the operator named may be in any network. All others are checked, even if they have worked
-    /// before: this machine may be in another network now. A name is only ever the operator's, of this run or an earlier one.
+    /// Whether the address may be dialled. Addresses from the operator may be in any network, and names
+    /// always come from the operator, in this run or an earlier one. All other addresses are checked even if
+    /// they have worked, since this machine may have moved to another network.
     pub(super) fn may_dial(&self, networks: &Networks) -> bool {
         self.sources.has(Source::Operator)
             || scope::has_name(&self.addr)
@@ -105,9 +106,10 @@ impl AddressEntry {
         (self.has_been_reached() || is_reported_by_peer) && super::is_storable(&self.addr)
     }
 
-    /// The order of dialling, the first entry being the least. Credible addresses without failures come before hearsay
-    /// without failures, and that before credible addresses with failures, since a peer may have moved. QUIC comes
-    /// before TCP, as in the transport. A name comes before IP addresses, so that it is among the few that are saved.
+    /// Returns the sort key for dialling; the lowest is dialled first. Credible addresses without failures
+    /// come first, then hearsay without failures, then credible addresses with failures, since a peer may
+    /// have moved. QUIC precedes TCP, as in the transport. Names precede IP addresses, so that they are among
+    /// the few that are saved.
     pub(super) fn order(&self) -> impl Ord + use<> {
         let is_in_doubt = self.failures >= limits::BOOK_DEMOTE_AFTER;
         let rank = match self.sources.best() {
@@ -121,7 +123,7 @@ impl AddressEntry {
         (is_in_doubt, rank, self.failures, is_relayed, !scope::has_name(&self.addr), age, !is_quic)
     }
 
-    /// The order of replacement in a full table: the least entry is replaced first.
+    /// Returns the sort key for replacement in a full table; the lowest is replaced first.
     pub(super) fn value(&self) -> impl Ord + use<> {
         (self.class(), Reverse(self.failures), scope::has_name(&self.addr), self.reached, self.learnt)
     }
@@ -135,7 +137,7 @@ impl AddressEntry {
         }
     }
 
-    /// The class of its best source: third parties, the peer, this node, or the operator.
+    /// Ranks the entry's best source, in ascending order: third parties, the peer, this node, the operator.
     fn class(&self) -> u8 {
         match self.sources.best() {
             None => 0,

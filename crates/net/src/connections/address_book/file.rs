@@ -42,7 +42,7 @@ pub struct Contents {
     pub skipped: usize,
 }
 
-/// When to save the book: rarely, and only what has changed. Pure.
+/// Decides when to save the book: rarely, and only after a change.
 #[derive(Debug, Default)]
 pub struct SaveSchedule {
     /// The [`super::Book::generation`] of the saved book.
@@ -57,7 +57,8 @@ pub struct SaveSchedule {
 }
 
 impl SaveSchedule {
-    /// The book is at `generation` now. Call it now and then, and at least after every event that changes the book.
+    /// Records the book's current generation. Call it periodically, and at least after every event that
+    /// changes the book.
     pub fn note(&mut self, generation: u32, now: Instant) {
         self.latest = generation;
         if !self.is_changed() {
@@ -68,7 +69,7 @@ impl SaveSchedule {
         }
     }
 
-    /// When to save. `None`: nothing has changed.
+    /// Returns when to save, or `None` if nothing has changed.
     pub fn due(&self) -> Option<Instant> {
         self.due
     }
@@ -78,7 +79,7 @@ impl SaveSchedule {
         self.latest != self.saved
     }
 
-    /// The book is saved.
+    /// Records a successful save.
     pub fn saved(&mut self, now: Instant) {
         self.saved = self.latest;
         self.last = Some(now);
@@ -86,8 +87,9 @@ impl SaveSchedule {
         self.is_failing = false;
     }
 
-    /// The book could not be saved. The next attempt is as late as the next save would be: a full disk seldom has room
-    /// a minute later. Returns whether the one before it succeeded: a read-only disk causes only one warning.
+    /// Records a failed save. The retry waits for the regular interval, since a full disk rarely has room a
+    /// minute later. Returns whether this is the first failure in a row, so that a read-only disk causes only
+    /// one warning.
     pub fn failed(&mut self, now: Instant) -> bool {
         self.last = Some(now);
         self.due = Some(now + limits::SAVE_EVERY);
@@ -95,7 +97,7 @@ impl SaveSchedule {
     }
 }
 
-/// The text of a file.
+/// Formats peers as the text of the file.
 pub fn to_text(peers: &[SavedPeer]) -> String {
     let mut text = format!("{HEADER}\n{EXPLANATION}");
     for SavedPeer { addrs, missed, .. } in peers {
@@ -107,7 +109,7 @@ pub fn to_text(peers: &[SavedPeer]) -> String {
     text
 }
 
-/// Parses the text of a file. Any text has a result.
+/// Parses the text of a file. This never fails: malformed lines are counted and skipped.
 pub fn from_text(text: &str) -> Contents {
     let mut contents = Contents::default();
     let mut lines = text.lines();
@@ -128,7 +130,7 @@ pub fn from_text(text: &str) -> Contents {
 /// Reads a file. A missing file counts as an empty one.
 ///
 /// # Errors
-/// Those of the file system. Malformed contents are no error.
+/// Any file system error. Malformed contents are not an error.
 pub fn load(path: &Path) -> io::Result<Contents> {
     match store::read(path, limits::SAVED_FILE_BYTES) {
         // Bytes that are not UTF-8 affect only their line.
@@ -141,7 +143,7 @@ pub fn load(path: &Path) -> io::Result<Contents> {
 /// Replaces a file atomically. Only its owner can read it.
 ///
 /// # Errors
-/// Those of the file system. The node works without the file, so report it once and go on.
+/// Any file system error. The node works without the file, so report it once and continue.
 pub fn save(path: &Path, peers: &[SavedPeer]) -> io::Result<()> {
     files::write_atomically(path, to_text(peers).as_bytes())
 }

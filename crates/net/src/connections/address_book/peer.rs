@@ -1,4 +1,4 @@
-//! The addresses and the state of one peer.
+//! The address book's record of one peer: its addresses and the back-off of its dials.
 
 use std::time::{Duration, Instant};
 
@@ -12,7 +12,7 @@ use crate::{
     scope::{Networks, Prefix},
 };
 
-/// Between dials that fail.
+/// Back-off between failed dials.
 const REDIAL: Backoff = Backoff { first: REDIAL_FIRST, most: limits::BOOK_REDIAL_MOST };
 
 /// The record of a peer. It has an address, or is connected, or its dials have failed so that its delay has to be
@@ -32,11 +32,12 @@ pub(super) struct KnownPeer {
     pub(super) latest_news: Instant,
     /// When its last connection ended; at first, when the record was created.
     left: Instant,
-    /// The peer was in a room of this node.
+    /// Whether the peer has shared a topic with this node.
     pub(super) is_member: bool,
-    /// The peer looks for its rooms at a relay of this node, so it finds this node when it returns.
+    /// Whether the peer looks for members at a relay that this node uses, and so will find this node when it
+    /// returns.
     pub(super) calls_back: bool,
-    /// Starts of this node since it was last connected.
+    /// Number of starts of this node since the peer was last connected.
     pub(super) missed: u32,
 }
 
@@ -80,7 +81,7 @@ impl KnownPeer {
         }
     }
 
-    /// There is a connection: since `now`, if it is the first one.
+    /// Records a connection. The first one sets the time since which the peer is connected.
     pub(super) fn connected(&mut self, now: Instant) {
         if !matches!(self.state, DialState::Connected(_)) {
             self.state = DialState::Connected(now);
@@ -89,7 +90,8 @@ impl KnownPeer {
         self.missed = 0;
     }
 
-    /// The last connection is closed. If it lasted for long, the next dial is due soon.
+    /// Records that the last connection has closed. The back-off is reset if the connection lasted long
+    /// enough.
     pub(super) fn disconnected(&mut self, now: Instant, jitter: f64) {
         if let DialState::Connected(since) = self.state {
             if now.saturating_duration_since(since) >= limits::REDIAL_SETTLED {
@@ -100,7 +102,8 @@ impl KnownPeer {
         }
     }
 
-    /// A dial failed. Returns the delay before the next one; `None` if there is a connection nevertheless.
+    /// Records a failed dial. Returns the delay before the next one, or `None` if the peer is connected
+    /// anyway.
     pub(super) fn failed(&mut self, now: Instant, jitter: f64) -> Option<Duration> {
         if matches!(self.state, DialState::Connected(_)) {
             return None;
@@ -117,7 +120,7 @@ impl KnownPeer {
         }
     }
 
-    /// Ends such a delay. The peer gets its tries again.
+    /// Ends the long delay set by [`Self::slow_down`], and resets the failure count to one.
     pub(super) fn hurry(&mut self, now: Instant) {
         if let (DialState::Waiting(at), limits::BOOK_TRIES..) = (&mut self.state, self.failures) {
             *at = now.min(*at);
@@ -178,7 +181,7 @@ impl KnownPeer {
         }
     }
 
-    /// A source withdraws the addresses for which `gone` is true.
+    /// Withdraws the report of `source` for the addresses for which `gone` is true.
     pub(super) fn retract(&mut self, source: Source, gone: impl Fn(&Multiaddr) -> bool) {
         self.entries.retain_mut(|entry| {
             if gone(&entry.addr) {
@@ -188,7 +191,7 @@ impl KnownPeer {
         });
     }
 
-    /// This node reached the peer at this address. `keep`: add it if it is new.
+    /// Records that a dial reached the peer at `addr`. A new address is added only if `keep` is set.
     pub(super) fn reached(&mut self, addr: Multiaddr, keep: bool, now: Instant) {
         if keep {
             self.learn(addr.clone(), Source::Dialled, now);
@@ -200,7 +203,8 @@ impl KnownPeer {
         self.limit_reached();
     }
 
-    /// A dial of this address failed.
+    /// Counts a failed dial of `addr`, and forgets the address after too many failures unless it has worked
+    /// before.
     pub(super) fn missed_at(&mut self, addr: &Multiaddr) {
         self.entries.retain_mut(|entry| {
             if entry.addr == *addr {
@@ -252,7 +256,8 @@ impl KnownPeer {
         matches!(self.state, DialState::Connected(_) | DialState::Dialing)
     }
 
-    /// Whether there has been neither a connection nor news for [`limits::BOOK_AGE`]. What the operator names has no age.
+    /// Whether there has been neither a connection nor a new address for [`limits::BOOK_AGE`]. Peers that the
+    /// operator named never expire.
     pub(super) fn is_long_gone(&self, now: Instant) -> bool {
         now > self.left.max(self.latest_news) + limits::BOOK_AGE
             && !self.is_pinned()

@@ -1,4 +1,4 @@
-//! The address book's file: read at the start, and written when the book has changed.
+//! Persists the address book: loads its file at startup, and writes it when the book has changed.
 
 use std::{io, path::Path, time::Instant};
 
@@ -15,7 +15,7 @@ use crate::connections::limits;
 pub struct Store {
     file: StateFile,
     schedule: SaveSchedule,
-    /// [`Self::saved`] has not been called since the latest write began.
+    /// Whether [`Self::saved`] has not been called since the latest write began.
     is_unwatched: bool,
 }
 

@@ -1,4 +1,5 @@
-//! The part in each connection: a task for each stream, and for each wait.
+//! The connection handler for identify and ping. It keeps a list of tasks, one for each open stream and each
+//! timer, and reports their results to the [`Behaviour`](super::Behaviour).
 
 use std::{
     array,
@@ -30,7 +31,7 @@ use super::{
 };
 use crate::{connections::limits, features, protocols::frame};
 
-/// Each peer answers it, whatever program it runs.
+/// The ping protocol, which every libp2p peer answers.
 pub const PING: StreamProtocol = StreamProtocol::new(Kind::Ping.name());
 
 const PING_BYTES: usize = 32;
@@ -38,9 +39,9 @@ const PING_BYTES: usize = 32;
 /// The protocol of a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// Who accepts the stream identifies itself.
+    /// The side that accepts the stream identifies itself.
     Identify,
-    /// Who opens it does.
+    /// The side that opens the stream identifies itself.
     Push,
     Ping,
 }
@@ -55,43 +56,48 @@ impl Kind {
     }
 }
 
-/// Tell the peer of this node's addresses.
+/// Command to push this node's identify message to the peer.
 #[derive(Debug)]
 pub struct Push;
 
+/// Runs identify and ping on one connection.
 pub struct Handler {
     shared: Shared,
     peer: PeerId,
     /// Where this node sees the peer.
     remote: Multiaddr,
-    /// Those that this node accepts on this connection.
+    /// The protocols that this node accepts on this connection.
     protocols: Vec<StreamProtocol>,
-    /// The peer has asked who this node is, so it has to be told of changes.
+    /// Whether the peer has requested this node's identify message, and must therefore be notified of
+    /// changes.
     has_answered: bool,
-    /// The edition of this node's message that the peer has. `None`: it may have missed a push.
+    /// The version of this node's message that the peer has. `None` if it may have missed a push.
     told: Option<u32>,
     is_relayed: bool,
-    /// What the peer has said, since a push may leave out what is unchanged. `None` before its first answer.
+    /// The peer's merged information, kept because a push may omit unchanged fields. `None` before its first
+    /// response.
     known: Option<Info>,
     ping_interval: Duration,
-    /// The last ping has failed.
+    /// Whether the last ping failed.
     has_failed: bool,
-    /// The streams to request, and whether one for a push is wanted or requested.
+    /// The outbound streams to request.
     wanted: Vec<Kind>,
+    /// Whether a stream for a push is queued or being opened.
     is_pushing: bool,
     news: Vec<News>,
-    /// The oldest first, each with the kind of its stream if that is one of those whose number the peer decides.
+    /// The running tasks, the oldest first. A task has a kind if the peer controls how many such tasks there
+    /// are.
     tasks: Vec<(Option<Kind>, BoxFuture<'static, Outcome>)>,
-    /// Rings for the tasks, which the connection would poll for each message otherwise.
+    /// Signals that a task was woken. Without it, the connection would poll all tasks for every message.
     bell: Bell,
 }
 
-/// How a task ends.
+/// The result of a task.
 enum Outcome {
     Done,
     /// This node's message could not be sent.
     Untold,
-    /// It is time to open a stream.
+    /// A timer expired: a stream of this kind is due.
     Due(Kind),
     Pinged(Stream, io::Result<Duration>),
     Read(Box<Reading>, io::Result<Vec<u8>>),
@@ -132,7 +138,8 @@ impl Handler {
         }
     }
 
-    /// Of too many tasks of a `kind`, the oldest ends: the peer would not open a new stream if the old one served.
+    /// Starts a task. If there are too many of this `kind`, the oldest is dropped: the peer would not open a
+    /// new stream if the old one still worked.
     fn start(&mut self, kind: Option<Kind>, task: BoxFuture<'static, Outcome>) {
         let mut same = (0..self.tasks.len()).filter(|at| kind.is_some() && self.tasks[*at].0 == kind);
         if let Some(oldest) = same.next()
@@ -197,7 +204,8 @@ impl Handler {
         self.start(kind, task.boxed());
     }
 
-    /// Each message counts at once, since not every peer ends its stream.
+    /// Handles an identify message. Each message takes effect at once, since not every peer closes its
+    /// stream.
     fn on_message(&mut self, mut reading: Box<Reading>, message: io::Result<Vec<u8>>) -> io::Result<()> {
         let message = match message {
             Err(error) if reading.messages > 0 && error.kind() != io::ErrorKind::InvalidData => return Ok(()),
@@ -248,7 +256,8 @@ impl Handler {
         self.start(None, task.boxed());
     }
 
-    /// One failure is forgiven: some peers answer only one ping on a stream.
+    /// Handles a failed ping. The first failure is not reported, since some peers answer only one ping per
+    /// stream.
     fn on_ping_failure(&mut self, error: io::Error, pause: Duration) {
         if std::mem::replace(&mut self.has_failed, true) {
             self.news.push(News::Pinged(Err(match error.kind() {
@@ -259,7 +268,7 @@ impl Handler {
         self.open_later(Kind::Ping, pause);
     }
 
-    /// A stream could not be opened.
+    /// Handles a failure to open a stream.
     fn on_refusal(&mut self, kind: Kind, error: StreamUpgradeError<Infallible>) {
         let error = match error {
             StreamUpgradeError::NegotiationFailed if kind == Kind::Ping => {
@@ -410,7 +419,7 @@ pub(super) async fn ping(stream: &mut Stream) -> io::Result<Duration> {
     if returned == sent { Ok(start.elapsed()) } else { Err(frame::malformed()) }
 }
 
-/// Returns pings until the stream ends. The flow control of the stream bounds how many that are in one go.
+/// Echoes pings until the stream closes. The stream's flow control limits how many are handled in one poll.
 async fn echo(mut stream: Stream) -> io::Result<Infallible> {
     let mut bytes = [0; PING_BYTES];
     loop {

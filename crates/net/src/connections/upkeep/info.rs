@@ -1,4 +1,4 @@
-//! The messages of identify. Pure.
+//! Encodes and decodes the messages of the identify protocol.
 //!
 //! ```text
 //!   message Identify {
@@ -7,8 +7,8 @@
 //!     bytes line = 1000;
 //!   }
 //! ```
-//! A peer's key and its signed record are not read: the connection has proved who sends the message.
-//! `line` is warren's own, from 0.4 on: one byte, which is 1 on a metered line, and otherwise 0.
+//! A peer's key and signed record are ignored, since the connection has authenticated the sender. `line` is
+//! an extension of warren 0.4 and later: one byte, which is 1 on a metered link and otherwise 0.
 
 use libp2p::{Multiaddr, PeerId, StreamProtocol, identity::PublicKey, multiaddr::Protocol};
 use warren_base::{
@@ -18,9 +18,10 @@ use warren_base::{
 
 use crate::{connections::limits, introduction::Introduction, scope::Networks};
 
+/// Field number of the `line` extension.
 const LINE: u64 = 1000;
 
-/// The fields that say who this node is.
+/// Encodes this node's public key, protocol version and agent version.
 pub(super) fn name(key: &PublicKey, agent: &str) -> Vec<u8> {
     let mut message = Vec::new();
     write_bytes(&mut message, 1, &key.encode_protobuf());
@@ -37,7 +38,8 @@ pub(super) fn add_address(message: &mut Vec<u8>, addr: &Multiaddr) {
     write_bytes(message, 2, addr.as_ref());
 }
 
-/// Completes a message for one connection, and puts it behind its length. `remote`: where this node sees the peer.
+/// Completes a message for one connection and prefixes its length. `remote` is the address at which this node
+/// sees the peer.
 pub(super) fn frame(mut message: Vec<u8>, protocols: &[StreamProtocol], remote: &Multiaddr) -> Vec<u8> {
     protocols.iter().for_each(|name| write_bytes(&mut message, 3, name.as_ref().as_bytes()));
     write_bytes(&mut message, 4, remote.as_ref());
@@ -47,18 +49,21 @@ pub(super) fn frame(mut message: Vec<u8>, protocols: &[StreamProtocol], remote: 
     frame
 }
 
-/// What the messages of one stream say, or all that a peer has said. What it did not say is empty.
+/// Information merged from the messages of one stream, or from all messages of a peer. Missing fields are
+/// empty.
 #[derive(Default)]
 pub(super) struct Info {
     pub(super) introduction: Introduction,
     /// Where the peer sees this node.
     pub(super) observed: Option<Multiaddr>,
-    /// A peer that says this also pushes each change of its message, and knows the slower keep-alives of QUIC.
+    /// Whether the peer's link is metered. A peer that sends this field also pushes every change of its
+    /// message, and supports the slower QUIC keep-alives.
     pub(super) is_metered: Option<bool>,
 }
 
 impl Info {
-    /// Adds a message of `peer`. Returns whether it has anything that is read, or `None` if it is malformed.
+    /// Merges a message from `peer`. Returns whether it contained any field of interest, or `None` if it is
+    /// malformed.
     pub(super) fn add(&mut self, message: &[u8], peer: &PeerId, networks: &Networks) -> Option<bool> {
         let Introduction { agent_version, listen_addrs, protocols, .. } = &mut self.introduction;
         let mut has_news = false;
@@ -79,7 +84,8 @@ impl Info {
             }
             has_news = true;
         }
-        // The list is cut, and a container host has hundreds that lead nowhere.
+        // Put dialable addresses first, since the list is truncated and a container host has hundreds of
+        // useless ones.
         listen_addrs.sort_by_key(|addr| !networks.may_dial(addr));
         let addresses = fitting(&mut listen_addrs.iter().map(Multiaddr::len));
         let names = fitting(&mut protocols.iter().map(|name| name.as_ref().len()));
@@ -93,7 +99,7 @@ impl Info {
         Some(has_news)
     }
 
-    /// Takes over what a newer one says.
+    /// Overwrites the introduction and the metered flag with the fields that are present in `newer`.
     pub(super) fn update(&mut self, newer: &Info) {
         self.is_metered = newer.is_metered.or(self.is_metered);
         self.introduction.is_metered = self.is_metered == Some(true);
@@ -111,7 +117,7 @@ impl Info {
     }
 }
 
-/// How many items of these lengths are kept.
+/// Returns how many items of these lengths fit into [`limits::IDENTIFY_LIST_BYTES`].
 fn fitting(lengths: &mut dyn Iterator<Item = usize>) -> usize {
     let mut bytes = 0;
     let fits = |length: &usize| {
