@@ -1,4 +1,5 @@
-//! Peer discovery: mDNS, the DHTs, and the addresses that peers report.
+//! Peer discovery: mDNS on the local network, libp2p's Kademlia DHT, and BitTorrent's mainline DHT.
+//! [`hearsay`] limits the dials to the unverified addresses that discovery produces.
 
 pub mod dht_query;
 pub mod hearsay;

@@ -32,12 +32,12 @@ impl fmt::Display for DhtQuery {
     }
 }
 
-/// Which DHT.
+/// Selects the Kademlia DHT to join.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum DhtNetwork {
-    /// That of warren nodes.
+    /// The DHT of warren nodes.
     #[default]
     Private,
-    /// That of IPFS, as a client.
+    /// The IPFS DHT, joined as a client.
     Public,
 }

@@ -1,9 +1,9 @@
-//! Dials at addresses that only other peers have reported.
+//! Rate-limits dials to *hearsay*: addresses that only other peers have reported.
 //!
-//! Anybody can announce peers at the address of a third party, and each node that learns of them would dial there. So a
-//! network is dialled rarely until a peer in it has answered, or has dialled this node; from then on there is no limit.
-//! Addresses that the operator named or that have worked before are no hearsay, and neither are those in the networks of
-//! this machine.
+//! Anybody can announce peers at a third party's address, and every node that learns of them would dial it.
+//! So dials to a network are rate-limited until a peer there has answered or has dialled this node. The limit
+//! does not apply to addresses that the operator named, that have worked before, or that are in the networks
+//! of this machine.
 
 use std::{net::IpAddr, sync::Arc, time::Instant};
 
@@ -17,13 +17,14 @@ use warren_base::{
 use super::limits;
 use crate::scope::{self, Networks, Prefix};
 
-/// Dials at one network that never answered.
+/// Rate of dials to one network that has never answered.
 const DIALS: Rate = Rate { burst: limits::HEARSAY_BURST, interval: limits::HEARSAY_PACE };
 
-/// Punches there for members and contacts.
+/// Rate of hole punches to such a network, for members and contacts.
 const PUNCHES: Rate = Rate { burst: limits::HEARSAY_PUNCH_BURST, interval: limits::HEARSAY_PUNCH_PACE };
 
-/// Which networks have answered, and how often the others were dialled. Everything that dials received addresses shares it.
+/// Tracks which networks have answered, and how often the others were dialled. All subsystems that dial
+/// reported addresses share it through clones.
 #[derive(Clone, Debug, Default)]
 pub struct Hearsay(Arc<Mutex<Dials>>);
 
@@ -32,25 +33,26 @@ impl Hearsay {
         self.0.lock().networks = networks;
     }
 
-    /// There is a connection with a peer at this address.
+    /// Records a connection with a peer at `addr`, which lifts the limits for its network.
     pub fn on_connected(&self, addr: &Multiaddr, now: Instant) {
         if let Some(ip) = scope::ip_of(addr) {
             self.0.lock().answered(Prefix::of_owner(ip), now);
         }
     }
 
-    /// Counts a punch for a member or a contact, unless the network has had too many.
+    /// Returns whether a hole punch to `ip` for a member or a contact is allowed, and counts it if so.
     pub fn take_punch(&self, ip: IpAddr, now: Instant) -> bool {
         let mut dials = self.0.lock();
         dials.is_free(ip)
             || PUNCHES.admit_key(&mut dials.punched, limits::HEARSAY_NETWORKS, Prefix::of_owner(ip), now)
     }
 
-    /// Leaves out the addresses that must not be dialled now, and counts one dial for each network of the others. `addrs`: of
-    /// one peer, the best first.
+    /// Removes the addresses that must not be dialled now, and counts one dial for each rate-limited network
+    /// that remains. `addrs` are those of one peer, the best first. Addresses for which `is_known` is true
+    /// are exempt.
     pub fn limit(&self, addrs: &mut Vec<Multiaddr>, is_known: impl Fn(&Multiaddr) -> bool, now: Instant) {
         let mut dials = self.0.lock();
-        // The networks, and how many more of their addresses are left in.
+        // For each network, how many more of its addresses may be kept.
         let mut tried: FlatMap<Prefix, usize> = FlatMap::default();
         addrs.retain(|addr| {
             // Names are never hearsay.
@@ -68,7 +70,7 @@ impl Hearsay {
     }
 }
 
-/// The same budgets for single datagrams, each of which counts as a dial.
+/// Applies the dial limits to single datagrams, each of which counts as a dial.
 impl Hearsay {
     pub(crate) fn allows(&self, ip: IpAddr, now: Instant) -> bool {
         let dials = self.0.lock();
@@ -90,18 +92,18 @@ impl Hearsay {
 #[derive(Debug, Default)]
 struct Dials {
     networks: Networks,
-    /// When a peer in a network was last connected. At most [`limits::HEARSAY_NETWORKS`], the latest.
+    /// When a peer in each network was last connected. Only the latest [`limits::HEARSAY_NETWORKS`] are kept.
     answered: FlatMap<Prefix, Instant>,
-    /// The dials at others, as many.
+    /// Rate limit state for dials to networks that have not answered, with the same size limit.
     unanswered: FlatMap<Prefix, Bucket>,
-    /// The punches at them, as many.
+    /// Rate limit state for hole punches to these networks, with the same size limit.
     punched: FlatMap<Prefix, Bucket>,
 }
 
 impl Dials {
     fn answered(&mut self, network: Prefix, now: Instant) {
         self.unanswered.remove(&network);
-        // As a bucket, the time of a connection is full the earlier, the longer ago that was.
+        // `store` evicts the bucket that is full first. Read as a bucket, that is the oldest connection time.
         rate_limit::store(&mut self.answered, limits::HEARSAY_NETWORKS, network, now);
     }
 

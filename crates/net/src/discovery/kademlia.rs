@@ -1,16 +1,21 @@
-//! The DHT in which the members of a room find each other: libp2p's Kademlia protocol, with stricter rules for peers. Pure.
+//! The DHT in which the members of a room find each other: libp2p's Kademlia protocol, with stricter rules
+//! for peers. A member announces itself with a provider record under the room's key. [`Kademlia`] does no
+//! I/O; it acts through the [`Network`] trait.
 //!
 //! - A **private** DHT (`/warren/kad/1.0.0`) by default: its nodes run warren. The **public** one of IPFS
 //!   (`/ipfs/kad/1.0.0`) is joined as a client only.
-//! - Provider records are the only data kept for other nodes. Networks share the room for them ([`records`]).
+//! - Provider records are the only data stored for other nodes. Networks share the space for them
+//!   ([`records`]).
 //! - Addresses from other nodes are dialled only where [`Networks`] allows it.
 //! - The routing table accepts connected peers that support the protocol, at addresses that may be dialled, a few for
-//!   each IP prefix, and removes peers that cannot be reached ([`table`]).
-//! - Queries use disjoint paths ([`query`]).
-//! - Dials for queries have a budget, and those for the upkeep of the table a smaller one.
-//! - A fellow member of a well connected room is not dialled for that room or for upkeep. It is known to be alive, and it
-//!   answers lookups of the room with its own record. In a large room, such connections would be pruned again and again.
-//! - An announcement is made when a node has read it, and has closed the stream: the protocol has no other receipt.
+//!   each IP prefix, and removes peers that cannot be reached.
+//! - Queries use disjoint paths.
+//! - Dials for queries are rate-limited, and dials that maintain the table have a lower limit.
+//! - A *fellow* is an online member of a room in which this node has enough neighbours. It is not dialled for
+//!   that room's queries or to maintain the table: it is known to be alive, and it answers lookups of the
+//!   room with its own record. In a large room, such connections would be pruned again and again.
+//! - An announcement counts as delivered when the other node closes the stream, since the protocol has no
+//!   acknowledgement.
 
 mod addresses;
 mod backed_off;
@@ -52,10 +57,11 @@ use crate::{
     transport::limits::{STREAM_BURST, STREAM_INTERVAL},
 };
 
-/// Of the requests of a peer, as of the streams of a connection: one stream carries any number.
+/// Rate limit for the requests of one peer. It equals the limit for new streams, which alone is not enough,
+/// since one stream can carry any number of requests.
 pub const PACE: Rate = Rate { burst: STREAM_BURST, interval: STREAM_INTERVAL };
 
-/// Of the dials for the upkeep of the table, and of those for rooms.
+/// Rate limits for dials: first for maintaining the routing table, then for the queries of rooms.
 pub const DIALS: [Rate; 2] = [each_minute(limits::DHT_UPKEEP_DIALS), each_minute(limits::DHT_DIALS)];
 
 const fn each_minute(dials: u8) -> Rate {
@@ -70,24 +76,27 @@ pub fn protocol(dht: DhtNetwork) -> StreamProtocol {
     })
 }
 
-/// What the DHT needs of the node.
+/// The operations that the DHT needs from the node.
 pub trait Network {
     fn is_connected(&self, peer: &PeerId) -> bool;
-    /// Whether the peer is online in a room in which this node has enough neighbours: in that of `key`, or else in any.
+    /// Whether the peer is online in a room in which this node has enough neighbours: the room of `key`, or
+    /// any room if `key` is `None`.
     fn is_fellow(&self, peer: &PeerId, key: Option<RoomKey>) -> bool;
-    /// Returns whether a dial of the peer is under way now.
+    /// Dials a peer. Returns whether a dial is now in progress.
     fn dial(&mut self, contact: Contact) -> bool;
-    /// Sends a request to a connected peer; [`Kademlia::on_answer`] gets the result. `false`: too many are under way.
+    /// Sends a request to a connected peer; the result goes to [`Kademlia::on_answer`]. Returns `false` if
+    /// too many requests are in progress.
     fn send(&mut self, ticket: Ticket, frame: Vec<u8>, networks: &Networks) -> bool;
-    /// The external addresses of this node and its circuits; with `is_local`, all at which it listens, too.
+    /// Returns this node's external and circuit addresses. With `is_local`, all listen addresses are
+    /// included.
     fn addresses(&self, is_local: bool) -> Vec<Multiaddr>;
 }
 
-/// Names a request.
+/// Identifies a request, to match its result to the query.
 #[derive(Clone, Copy)]
 pub struct Ticket {
     pub peer: PeerId,
-    /// It is an announcement, which has no answer but the end of the stream.
+    /// Whether the request is an announcement, whose only response is the end of the stream.
     pub is_record: bool,
     query: u32,
     purpose: Option<DhtQuery>,
@@ -97,19 +106,21 @@ pub struct Ticket {
 pub enum Event {
     /// A node reports these peers as members of the room. Their addresses may be dialled.
     Found(RoomKey, Vec<Contact>),
-    /// A query has ended. A lookup succeeded if any node answered, and an announcement if any took it.
+    /// A query has finished. The flag reports success: a node answered the lookup, or accepted the
+    /// announcement.
     Done(DhtQuery, bool),
 }
 
 /// Why a request gets no answer.
 #[derive(Debug, PartialEq)]
 pub enum Refusal {
-    /// Its key is too long, or it is about a value.
+    /// The key is too long, or the request type is not supported.
     Unfit,
-    /// The peer is above [`PACE`].
+    /// The peer exceeds [`PACE`].
     TooFast,
 }
 
+/// The state of this node in the DHT: its routing table, stored records and running queries.
 pub struct Kademlia {
     me: PeerId,
     pub dht: DhtNetwork,
@@ -117,7 +128,7 @@ pub struct Kademlia {
     pub networks: Networks,
     /// Counts dials together with those of other subsystems.
     pub hearsay: Hearsay,
-    /// The oldest first.
+    /// Events for the caller to take, the oldest first.
     pub events: Vec<Event>,
     table: Table,
     records: Records,
@@ -130,10 +141,10 @@ pub struct Kademlia {
     due: Option<Instant>,
     /// When the table is refreshed, unless queries are in progress.
     refresh: Option<Instant>,
-    /// For [`DIALS`].
+    /// The token buckets for [`DIALS`].
     dials: [Option<Bucket>; 2],
     backed_off: BackedOff,
-    /// Of the peers that have sent requests lately.
+    /// The token buckets for [`PACE`], of peers that sent requests recently.
     paces: FlatMap<PeerId, Bucket>,
 }
 
@@ -158,7 +169,7 @@ impl Kademlia {
         }
     }
 
-    /// Peers in the routing table.
+    /// Returns the number of peers in the routing table.
     pub fn routes(&self) -> usize {
         self.table.len()
     }
@@ -175,13 +186,15 @@ impl Kademlia {
         self.search(Some(query), key.multihash(), now);
     }
 
-    /// This node has left the room. Its records on other nodes expire.
+    /// Stops providing the key of a room that this node has left. Its records on other nodes are left to
+    /// expire.
     pub fn on_left(&mut self, key: &RoomKey) {
         self.provided.retain(|other| other != key);
     }
 
-    /// A connected peer has identified itself. `addrs`: where it listens, if it serves the DHT. `dialled`: where this node
-    /// reached it.
+    /// Updates the routing table after a connected peer has identified itself. `addrs` are its listen
+    /// addresses, or `None` if it does not serve the DHT. `dialled` is the address at which this node reached
+    /// it.
     pub fn on_identified(
         &mut self,
         peer: PeerId,
@@ -232,7 +245,7 @@ impl Kademlia {
         self.due = Some(now);
     }
 
-    /// A dial of a peer has failed, whoever began it, and the peer is not connected.
+    /// Handles a failed dial of a peer that is not connected, whichever subsystem started it.
     pub fn on_dial_failure(&mut self, peer: PeerId, now: Instant) {
         self.backed_off.failed(peer, now);
         self.table.on_dial_failure(&peer);
@@ -244,7 +257,7 @@ impl Kademlia {
         self.due = Some(now);
     }
 
-    /// A request has ended. `None`: it has failed.
+    /// Handles the result of a request. `answer` is `None` if the request failed.
     pub fn on_answer(&mut self, ticket: Ticket, answer: Option<Message>, now: Instant) {
         self.due = Some(now);
         let query = self.queries.iter_mut().find(|query| query.id == ticket.query);
@@ -258,13 +271,13 @@ impl Kademlia {
             closer.retain(|(peer, _)| *peer != self.me && !ticket.is_record);
             query.learn(closer, Some(&ticket.peer));
         }
-        // Also if the lookup has ended.
+        // Report providers even if the lookup has finished.
         if let Some(DhtQuery::Lookup(key)) = ticket.purpose {
             self.on_found(key, providers);
         }
     }
 
-    /// Returns the answer to a request: none to an announcement.
+    /// Handles a peer's request and returns the encoded response, which is empty for an announcement.
     pub fn on_request(
         &mut self,
         caller: Caller,
@@ -308,14 +321,14 @@ impl Kademlia {
         self.due.or(self.refresh)
     }
 
-    /// Sends the requests that are due, and ends queries.
+    /// Sends the requests that are due, and finishes completed queries.
     pub fn poll(&mut self, network: &mut dyn Network, now: Instant) {
         if self.next_timeout().is_none_or(|due| now < due) {
             return;
         }
         if self.queries.is_empty() && self.refresh.is_some_and(|due| due <= now) {
             self.refresh = Some(now + limits::DHT_REFRESH);
-            // Its own neighbourhood, and any other part of the DHT.
+            // Look up this node's own neighbourhood, and a random part of the DHT.
             self.search(None, self.me.to_bytes(), now);
             let key = [0x12, 32].into_iter().chain((0..32).map(|_| fastrand::u8(..))).collect();
             self.search(None, key, now);
@@ -342,7 +355,7 @@ impl Kademlia {
         self.due = Some(now);
     }
 
-    /// Returns whether the query goes on.
+    /// Advances a query, and returns whether it is still running.
     fn advance(&mut self, query: &mut Query, network: &mut dyn Network, now: Instant) -> bool {
         loop {
             let is_open = now < query.deadline && query.choose(replication(self.dht), now);
@@ -355,7 +368,7 @@ impl Kademlia {
             {
                 let record = self.own_record(network);
                 if record.1.is_empty() {
-                    // A new address repeats the announcement.
+                    // The announcement is repeated when the node gets a new address.
                     logs::debug!("this node has no address to announce in the DHT");
                     return false;
                 }
@@ -367,7 +380,8 @@ impl Kademlia {
         }
     }
 
-    /// Dials the chosen nodes, and asks those that are connected. `false`: one has failed at once, so another is due.
+    /// Dials the chosen nodes, and sends the request to those that are connected. Returns `false` if one
+    /// failed at once, so that another has to be chosen.
     fn ask(&mut self, query: &mut Query, network: &mut dyn Network, now: Instant) -> bool {
         let is_record = query.request.kind == wire::ADD_PROVIDER;
         let mut is_settled = true;
@@ -377,7 +391,7 @@ impl Kademlia {
         {
             let ticket = Ticket { peer: near.contact.0, is_record, query: query.id, purpose: query.purpose };
             near.state = if network.is_connected(&ticket.peer) {
-                // If there is no room, the end of another request brings the next attempt.
+                // If too many requests are in progress, this is retried when one of them finishes.
                 let is_sent = network.send(ticket, query.request.encode(), &self.networks);
                 if is_sent { State::Asked } else { State::Chosen }
             } else if near.state == State::Dialled
@@ -393,7 +407,7 @@ impl Kademlia {
         is_settled
     }
 
-    /// Returns whether a dial is under way.
+    /// Dials a peer if the back-off and the rate limits allow it. Returns whether a dial is in progress.
     fn dial(
         &mut self,
         (peer, mut addrs): Contact,
@@ -431,14 +445,14 @@ impl Kademlia {
         }
     }
 
-    /// In the private DHT, every listen address is announced: other peers decide whether to dial it, and within a home or a
-    /// cluster it is the one that works.
+    /// Returns this node's provider record. In the private DHT it may include local listen addresses: other
+    /// peers decide whether to dial them, and within a home or a cluster they are the ones that work.
     fn own_record(&self, network: &dyn Network) -> Contact {
         (self.me, addresses::announced(network.addresses(self.dht == DhtNetwork::Private), &self.networks))
     }
 }
 
-/// Nodes that keep a record, and nodes in a bucket.
+/// Returns Kademlia's k: the number of nodes that store a record, and the size of a bucket.
 fn replication(dht: DhtNetwork) -> usize {
     match dht {
         DhtNetwork::Private => limits::DHT_REPLICATION,

@@ -2,135 +2,145 @@
 
 use std::time::Duration;
 
-/// Dials at addresses known from hearsay in an IPv4 /24 or IPv6 /48 that never answered: this many at once ... Unit: dials.
+/// Maximum burst of dials to reported addresses in an IPv4 /24 or IPv6 /48 that has never answered.
 ///
-/// Each costs the owner of the network five datagrams of 1,200 bytes and four packets of TCP, from each node that learns of
-/// the address. An honest peer that is alone there has all its `BOOK_TRIES`.
+/// Each dial costs the owner of the network five datagrams of 1,200 bytes and four TCP packets, from every
+/// node that learns of the address. An honest peer that is alone in its network still gets all its
+/// `BOOK_TRIES`.
 pub const HEARSAY_BURST: u32 = 7;
 
-/// ... and one more after this: ten in the first hour. Unit: time.
+/// Interval between such dials once [`HEARSAY_BURST`] is spent, which makes ten in the first hour.
 pub const HEARSAY_PACE: Duration = Duration::from_secs(20 * 60);
 
-/// Punches at such a network for members and contacts. Nothing else gets an answer from a home behind a NAT, and several of
-/// them may restart there at once. Unit: punches.
+/// Maximum burst of hole punches for members and contacts to a network that has never answered. A home behind
+/// a NAT answers nothing else, and several nodes there may restart at once.
 pub const HEARSAY_PUNCH_BURST: u32 = 30;
 
-/// ... and one more after this, so that a member cannot aim this node at a third party without end. Unit: time.
+/// Interval between hole punches once [`HEARSAY_PUNCH_BURST`] is spent, so that a member cannot direct
+/// unlimited traffic at a third party.
 pub const HEARSAY_PUNCH_PACE: Duration = Duration::from_secs(60);
 
-/// Addresses that one dial tries there: QUIC and TCP. Unit: addresses.
+/// Maximum number of addresses that one dial tries in a network that has never answered: QUIC and TCP.
 pub const HEARSAY_ADDRESSES: usize = 2;
 
-/// Networks that are remembered because they have answered, and as many because they have not. Unit: networks, of 40 bytes.
+/// Maximum number of remembered networks that have answered, and of those that have not. Each takes 40 bytes.
 pub const HEARSAY_NETWORKS: usize = 512;
 
 const _: () = assert!(HEARSAY_BURST as u64 + 3600 / HEARSAY_PACE.as_secs() <= 10);
 
-/// Segments on which mDNS runs: an interface with an IP family, each with a socket. Unit: sockets.
+/// Maximum number of segments on which mDNS runs. A segment is an interface with one IP family, and has one
+/// socket.
 ///
-/// A router has a few. Docker makes 31 networks before it needs to be configured. Of more than these and the LAN, those in
-/// use have it, and the others take turns.
+/// A router has a few segments. Docker creates up to 31 networks in its default configuration. Beyond the
+/// limit, segments in use keep their sockets and the others take turns.
 pub const MDNS_SEGMENTS: usize = 64;
 
-/// How long a segment without other machines has mDNS while others wait. Unit: time.
+/// How long mDNS runs on a segment without other machines while other segments wait.
 ///
 /// Several queries are sent and answered in that time.
 pub const MDNS_TURN: Duration = Duration::from_secs(10);
 
-/// Bytes of a datagram that we send. Unit: bytes.
+/// Maximum size of a sent datagram.
 ///
-/// The least MTU of IPv6 (1,280) less the headers of IPv6 and UDP: it is never fragmented, in either family and over
-/// any Wi-Fi. Eight addresses fit.
+/// This is the minimum IPv6 MTU (1,280) less the IPv6 and UDP headers, so it is never fragmented, in either
+/// IP family or over Wi-Fi. Eight addresses fit.
 pub const MDNS_DATAGRAM_BYTES: usize = 1280 - 40 - 8;
 
-/// Bytes of a datagram that is too long to be read. go-libp2p lists the addresses of all its interfaces in one, about
-/// 110 bytes each, whatever RFC 6762 allows.
+/// Size from which a received datagram is ignored. go-libp2p lists the addresses of all its interfaces in one
+/// datagram, at about 110 bytes each, regardless of the limit in RFC 6762.
 pub const MDNS_RECEIVE_BYTES: usize = 32 * 1024;
 
-/// Addresses that we announce on one segment. Unit: addresses. TCP and QUIC at four of them.
+/// Maximum number of addresses announced on one segment: TCP and QUIC at four IP addresses.
 pub const MDNS_OWN_ADDRESSES: usize = 8;
 
-/// Addresses remembered of one peer. Unit: addresses.
+/// Maximum number of addresses remembered for one peer.
 pub const MDNS_PEER_ADDRESSES: usize = 8;
 
-/// Peers remembered. Unit: peers, of about 1 kB with all their addresses: 256 kB.
+/// Maximum number of remembered peers. Each takes about 1 kB with all its addresses, 256 kB in total.
 pub const MDNS_PEERS: usize = 256;
 
-/// Peers remembered from one source address. Unit: peers. So many nodes may share a machine.
+/// Maximum number of peers remembered from one source address, and so of nodes that can share a machine.
 pub const MDNS_PEERS_PER_SOURCE: usize = 16;
 
-/// Source addresses with a rate limit of their own. Unit: addresses. All others share one.
+/// Maximum number of source addresses with their own rate limit. All others share one.
 pub const MDNS_SOURCES: usize = 64;
 
-/// A source that was silent for this long makes room for another. Unit: time.
+/// Idle time after which a source's rate limit can be dropped to make room for another.
 pub const MDNS_SOURCE_SILENCE: Duration = Duration::from_secs(60);
 
-/// Datagrams of one source that are read: this many at once ...
+/// Maximum burst of datagrams processed from one source.
 pub const MDNS_SOURCE_BURST: u32 = 40;
 
-/// ... and one more each time this has passed, 20 per second. A home's busiest device sends fewer. Unit: time.
+/// Interval between datagrams once [`MDNS_SOURCE_BURST`] is spent: 20 per second, more than a home's busiest
+/// device sends.
 pub const MDNS_SOURCE_PACE: Duration = Duration::from_millis(50);
 
-/// New peers that one source can announce: this many at once, for a machine that starts many nodes ...
+/// Maximum burst of new peers from one source, which allows for a machine that starts many nodes.
 pub const MDNS_NEW_BURST: u32 = 32;
 
-/// ... and one more each time this has passed. Each may cost a dial: six a second, if all [`MDNS_SOURCES`] lie.
+/// Interval between new peers once [`MDNS_NEW_BURST`] is spent. Each may cost a dial: six a second if all
+/// [`MDNS_SOURCES`] lie.
 pub const MDNS_NEW_PACE: Duration = Duration::from_secs(10);
 
-/// Unicast answers to plain DNS resolvers on one segment: this many at once ...
+/// Maximum burst of unicast answers to plain DNS resolvers on one segment.
 pub const MDNS_LEGACY_BURST: u32 = 5;
 
-/// ... and one more each time this has passed. Their source may be forged, so this is what an attacker can make us send
-/// to a third party: 6 kB/s. Unit: time.
+/// Interval between unicast answers once [`MDNS_LEGACY_BURST`] is spent. A query's source may be forged, so
+/// this bounds what an attacker can make this node send to a third party: 6 kB/s.
 pub const MDNS_LEGACY_PACE: Duration = Duration::from_millis(200);
 
-/// Datagrams received before the rest of the node runs. Unit: datagrams.
+/// Maximum number of datagrams received before yielding to the rest of the node.
 pub const MDNS_DATAGRAMS_PER_TURN: usize = 32;
 
-/// Datagrams received from all segments: this many at once ...
+/// Maximum burst of datagrams received on all segments together.
 pub const MDNS_READ_BURST: u32 = 1000;
 
-/// ... and one more each time this has passed, 5,000 per second: a small part of a router's CPU time. Unit: time.
+/// Interval between datagrams once [`MDNS_READ_BURST`] is spent: 5,000 per second, a small part of a router's
+/// CPU time.
 pub const MDNS_READ_PACE: Duration = Duration::from_micros(200);
 
-/// Pause of receiving when there are more; datagrams that the kernel cannot keep are lost. Unit: time.
+/// How long receiving pauses when that rate is exceeded. Datagrams that the kernel cannot buffer are lost.
 ///
 /// The kernel's buffer holds about 200 datagrams, fewer than are allowed after the pause, so the rate is kept.
 pub const MDNS_READ_REST: Duration = Duration::from_millis(50);
 
-/// Datagrams queued for sending. Unit: datagrams. One query, one answer and the unicast answers of each segment.
+/// Maximum number of datagrams queued for sending: one query, one answer and the unicast answers for each
+/// segment.
 pub const MDNS_TRANSMITS: usize = MDNS_SEGMENTS * (2 + MDNS_LEGACY_BURST as usize);
 
-/// Delay between the first two queries (RFC 6762, section 5.2, requires at least one second) ...
+/// Delay between the first two queries. RFC 6762, section 5.2, requires at least one second.
 pub const MDNS_QUERY_FIRST: Duration = Duration::from_secs(1);
 
-/// ... growing by this factor each time; the section requires at least two. They are sent after 0, 1, 4, 13, 40 s ...
+/// Factor by which the delay between queries grows; RFC 6762 requires at least two. Queries are sent after 0,
+/// 1, 4, 13 and 40 s, and so on.
 pub const MDNS_QUERY_GROWTH: u32 = 3;
 
-/// ... and at last once in this time. Unit: time. Upstream libp2p has the same, and a record lives a minute longer.
+/// Maximum delay between queries, as in upstream libp2p. A record lives a minute longer.
 pub const MDNS_QUERY_MOST: Duration = Duration::from_secs(5 * 60);
 
-/// A query whose delay has grown to this is skipped when another node asks the same. Unit: time.
+/// Once the delay between queries has grown to this, a query is skipped if another node asks the same
+/// question.
 pub const MDNS_QUERY_SHARED: Duration = Duration::from_secs(60);
 
-/// The TTL of our announcements. Unit: time. Upstream libp2p has the same.
+/// The TTL of this node's announcements, as in upstream libp2p.
 pub const MDNS_TTL: Duration = Duration::from_secs(6 * 60);
 
-/// Upper limit of the TTL of a peer's announcement, whatever it contains. Unit: time.
+/// Maximum TTL applied to a peer's announcement.
 pub const MDNS_TTL_MOST: Duration = Duration::from_secs(60 * 60);
 
-/// Lower limit, except for a goodbye: a shorter one is of no use for a peer that has to be dialled. Unit: time.
+/// Minimum TTL applied to a peer's announcement, except for a goodbye. A shorter one is useless for a peer
+/// that has to be dialled.
 pub const MDNS_TTL_LEAST: Duration = Duration::from_secs(60);
 
-/// The same record is multicast once in this time (RFC 6762, section 6), and a goodbye takes effect after it (section
-/// 10.1). Unit: time.
+/// Minimum interval between multicasts of the same record (RFC 6762, section 6), and the delay before a
+/// goodbye takes effect (section 10.1).
 pub const MDNS_ANSWER_PACE: Duration = Duration::from_secs(1);
 
-/// Shortest and longest random delay of a query, and of an answer that several nodes may give (RFC 6762, sections 5.2
-/// and 6). Unit: time.
+/// Minimum and maximum random delay of a query, and of an answer that several nodes may give (RFC 6762,
+/// sections 5.2 and 6).
 pub const MDNS_DELAY: [Duration; 2] = [Duration::from_millis(20), Duration::from_millis(120)];
 
-/// A segment whose socket could not be opened, or failed, is tried again after this. Unit: time.
+/// Delay before reopening a socket that failed or could not be opened.
 pub const MDNS_RETRY: Duration = Duration::from_secs(30);
 
 const _: () = assert!(MDNS_QUERY_GROWTH >= 2 && MDNS_QUERY_FIRST.as_secs() >= 1);

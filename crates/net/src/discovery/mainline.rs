@@ -1,7 +1,9 @@
 //! A client of BitTorrent's mainline DHT on the sockets of QUIC (BEP 5, 32, 42, 43, 44). It reads and writes signed values,
 //! learns the external address from the answers, and answers no queries itself.
 //!
-//! [`Mainline`] gives sockets, a clock, names and a file to the pure [`Client`].
+//! A *slot* is a location in the DHT that holds one signed value. A *host* is a bootstrap node through which
+//! the client enters the DHT. [`Mainline`] connects the state machine `Client`, which does no I/O, to the
+//! sockets, the clock, DNS and a cache file.
 
 mod bencode;
 mod client;
@@ -40,7 +42,7 @@ use crate::{
     transport::{Datagrams, Side, dns, quic::Datagram},
 };
 
-/// What the DHT has found.
+/// An event of the mainline DHT client.
 #[cfg_attr(test, derive(Debug, PartialEq))]
 pub enum Event {
     /// A verified value that is newer than those seen or put before. The lookup of a put finds such values, too.
@@ -51,58 +53,61 @@ pub enum Event {
     Seen,
 }
 
-/// How the work on a slot has ended.
+/// The result of the gets and puts of a slot.
 #[cfg_attr(test, derive(Debug, PartialEq))]
 pub struct Outcome {
     /// The slot's public key.
     pub key: [u8; 32],
-    /// The nodes that have answered, or stored the value; 0 is a failure.
+    /// Number of nodes that answered or stored the value; 0 means failure.
     pub nodes: u8,
-    /// They are those that others find too. Otherwise a put has to be repeated, and an empty slot proves nothing.
+    /// Whether the lookup reached the nodes closest to the slot, which other clients find too. If not, a put
+    /// has to be repeated, and an empty slot proves nothing.
     pub is_near: bool,
 }
 
-/// The order in which lookups begin. Each leaves dozens of entries in the NAT, and all but the first kind wait for room there.
+/// The priority of a lookup. Each lookup creates dozens of NAT entries, so all but [`Urgency::Now`] wait
+/// until the NAT has room.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Urgency {
-    /// Somebody waits for it.
+    /// Somebody is waiting for the result.
     Now,
     Soon,
     Later,
     Last,
 }
 
-/// What the client has done since its start.
+/// Statistics since the client was created.
 #[derive(Clone, Copy, Default)]
 pub struct Counts {
     /// Known nodes that answered their latest query.
     pub nodes: u32,
     pub queries: u64,
     pub answers: u64,
-    /// Of both, without the headers of UDP and IP.
+    /// Total size of queries and answers, without UDP and IP headers.
     pub bytes: u64,
 }
 
 /// The client. It sends nothing, not even a query for a name, before the first [`get`](Self::get) or [`put`](Self::put).
 pub struct Mainline {
     client: Client,
-    /// `None` without QUIC: then all work fails.
+    /// `None` without QUIC, in which case all operations fail.
     sockets: Option<Datagrams>,
     /// `None` while the client is stopped.
     received: Option<Pin<Box<async_channel::Receiver<Datagram>>>>,
     hosts: Vec<ServerName>,
-    /// One for each name, so that a slow one delays no other.
+    /// The running DNS lookups, one for each host, so that a slow one delays no other.
     resolving: Vec<BoxFuture<'static, Vec<SocketAddr>>>,
     /// When the latest resolution began.
     resolved: Option<Instant>,
     saved: Saved,
     timer: Delay,
-    /// Something has happened since the client's last step.
+    /// Whether something has happened since the client's last step.
     has_news: bool,
 }
 
 impl Mainline {
-    /// `hosts`: by which to enter the DHT. `peers`: the file of the address book, beside which good nodes are saved.
+    /// Creates a client that enters the DHT through `hosts`. `peers` is the path of the address book, beside
+    /// which responsive nodes are saved.
     pub fn new(side: Option<&Side>, hosts: &[ServerName], peers: Option<&Path>, faults: &FaultList) -> Self {
         // Without random numbers QUIC has not started either, and nothing is sent.
         let secret = random::bytes().unwrap_or_default();
@@ -119,13 +124,15 @@ impl Mainline {
         }
     }
 
-    /// Reads a slot: by a lookup at first and from time to time, else by asking two of its closest nodes.
+    /// Reads a slot. The first read, and an occasional later one, does a full lookup; the others ask two of
+    /// the slot's closest nodes.
     pub fn get(&mut self, slot: &Slot, urgency: Urgency, now: Instant) {
         self.wake(now);
         self.client.get(slot, urgency, now);
     }
 
-    /// As an urgent [`get`](Self::get) at half the cost: it asks one node, and others only if that one is late.
+    /// Like an urgent [`get`](Self::get) at half the cost: it asks one node, and others only if that one is
+    /// late.
     pub fn glance(&mut self, slot: &Slot, now: Instant) {
         self.wake(now);
         self.client.glance(slot, now);
@@ -146,12 +153,13 @@ impl Mainline {
         self.timer.set(None);
     }
 
-    /// Does the work, and waits for the next event. It may be cancelled.
+    /// Drives the client and waits for the next event. This is cancel-safe.
     pub async fn next(&mut self) -> Event {
         poll_fn(|cx| self.poll(cx)).await
     }
 
-    /// The external address of the QUIC socket of an IP family, as most of the latest answers have it.
+    /// Returns the external address of the QUIC socket of an IP family, according to the majority of recent
+    /// answers.
     pub fn seen(&self, is_ipv6: bool) -> Option<Seen> {
         self.client.seen(is_ipv6)
     }
@@ -165,11 +173,12 @@ impl Mainline {
         &self.client.contacts.hosts
     }
 
-    /// Whether nobody has answered since work began several seconds ago.
+    /// Whether no node has answered since work began several seconds ago.
     pub fn is_silent(&self, now: Instant) -> bool {
         self.client.is_silent(now)
     }
 
+    /// Prepares for new work: starts receiving, loads the saved nodes, and resolves the hosts if that is due.
     fn wake(&mut self, now: Instant) {
         self.has_news = true;
         let Some(sockets) = &self.sockets else { return };

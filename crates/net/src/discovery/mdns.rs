@@ -10,8 +10,8 @@
 //! - No failure is permanent: a socket that cannot be opened is tried again ([`limits::MDNS_RETRY`]).
 //! - The section on mDNS in [`limits`] limits the cost of a flood.
 //!
-//! From the inside out: the `message` parses and writes datagrams, the `core` has all other logic as values, without
-//! clock or socket; the `socket` calls the kernel, and [`Behaviour`] is the loop between them.
+//! A *segment* is one interface with one IP family. The module `message` parses and writes datagrams, `core`
+//! is the state machine without I/O, `socket` makes the system calls, and [`Behaviour`] drives them.
 
 mod core;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -61,14 +61,14 @@ pub enum Event {
 pub struct Behaviour {
     core: Core,
     interfaces: Interfaces,
-    /// If there are some, only the interfaces of these names are used.
+    /// The names of the interfaces to use. If it is empty, all are used.
     names: Vec<String>,
-    /// The interfaces have changed since the sockets were updated.
+    /// Whether the interfaces have changed since the sockets were updated.
     has_changed: bool,
-    /// When segments that wait take the place of others.
+    /// Timer for rotating the segments, if there are more than can run at once.
     turn: Option<Delay>,
     sockets: Vec<(Segment, Socket)>,
-    /// Segments whose sockets failed, which was logged.
+    /// Segments whose socket failure has been logged.
     failed: Vec<Segment>,
     /// When to open these sockets again.
     retry: Option<Delay>,
@@ -89,7 +89,7 @@ enum Interfaces {
 }
 
 impl Behaviour {
-    /// For a node with this peer ID. It announces the swarm's listen addresses.
+    /// Creates the behaviour for the node `peer`. It announces the swarm's listen addresses.
     ///
     /// # Errors
     /// If the kernel does not report interfaces.
@@ -110,7 +110,7 @@ impl Behaviour {
         })
     }
 
-    /// Keeps to the interfaces of these names, if there are some.
+    /// Restricts mDNS to the interfaces with these names. An empty list allows all.
     pub fn only_on(mut self, names: Vec<String>) -> Self {
         self.names = names;
         self
@@ -163,13 +163,13 @@ impl Behaviour {
         self.has_changed = true;
     }
 
-    /// Follows changes of the interfaces, all of a burst at once.
+    /// Applies all interface changes since the last call.
     fn update_segments(&mut self) {
         let now = Instant::now();
         if self.core.waiting() == 0 {
             self.turn = None;
         } else {
-            // Without an answer, all count as equal.
+            // If the kernel does not answer, all interfaces rank equally.
             self.core.set_uses(netlink::link_uses().unwrap_or_default(), now);
             if self.turn.is_none() {
                 self.turn = Some(Delay::new(limits::MDNS_TURN));
@@ -204,7 +204,8 @@ impl Behaviour {
         }
     }
 
-    /// Logged once at level info, since the cause may be permanent: no IPv6, or a program that does not share the port.
+    /// Logs a socket error and schedules a retry. Only the first error is logged at info level, since the
+    /// cause may be permanent: no IPv6, or a program that does not share the port.
     fn on_socket_error(&mut self, segment: Segment, error: &io::Error) {
         let is_known = self.failed.contains(&segment);
         let level = if is_known { log::Level::Debug } else { log::Level::Info };
@@ -237,7 +238,7 @@ impl Behaviour {
         }
     }
 
-    /// Passes received datagrams to the core. `false`: there may be more.
+    /// Passes received datagrams to the core. Returns `false` if more may be waiting.
     fn receive(&mut self, cx: &mut Context<'_>) -> bool {
         if let Some(pause) = &mut self.pause {
             if Pin::new(pause).poll(cx).is_pending() {

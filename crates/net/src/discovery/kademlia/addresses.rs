@@ -1,4 +1,4 @@
-//! The few addresses of a peer that are kept, of any number that it has. Pure.
+//! Selects the few addresses of a peer that the DHT keeps or announces.
 
 use libp2p::{Multiaddr, PeerId};
 
@@ -12,13 +12,13 @@ use crate::{
 /// A peer with its addresses, which do not end with its ID.
 pub type Contact = (PeerId, Vec<Multiaddr>);
 
-/// Up to [`limits::DHT_ADDRESSES`] addresses: one of each kind, then a second one, and so on. So many addresses of one
-/// family or transport do not displace the only one that works here.
+/// Collects up to [`limits::DHT_ADDRESSES`] addresses in rounds: one of each kind, then a second of each, and
+/// so on. Many addresses of one IP family or transport thus cannot displace the only one that works here.
 #[derive(Default)]
 pub(super) struct Best {
     /// The best first.
     addrs: Vec<Multiaddr>,
-    /// The turn and the kind of each.
+    /// The sort key of each address: 16 times its round, plus its kind.
     ranks: Vec<u8>,
 }
 
@@ -42,7 +42,7 @@ impl Best {
         let rank = 16 * turn.min(15) as u8 + kind;
         let at = self.ranks.iter().take_while(|other| **other <= rank).count();
         if at < limits::DHT_ADDRESSES {
-            // First, so that the vectors need no more room.
+            // Truncate before inserting, so that the vectors do not grow.
             self.ranks.truncate(limits::DHT_ADDRESSES - 1);
             self.addrs.truncate(limits::DHT_ADDRESSES - 1);
             self.ranks.insert(at, rank);
@@ -55,8 +55,8 @@ impl Best {
     }
 }
 
-/// Those of this node's addresses that it announces. One circuit for each relay and IP family: a relay's other addresses
-/// lead to the same relay.
+/// Selects the addresses that this node announces. It keeps one circuit per relay and IP family, since
+/// further ones lead to the same relay.
 pub(super) fn announced(mut own: Vec<Multiaddr>, networks: &scope::Networks) -> Vec<Multiaddr> {
     own.sort_by_key(|addr| (own_addresses::rank(addr), networks.rank(addr)));
     let circuit = |addr: &Multiaddr| Some((scope::relay_of(addr)?, scope::next_hop(addr)?.is_ipv6()));

@@ -1,4 +1,4 @@
-//! Peers that could not be reached recently. Pure.
+//! Remembers peers that could not be reached recently, so that DHT queries skip them.
 
 use std::time::Instant;
 
@@ -13,7 +13,7 @@ use super::limits;
 pub struct BackedOff(FlatMap<PeerId, Instant>);
 
 impl BackedOff {
-    /// A dial of the peer failed.
+    /// Backs off a peer after a failed dial.
     pub fn failed(&mut self, peer: PeerId, now: Instant) {
         if self.0.len() >= limits::DHT_BACKED_OFF {
             self.0.retain(|_, until| *until > now);
@@ -24,7 +24,7 @@ impl BackedOff {
         }
     }
 
-    /// The peer was reached.
+    /// Ends the back-off of a peer that has connected.
     pub fn connected(&mut self, peer: &PeerId) {
         self.0.remove(peer);
     }

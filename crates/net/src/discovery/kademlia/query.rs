@@ -1,7 +1,7 @@
-//! One query: the nodes that are closest to its key, and which of them to ask next. Pure.
+//! The state of one Kademlia query: the known nodes closest to its key, and which of them to ask next.
 //!
-//! It has disjoint paths (S/Kademlia): each node is asked for one path, and only that path learns the nodes in its answer.
-//! So a malicious node misleads one path only.
+//! A query has disjoint paths (S/Kademlia): each node is asked on behalf of one path, and only that path
+//! learns the nodes in its response. A malicious node can thus mislead only one path.
 
 use std::time::Instant;
 
@@ -19,11 +19,12 @@ use crate::discovery::dht_query::DhtQuery;
 const ALL_PATHS: u8 = (1 << limits::DHT_PATHS) - 1;
 
 pub(super) struct Query {
-    /// Names it in its requests.
+    /// Identifies the query in the tickets of its requests.
     pub(super) id: u32,
-    /// `None`: it refreshes the routing table.
+    /// `None` if the query refreshes the routing table.
     pub(super) purpose: Option<DhtQuery>,
-    /// What each node is asked. [`wire::ADD_PROVIDER`] follows a search with [`wire::FIND_NODE`].
+    /// The request sent to each node. An announcement first searches with [`wire::FIND_NODE`], and then sends
+    /// [`wire::ADD_PROVIDER`].
     pub(super) request: Message,
     pub(super) deadline: Instant,
     target: Hash,
@@ -31,21 +32,23 @@ pub(super) struct Query {
     pub(super) nodes: Vec<Near>,
 }
 
+/// A node that the query knows.
 pub(super) struct Near {
     pub(super) contact: Contact,
     pub(super) state: State,
     distance: Hash,
-    /// The paths that know it, and the one that asks it.
+    /// Bit mask of the paths that know this node.
     paths: u8,
+    /// Bit of the path that asks this node; 0 until it is chosen.
     asker: u8,
-    /// From then on its path does not wait for it. A later answer still counts.
+    /// When the path stops waiting for this node. A later response still counts.
     pub(super) patience: Instant,
 }
 
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum State {
     Known,
-    /// It is to be asked.
+    /// Selected to be asked.
     Chosen,
     Dialled,
     Asked,
@@ -83,7 +86,7 @@ impl Query {
         self.nodes.iter().any(|near| near.state == State::Answered)
     }
 
-    /// Learns the nodes that `source` has answered with, or those of the routing table.
+    /// Adds the nodes from the response of `source`, or from the routing table if `source` is `None`.
     pub(super) fn learn(&mut self, contacts: Vec<Contact>, source: Option<&PeerId>) {
         let paths = match source.and_then(|peer| self.find(peer)) {
             Some(near) => {
@@ -119,8 +122,8 @@ impl Query {
         });
     }
 
-    /// Chooses nodes to ask, for each path in turn, until the `k` closest of each have answered. Returns whether the query
-    /// has to go on.
+    /// Chooses the next nodes to ask, for each path in turn. Returns whether the query has to continue, which
+    /// it does until the `k` closest nodes of each path have answered.
     pub(super) fn choose(&mut self, k: usize, now: Instant) -> bool {
         let is_awaited = |near: &Near| near.is_pending() && now < near.patience;
         if self.request.kind == wire::ADD_PROVIDER {
@@ -159,7 +162,8 @@ impl Query {
         is_open
     }
 
-    /// Ends the search, and has the `k` closest nodes of each path that have answered store a record.
+    /// Ends the search, and prepares to send `record` to the `k` closest nodes of each path that have
+    /// answered.
     pub(super) fn store(&mut self, id: u32, record: Contact, k: usize, now: Instant) {
         self.id = id;
         self.deadline = now + limits::DHT_QUERY_TIMEOUT;

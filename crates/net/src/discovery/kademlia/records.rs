@@ -1,4 +1,4 @@
-//! The provider records that this node keeps for others. Pure.
+//! Stores the provider records that other nodes announce to this DHT server.
 
 use std::time::Instant;
 
@@ -14,18 +14,19 @@ use crate::{
     shares::{Origin, displaced},
 };
 
-/// Provider records, limited by count in every direction, the oldest first.
+/// Provider records, the oldest first. Their number is limited per provider, per key and in total.
 ///
-/// An attacker that fills the store displaces its own records first: beyond its limit, a provider replaces its own
-/// oldest record. In a full key, and in a full store, the network that has most makes way, or else the oldest record of the
-/// new one's own network. Providers renew their records, so those of an honest one are never the oldest for long.
+/// An attacker that fills the store evicts its own records first. A provider at its limit replaces its own
+/// oldest record. When a key or the store is full, the network with the most records loses one; failing that,
+/// the oldest record of the newcomer's network is evicted. Providers renew their records, so those of an
+/// honest provider never stay the oldest for long.
 #[derive(Default)]
 pub struct Records(Vec<Record>);
 
 struct Record {
     key: Hash,
     provider: Contact,
-    /// Where the provider is.
+    /// The IP address to which the record is charged.
     origin: Origin,
     expires: Instant,
 }
@@ -42,7 +43,7 @@ impl Records {
         self.0.push(Record { key, provider, origin, expires: now + limits::DHT_RECORD_TTL });
     }
 
-    /// Drops one of these records for a new one from `origin`, if there are `most`.
+    /// Evicts one of the records that match `of` for a new one from `origin`, if there are `most` of them.
     fn make_room(&mut self, most: usize, origin: Origin, of: &dyn Fn(&Record) -> bool) {
         let all =
             self.0.iter().enumerate().filter(|(_, kept)| of(kept)).map(|(at, kept)| (at, kept.origin, 1));
@@ -58,7 +59,8 @@ impl Records {
         }
     }
 
-    /// An answer has room for only some of them: one of each network, then a second one, the newest first.
+    /// Returns the providers of `key`. A response has room for only some, so they are ordered in rounds: the
+    /// newest of each network, then the second newest, and so on.
     pub fn providers(&self, key: &[u8], now: Instant) -> Vec<Contact> {
         let key = hash(key);
         let mut in_turn: Vec<(usize, &Record)> = Vec::new();

@@ -1,4 +1,5 @@
-//! Single requests to a server that is connected anyway. They need no routing table, so a build without the DHT has them.
+//! One-off Kademlia requests to a server that is already connected. They need no routing table, so they are
+//! also available in builds without the DHT.
 
 use std::io;
 
@@ -10,7 +11,8 @@ use super::{
 };
 use crate::{discovery::dht_query::RoomKey, scope::Networks};
 
-/// The request that announces a node under a key. Without a node, it asks for those that are announced.
+/// Encodes a request that announces a node under `key`. If `announced` is `None`, the request asks for the
+/// announced nodes instead.
 pub fn request(key: RoomKey, announced: Option<Contact>) -> Vec<u8> {
     let kind = if announced.is_some() { wire::ADD_PROVIDER } else { wire::GET_PROVIDERS };
     Message { kind, key: key.multihash(), closer: Vec::new(), providers: Vec::from_iter(announced) }.encode()

@@ -1,4 +1,4 @@
-//! The routing table: the servers of the DHT that this node has been connected to. Pure.
+//! The Kademlia routing table: DHT servers that this node has been connected to.
 
 use libp2p::PeerId;
 use warren_base::{hash::sha256, logs};
@@ -6,7 +6,8 @@ use warren_base::{hash::sha256, logs};
 use super::{addresses::Contact, limits};
 use crate::scope::Prefix;
 
-/// A place in the DHT: the beginning of a key's SHA-256, which is enough to order peers. The distance of two is their XOR.
+/// A position in the DHT: the first 64 bits of a key's SHA-256, which suffice to order peers. The distance
+/// between two positions is their XOR.
 pub(super) type Hash = u64;
 
 pub(super) fn hash(key: &[u8]) -> Hash {
@@ -17,18 +18,18 @@ pub(super) struct Table {
     me: Hash,
     /// Peers in one bucket: Kademlia's k.
     bucket: usize,
-    /// The one that identified itself last is the last.
+    /// The peers, ordered by when they last identified themselves, the latest last.
     routes: Vec<Route>,
-    /// A peer whose bucket is full. It takes the place of the other one if that cannot be reached.
+    /// A peer suspected of being gone, and a newcomer that found no room and replaces it if its dial fails.
     spare: Option<(PeerId, Route)>,
 }
 
 struct Route {
     contact: Contact,
     hash: Hash,
-    /// The bits that its hash has in common with this node's.
+    /// The number of leading bits that its hash shares with this node's.
     bucket: u32,
-    /// The network of its first address. `None`: that is not public, and trusted.
+    /// The network of its first address. `None` for a trusted local network, or if the address has no IP.
     owner: Option<Prefix>,
     /// Failed dials since it last identified itself.
     failures: u8,
@@ -47,8 +48,11 @@ impl Table {
         self.routes.iter().map(|route| &route.contact).find(|(other, _)| other == peer)
     }
 
-    /// Adds a peer, or renews it. Peers that were there first stay, and one network has only a few, so that newcomers cannot
-    /// take over this node's view of the DHT. Returns the peer to dial, to learn whether it has left its place.
+    /// Adds or renews a peer. If there is no room, this may return an existing peer to dial, which is
+    /// replaced if the dial fails.
+    ///
+    /// Earlier peers stay, and each network gets only a few entries, so that newcomers cannot take over this
+    /// node's view of the DHT.
     pub(super) fn add(
         &mut self,
         contact: Contact,
@@ -93,7 +97,7 @@ impl Table {
         }
     }
 
-    /// The [`limits::DHT_CLOSER`] peers that are closest to a place, but not `asker`.
+    /// Returns the [`limits::DHT_CLOSER`] peers closest to `target`, excluding `asker`.
     pub(super) fn closest(&self, target: Hash, asker: &PeerId) -> Vec<Contact> {
         let mut routes: Vec<&Route> = self.routes.iter().filter(|route| route.contact.0 != *asker).collect();
         routes.sort_by_key(|route| route.hash ^ target);

@@ -1,11 +1,11 @@
-//! The messages of libp2p's Kademlia. They are read as they arrive, and only what is wanted is kept: an honest answer may
-//! have megabytes.
+//! Encodes and decodes the messages of libp2p's Kademlia. Messages are parsed as they arrive and only the
+//! wanted parts are kept, because even a legitimate response can have megabytes.
 //!
 //! ```text
 //!   message Message { Type type = 1; bytes key = 2; repeated Peer closer = 8; repeated Peer providers = 9; }
 //!   message Peer    { bytes id = 1; repeated bytes addrs = 2; }
 //! ```
-//! Each message is a protobuf behind its length as a varint.
+//! Each message is a protobuf, prefixed by its length as a varint.
 
 use std::{io, mem};
 
@@ -26,7 +26,7 @@ pub(super) const GET_PROVIDERS: u8 = 3;
 pub(super) const FIND_NODE: u8 = 4;
 pub(super) const PING: u8 = 5;
 
-/// The fields of a message, and of a peer.
+/// Field numbers of `Message` and `Peer`.
 const TYPE: usize = 1;
 const KEY: usize = 2;
 const CLOSER: usize = 8;
@@ -38,14 +38,15 @@ const ADDRESS: usize = 2;
 #[derive(Default)]
 pub struct Message {
     pub(super) kind: u8,
-    /// Cut behind [`ADDRESS_BYTES`], and so still too long for a key.
+    /// An overlong key is truncated to just over [`ADDRESS_BYTES`], so it is still rejected as too long.
     pub(super) key: Vec<u8>,
     pub(super) closer: Vec<Contact>,
     pub(super) providers: Vec<Contact>,
 }
 
 impl Message {
-    /// With its length. Peers beyond [`limits::DHT_SENT_BYTES`] are left out, the providers last.
+    /// Encodes the message with its length prefix. Peers that would exceed [`limits::DHT_SENT_BYTES`] are
+    /// omitted; providers take priority.
     pub(super) fn encode(&self) -> Vec<u8> {
         let mut body = vec![8 * TYPE as u8, self.kind];
         write_bytes(&mut body, KEY as u64, &self.key);
@@ -66,15 +67,16 @@ impl Message {
     }
 }
 
-/// What is kept of the peers in a message.
+/// Selects which peers of a message are kept.
 pub enum Wanted {
-    /// Of a request: the record of its sender, who can speak for no other peer.
+    /// For a request: only the record of the sender, which cannot speak for other peers.
     Sender(PeerId),
-    /// Of an answer: any peer, with the addresses that may be dialled from these networks.
+    /// For a response: any peer, with the addresses that may be dialled from these networks.
     Dialable(Networks),
 }
 
-/// Writes `frame`, and reads the next message, but no byte behind it. `None`: the peer has closed the stream instead.
+/// Writes `frame` and reads the next message, without reading past it. Returns `None` if the peer closes the
+/// stream instead.
 ///
 /// # Errors
 /// [`io::ErrorKind::InvalidData`] if the message is malformed or too long; otherwise those of the
@@ -88,7 +90,7 @@ pub async fn exchange(
     drop(frame);
     match wanted {
         Wanted::Sender(_) => stream.flush().await?,
-        // This node has one request for each stream.
+        // This node sends only one request on each stream.
         Wanted::Dialable(_) => stream.close().await?,
     }
     let mut reader = Reader::new(wanted);
@@ -104,7 +106,7 @@ pub async fn exchange(
     Ok(Some(reader.message))
 }
 
-/// What the next byte belongs to.
+/// The element of the encoding that the next byte belongs to.
 #[derive(Clone, Copy, PartialEq)]
 enum Part {
     Length,
@@ -119,22 +121,23 @@ struct Reader {
     wanted: Wanted,
     message: Message,
     part: Part,
-    /// Bytes of the message that are missing; 1 while its length is not known.
+    /// Remaining bytes of the message; 1 while its length is unknown.
     left: usize,
-    /// The varint so far, and its bits. Within [`Part::Bytes`], the bytes that are missing.
+    /// The value of the varint read so far. In [`Part::Bytes`], the remaining bytes of the field.
     number: usize,
+    /// Number of bits of the varint read so far.
     shift: u32,
     /// The number of the field.
     tag: usize,
     /// The beginning of the field's bytes.
     bytes: Vec<u8>,
-    /// The peer that is being read: its field, and what is `left` at its end.
+    /// While a `Peer` is being read: its field number, and the value of `left` at which it ends.
     within: Option<(usize, usize)>,
-    /// Where it goes among the peers that are kept.
+    /// The index at which the current peer is stored among the kept peers.
     place: usize,
     id: Option<PeerId>,
     addrs: Best,
-    /// The peers so far: closer ones, and providers.
+    /// Numbers of closer peers and of providers seen so far.
     seen: [usize; 2],
 }
 
@@ -157,7 +160,7 @@ impl Reader {
         }
     }
 
-    /// Takes up to `left` bytes.
+    /// Parses the next bytes, of which there must be at most `left`.
     fn push(&mut self, bytes: &[u8]) -> io::Result<()> {
         for byte in bytes {
             self.left -= usize::from(self.part != Part::Length);
@@ -252,8 +255,10 @@ impl Reader {
         }
     }
 
-    /// Whether the next peer is read. Of more peers than are kept, those without an address make way first. The others have
-    /// equal chances, so that servers and later lookups differ in the ones that they bring.
+    /// Chooses the index for the next peer, and returns whether that peer is kept.
+    ///
+    /// When the list is full, peers without an address are replaced first. Otherwise all peers have equal
+    /// chances (reservoir sampling), so that different servers and later lookups yield different peers.
     fn draw_place(&mut self) -> bool {
         let (peers, most, seen) = match self.tag {
             CLOSER => (&self.message.closer, limits::DHT_CLOSER, &mut self.seen[0]),

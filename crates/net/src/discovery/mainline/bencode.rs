@@ -1,6 +1,6 @@
 //! Bencoding (BEP 3). The reader neither allocates nor recurses.
 
-/// The bytes of one encoded value. The default stands for a missing value: it is of no type.
+/// The bytes of one encoded value. The default is empty and represents a missing value.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Value<'a>(pub(super) &'a [u8]);
 
@@ -23,13 +23,13 @@ impl<'a> Value<'a> {
         split_string(self.0).map(|(string, _)| string)
     }
 
-    /// An integer that is not negative.
+    /// Returns the value if it is a non-negative integer.
     pub(super) fn number(self) -> Option<i64> {
         split_number(self.0.strip_prefix(b"i")?, b'e').map(|(number, _)| number)
     }
 }
 
-/// The first value, and the bytes behind it.
+/// Splits `bytes` into the first value and the rest.
 pub(super) fn split(bytes: &[u8]) -> Option<(Value<'_>, &[u8])> {
     let mut rest = bytes;
     let mut depth = 0_usize;
@@ -68,7 +68,7 @@ fn split_string(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     rest.split_at_checked(len.try_into().ok()?)
 }
 
-/// The number before `end`, and the bytes behind that.
+/// Parses a decimal number terminated by `end`, and returns it with the bytes after `end`.
 fn split_number(bytes: &[u8], end: u8) -> Option<(i64, &[u8])> {
     let mut number = 0_i64;
     for (at, byte) in bytes.iter().enumerate() {

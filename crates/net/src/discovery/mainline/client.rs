@@ -1,4 +1,5 @@
-//! The core of the client: passes work and answers to the [`Search`] of their slot. Pure.
+//! The state machine of the mainline DHT client. It routes requests and answers to the [`Search`] of their
+//! slot, and decides when lookups start. It does no I/O and takes the time as an argument.
 
 use std::{collections::VecDeque, net::SocketAddr, time::Instant};
 
@@ -16,22 +17,22 @@ use super::{
 
 pub(super) struct Client {
     pub(super) contacts: Contacts,
-    /// The caller takes them after each step.
+    /// Events for the caller to take after each step.
     pub(super) events: VecDeque<Event>,
-    /// Names of hosts are being resolved, so a lookup without nodes waits.
+    /// Whether names of bootstrap hosts are being resolved. A lookup without nodes then waits.
     pub(super) expects_hosts: bool,
-    /// In the order in which their latest work was asked for.
+    /// One search per slot, the least recently started first.
     searches: Vec<Search>,
-    /// Of IPv4 and IPv6.
+    /// Votes on the external address, for IPv4 and IPv6.
     votes: [Votes; 2],
-    /// Since when work has been under way, without an answer.
+    /// Since when work has been in progress without any answer.
     unanswered: Option<Instant>,
     /// When the latest urgent lookup began.
     hurried: Option<Instant>,
 }
 
 impl Client {
-    /// `secret`: random bytes.
+    /// Creates a client. `secret` must be random.
     pub(super) fn new(secret: Id) -> Self {
         Client {
             contacts: Contacts::new(secret),
@@ -92,7 +93,8 @@ impl Client {
         self.unanswered.is_some_and(|since| now >= since + limits::MAINLINE_SILENCE)
     }
 
-    /// Returns whether it is the answer to a query. Anything else changes nothing.
+    /// Handles a datagram, and returns whether it is a valid answer to a pending query. Other datagrams are
+    /// ignored.
     pub(super) fn on_datagram(&mut self, from: SocketAddr, bytes: &[u8], now: Instant) -> bool {
         let Some(answer) = Answer::parse(bytes) else { return false };
         let Some(query) = self.contacts.pending(answer.transaction, from) else { return false };
@@ -113,7 +115,7 @@ impl Client {
             self.contacts.shun(from, now);
             return true;
         }
-        // One answer of a host starts all lookups.
+        // The nodes that a host names seed all running lookups.
         let is_host = self.contacts.hosts.contains(&from);
         for (id, addr) in answer.nodes {
             if self.contacts.is_usable(addr) && node_id::marked(id) != id {
@@ -136,7 +138,8 @@ impl Client {
         true
     }
 
-    /// Sends what is due, and ends what is done. Returns when to call it again, unless something happens before.
+    /// Sends the queries that are due and finishes completed stages. Returns when to call it again at the
+    /// latest.
     pub(super) fn step(&mut self, now: Instant, send: Send<'_>) -> Option<Instant> {
         let lost = self.contacts.expire(now);
         // This ends, because a search has few stages and tries.
@@ -158,7 +161,7 @@ impl Client {
         self.searches.iter().filter_map(tick).min().or(lost)
     }
 
-    /// Begins the most urgent lookup that waits, if there is room for it. Returns whether it did.
+    /// Starts the most urgent queued lookup if the limits allow it, and returns whether it did.
     fn begin_lookup(&mut self, now: Instant) -> bool {
         let lookups = self.searches.iter().filter(|search| search.stage == Stage::Lookup).count();
         let queued = self.searches.iter_mut().filter(|search| search.stage == Stage::Queued);
@@ -180,7 +183,7 @@ impl Client {
         true
     }
 
-    /// `turns`: how many holders a poll asks.
+    /// Starts a get, unless the slot is busy. `turns` is the number of holders that a poll asks.
     fn read(&mut self, slot: &Slot, urgency: Urgency, turns: usize, now: Instant) {
         let Some(search) = self.search(slot, urgency, now).filter(|search| search.stage == Stage::Idle)
         else {
@@ -192,7 +195,8 @@ impl Client {
         }
     }
 
-    /// The search for new work. `None`: there is too much, and the work has failed.
+    /// Returns the search for a slot, creating it if necessary. If too many slots are busy, this reports a
+    /// failure and returns `None`.
     fn search(&mut self, slot: &Slot, urgency: Urgency, now: Instant) -> Option<&mut Search> {
         let target = slot.target();
         let mut search = match self.searches.iter().position(|search| search.target == target) {
@@ -205,7 +209,7 @@ impl Client {
             None => Search::new(slot.clone(), now),
         };
         search.urgency = urgency;
-        // Work that waits does not displace what is remembered.
+        // Only idle searches count towards this limit, so that queued work does not evict cached nodes.
         let mut idle = self.searches.iter().filter(|search| search.stage == Stage::Idle).count();
         self.searches.retain(|search| {
             let is_dropped = search.stage == Stage::Idle && idle >= limits::MAINLINE_SLOTS;

@@ -1,4 +1,5 @@
-//! The nodes that were asked, the queries that wait for an answer, and which node may be asked when. Pure.
+//! Tracks the mainline DHT nodes that were queried and the pending queries, and decides when a node may be
+//! queried again. All searches share this state. A *host* is a bootstrap node.
 
 use std::{
     net::{IpAddr, SocketAddr},
@@ -23,42 +24,47 @@ use crate::{
     scope::{self, Prefix},
 };
 
+/// Rate limit for queries to one IP address.
 const TO_ONE: Rate = Rate { burst: limits::MAINLINE_NODE_BURST, interval: limits::MAINLINE_NODE_PACE };
 
+/// Rate limit for all queries.
 const TO_ALL: Rate = Rate { burst: limits::MAINLINE_BURST, interval: limits::MAINLINE_PACE };
 
-/// Sends a datagram. `false`: it cannot, as without a route.
+/// Callback that sends a datagram. It returns `false` if that fails, for example without a route.
 pub(super) type Send<'a> = &'a mut dyn FnMut(&[u8], SocketAddr) -> bool;
 
 #[derive(Default)]
 pub(super) struct Contacts {
-    /// The source of this node's ID and of transactions.
+    /// Random seed for this node's ID and for transaction IDs.
     secret: Id,
     /// The external addresses of IPv4 and IPv6, to which the ID is bound.
     pub(super) own: [Option<IpAddr>; 2],
     pub(super) hosts: Vec<SocketAddr>,
     known: FlatMap<SocketAddr, Contact>,
-    /// The oldest first. [`TO_ALL`] bounds them.
+    /// The pending queries, the oldest first. [`TO_ALL`] bounds their number.
     pending: Vec<Pending>,
-    /// Of [`TO_ONE`], by IP address.
+    /// The token buckets for [`TO_ONE`], by IP address.
     buckets: FlatMap<Prefix, Bucket>,
+    /// The token bucket for [`TO_ALL`].
     bucket: Option<Bucket>,
     hearsay: Hearsay,
     pub(super) flows: Flows,
-    /// The moving average.
+    /// Moving average of the round-trip time.
     round_trip: Duration,
     counts: Counts,
 }
 
 #[derive(Clone, Copy)]
 struct Contact {
-    /// `None`: it has never responded.
+    /// `None` if the node has never responded.
     id: Option<Id>,
-    /// Lost queries since its latest answer. `None`: it has not been asked since it was read from the file.
+    /// Number of lost queries since its latest answer. `None` if it was restored from the file or pardoned
+    /// without ever answering, and has had no result since.
     misses: Option<u8>,
-    /// Of the latest answer or miss.
+    /// Time of the latest answer or lost query.
     at: Instant,
-    /// It has answered a query of BEP 44. Other nodes, such as Transmission's, may ignore those and still be alive.
+    /// Whether the node has answered a BEP 44 query. Other nodes, such as Transmission's, may ignore those
+    /// and still be alive.
     knows_values: bool,
 }
 
@@ -68,26 +74,27 @@ impl Contact {
     }
 }
 
-/// A query without an answer.
+/// A query that waits for its answer.
 #[derive(Clone, Copy)]
 pub(super) struct Pending {
     pub(super) transaction: Transaction,
     pub(super) target: Id,
     to: SocketAddr,
     sent: Instant,
-    /// It is a get or a put.
+    /// Whether the query is a get or a put.
     is_of_values: bool,
 }
 
-/// What to expect of a node.
+/// Whether an answer can be expected from a node.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Prospect {
-    /// It may be asked now.
+    /// The node may be queried now.
     Ready,
-    /// It is worth waiting for.
+    /// The node is worth waiting for: its answer is not late yet, or a rate limit delays the query.
     Soon,
-    /// It is probably dead, which a pending query will show.
+    /// The node is probably dead, which a pending query will show.
     Late,
+    /// No answer can be expected.
     None,
 }
 
@@ -112,7 +119,7 @@ impl Contacts {
         self.known.get(&addr).is_some_and(|contact| contact.id.is_some() && contact.misses == Some(0))
     }
 
-    /// Passes on the nodes that have responded at some time, and may be asked.
+    /// Calls `take` for each node that has responded at some time and is not backed off.
     pub(super) fn for_each_seed(&self, now: Instant, take: &mut dyn FnMut(Id, SocketAddr)) {
         for (addr, contact) in self.known.iter() {
             if let Some(id) = contact.id
@@ -128,7 +135,8 @@ impl Contacts {
         self.remember(addr, Contact::new(Some(id), None, now));
     }
 
-    /// Whether an address that a node names may be used: a public one, or one of the kind of a host.
+    /// Whether an address that a node reports may be used. It must be public, or else loopback or private
+    /// like one of the hosts.
     pub(super) fn is_usable(&self, addr: SocketAddr) -> bool {
         let ip = addr.ip();
         let is_alike = |host: &SocketAddr| {
@@ -146,7 +154,7 @@ impl Contacts {
         if self.hosts.iter().any(|host| machine.contains(host.ip())) { Prefix::of(ip, 128) } else { machine }
     }
 
-    /// What to expect of a node that has yet to be asked.
+    /// Returns the prospect of a node that a search has not asked yet.
     pub(super) fn prospect(&self, addr: SocketAddr, now: Instant) -> Prospect {
         let contact = self.known.get(&addr);
         if contact.is_some_and(|contact| self.is_pausing(addr, contact, now)) {
@@ -177,7 +185,7 @@ impl Contacts {
         self.hearsay.allows(addr.ip(), now)
     }
 
-    /// What to expect of a query.
+    /// Returns the prospect of an answer to a query.
     pub(super) fn prospect_of(&self, transaction: Transaction, now: Instant) -> Prospect {
         let [least, most] = limits::MAINLINE_LATE;
         match self.pending.iter().find(|query| query.transaction == transaction) {
@@ -187,7 +195,8 @@ impl Contacts {
         }
     }
 
-    /// Sends a query to a node that is [`Prospect::Ready`], or for which [`Self::may_repeat`] holds. `None`: it cannot be sent.
+    /// Sends a query to a node that is [`Prospect::Ready`], or for which [`Self::may_repeat`] holds. Returns
+    /// `None` if it cannot be sent.
     pub(super) fn ask(
         &mut self,
         to: SocketAddr,
@@ -222,7 +231,7 @@ impl Contacts {
         self.pending.iter().find(|query| query.transaction == transaction && is_from(query.to)).copied()
     }
 
-    /// `id`: that of the answer, unless it is an error.
+    /// Records the answer to `query`. `id` is the sender's ID, or `None` for an error response.
     pub(super) fn on_answer(&mut self, query: &Pending, id: Option<Id>, bytes: usize, now: Instant) {
         self.pending.retain(|other| other.transaction != query.transaction);
         self.round_trip = (self.round_trip * 3 + now.saturating_duration_since(query.sent)) / 4;
@@ -235,7 +244,7 @@ impl Contacts {
         self.counts.bytes += bytes as u64;
     }
 
-    /// Gives up the queries that are lost. Returns when the next one is.
+    /// Expires the queries that have timed out, and returns when the next one will.
     pub(super) fn expire(&mut self, now: Instant) -> Option<Instant> {
         loop {
             let Pending { to, sent, is_of_values, .. } = *self.pending.first()?;
@@ -247,7 +256,7 @@ impl Contacts {
             let is_ignored = is_of_values && !old.knows_values && old.misses == Some(0);
             // Queries that were under way together count once.
             if old.at <= sent && !is_ignored {
-                // A saved node has had its time to vanish.
+                // A node from the file counts as two misses at once, since it has had time to disappear.
                 let first = 1 + u8::from(old.id.is_some());
                 let misses = old.misses.map_or(first, |misses| misses.saturating_add(1));
                 self.remember(to, Contact { misses: Some(misses), at: now, ..old });
@@ -255,20 +264,20 @@ impl Contacts {
         }
     }
 
-    /// A node has lied about its ID, and is treated as one that never answered.
+    /// Treats a node that has lied about its ID as one that never answered.
     pub(super) fn shun(&mut self, addr: SocketAddr, now: Instant) {
         self.pending.retain(|query| query.to != addr);
         self.remember(addr, Contact::new(None, Some(1), now));
     }
 
-    /// A node may be asked again at once, since the line may have lost its queries.
+    /// Allows a node to be queried again at once, since the link may have lost its queries.
     pub(super) fn pardon(&mut self, addr: SocketAddr) {
         if let Some(contact) = self.known.get_mut(&addr) {
             contact.misses = contact.id.and(contact.misses).map(|misses| misses.min(1));
         }
     }
 
-    /// The misses so far were this machine's fault: it was offline.
+    /// Ends all back-offs after this machine was offline, since the lost queries were not the nodes' fault.
     pub(super) fn forgive(&mut self) {
         self.known.retain(|_, contact| contact.id.is_some());
         for contact in self.known.values_mut() {
@@ -276,7 +285,7 @@ impl Contacts {
         }
     }
 
-    /// No answer is expected any more.
+    /// Drops all pending queries.
     pub(super) fn stop(&mut self) {
         self.pending.clear();
     }
@@ -293,13 +302,15 @@ impl Contacts {
         now < contact.at + pause
     }
 
-    /// The buckets of the IP address and of all after one more query.
+    /// Returns the per-address and total buckets as they would be after one more query, or `None` if a limit
+    /// is reached.
     fn take_tokens(&self, to: SocketAddr, now: Instant) -> Option<(Bucket, Bucket)> {
         let of_one = self.buckets.get(&Prefix::of(to.ip(), 128)).copied();
         TO_ONE.take(of_one, now).zip(TO_ALL.take(self.bucket, now))
     }
 
-    /// Dead nodes displace only dead ones, so that made-up nodes cannot empty the table.
+    /// Stores a contact. Nodes that never answered evict only each other, so that invented nodes cannot empty
+    /// the table.
     fn remember(&mut self, addr: SocketAddr, contact: Contact) {
         self.known.remove(&addr);
         let alike = || self.known.iter().filter(|(_, other)| other.id.is_some() == contact.id.is_some());

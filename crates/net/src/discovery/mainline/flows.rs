@@ -1,10 +1,11 @@
-//! The entries that queries leave in the home's NAT, if that keeps them as long as Linux does. Pure.
+//! Estimates how many entries the client's queries occupy in the home's NAT, assuming the timeouts of Linux.
+//! The client delays lookups that are not urgent while there are too many.
 
 use std::{net::SocketAddr, time::Instant};
 
 use super::limits;
 
-/// One for each node of IPv4 that was asked lately, the longest unused first.
+/// One flow for each IPv4 node that was queried recently, the least recently used first.
 #[derive(Default)]
 pub(super) struct Flows(Vec<Flow>);
 
@@ -26,7 +27,7 @@ impl Flows {
             }
             flow.to != to && now < flow.expires
         });
-        // A greater number would decide nothing.
+        // Counting beyond the limit would not change any decision.
         if self.0.len() == limits::MAINLINE_FLOWS {
             self.0.remove(0);
         }

@@ -8,7 +8,7 @@ use super::{
     node_id::{self, Id},
 };
 
-/// A place in the DHT, which the holder of the secret key can write.
+/// A location in the DHT, which only the owner of the secret key can write.
 #[derive(Clone, PartialEq)]
 #[cfg_attr(test, derive(Debug))]
 pub struct Slot {

@@ -1,4 +1,4 @@
-//! The queries that the client sends, and the answers that it reads (BEP 5).
+//! Encodes queries and parses answers in KRPC, the message format of the mainline DHT (BEP 5).
 
 use std::net::SocketAddr;
 
@@ -10,13 +10,14 @@ use super::{
 };
 use crate::{ip_from_bytes, limits::MAINLINE_ANSWER_BYTES};
 
-/// Tells the answers to queries apart, and cannot be guessed.
+/// An unguessable transaction ID, which matches an answer to its query.
 pub(super) type Transaction = [u8; 4];
 
 pub(super) enum Query<'a> {
-    /// For nodes that know no BEP 44, as some hosts, and for the nodes around another ID than the target.
+    /// Asks for the nodes closest to an ID. It is used for nodes without BEP 44, such as some bootstrap
+    /// hosts, and to search around the target.
     FindNode(Id),
-    /// A value is wanted only if it is newer than this.
+    /// Asks for the value. With a sequence number, only a newer value is wanted.
     Get(Option<i64>),
     Put {
         slot: &'a Slot,
@@ -28,12 +29,12 @@ pub(super) enum Query<'a> {
 /// A response or an error. Nothing in it is verified.
 pub(super) struct Answer<'a> {
     pub(super) transaction: Transaction,
-    /// Of the node that answers. `None`: it answers with an error.
+    /// The ID of the answering node, or `None` in an error response.
     pub(super) id: Option<Id>,
     /// Where the query came from, BEP 42.
     pub(super) seen: Option<SocketAddr>,
     pub(super) token: Option<&'a [u8]>,
-    /// Of the value that the node has, also if it does not send it.
+    /// The sequence number of the node's value, even if the value is not included.
     pub(super) seq: Option<i64>,
     pub(super) item: Option<Item<'a>>,
     /// The closest nodes that it knows, up to [`limits::MAINLINE_CLOSEST`] of each IP family.
@@ -41,7 +42,7 @@ pub(super) struct Answer<'a> {
 }
 
 impl Query<'_> {
-    /// The keys are in order, as bencoding requires.
+    /// Encodes the query. The keys are written in sorted order, as bencoding requires.
     pub(super) fn encode(&self, own: &Id, target: &Id, transaction: Transaction) -> Vec<u8> {
         let mut out = Vec::new();
         put_string(&mut out, "d1:ad2:id", own);
@@ -80,7 +81,7 @@ impl Query<'_> {
 }
 
 impl<'a> Answer<'a> {
-    /// `None`: it is malformed, oversized, or a query.
+    /// Parses an answer. Returns `None` if the message is malformed, oversized, or a query.
     pub(super) fn parse(bytes: &'a [u8]) -> Option<Self> {
         let (message, []) = bencode::split(bytes)? else { return None };
         let (body, id) = match message.get("y").string()? {

@@ -12,7 +12,7 @@ pub(super) fn hash(first: &[u8], second: &[u8]) -> Id {
     Sha1::new().chain_update(first).chain_update(second).finalize().into()
 }
 
-/// As a number with the most significant byte first.
+/// Returns the XOR distance of two IDs, as a big-endian number.
 pub(super) fn distance(mut one: Id, other: &Id) -> Id {
     one.iter_mut().zip(other).for_each(|(byte, other)| *byte ^= other);
     one
@@ -23,17 +23,19 @@ pub(super) fn shared_bits(&[a, b, c, d, ..]: &Id) -> u32 {
     u32::from_be_bytes([a, b, c, d]).leading_zeros()
 }
 
-/// The ID with the mark of a warren node: four bytes that follow from those before them, which BEP 42 leaves free.
+/// Marks an ID as that of a warren node: four bytes that BEP 42 leaves free are set to a hash of the
+/// preceding ones.
 ///
-/// libtorrent names a client that has put a value to others, although it is read-only. So one home would send a query to
-/// the other, and a plain Linux gateway gives its port away to a packet that arrives before the punch.
+/// Marked nodes are not queried. libtorrent names a client that has put a value to others, even though it is
+/// read-only. One home would then query the other, and a plain Linux gateway gives its port away to a packet
+/// that arrives before the hole punch.
 pub(super) fn marked(mut id: Id) -> Id {
     let mark = hash(&id[3..15], b"warren");
     id[15..19].copy_from_slice(&mark[..4]);
     id
 }
 
-/// The ID with the first 21 bits that a node at this address has to have. Any ID fits a local address.
+/// Returns `id` with the first 21 bits that BEP 42 requires for `ip`. Any ID is valid for a local address.
 pub(super) fn bound_to(ip: IpAddr, mut id: Id) -> Id {
     if !scope::is_public(ip) {
         return id;

@@ -1,7 +1,8 @@
-//! The file `peers.mainline`: nodes that have answered, so that the next start needs no host.
+//! The cache file `peers.mainline`. It lists nodes that have answered, so that the next start needs no
+//! bootstrap host.
 //!
-//! Behind the version it has a line with the hosts, and one for each node with its address and ID. Other hosts may lead to
-//! another DHT, so the nodes are used with the same hosts only.
+//! After the version line come a line with the hosts, and one line for each node with its address and ID.
+//! Different hosts may lead to a different DHT, so the nodes are used only if the hosts are unchanged.
 
 use std::{
     path::{Path, PathBuf},
@@ -23,7 +24,7 @@ use crate::server_name::ServerName;
 const VERSION: &str = "warren mainline nodes 1\n";
 
 pub(super) struct Saved {
-    /// Until the file is read.
+    /// The path, until the file has been read.
     path: Option<PathBuf>,
     pub(super) file: StateFile,
     /// The first two lines.
@@ -33,7 +34,7 @@ pub(super) struct Saved {
 }
 
 impl Saved {
-    /// `peers`: the file of the address book.
+    /// Prepares the file beside `peers`, the path of the address book.
     pub(super) fn new(peers: Option<&Path>, hosts: &[ServerName], faults: &FaultList) -> Self {
         let mut head = format!("{VERSION}hosts");
         for host in hosts {
@@ -44,7 +45,7 @@ impl Saved {
         Saved { path, file: StateFile::default(), head, written: None, faults: faults.clone() }
     }
 
-    /// Reads the file, the first time.
+    /// Reads the file on the first call. Later calls do nothing.
     pub(super) fn load(&mut self, contacts: &mut Contacts, now: Instant) {
         let Some(path) = self.path.take() else { return };
         let faults = self.faults.clone();

@@ -1,4 +1,8 @@
-//! One slot: the nodes that are closest to it, and the get or put that is under way. Pure.
+//! The state machine for one slot of the mainline DHT: the nodes closest to it, and the get or put in
+//! progress.
+//!
+//! A *holder* is a node that has returned a write token, and so can store values (BEP 44). A *host* is a
+//! bootstrap node. `seq` is the sequence number of a slot's value.
 //!
 //! A get is a [`Stage::Lookup`] or a [`Stage::Poll`]. A put is a lookup, [`Stage::Store`] and [`Stage::ReadBack`]. No stage
 //! waits for late nodes if enough others have answered.
@@ -20,10 +24,10 @@ use super::{
     node_id::{self, Id},
 };
 
-/// Between lookups that do not come near their slot.
+/// Back-off between lookups that do not get near their slot.
 const FAR: Backoff = Backoff { first: limits::MAINLINE_FAR_MEMORY, most: limits::MAINLINE_MEMORY };
 
-/// The distance of a host until it has told its ID.
+/// The distance assumed for a host until it has reported its ID.
 const FARTHEST: Id = [0xff; 20];
 
 pub(super) struct Search {
@@ -33,44 +37,48 @@ pub(super) struct Search {
     pub(super) urgency: Urgency,
     /// When the stage began.
     began: Instant,
-    /// Of both IP families, the closest first.
+    /// The known nodes of both IP families, the closest first.
     near: Vec<Near>,
-    /// When a lookup ended last. `None`: the next get needs one.
+    /// When the last lookup finished. `None` if the next get needs a lookup.
     looked_up: Option<Instant>,
-    /// The latest lookups in a row that got answers, but did not come near the slot.
+    /// Number of consecutive lookups that did not get near the slot.
     far_lookups: u8,
-    /// Holders that have died since the lookup.
+    /// Number of holders lost since the last lookup.
     losses: u8,
     /// The greatest `seq` that was reported or put.
     seq: Option<i64>,
     /// The greatest verified `seq` since the latest lookup began.
     found: Option<i64>,
     put: Option<Box<Put>>,
-    /// Lookups for this get or put.
+    /// Number of lookups for the current get or put.
     tries: u8,
     /// The queries of [`Self::widen`] in this lookup.
     wider: Option<Vec<Transaction>>,
-    /// Sent in this stage.
+    /// Number of queries sent in this stage.
     queries: u8,
-    /// Nodes that have answered as this stage wants.
+    /// Number of nodes that have given the answer that this stage needs.
     answers: u8,
-    /// The turn of the next holder in the rotation of polls.
+    /// Position in the rotation by which polls select holders.
     turn: usize,
-    /// The poll follows one without an answer.
+    /// Whether this poll is the retry of an unanswered one.
     is_repeated: bool,
-    /// Turns since a node last had the value of `seq`.
+    /// Number of poll turns since a node last had the value with `seq`.
     polls_without: usize,
 }
 
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Stage {
     Idle,
-    /// Waits for its turn to look up.
+    /// Waiting for the client to start a lookup.
     Queued,
+    /// Searching for the nodes closest to the slot.
     Lookup,
+    /// Asking a few known holders for a newer value.
     Poll,
+    /// Sending the value to the holders.
     Store,
-    /// libtorrent acknowledges a put with the `seq` that it has, and keeps the other writer's value.
+    /// Reading the value back, because libtorrent acknowledges a put with the `seq` that it already has, but
+    /// keeps the other writer's value.
     ReadBack,
 }
 
@@ -78,41 +86,44 @@ struct Put {
     signer: Keypair,
     /// Bencoded.
     value: Vec<u8>,
-    /// This and the rest are of the latest try to store it.
+    /// This field and the following ones describe the latest attempt to store the value.
     seq: i64,
     signature: Vec<u8>,
+    /// Number of nodes that acknowledged the value.
     stored: u8,
     is_refused: bool,
-    /// Another writer's value is where this one should be.
+    /// Whether reading back found another writer's value instead.
     is_beaten: bool,
 }
 
+/// A node that the search knows.
 struct Near {
     distance: Id,
     addr: SocketAddr,
     state: State,
-    /// It has one if it knows BEP 44: then it is a *holder*.
+    /// The node's write token, if it is a holder.
     token: Option<Vec<u8>>,
-    /// It is asked for nodes only: it is a host, or has refused a get.
+    /// Whether the node is only asked for other nodes, because it is a host or has refused a get.
     is_guide: bool,
-    /// Its ID fits its address, BEP 42.
+    /// Whether the node's ID matches its IP address (BEP 42).
     is_bound: bool,
-    /// It has answered since the latest lookup began.
+    /// Whether the node has answered since the latest lookup began.
     is_alive: bool,
-    /// It got a second query in that lookup, for nodes only.
+    /// Whether the node was sent a second query, `find_node`, in that lookup.
     is_probed: bool,
-    /// Its answer named a node further from the slot than itself, so it knows few closer ones.
+    /// Whether the node's answer named a node further from the slot than itself, which shows that it knows
+    /// few closer ones.
     is_neighbour: bool,
-    /// It was sent the value during the lookup.
+    /// Whether the node was sent the value during the lookup.
     has_value: bool,
 }
 
 #[derive(Clone, Copy, PartialEq)]
 enum State {
-    /// The stage asks it, if it is close enough.
+    /// To be asked in this stage, if the node is close enough.
     Due,
     Asked(Transaction),
-    /// The stage wants no more of it.
+    /// This stage needs nothing more from the node.
     Done,
 }
 
@@ -141,7 +152,7 @@ impl Search {
         }
     }
 
-    /// Begins a get at an idle search. `turns`: how many holders of an IP family a poll asks.
+    /// Starts a get on an idle search. `turns` is the number of holders per IP family that a poll asks.
     pub(super) fn get(&mut self, turns: usize, now: Instant) {
         self.near.retain(|near| near.token.is_some() || near.state != State::Done);
         let memory = match self.holders() >= limits::MAINLINE_ENOUGH && self.losses < limits::MAINLINE_LOSSES
@@ -160,7 +171,8 @@ impl Search {
         self.poll(turns, now);
     }
 
-    /// Even turns go to the two closest holders, and odd ones to the next. A single odd turn spares IPv6.
+    /// Starts a poll. Even turns ask one of the two closest holders, and odd turns one of the next few. A
+    /// poll with a single odd turn skips IPv6.
     fn poll(&mut self, turns: usize, now: Instant) {
         let first = self.turn;
         self.turn = first.wrapping_add(turns);
@@ -190,10 +202,10 @@ impl Search {
         }
     }
 
-    /// Takes the value of an answer. `false`: it is forged.
+    /// Handles the value in an answer. Returns `false` if its signature is invalid.
     pub(super) fn on_item(&mut self, item: Item<'_>, events: &mut VecDeque<Event>) -> bool {
         let put = self.put.as_mut().filter(|put| self.stage == Stage::ReadBack && put.value != item.value);
-        // A greater `seq` that nobody has held against this put is that of a later writer.
+        // A greater `seq` beats this put only if a node refused the put. Otherwise it is from a later writer.
         let beaten = put.filter(|put| item.seq == put.seq || (item.seq > put.seq && put.is_refused));
         if beaten.is_none() && Some(item.seq) <= self.found {
             return true;
@@ -212,7 +224,7 @@ impl Search {
         true
     }
 
-    /// Notes what an answer says about its sender.
+    /// Updates the state of the node that sent an answer.
     pub(super) fn on_answer(&mut self, from: SocketAddr, answer: &Answer<'_>, contacts: &Contacts) {
         let asked = State::Asked(answer.transaction);
         let Some(at) = self.near.iter().position(|near| near.state == asked) else {
@@ -232,7 +244,7 @@ impl Search {
                 put.is_refused |= id.is_none();
                 self.answers += u8::from(id.is_some());
             }
-            // The host may know BEP 44, too.
+            // The host has reported its ID. Ask it again, since it may also support BEP 44.
             (_, Some(_)) if near.distance == FARTHEST => (near.state, near.is_guide) = (State::Due, false),
             (_, None) if !near.is_guide && near.token.is_none() => {
                 (near.state, near.is_guide) = (State::Due, true)
@@ -247,7 +259,7 @@ impl Search {
                 let is_holder = !near.is_guide && (!is_twin || near.addr.ip().is_loopback());
                 near.token = answer.token.filter(|_| is_holder).map(<[u8]>::to_vec);
                 match self.stage {
-                    // It was late for the lookup, and is in time for the value.
+                    // The node was late for the lookup, but is in time to store the value.
                     Stage::Store if near.token.is_some() => near.state = State::Due,
                     _ => self.answers = self.answers.saturating_add(near.token.is_some().into()),
                 }
@@ -256,7 +268,8 @@ impl Search {
         self.insert(near, answer.id);
     }
 
-    /// Sends the queries that are due. Returns whether the stage has ended. `is_open`: more nodes may be added.
+    /// Sends the queries that are due, and returns whether the stage has finished. `is_open` means that more
+    /// nodes may still be added.
     pub(super) fn step(
         &mut self,
         contacts: &mut Contacts,
@@ -312,7 +325,8 @@ impl Search {
         is_waiting |= is_lookup && self.wider.iter().flatten().any(is_soon);
         let enough = if is_lookup { limits::MAINLINE_ENOUGH } else { 1 };
         let may_come = |near: &Near| prospect(near, contacts) == Prospect::Late;
-        // A poll without an answer is followed by another and then by a lookup, which take late values too.
+        // An unanswered poll need not wait: another poll and then a lookup follow, which also accept late
+        // values.
         let is_patient = is_far || self.stage != Stage::Poll && usize::from(self.answers) < enough;
         is_waiting |= is_patient && ((is_lookup && is_open) || self.near.iter().any(may_come));
         let has_ended = !is_waiting
@@ -326,7 +340,8 @@ impl Search {
         has_ended
     }
 
-    /// Ends the wait for lost queries and dead nodes. A holder outlasts one lost poll, or polls would drift from the slot.
+    /// Stops waiting for lost queries and dead nodes. A holder survives one lost poll, or polls would drift
+    /// away from the slot.
     fn give_up(&mut self, contacts: &Contacts, now: Instant) {
         for near in &mut self.near {
             let is_over = match near.state {
@@ -343,7 +358,7 @@ impl Search {
         }
     }
 
-    /// Follows a stage that has ended with the next one.
+    /// Moves from a finished stage to the next one.
     pub(super) fn advance(&mut self, events: &mut VecDeque<Event>, now: Instant) {
         let may_retry = self.tries < limits::MAINLINE_TRIES;
         // A slot that stays out of reach gets one lookup at a time.
@@ -404,8 +419,8 @@ impl Search {
         self.tries = 0;
     }
 
-    /// Begins a stage. It asks the closest holders of each IP family that `is_due` picks by their rank, their number and
-    /// whether the family is IPv6.
+    /// Starts a stage that asks some of the closest holders of each IP family. `is_due` selects them, given a
+    /// holder's rank, the number of holders, and whether the family is IPv6.
     fn begin(&mut self, stage: Stage, now: Instant, is_due: &dyn Fn(usize, usize, bool) -> bool) {
         self.stage = stage;
         self.began = now;
@@ -445,10 +460,10 @@ impl Search {
         }
     }
 
-    /// The places of the closest nodes of an IP family that are `wanted`.
+    /// Returns the indices of the closest nodes of an IP family that are `wanted`.
     ///
-    /// Anybody can choose IDs beside a slot, but not IDs that fit their addresses. Many honest nodes have no such ID
-    /// either, so those without may have half of the places.
+    /// Anybody can choose an ID next to a slot, but not one that also matches its IP address. Many honest
+    /// nodes have no matching ID either, so such nodes may make up half of the result.
     fn closest(&self, is_ipv6: bool, wanted: &dyn Fn(&Near) -> bool) -> Vec<usize> {
         let mut places = Vec::new();
         let mut bound = 0;
@@ -472,7 +487,7 @@ impl Search {
         self.near.iter().filter(|near| near.token.is_some()).count()
     }
 
-    /// `id`: the latest word on it.
+    /// Inserts a node in order of distance. `id`, if given, is the latest ID reported for it.
     fn insert(&mut self, mut near: Near, id: Option<Id>) {
         if let Some(id) = id {
             near.distance = node_id::distance(id, &self.target);
@@ -490,9 +505,11 @@ impl Near {
 }
 
 impl Put {
-    /// Signs the value as the one that follows `latest`. `false`: none can follow, or the value is too long.
+    /// Signs the value with the `seq` after `latest`. Returns `false` if that overflows, or if the value is
+    /// too long.
     fn sign(&mut self, slot: &Slot, latest: Option<i64>) -> bool {
-        // A value that is only taken closer to its slot is no news to those who have read it.
+        // Keep the `seq` if the value is only being stored closer to its slot, so that readers do not see it
+        // as new.
         if self.stored > 0 && latest == Some(self.seq) && !(self.is_beaten || self.is_refused) {
             return true;
         }

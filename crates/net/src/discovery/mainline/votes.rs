@@ -1,4 +1,5 @@
-//! The external address of one IP family, by the word of the nodes that answer.
+//! Determines this node's external address in one IP family by a majority vote. DHT nodes report in their
+//! answers where a query came from (BEP 42).
 
 use std::{net::SocketAddr, time::Instant};
 
@@ -10,7 +11,8 @@ use crate::scope::Prefix;
 #[cfg_attr(test, derive(Debug))]
 pub struct Seen {
     pub addr: SocketAddr,
-    /// `false`: each destination sees another port, and that of `addr` is one of them.
+    /// Whether the port is the same for all destinations. If not, the port of `addr` is just one of those
+    /// observed.
     pub is_stable: bool,
 }
 
@@ -18,7 +20,7 @@ pub struct Seen {
 pub(super) struct Votes {
     /// One for each voter, the oldest first.
     latest: Vec<Vote>,
-    /// It stays until the votes decide otherwise.
+    /// The current result. It is kept until a vote decides otherwise.
     pub(super) seen: Option<Seen>,
 }
 
@@ -29,7 +31,7 @@ struct Vote {
 }
 
 impl Votes {
-    /// Returns whether [`Self::seen`] has changed.
+    /// Adds a vote, and returns whether [`Self::seen`] has changed.
     pub(super) fn add(&mut self, voter: Prefix, addr: SocketAddr, now: Instant) -> bool {
         self.latest.retain(|vote| vote.voter != voter && now < vote.at + limits::MAINLINE_VOTE_AGE);
         if self.latest.len() == limits::MAINLINE_VOTERS {

@@ -1,5 +1,5 @@
-//! mDNS discovery as values: datagrams, addresses and times go in, datagrams and events come out. No socket, no clock,
-//! no task.
+//! The state machine of mDNS discovery. It does no I/O: it receives datagrams, addresses and the time, and
+//! yields datagrams and events.
 //!
 //! On each segment a node sends a query at once, then less and less often, and answers every query, its own included.
 //! Its cost is limited twice: by the [rate limits](rate) of each source, and by the [size](known) of the peer table.
@@ -71,7 +71,8 @@ pub(super) struct Core {
     /// Each with the number of its interface.
     subnets: Vec<(u32, Subnet)>,
     queue: SegmentQueue,
-    /// What the interfaces are used for. Only needed while segments wait.
+    /// How each interface is used, by index. This is needed only to prioritise segments when there are too
+    /// many.
     uses: Vec<(u32, LinkUse)>,
     segments: Vec<SegmentState>,
     known: Known,
@@ -84,15 +85,17 @@ pub(super) struct Core {
 #[derive(Debug)]
 struct SegmentState {
     segment: Segment,
-    /// When to send the next query, the delay after that, and the time of the latest query.
+    /// When to send the next query.
     query_due: Instant,
+    /// Delay between the next query and the one after it.
     interval: Duration,
     last_query: Option<Instant>,
-    /// When to send the next answer, if one was requested, and the time of the latest answer.
+    /// When to send the next answer, if one was requested.
     answer_due: Option<Instant>,
     last_answer: Option<Instant>,
     /// Whether a query for services is to be answered.
     services: bool,
+    /// Limits the unicast answers to plain DNS resolvers.
     legacy: RateLimit,
 }
 
@@ -114,7 +117,7 @@ impl Core {
         }
     }
 
-    /// This node has a new listen address.
+    /// Adds a listen address of this node.
     pub(super) fn listen(&mut self, addr: Multiaddr, now: Instant) {
         let ip = subnet::listening_ip(&addr);
         if !self.listen.contains(&addr) {
@@ -123,7 +126,7 @@ impl Core {
         }
     }
 
-    /// This node has lost a listen address.
+    /// Removes a listen address of this node.
     pub(super) fn stop_listening(&mut self, addr: &Multiaddr, now: Instant) {
         if let Some(at) = self.listen.iter().position(|listen| listen == addr) {
             self.listen.swap_remove(at);
@@ -131,13 +134,13 @@ impl Core {
         }
     }
 
-    /// An interface has a new address.
+    /// Adds an address of an interface.
     pub(super) fn subnet_up(&mut self, index: u32, subnet: Subnet, now: Instant) {
         self.subnets.push((index, subnet));
         self.select(now);
     }
 
-    /// An interface has lost an address.
+    /// Removes an address of an interface.
     pub(super) fn subnet_down(&mut self, index: u32, subnet: Subnet, now: Instant) {
         self.subnets.retain(|known| *known != (index, subnet));
         self.select(now);
@@ -149,19 +152,19 @@ impl Core {
         self.select(now);
     }
 
-    /// How many segments wait, because mDNS runs on as many as it can.
+    /// Returns the number of segments that wait because mDNS already runs on the maximum number.
     pub(super) fn waiting(&self) -> usize {
         self.queue.waiting()
     }
 
-    /// Gives segments that wait a turn, in place of those without other machines.
+    /// Lets waiting segments replace running ones on which no other machine was seen.
     pub(super) fn end_turn(&mut self, now: Instant) {
         let running: Vec<Segment> = self.segments().collect();
         self.queue.end_turn(&running);
         self.select(now);
     }
 
-    /// Begins on the segments that are selected now, and ends on the others.
+    /// Starts mDNS on the segments that are selected now, and stops it on the others.
     fn select(&mut self, now: Instant) {
         let with_others = self.subnets.iter().filter(|(_, subnet)| subnet.has_others());
         let all = with_others.map(|(index, subnet)| Segment { index: *index, v6: subnet.ip.is_ipv6() });
@@ -178,13 +181,13 @@ impl Core {
         }
     }
 
-    /// The interfaces are unknown: removes all subnets.
+    /// Removes all subnets, because the interfaces can no longer be watched.
     pub(super) fn clear_subnets(&mut self, now: Instant) {
         self.subnets.clear();
         self.select(now);
     }
 
-    /// An interface has a carrier again: there may be new peers on its link.
+    /// Restarts discovery on an interface that has regained its carrier, since its link may have new peers.
     pub(super) fn link_up(&mut self, index: u32, now: Instant) {
         [false, true].into_iter().for_each(|v6| self.restart(Segment { index, v6 }, now));
     }
@@ -286,7 +289,7 @@ impl Core {
         }
     }
 
-    /// A listen address was added or removed.
+    /// Restarts discovery on the segments of `ip`, after a listen address there was added or removed.
     fn changed(&mut self, ip: Option<IpAddr>, now: Instant) {
         let touched = self.subnets.iter().filter(|(_, subnet)| Some(subnet.ip) == ip);
         for index in touched.map(|(index, _)| *index).collect::<Vec<_>>() {

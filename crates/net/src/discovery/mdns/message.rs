@@ -1,4 +1,4 @@
-//! The DNS messages of mDNS discovery: parses and writes them. No I/O, no time.
+//! Parses and writes the DNS messages of mDNS discovery.
 //!
 //! A node queries `_p2p._udp.local PTR`. The answer is such a record, which points to a random name, and in addition
 //! the TXT record of that name, whose strings are `dnsaddr=MULTIADDR`, each with the peer ID at its end.
@@ -34,9 +34,9 @@ pub(super) enum Message {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Query {
     pub(super) id: u16,
-    /// Whether it is for peers.
+    /// Whether the query asks for libp2p peers.
     pub(super) peers: bool,
-    /// Whether it is for services.
+    /// Whether the query asks for the list of services.
     pub(super) services: bool,
     /// Names of the peers that the sender knows, and their remaining seconds (RFC 6762, section 7.1).
     pub(super) known: Vec<(String, u32)>,
@@ -46,13 +46,13 @@ pub(super) struct Query {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct PeerAnswer {
     pub(super) peer: PeerId,
-    /// Without the peer ID. Some programs list those of all their interfaces.
+    /// The addresses, without the peer ID. Some programs list those of all their interfaces.
     pub(super) addrs: Vec<Multiaddr>,
     /// Lifetime in seconds; 0 is a goodbye.
     pub(super) ttl: u32,
 }
 
-/// Parses a datagram. `None`: it is malformed, or for other services such as printers.
+/// Parses a datagram. Returns `None` if it is malformed, or about other services such as printers.
 pub(super) fn read(bytes: &[u8]) -> Option<Message> {
     // Rejects most datagrams before the parser allocates.
     let has = |part: &[u8]| bytes.windows(part.len()).any(|window| window.eq_ignore_ascii_case(part));
@@ -77,7 +77,7 @@ fn query(packet: &Packet<'_>) -> Option<Query> {
     (peers || services).then_some(Query { id: packet.id(), peers, services, known })
 }
 
-/// An answer contains one peer, since each peer answers for itself.
+/// Parses an answer. It describes only one peer, since each peer answers for itself.
 fn answer(packet: &Packet<'_>) -> Option<PeerAnswer> {
     let (target, ttl) = pointed_peers(packet).next()?;
     // Addresses belong into the additional section; js-libp2p puts them into the answer section.
@@ -139,19 +139,21 @@ pub(super) struct Announcement<'a> {
 }
 
 impl Announcement<'_> {
-    /// For the multicast group. `services`: also answers a query for services.
+    /// Encodes the announcement for the multicast group. With `services`, it also answers a query for
+    /// services.
     pub(super) fn multicast(&self, services: bool) -> Vec<u8> {
         self.write(&Query { services, ..Query::default() }, self.ttl, true)
     }
 
-    /// For a query from another port than 5353: the sender is a resolver without mDNS. It needs its question back, no
-    /// cache-flush bit, and a short lifetime (RFC 6762, section 6.7).
+    /// Encodes the answer to a query from a port other than 5353, whose sender is a resolver without mDNS. It
+    /// needs its question repeated, no cache-flush bit, and a short lifetime (RFC 6762, section 6.7).
     pub(super) fn legacy(&self, query: &Query) -> Vec<u8> {
         const SHORT: u32 = 10;
         self.write(query, self.ttl.min(SHORT), false)
     }
 
-    /// As many addresses as fit [`limits::MDNS_DATAGRAM_BYTES`]. Empty without any address.
+    /// Encodes as many addresses as fit into [`limits::MDNS_DATAGRAM_BYTES`]. The result is empty if there
+    /// are none.
     fn write(&self, query: &Query, ttl: u32, flush: bool) -> Vec<u8> {
         let strings = self.addrs.iter().map(|addr| format!("{KEY}={addr}/p2p/{}", self.peer));
         let mut text = TXT::new();

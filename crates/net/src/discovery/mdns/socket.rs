@@ -1,7 +1,8 @@
-//! One UDP socket for each segment, so that the segment of each datagram is known.
+//! The multicast sockets of mDNS. Each segment (an interface with one IP family) has its own, so that the
+//! segment of each datagram is known.
 //!
-//! It is bound to the group's address rather than to all. So it receives only datagrams for the group, and no unicast
-//! answers for other mDNS programs on this machine.
+//! A socket is bound to the group's address instead of the wildcard address. It thus receives only datagrams
+//! for the group, and no unicast answers meant for other mDNS programs on this machine.
 
 use std::{
     io,

@@ -1,4 +1,7 @@
-//! The walk towards a slot: which nodes it believes, what it does about silent ones, and whether it came near. Pure.
+//! The lookup stage of a [`Search`], which iteratively finds the nodes closest to a slot.
+//!
+//! It decides which nodes to trust, what to do about silent ones, and whether the lookup got near the slot. A
+//! *holder* is a node that can store values, and a *host* is a bootstrap node.
 
 use std::{net::SocketAddr, time::Instant};
 
@@ -11,7 +14,7 @@ use crate::discovery::mainline::{
 };
 
 impl Search {
-    /// Begins a lookup at the holders so far, the closest known nodes and the hosts.
+    /// Starts a lookup from the current holders, the closest known nodes and the hosts.
     pub(in super::super) fn look_up(&mut self, contacts: &Contacts, now: Instant) {
         // A late answer has to be compared with the ID under which its node was named.
         self.near.retain(|near| near.token.is_some() || matches!(near.state, State::Asked(_)));
@@ -33,7 +36,8 @@ impl Search {
         }
     }
 
-    /// Adds a node to a lookup, which keeps the `most` closest that it has yet to ask. A host has no `id`.
+    /// Adds a node to a running lookup, which keeps the `most` closest nodes that it has not asked yet. A
+    /// host has no `id`.
     pub(in super::super) fn add(&mut self, id: Option<Id>, addr: SocketAddr, most: usize) {
         let is_chosen = id.is_some_and(|id| self.shared_bits(id) >= limits::MAINLINE_CHOSEN_BITS);
         if self.stage != Stage::Lookup || is_chosen || self.near.iter().any(|near| near.addr == addr) {
@@ -63,8 +67,9 @@ impl Search {
         });
     }
 
-    /// Drops a node if it answers as a crawler does: under an ID beside whichever slot is asked for, and not the one under
-    /// which it was named. Returns whether it did. A crawler keeps no value, and names only its like.
+    /// Removes a node that answers like a crawler: with an ID next to the requested slot, instead of the ID
+    /// under which it was named. Returns whether the node was removed. A crawler stores no values, and names
+    /// only other crawlers.
     pub(in super::super) fn drop_crawler(&mut self, from: SocketAddr, id: Id) -> bool {
         let distance = node_id::distance(id, &self.target);
         let has_moved = |near: &Near| near.addr == from && ![distance, FARTHEST].contains(&near.distance);
@@ -76,7 +81,8 @@ impl Search {
         at.map(|at| self.near.remove(at)).is_some()
     }
 
-    /// Asks the closest nodes whose answers are late for nodes only. Some ignore a get, and yet lead further.
+    /// Sends `find_node` to the closest nodes whose answers are late. Some nodes ignore a get, but still name
+    /// closer nodes.
     pub(super) fn probe(&mut self, contacts: &mut Contacts, now: Instant, send: Send<'_>) {
         let mut alive = [0; 2];
         for near in &mut self.near {
@@ -93,7 +99,8 @@ impl Search {
         }
     }
 
-    /// A node has answered another query than the one that this search waits for. Its get may just have been lost.
+    /// Handles an answer to a query other than the one that this search waits for. A probed node is asked
+    /// again, since its get may just have been lost.
     pub(super) fn on_sign_of_life(&mut self, from: SocketAddr, answer: &Answer<'_>) {
         if let Some(near) = self.near.iter_mut().find(|near| near.addr == from)
             && !std::mem::replace(&mut near.is_alive, true)
@@ -104,8 +111,9 @@ impl Search {
         }
     }
 
-    /// Each node names the same closest nodes, which may be dead. The next closest are around IDs that differ from the target
-    /// in one bit, at the end of the prefix that the closest nodes share with it.
+    /// Searches a wider area, since all nodes name the same closest nodes, which may be dead. The next
+    /// closest are found around IDs that differ from the target in one bit, at the end of the prefix that the
+    /// closest nodes share with it.
     pub(super) fn widen(&mut self, contacts: &mut Contacts, now: Instant, send: Send<'_>) {
         let Some(edge) = self.near.iter().take(limits::MAINLINE_ENOUGH).next_back() else { return };
         let mut bit = (node_id::shared_bits(&edge.distance) as usize).max(limits::MAINLINE_WIDER - 1);
@@ -123,8 +131,8 @@ impl Search {
         }
     }
 
-    /// Sends the value to the closest holders as they are found, since the last seconds of a lookup pass in waiting for dead
-    /// nodes. [`Stage::Store`] sends it again, with a greater `seq` if one has turned up.
+    /// Sends the value to the closest holders as they are found, since a lookup spends its last seconds
+    /// waiting for dead nodes. [`Stage::Store`] sends it again, with a greater `seq` if necessary.
     pub(super) fn store_early(&mut self, contacts: &mut Contacts, now: Instant, send: Send<'_>) {
         let Some(put) = &mut self.put else { return };
         for near in self.near.iter_mut().filter(|near| near.token.is_some()).take(limits::MAINLINE_ENOUGH) {
@@ -168,7 +176,8 @@ impl Search {
         })
     }
 
-    /// Notes how a lookup has ended. If it stayed far from the slot, the next one asks the silent nodes again.
+    /// Records the result of a lookup. If it stayed far from the slot, the next one asks the silent nodes
+    /// again.
     pub(super) fn judge(&mut self, is_far: bool, contacts: &mut Contacts) {
         self.far_lookups = if is_far { self.far_lookups.saturating_add(1) } else { 0 };
         self.near.iter().filter(|near| is_far && !near.is_alive).for_each(|near| contacts.pardon(near.addr));

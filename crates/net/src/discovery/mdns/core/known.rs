@@ -1,4 +1,4 @@
-//! The peers of received announcements: limited in number, and removed when they expire.
+//! The cache of peers learnt from mDNS announcements. It is limited in size, and its records expire.
 
 use std::{
     net::IpAddr,

@@ -1,4 +1,4 @@
-//! Rate limits, in total and for each source.
+//! Rate limits for received mDNS datagrams, in total and for each source address.
 
 use std::{
     net::{IpAddr, Ipv4Addr},
@@ -9,7 +9,7 @@ use warren_base::rate_limit::{Bucket, Rate};
 
 use crate::discovery::limits;
 
-/// A rate with its bucket.
+/// A token bucket.
 #[derive(Debug)]
 pub(in super::super) struct RateLimit {
     rate: Rate,
@@ -32,7 +32,7 @@ impl RateLimit {
 pub(super) struct SourceLimits {
     source: IpAddr,
     pub(super) datagrams: RateLimit,
-    /// Peers and addresses that were unknown before.
+    /// Limits the peers and addresses that were not known before.
     pub(super) new_peers: RateLimit,
     last_seen: Instant,
 }
@@ -61,6 +61,7 @@ impl Sources {
         Sources { entries: Vec::new(), shared: SourceLimits::new(Ipv4Addr::UNSPECIFIED.into(), now) }
     }
 
+    /// Returns the limits of `source`, or the shared ones if the table is full.
     pub(super) fn of(&mut self, source: IpAddr, now: Instant) -> &mut SourceLimits {
         let known = self.entries.iter().position(|entry| entry.source == source);
         let at = match known {

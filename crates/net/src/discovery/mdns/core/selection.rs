@@ -1,20 +1,21 @@
-//! Which segments get a socket where there are more than [`limits::MDNS_SEGMENTS`], as on a host of containers.
+//! Selects the segments (interfaces with one IP family) that get a socket when there are more than
+//! [`limits::MDNS_SEGMENTS`], as on a container host.
 
 use warren_base::flat::FlatSet;
 
 use super::Segment;
 use crate::{discovery::limits, transport::netlink::LinkUse};
 
-/// All segments on which there can be other machines. The first ones have their turn.
+/// A rotating queue of all segments that can have other machines. Segments at the front are preferred.
 #[derive(Debug, Default)]
 pub(super) struct SegmentQueue {
     segments: Vec<Segment>,
-    /// Those on which another machine was received.
+    /// The segments on which a datagram from another machine was received.
     inhabited: FlatSet<Segment>,
 }
 
 impl SegmentQueue {
-    /// Sets the segments that there are. New ones come last.
+    /// Replaces the set of segments. New ones join the back of the queue.
     pub(super) fn set(&mut self, all: &[Segment]) {
         self.segments.retain(|segment| all.contains(segment));
         for segment in all {
@@ -25,19 +26,19 @@ impl SegmentQueue {
         }
     }
 
-    /// Another machine was received there, so its segment keeps its turn.
+    /// Records a datagram from another machine, which exempts the segment from rotation.
     pub(super) fn on_received(&mut self, segment: Segment) {
         self.inhabited.insert(segment);
     }
 
-    /// The turn of `running` segments ends, except where there are other machines.
+    /// Moves the `running` segments to the back of the queue, except those with other machines.
     pub(super) fn end_turn(&mut self, running: &[Segment]) {
         let SegmentQueue { segments, inhabited } = self;
         segments.sort_by_key(|segment| running.contains(segment) && !inhabited.contains(segment));
     }
 
-    /// The segments on which mDNS runs: first those whose interface leads to a gateway, then those that are connected, and
-    /// of equal ones those with other machines.
+    /// Returns the segments on which mDNS should run. Interfaces with a gateway come first, then connected
+    /// ones; ties go to segments with other machines.
     pub(super) fn select(&self, uses: &[(u32, LinkUse)]) -> Vec<Segment> {
         let mut selected = self.segments.clone();
         if selected.len() > limits::MDNS_SEGMENTS {
