@@ -25,6 +25,14 @@ use super::{
     link::{self, Abridgers, Link},
 };
 
+/// A libp2p [`NetworkBehaviour`] that drives a [`Router`].
+///
+/// It dereferences to the router, so call [`subscribe`](Router::subscribe), [`publish`](Router::publish),
+/// [`next_received`](Router::next_received) and [`accept`](Router::accept) on the behaviour, with
+/// [`Instant::now`] as the time. The behaviour itself polls the router and reports connections and streams to it.
+/// Of the router's `on_*` methods, only the optional [`on_program`](Router::on_program) is left to you.
+///
+/// The behaviour dials nobody. It works with any executor, because its timers run on the thread of `async-io`.
 pub struct Behaviour {
     router: Router,
     timer: Delay,
@@ -39,39 +47,56 @@ pub struct Behaviour {
 }
 
 impl Behaviour {
-    /// `is_signed`: see [`Router::with_signatures`].
+    /// Creates a behaviour with the default [`Config`](crate::Config), except for
+    /// [`signed`](crate::Config::signed).
     pub fn new(is_signed: bool) -> Self {
-        let router = Router::new(fastrand::u64(..), Instant::now()).with_signatures(is_signed);
-        let (unheard, unasked, silent) = Default::default();
-        Behaviour { router, timer: Delay::never(), unheard, abridging: None, unasked, silent }
+        Self::from_router(Router::new(fastrand::u64(..), Instant::now()).with_signatures(is_signed))
     }
 
+    pub(crate) fn from_router(router: Router) -> Self {
+        Behaviour {
+            router,
+            timer: Delay::never(),
+            unheard: Vec::new(),
+            abridging: None,
+            unasked: Vec::new(),
+            silent: Vec::new(),
+        }
+    }
+
+    /// See [`Router::with_mesh_sizes`].
+    #[doc(hidden)]
     pub fn with_mesh_sizes(self, mesh_sizes: [usize; 3]) -> Self {
         Behaviour { router: self.router.with_mesh_sizes(mesh_sizes), ..self }
     }
 
-    /// Lets later connections abridge messages.
+    /// Enables abridging on connections that are established from now on. `local` is this node's peer ID.
+    #[doc(hidden)]
     pub fn abridge(&mut self, local: PeerId, abridgers: Abridgers) {
         self.abridging = link::IS_BUILT.then_some((local, abridgers));
     }
 
-    /// Asks a peer for a sign of life, behind the messages that wait for it. A peer that reads no records is only listened to.
+    /// Asks a peer for a sign of life. The question is sent after the messages that wait for the peer. A peer that
+    /// does not read records gets no question, but anything that it sends still counts as an answer.
+    #[doc(hidden)]
     pub fn ask(&mut self, peer: PeerId) {
         self.unasked.push(peer);
         self.silent.push(peer);
     }
 
-    /// The peers that have sent nothing since they were asked.
+    /// Returns the peers that have sent nothing since [`Self::ask`], and forgets them.
+    #[doc(hidden)]
     pub fn take_silent(&mut self) -> Vec<PeerId> {
         std::mem::take(&mut self.silent)
     }
 
     fn handler(&self, peer: PeerId) -> Handler {
-        Handler::new(self.abridging.clone().map(|(local, abridgers)| Link::new(local, peer, abridgers)))
+        let link = self.abridging.clone().map(|(local, abridgers)| Link::new(local, peer, abridgers));
+        Handler::new(link, self.router.max_rpc_bytes())
     }
 }
 
-/// The swarm polls its behaviours after each event, so it learns what a call of the router has changed.
+// The swarm polls its behaviours after each event, so a call that changes the router needs no wake-up.
 impl Deref for Behaviour {
     type Target = Router;
 

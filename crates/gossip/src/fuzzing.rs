@@ -97,6 +97,7 @@ fn connection(number: u8) -> ConnectionId {
     ConnectionId::new_unchecked(number.into())
 }
 
+/// Returns scripts for [`streams`] from which a fuzzer can start.
 pub fn samples() -> Vec<Vec<u8>> {
     let (mut script, mut hello, mut control) = (Vec::new(), Vec::new(), Vec::new());
     wire::write_subscription(&mut hello, true, "den");

@@ -95,11 +95,11 @@ pub enum HandlerEvent {
 }
 
 impl Handler {
-    pub(super) fn new(link: Option<Link>) -> Self {
+    pub(super) fn new(link: Option<Link>, max_rpc_bytes: usize) -> Self {
         Handler {
             link,
             inbound: None,
-            received: Splitter::default(),
+            received: Splitter::new(max_rpc_bytes),
             is_reset: false,
             is_reading: true,
             outbound: Outbound::Closed,
@@ -205,7 +205,7 @@ impl Handler {
                 }
             }
             self.inbound = None;
-            self.received = Splitter::default();
+            self.received.reset();
         }
         if !rpcs.is_empty() {
             if let Some(link) = self.link() {
@@ -290,7 +290,7 @@ impl ConnectionHandler for Handler {
                 protocol: (stream, _), ..
             }) => {
                 self.inbound = Some(stream);
-                self.received = Splitter::default();
+                self.received.reset();
                 self.is_reset = false;
                 self.link().map(Link::restart_inbound);
                 self.events.push_back(HandlerEvent::Accepted);

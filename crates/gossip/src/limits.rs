@@ -2,8 +2,11 @@
 
 use std::time::Duration;
 
-/// Topics that a router can join at once.
+/// Default maximum number of topics that a router can join at once.
 pub const TOPICS: usize = 64;
+
+/// The largest maximum number of topics that can be configured. Topics are found by linear search.
+pub(crate) const MAX_TOPICS: usize = 1024;
 
 /// Bytes that the transport is expected to accept for a stream before the peer reads them: yamux's initial window.
 pub const TRANSPORT_WINDOW: usize = 256 * 1024;

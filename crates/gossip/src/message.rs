@@ -6,10 +6,10 @@ use warren_base::hash::sha256;
 
 use super::wire::RawMessage;
 
-/// A message's ID: the SHA-256 of its data, the same on every peer.
+/// The ID of a message: the SHA-256 of its data. It depends on neither the topic nor the author.
 pub type MessageId = [u8; 32];
 
-/// A message of a joined topic, as the bytes that go to each peer.
+/// A received or published message. It is encoded once, and shared by the cache and the queues of all peers.
 #[derive(Debug)]
 pub struct Message {
     id: MessageId,
@@ -25,15 +25,17 @@ impl Message {
         Message { id, frame, data }
     }
 
+    /// Returns the message's ID.
     pub fn id(&self) -> &MessageId {
         &self.id
     }
 
+    /// Returns the message's payload.
     pub fn data(&self) -> &[u8] {
         self.frame.get(self.data.clone()).unwrap_or_default()
     }
 
-    /// All fields, as they travel.
+    /// Returns all fields of the message, for example to verify its signature.
     pub fn raw(&self) -> RawMessage<'_> {
         RawMessage::in_frame(&self.frame)
     }
@@ -48,7 +50,7 @@ impl Message {
     }
 }
 
-/// The ID of a message with this data.
+/// Computes the ID of a message with this data.
 pub fn message_id(data: &[u8]) -> MessageId {
     sha256(data)
 }

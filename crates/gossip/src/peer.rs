@@ -135,17 +135,18 @@ impl HeartbeatBudget {
 }
 
 /// Subscriptions and control messages for a peer, encoded.
-#[derive(Default)]
 pub(super) struct Outbox {
     /// With receipts, which are fields of an RPC, too.
     subscriptions: Vec<u8>,
     control: Vec<u8>,
     /// Whole RPCs.
     rpcs: Vec<u8>,
+    /// Size of `rpcs` at which further control messages are dropped.
+    max_bytes: usize,
 }
 
 impl Peer {
-    pub(super) fn new(number: u32, now: Instant) -> Self {
+    pub(super) fn new(number: u32, max_control_bytes: usize, now: Instant) -> Self {
         Peer {
             number,
             connections: Vec::new(),
@@ -165,7 +166,7 @@ impl Peer {
             has: Latest::default(),
             budget: HeartbeatBudget::new(now),
             queue: Queue::default(),
-            outbox: Outbox::default(),
+            outbox: Outbox::new(max_control_bytes),
             is_greeted: false,
             ungreeted: 0,
             has_opened: false,
@@ -227,11 +228,12 @@ impl Peer {
         is_new
     }
 
-    /// The peer asks for a message. Returns whether it gets it: one that was sent is on its way, and each request costs the peer
-    /// little, and this node much.
-    pub(super) fn answer(&mut self, entry: &StoredMessage) -> bool {
-        let is_answered = self.queue.bytes(Origin::Answer) < limits::ANSWER_BYTES
-            && self.lacks(entry.topic, &entry.message);
+    /// Queues a message that the peer has requested, unless `max_bytes` of answers wait. Returns whether it was queued.
+    ///
+    /// A message that was already sent is not sent again: a request costs the peer little, and this node much.
+    pub(super) fn answer(&mut self, entry: &StoredMessage, max_bytes: usize) -> bool {
+        let is_answered =
+            self.queue.bytes(Origin::Answer) < max_bytes && self.lacks(entry.topic, &entry.message);
         if is_answered {
             self.queue.push(Origin::Answer, 0, entry.topic, entry.message.clone());
         }
@@ -335,6 +337,10 @@ impl Peer {
 }
 
 impl Outbox {
+    fn new(max_bytes: usize) -> Self {
+        Outbox { subscriptions: Vec::new(), control: Vec::new(), rpcs: Vec::new(), max_bytes }
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.subscriptions.is_empty() && self.control.is_empty() && self.rpcs.is_empty()
     }
@@ -367,7 +373,7 @@ impl Outbox {
     /// `write` encodes one entry of a control message.
     pub(super) fn control(&mut self, write: impl FnOnce(&mut Vec<u8>)) {
         // A peer that reads nothing, and provokes responses, gets no more of them.
-        if self.rpcs.len() < limits::CONTROL_BYTES {
+        if self.rpcs.len() < self.max_bytes {
             write(&mut self.control);
             self.split();
         }
@@ -393,6 +399,6 @@ impl Outbox {
     }
 
     pub(super) fn clear(&mut self) {
-        *self = Self::default();
+        *self = Self::new(self.max_bytes);
     }
 }

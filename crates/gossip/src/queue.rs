@@ -69,9 +69,9 @@ impl Queue {
         numbers
     }
 
-    /// Whether more bytes wait than an honest mesh can cause.
-    pub(super) fn is_overfull(&self) -> bool {
-        self.bytes.iter().map(|(_, bytes)| bytes).sum::<usize>() >= limits::QUEUE_BYTES
+    /// Returns the number of queued bytes of all origins.
+    pub(super) fn total_bytes(&self) -> usize {
+        self.bytes.iter().map(|(_, bytes)| bytes).sum()
     }
 
     pub(super) fn push(&mut self, source: Origin, author: Author, topic: TopicId, message: Arc<Message>) {

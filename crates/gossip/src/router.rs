@@ -21,7 +21,9 @@ use warren_base::{flat::FlatMap, protobuf::Fields};
 
 use self::{spares::Allowance, tree::Route};
 use super::{
-    Message, MessageId, limits,
+    Config, Message, MessageId,
+    config::Bounds,
+    limits,
     message::{message_id, short},
     peer::{Connection, Peer},
     queue::Origin,
@@ -32,8 +34,16 @@ use super::{
     wire::{self, Note, RawMessage},
 };
 
-/// The gossipsub of one node.
+/// The gossipsub state of one node. It does no I/O and takes the time as an argument.
+///
+/// [`Behaviour`](crate::Behaviour) drives a router in a libp2p swarm. To drive one yourself:
+///
+/// 1. Report what the connections do, with [`on_connected`](Self::on_connected), [`on_bytes`](Self::on_bytes),
+///    [`on_sent`](Self::on_sent) and [`on_disconnected`](Self::on_disconnected).
+/// 2. Call [`poll`](Self::poll) and carry out its [`Action`]s until it returns `None`.
+/// 3. Poll again after each call that takes `&mut self`, and at [`next_timeout`](Self::next_timeout).
 pub struct Router {
+    bounds: Bounds,
     topics: Topics,
     peers: FlatMap<PeerId, Peer>,
     /// Peers that disconnected a short time ago, with their subscriptions and scores. A peer of an older version sends its
@@ -76,76 +86,108 @@ pub struct Router {
     count: u32,
 }
 
-/// A message that a peer sent, for [`Router::accept`].
+/// A message that a peer has sent, and that awaits validation. See [`Router::next_received`].
 #[derive(Debug)]
 pub struct Received {
+    /// The connected peer that sent the message. It need not be the author.
     pub from: PeerId,
+    /// The topic of the message.
     pub topic: TopicId,
+    /// The message.
     pub message: Arc<Message>,
 }
 
-/// What the caller has to do.
+/// An instruction for the code that drives a [`Router`]. See [`Router::poll`].
 #[derive(Debug)]
 pub enum Action {
-    /// Write these bytes to the stream of a connection, and report them by [`Router::on_sent`].
+    /// Write bytes to the outbound gossipsub stream of a connection, opening the stream if necessary. Report the
+    /// progress with [`Router::on_sent`].
     Send {
+        /// The peer to send to.
         peer: PeerId,
+        /// The connection to use.
         connection: ConnectionId,
+        /// Whole RPCs, each with its length prefix.
         bytes: Vec<u8>,
     },
-    /// Read from the peer's stream, or stop reading until further notice.
+    /// Pause or resume reading from the inbound stream of a connection. This is how back pressure reaches the peer.
     Read {
+        /// The peer whose stream is meant.
         peer: PeerId,
+        /// The connection that has the stream.
         connection: ConnectionId,
+        /// Whether to read. A new connection is read until the router pauses it.
         is_on: bool,
     },
+    /// Pass an event on to the application.
     Report(Event),
 }
 
-/// What happened.
+/// An event for the application.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Event {
-    /// There are messages to validate: see [`Router::next_received`].
+    /// Messages await validation. Call [`Router::next_received`] until it returns `None`: until then, the router
+    /// repeats this event and sends nothing.
     Received,
-    /// A connected peer subscribed to a topic of this node, or has begun or ceased to only send there.
+    /// A connected peer has subscribed to a joined topic, or a subscriber has reconnected. The event can occur more
+    /// than once for the same peer and topic.
     Subscribed {
+        /// The subscriber.
         peer: PeerId,
+        /// The topic.
         topic: TopicId,
     },
+    /// A connected peer has left a joined topic. A peer that disconnects causes no such event.
     Unsubscribed {
+        /// The former subscriber.
         peer: PeerId,
+        /// The topic.
         topic: TopicId,
     },
-    /// After [`PublishError::Busy`]: a message may be published again.
+    /// Publishing is worth another try after [`PublishError::Busy`].
     Writable,
-    /// A peer stood still for [`limits::STALLED`], or took less than 4 KiB a second for long. Its queue was dropped.
+    /// A peer has stopped reading, or reads too slowly, and its queue was dropped. The peer gets no messages until
+    /// its stream accepts data again. Then it is offered the recent ones.
     Stalled {
+        /// The stalled peer.
         peer: PeerId,
+        /// The number of messages that were dropped from its queue.
         messages: usize,
     },
 }
 
-/// Why a message was not published.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The reason why a message was not published.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PublishError {
-    /// No connected peer is subscribed to the topic.
+    /// No connected peer is subscribed to the topic, apart from peers that are excluded for misbehaving.
+    #[error("no connected peer is subscribed to the topic")]
     NoPeers,
-    /// The same, but one that was a moment ago lost its connection or restarted, and may be back soon: [`Event::Subscribed`] follows then.
+    /// Like `NoPeers`, but a subscriber has disconnected or restarted within the last 20 seconds. If it comes back,
+    /// [`Event::Subscribed`] follows.
+    #[error("the subscribers of the topic have just disconnected")]
     Away,
-    /// A peer has to take earlier messages first: [`Event::Writable`] follows.
+    /// A peer's queue is full, or all subscribers have stalled. Try again after [`Event::Writable`].
+    #[error("a peer has to read earlier messages first")]
     Busy,
-    /// A message with the same data was published or received a moment ago.
+    /// A message with the same data was recently published or received in this topic.
+    #[error("a message with the same data was recently published or received")]
     Duplicate,
 }
 
 impl Router {
-    /// `seed`: for the choice of peers.
+    /// Creates a router with the default [`Config`]. `seed` determines its random choices of peers.
     pub fn new(seed: u64, now: Instant) -> Self {
+        Self::from_config(&Config::default(), seed, now)
+    }
+
+    /// Creates a router from settings that are known to be valid.
+    pub(crate) fn from_config(config: &Config, seed: u64, now: Instant) -> Self {
         Router {
-            topics: Topics::default(),
+            bounds: config.bounds(),
+            topics: Topics::new(config.max_topics),
             peers: FlatMap::default(),
             former: Vec::new(),
-            store: MessageCache::default(),
+            store: MessageCache::new(config.cache_bytes),
             seen: Seen::new(now),
             overtaken: Seen::new(now),
             inbox: VecDeque::new(),
@@ -160,8 +202,8 @@ impl Router {
             is_busy: false,
             is_awaited: false,
             heartbeat: None,
-            mesh_sizes: limits::MESH,
-            is_signed: false,
+            mesh_sizes: config.mesh_sizes,
+            is_signed: config.is_signed,
             greeting: now + limits::GREETING,
             due: None,
             rng: Rng::with_seed(seed),
@@ -169,20 +211,31 @@ impl Router {
         }
     }
 
-    /// The same with other meshes than [`limits::MESH`], of D, D_low and D_high peers.
+    /// Returns the size of the largest RPC that [`Self::on_bytes`] accepts.
+    pub(crate) fn max_rpc_bytes(&self) -> usize {
+        self.bounds.rpc_bytes
+    }
+
+    /// Sets D, D_low and D_high, in this order. Unlike [`Config::mesh_sizes`], it does not validate them.
+    #[doc(hidden)]
     pub fn with_mesh_sizes(self, mesh_sizes: [usize; 3]) -> Self {
         Router { mesh_sizes, ..self }
     }
 
-    /// The same for messages with authors and signatures.
+    /// Sets whether messages have authors and signatures. See [`Config::signed`].
+    #[doc(hidden)]
     pub fn with_signatures(self, is_signed: bool) -> Self {
         Router { is_signed, ..self }
     }
 
-    /// Publishes a message to the mesh of its topic, and to some further subscribers.
+    /// Queues a message for the mesh of a topic and for some further subscribers. Returns the message's ID.
+    ///
+    /// The message is sent as it is. `raw.topic` must be the name of `topic`, the other fields must follow the
+    /// [signature policy](Config::signed), and the message must fit into the [largest RPC](Config::max_rpc_bytes).
+    /// Otherwise peers drop it.
     ///
     /// # Errors
-    /// See [`PublishError`]. Nothing was sent then.
+    /// See [`PublishError`]. After an error, the message is neither sent nor remembered.
     pub fn publish(
         &mut self,
         topic: TopicId,
@@ -275,9 +328,10 @@ impl Router {
         targets
     }
 
-    /// The next message to validate. To be called until there is none after [`Event::Received`]; the event is repeated if
-    /// some are left. A valid and new message goes to [`Self::accept`]; one that no honest peer sends to
-    /// [`Self::reject`].
+    /// Returns the next message to validate. Call it after [`Event::Received`] until it returns `None`.
+    ///
+    /// Pass a valid message to [`Self::accept`], and one that no honest peer would forward to [`Self::reject`].
+    /// Drop a message to ignore it without a penalty.
     pub fn next_received(&mut self) -> Option<Received> {
         let received = self.inbox.pop_front();
         if self.inbox.is_empty() {
@@ -286,7 +340,10 @@ impl Router {
         received
     }
 
-    /// Forwards a message. `author`: the peer that wrote it, which needs no copy.
+    /// Forwards a valid message to the mesh, and caches it for peers that request it.
+    ///
+    /// `author` is the peer that wrote the message, if validation has established that. The author gets no copy.
+    /// Only messages with an author follow a tree; all others are pushed to the whole mesh.
     pub fn accept(&mut self, received: Received, author: Option<&PeerId>, now: Instant) {
         let Received { from, topic, message } = received;
         if self.is_signed && message.raw().data.len() >= limits::IDONTWANT_BYTES {
@@ -327,7 +384,7 @@ impl Router {
                 let is_pushed = is_target && (!is_choked() || self.rng.u32(..limits::PROBED) == 0);
                 is_noted |= peer.pass(&entry, is_pushed, &self.topics);
                 is_congested |= is_pushed && peer.queue.bytes(source) >= limits::FORWARD_BYTES;
-                is_overfull |= is_pushed && peer.queue.is_overfull();
+                is_overfull |= is_pushed && peer.queue.total_bytes() >= self.bounds.queue_bytes;
             }
         }
         if is_idle {
@@ -342,7 +399,10 @@ impl Router {
         self.keep(entry, is_noted);
     }
 
-    /// A peer forwarded a message that is provably invalid.
+    /// Penalises the peer that sent a provably invalid message.
+    ///
+    /// One such message takes the peer out of all meshes for some minutes. After three in a short time, everything
+    /// from the peer is ignored until its score has recovered.
     pub fn reject(&mut self, received: &Received, now: Instant) {
         if self.is_signed {
             // The ID does not depend on the signature: this copy must not suppress the true message.
@@ -371,9 +431,12 @@ impl Router {
         self.is_dirty = true;
     }
 
-    /// Bytes of a peer's stream: whole RPCs, each behind its length.
+    /// Handles bytes from a peer's inbound stream.
+    ///
+    /// `bytes` must consist of whole RPCs, each prefixed with its length as an unsigned varint. The router does not
+    /// buffer: at an RPC that is incomplete or [too long](Config::max_rpc_bytes), it drops the rest of `bytes`.
     pub fn on_bytes(&mut self, from: &PeerId, mut bytes: &[u8], now: Instant) {
-        while let Ok(Some(rpc)) = wire::next_rpc(&mut bytes, limits::GOSSIP_RPC_BYTES) {
+        while let Ok(Some(rpc)) = wire::next_rpc(&mut bytes, self.bounds.rpc_bytes) {
             let Some(peer) = self.peers.get_mut(from) else { return };
             let is_ignored = peer.score.value(now) < Score::IGNORED;
             let fields = Fields::read(rpc).filter(|_| !is_ignored);
@@ -461,23 +524,28 @@ impl Router {
         }
     }
 
-    /// A recent message is no longer offered to peers, nor sent to those that ask.
+    /// Removes a message from the cache, so that it is neither offered to peers nor sent on request.
+    #[doc(hidden)]
     pub fn withdraw(&mut self, id: &MessageId) {
         self.store.remove(id);
         self.overtaken.remove(short(id));
     }
 
-    /// The cache of recent messages is to take no more than so many bytes.
+    /// Limits the message cache to `bytes`, or to its configured size if that is less. It shrinks at the next message.
+    #[doc(hidden)]
     pub fn limit_cache(&mut self, bytes: usize) {
-        self.store.withheld = limits::STORE_BYTES.saturating_sub(bytes);
+        self.store.set_limit(bytes);
     }
 
-    /// While the node is busy, no peer is read, so senders wait as they do for a slow link.
+    /// Pauses or resumes reading from all peers. While the node is busy, senders wait as they do for a slow link.
+    #[doc(hidden)]
     pub fn set_busy(&mut self, is_busy: bool) {
         self.is_dirty |= std::mem::replace(&mut self.is_busy, is_busy) != is_busy;
     }
 
-    /// What to do next. `None`: nothing, until something changes or the time of [`Self::next_timeout`].
+    /// Handles expired timers, and returns the next action.
+    ///
+    /// After `None`, there is nothing to do until the router is changed or [`Self::next_timeout`] is reached.
     pub fn poll(&mut self, now: Instant) -> Option<Action> {
         if self.due.is_some_and(|due| due <= now) {
             self.on_timeout(now);
@@ -501,7 +569,7 @@ impl Router {
         self.report_writable()
     }
 
-    /// When to call [`Self::poll`] next.
+    /// Returns the time at which [`Self::poll`] has to be called again, if there is one.
     pub fn next_timeout(&self) -> Option<Instant> {
         self.due
     }

@@ -48,12 +48,17 @@ impl Seen {
 pub(super) struct Latest(VecDeque<u64>);
 
 impl Latest {
-    /// Remembers an ID. Returns whether it is new.
+    /// Remembers an ID among the latest [`limits::PEER_IDS`]. Returns whether it is new.
     pub(super) fn insert(&mut self, id: u64) -> bool {
+        self.insert_with_limit(id, limits::PEER_IDS)
+    }
+
+    /// Remembers an ID among the latest `limit`. Returns whether it is new.
+    pub(super) fn insert_with_limit(&mut self, id: u64, limit: usize) -> bool {
         if self.contains(id) {
             return false;
         }
-        if self.0.len() >= limits::PEER_IDS {
+        if self.0.len() >= limit {
             self.0.pop_front();
         }
         self.0.push_back(id);

@@ -16,7 +16,9 @@ pub struct Place {
 /// Lines that follow each other in one run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Span {
+    /// The position of the first message.
     pub first: Place,
+    /// The number of messages.
     pub lines: u32,
 }
 
@@ -46,6 +48,7 @@ impl Place {
         self.run != 0 && self.run == other.run
     }
 
+    /// Encodes the run in 8 bytes and the number in 4 bytes, both big-endian.
     pub fn encode(self) -> Vec<u8> {
         [&self.run.to_be_bytes()[..], &self.number.to_be_bytes()].concat()
     }
@@ -73,12 +76,14 @@ impl Span {
             .filter(|span| span.first.run != 0)
     }
 
+    /// Returns the numbers of the span's messages.
     pub fn numbers(self) -> Range<u32> {
         self.first.number..self.first.after(self.lines).number
     }
 }
 
 impl Spans {
+    /// Returns the run that the set refers to.
     pub fn run(&self) -> u64 {
         self.run
     }
@@ -121,6 +126,7 @@ impl Spans {
         }
     }
 
+    /// Returns the number from which on the set contains only messages that have really arrived.
     pub fn exact_from(&self) -> u32 {
         self.exact_from
     }
@@ -168,6 +174,7 @@ impl Spans {
         span.lines - if span.first.run == self.run { self.ranges.iter().map(shared).sum() } else { 0 }
     }
 
+    /// Returns the ranges of the set in ascending order.
     pub fn iter(&self) -> impl Iterator<Item = Span> {
         self.ranges.iter().map(|range| Span {
             first: Place { run: self.run, number: range.start },

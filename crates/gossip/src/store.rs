@@ -9,13 +9,14 @@ use std::{
 use super::{Message, MessageId, limits, message::short, queue::Origin, topics::TopicId};
 
 /// Bounded in bytes and in time. A queue that holds a message shares it.
-#[derive(Default)]
 pub(super) struct MessageCache {
     /// The oldest first.
     entries: VecDeque<StoredMessage>,
     bytes: usize,
-    /// Bytes of its limit for which the node has no memory now.
-    pub(super) withheld: usize,
+    /// The configured maximum of `bytes`.
+    max_bytes: usize,
+    /// The current maximum of `bytes`, which is lower while the node is short of memory.
+    limit: usize,
 }
 
 pub(super) struct StoredMessage {
@@ -54,11 +55,19 @@ impl StoredMessage {
 }
 
 impl MessageCache {
+    pub(super) fn new(max_bytes: usize) -> Self {
+        MessageCache { entries: VecDeque::new(), bytes: 0, max_bytes, limit: max_bytes }
+    }
+
+    pub(super) fn set_limit(&mut self, bytes: usize) {
+        self.limit = bytes.min(self.max_bytes);
+    }
+
     pub(super) fn insert(&mut self, entry: StoredMessage) {
         let now = entry.at;
         self.bytes += entry.message.size();
         self.entries.push_back(entry);
-        while self.bytes > limits::STORE_BYTES - self.withheld {
+        while self.bytes > self.limit {
             self.pop();
         }
         self.expire(now);
@@ -135,7 +144,8 @@ mod tests {
 
     #[test]
     fn messages_are_found_until_they_are_too_old() {
-        let (start, mut store) = (Instant::now(), MessageCache::default());
+        let start = Instant::now();
+        let mut store = MessageCache::new(limits::STORE_BYTES);
         store.insert(entry(b"one", start));
         assert_eq!(store.get(&message_id(b"one")).map(|entry| entry.message.data()), Some(&b"one"[..]));
         let later = start + limits::STORE_TIME;
@@ -148,7 +158,8 @@ mod tests {
 
     #[test]
     fn bytes_are_limited() {
-        let (now, mut store) = (Instant::now(), MessageCache::default());
+        let now = Instant::now();
+        let mut store = MessageCache::new(limits::STORE_BYTES);
         for number in 0..3 * limits::STORE_BYTES / ENVELOPE_BYTES {
             let mut data = vec![0; ENVELOPE_BYTES];
             data[..8].copy_from_slice(&(number as u64).to_be_bytes());

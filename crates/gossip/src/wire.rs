@@ -54,15 +54,26 @@ pub(super) enum Note {
     Unchoke,
 }
 
-/// A message as it travels. An absent field is empty.
+/// The fields of a pubsub message. An empty field is left out of the encoding, and an absent field is read as empty.
+///
+/// An unsigned message has only `topic` and `data`. The other fields are for [signed](crate::Config::signed) messages.
+///
+/// To sign a message, fill in `from` and `seqno`, and sign the bytes `libp2p-pubsub:` followed by the
+/// [encoding](Self::encode) of the message without `signature` and `key`. To verify a message, check the signature
+/// over those bytes, and check that the public key belongs to the peer ID in `from`. `examples/stock_peer.rs` does both.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RawMessage<'a> {
-    /// Author, sequence number, signature and key: only under StrictSign.
+    /// The author's peer ID, in binary.
     pub from: &'a [u8],
+    /// A number that increases with each message of the author: 8 bytes, big-endian.
     pub seqno: &'a [u8],
+    /// The author's signature.
     pub signature: &'a [u8],
+    /// The author's public key as a protobuf. It is empty if the peer ID contains the key, as with Ed25519.
     pub key: &'a [u8],
+    /// The payload.
     pub data: &'a [u8],
+    /// The name of the topic.
     pub topic: &'a [u8],
 }
 
@@ -153,7 +164,8 @@ pub(super) fn controls<'a>(rpc: Fields<'a>) -> impl Iterator<Item = ControlMessa
 }
 
 impl<'a> RawMessage<'a> {
-    /// The messages among whole RPCs, such as the bytes of [`super::Action::Send`].
+    /// Returns the messages in a sequence of length-prefixed RPCs, such as the bytes of [`super::Action::Send`].
+    #[doc(hidden)]
     pub fn read_all(mut rpcs: &'a [u8]) -> impl Iterator<Item = RawMessage<'a>> {
         let rpcs = std::iter::from_fn(move || next_rpc(&mut rpcs, usize::MAX).ok().flatten());
         rpcs.filter_map(Fields::read).flat_map(messages)
@@ -195,7 +207,7 @@ impl<'a> RawMessage<'a> {
         fields.into_iter().map(field_length).sum()
     }
 
-    /// Encodes the message, without fields that are empty.
+    /// Appends the message's protobuf encoding to `into`, without a length prefix.
     pub fn encode(&self, into: &mut Vec<u8>) {
         let fields = [
             (1, self.from),

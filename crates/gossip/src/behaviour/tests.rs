@@ -12,7 +12,7 @@ use warren_base::{fuzzing::key, testing::swarm_on, timeout::timeout};
 
 use super::*;
 use crate::{
-    RawMessage, TopicId,
+    Config, RawMessage, TopicId,
     link::{Abridger, Parts, Proof},
 };
 
@@ -43,8 +43,13 @@ struct Ends {
 
 impl Ends {
     fn connect() -> Self {
+        Self::with_config(&Config::default())
+    }
+
+    fn with_config(config: &Config) -> Self {
         let mut swarms = [key(1), key(2)].map(|key| {
-            let (mut behaviour, abridgers) = (Behaviour::new(false), Abridgers::default());
+            let mut behaviour = config.build_behaviour().expect("valid settings");
+            let abridgers = Abridgers::default();
             abridgers.set("den", Some(Arc::new(Repeats)));
             behaviour.abridge(key.public().to_peer_id(), abridgers);
             behaviour.subscribe("den", Instant::now());
@@ -82,6 +87,22 @@ fn bytes_that_a_link_has_saved_do_not_fill_the_window_of_its_stream() {
         ends.until(|ends| ends.received.last() == Some(&data));
     }
     assert_eq!(ends.received.len(), 100);
+}
+
+#[test]
+fn a_stream_carries_messages_up_to_the_configured_size_and_skips_larger_ones() {
+    for size in [32 * 1024, 1024 * 1024] {
+        let mut ends = Ends::with_config(&Config::default().max_rpc_bytes(size).cache_bytes(4 * size));
+        // The topic and the framing take 13 bytes.
+        let fitting = vec![1; size - 13];
+        for data in [&vec![2; size - 12], &fitting] {
+            let raw = RawMessage { data, topic: b"den", ..RawMessage::default() };
+            ends.swarms[0].behaviour_mut().publish(TopicId::FIRST, &raw, Instant::now()).expect("room");
+            ends.until(|ends| !ends.swarms[0].behaviour().has_unsent());
+        }
+        ends.until(|ends| !ends.received.is_empty());
+        assert!(ends.received == [fitting]);
+    }
 }
 
 #[test]

@@ -13,13 +13,21 @@ use crate::{
     wire::{self, RawMessage, Splitter},
 };
 
+/// The links at both ends of a connection, of which one writes and the other reads.
 pub struct Pair {
     pub(super) writer: Link,
     pub(super) reader: Link,
     pub(super) now: Instant,
 }
 
+impl Default for Pair {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
 impl Pair {
+    /// Creates two links without any topics.
     pub fn new() -> Self {
         let link = |local, other| Link::new(peer(local), peer(other), Abridgers::default());
         Pair { writer: link(1, 2), reader: link(2, 1), now: Instant::now() }

@@ -15,7 +15,10 @@ use crate::{
 };
 
 impl Router {
-    /// A connection is established. It is used from now on, since an older one may have died unnoticed.
+    /// Handles a new connection. `is_outbound` is true if this node has dialled it.
+    ///
+    /// The router sends on a peer's newest connection, because an older one may have died unnoticed. A peer that
+    /// reconnects within two minutes keeps its subscriptions and its score.
     pub fn on_connected(&mut self, id: PeerId, connection: ConnectionId, is_outbound: bool, now: Instant) {
         if !self.peers.contains_key(&id) {
             self.former.retain(|(_, left, _)| now < *left + limits::FORMER_TIME);
@@ -23,7 +26,7 @@ impl Router {
                 Some(at) => self.resume(at),
                 None => {
                     self.count = self.count.wrapping_add(1);
-                    Peer::new(self.count, now)
+                    Peer::new(self.count, self.bounds.control_bytes, now)
                 }
             };
             self.peers.insert(id, peer);
@@ -53,7 +56,7 @@ impl Router {
             self.actions.push_back(Action::Read { peer: id, connection, is_on: false });
         }
         // A peer that is back is grafted at once: what is forwarded before a graft is not offered after it.
-        for topic in peer.subscribed.iter() {
+        for topic in peer.subscribed.clone().iter() {
             self.graft_missing(topic, now);
         }
         self.expect_heartbeat(now);
@@ -84,6 +87,7 @@ impl Router {
         peer
     }
 
+    /// Handles the end of a connection.
     pub fn on_disconnected(&mut self, id: &PeerId, connection: ConnectionId, now: Instant) {
         let Some(peer) = self.peers.get_mut(id) else { return };
         peer.on_lost(connection);
@@ -103,18 +107,25 @@ impl Router {
     }
 
     /// Whether a peer that has just disconnected was in a mesh.
+    #[doc(hidden)]
     pub fn was_in_mesh(&self, id: &PeerId) -> bool {
         self.former.iter().any(|(other, _, peer)| other == id && !peer.mesh.is_empty())
     }
 
-    /// Whether the only connection of a peer has worked since the latest message of this node.
+    /// Whether a peer has exactly one connection, and has sent something since this node last published.
+    #[doc(hidden)]
     pub fn is_heard(&self, id: &PeerId) -> bool {
         self.peers.get(id).is_some_and(|peer| peer.is_heard && peer.connections.len() == 1)
     }
 
-    /// A peer says which program it is, with a number that changes at each start. The same one as before may lack what was
-    /// sent into a connection that died. Another one is in no topic that it has not named itself. What arrives late over an
-    /// older connection says nothing about the program at the end of the one in use.
+    /// Identifies the process at the other end of a connection, so that the router can tell a restart from a
+    /// reconnection. Calling it is optional.
+    ///
+    /// `program` is any text that changes each time the peer starts, such as an agent version with a random number.
+    /// Report it for each new connection. If it is unchanged, the peer is offered the messages of the last 30
+    /// seconds, which the old connection may have lost. If it has changed, the router drops the subscriptions that
+    /// the peer has not repeated. Without this call, neither happens. A call for a connection that the router does
+    /// not send on is ignored.
     pub fn on_program(&mut self, id: &PeerId, connection: ConnectionId, program: &str) {
         let used = |peer: &&mut Peer| peer.connection() == Some(connection);
         let Some(peer) = self.peers.get_mut(id).filter(used) else { return };
@@ -124,9 +135,8 @@ impl Router {
                 for topic in peer.subscribed.iter().filter(|topic| !peer.confirmed.contains(*topic)) {
                     self.actions.push_back(Action::Report(Event::Unsubscribed { peer: *id, topic }));
                 }
-                peer.before = peer.subscribed;
-                peer.subscribed = peer.confirmed;
-                peer.mesh = peer.mesh.and(peer.confirmed);
+                peer.before = std::mem::replace(&mut peer.subscribed, peer.confirmed.clone());
+                peer.mesh.intersect(&peer.confirmed);
                 peer.since = peer.latest;
                 self.replace_parents();
             }
@@ -136,13 +146,14 @@ impl Router {
         self.is_dirty = true;
     }
 
-    /// Whether a peer was still in a topic when it restarted. [`Event::Unsubscribed`] then means that its previous process has
-    /// ended without a goodbye.
+    /// Whether a peer was still subscribed to a topic when it restarted. [`Event::Unsubscribed`] then means that its
+    /// previous process exited without a goodbye.
+    #[doc(hidden)]
     pub fn has_restarted_without_leaving(&self, id: &PeerId, topic: TopicId) -> bool {
         self.peers.get(id).is_some_and(|peer| peer.before.contains(topic))
     }
 
-    /// A stream for sending is open. `knows_idontwant`: over version 1.2 or a later one.
+    /// Handles a newly opened outbound stream. `knows_idontwant` is true if it has negotiated gossipsub 1.2 or later.
     pub fn on_open(&mut self, id: &PeerId, knows_idontwant: bool) {
         if let Some(peer) = self.peers.get_mut(id) {
             peer.knows_idontwant = knows_idontwant;
@@ -160,8 +171,10 @@ impl Router {
         }
     }
 
-    /// The stream of a connection has ended, with what it had not sent yet. `is_unsupported`: the connection has no
-    /// gossipsub, or keeps losing its streams; otherwise the next bytes open another one.
+    /// Handles the end of a connection's outbound stream. Discard the bytes that the stream has not accepted.
+    ///
+    /// If `is_unsupported` is true, the router stops using the connection: the peer does not speak gossipsub on it,
+    /// or keeps closing its streams. Otherwise, open a new stream at the next [`Action::Send`].
     pub fn on_stream_lost(&mut self, id: &PeerId, connection: ConnectionId, is_unsupported: bool) {
         let Some(peer) = self.peers.get_mut(id) else { return };
         peer.on_lost(connection);
@@ -171,7 +184,10 @@ impl Router {
         self.is_dirty = true;
     }
 
-    /// The stream of a connection has taken so many of the bytes of [`Action::Send`].
+    /// Reports that the outbound stream of a connection has accepted this many more bytes of [`Action::Send`].
+    ///
+    /// Report partial writes, too. The router stops sending to a peer while 32 KiB are unreported, and detects a
+    /// stalled peer by the absence of these calls.
     pub fn on_sent(&mut self, id: &PeerId, connection: ConnectionId, bytes: usize, now: Instant) {
         let Some(peer) = self.peers.get_mut(id) else { return };
         if peer.connection() != Some(connection) {

@@ -6,8 +6,7 @@ use libp2p::{PeerId, swarm::ConnectionId};
 
 use super::{Action, Event, Router, tag_of};
 use crate::{
-    MessageId,
-    limits::{self, TOPICS},
+    MessageId, limits,
     message::{message_id, short},
     peer::Peer,
     queue::Origin,
@@ -17,8 +16,10 @@ use crate::{
 };
 
 impl Router {
-    /// Joins a topic. Returns `None` if there are [`TOPICS`] topics. [`Self::subscribers`] has the peers that are in
-    /// it already; those that come later are reported.
+    /// Joins a topic, and returns its handle. Joining a topic again returns the same handle.
+    ///
+    /// Returns `None` if the [maximum number of topics](crate::Config::max_topics) is reached.
+    /// [`Self::subscribers`] lists the peers that are already subscribed; later ones cause [`Event::Subscribed`].
     pub fn subscribe(&mut self, name: &str, now: Instant) -> Option<TopicId> {
         if let Some(topic) = self.topics.find(name.as_bytes()) {
             return Some(topic);
@@ -42,6 +43,7 @@ impl Router {
         Some(topic)
     }
 
+    /// Leaves a topic, and drops its cached messages and those that await validation. The handle becomes invalid.
     pub fn unsubscribe(&mut self, topic: TopicId, now: Instant) {
         let Some(left) = self.topics.remove(topic) else { return };
         let hash = hash(left.name.as_bytes());
@@ -55,7 +57,7 @@ impl Router {
             }
             peer.outbox.subscribe(false, &left.name);
             if peer.give_up(topic) {
-                peer.elsewhere.insert(hash);
+                peer.elsewhere.insert_with_limit(hash, self.bounds.other_topics);
             }
         }
         self.store.forget(topic);
@@ -71,44 +73,49 @@ impl Router {
         self.is_dirty = true;
     }
 
-    /// The name of a topic that this node is in.
+    /// Returns the name of a joined topic.
     pub fn name(&self, topic: TopicId) -> Option<&str> {
         self.topics.get(topic).map(|topic| &*topic.name)
     }
 
     #[cfg(test)]
-    pub fn find(&self, name: &str) -> Option<TopicId> {
+    pub(crate) fn find(&self, name: &str) -> Option<TopicId> {
         self.topics.find(name.as_bytes())
     }
 
-    /// The copies of messages that peers sent in a topic, with duplicates, and the bytes of their data.
+    /// Returns the number of messages that peers have sent in a topic, including duplicates, and their bytes of data.
+    #[doc(hidden)]
     pub fn received(&self, topic: TopicId) -> (u64, u64) {
         self.topics.get(topic).map_or((0, 0), |topic| (topic.copies, topic.bytes))
     }
 
-    /// The connected peers that are subscribed to a topic.
+    /// Returns the connected peers that are subscribed to a topic.
     pub fn subscribers(&self, topic: TopicId) -> impl Iterator<Item = &PeerId> {
         self.peers.iter().filter(move |(_, peer)| peer.subscribed.contains(topic)).map(|(id, _)| id)
     }
 
-    /// Whether no receiver of a topic takes messages.
+    /// Whether none of the topic's [receivers](Self::receivers) can be sent messages. Also true if there are none.
+    #[doc(hidden)]
     pub fn is_stalled(&self, topic: TopicId) -> bool {
         !self.peers.values().any(|peer| peer.receives(topic, &self.topics) && peer.takes_messages())
     }
 
-    /// The peers to which the messages of a topic go at once.
+    /// Returns the peers in the mesh of a topic.
     pub fn mesh(&self, topic: TopicId) -> impl Iterator<Item = &PeerId> {
         self.peers.iter().filter(move |(_, peer)| peer.is_in_mesh(topic)).map(|(id, _)| id)
     }
 
-    /// Whether messages wait for a connected peer, or it has to ask for some that were dropped. The handler reports the last
-    /// half of a write with the next one.
+    /// Whether messages still wait for a connected peer, or a peer has stalled. Useful before shutting down.
+    ///
+    /// Up to 8 KiB that were passed to a stream and not yet reported by [`Self::on_sent`] do not count.
     pub fn has_unsent(&self) -> bool {
         let waits = |peer: &Peer| !peer.queue.is_empty() || peer.in_flight >= limits::STREAM_WRITE / 2;
         self.peers.values().any(|peer| peer.connection().is_some() && (peer.is_stalled || waits(peer)))
     }
 
-    /// Whether messages of this node wait for some peer, in its queue or for its stream. No event follows when that ends.
+    /// Whether messages that this node has published still wait for a peer, in its queue or in its connection handler.
+    /// No event reports the end of that state.
+    #[doc(hidden)]
     pub fn has_own_unsent(&self) -> bool {
         let waits = |peer: &Peer| {
             peer.queue.bytes(Origin::Own) > 0
@@ -117,13 +124,16 @@ impl Router {
         self.peers.values().any(|peer| peer.takes_messages() && waits(peer))
     }
 
-    /// Whether a peer is left behind: from [`Event::Stalled`] until it takes data again.
+    /// Whether a peer is stalled, which lasts from [`Event::Stalled`] until its stream accepts data again.
+    #[doc(hidden)]
     pub fn is_peer_stalled(&self, peer: &PeerId) -> bool {
         self.peers.get(peer).is_some_and(|peer| peer.is_stalled)
     }
 
-    /// Whether much has moved lately over this connection, in either direction: a ping or its answer may wait behind more. A
-    /// peer whose stream is full may send no receipts, and has the time that a window of yamux takes at 256 kbit/s.
+    /// Whether a connection has recently carried much data in either direction, so that a ping or its answer may be
+    /// queued behind more. A peer whose stream is full may send no receipts, so it gets the time that a yamux window
+    /// takes at 256 kbit/s.
+    #[doc(hidden)]
     pub fn is_taking(&self, id: &PeerId, connection: ConnectionId, now: Instant) -> bool {
         let has_taken = |peer: &Peer| {
             let is_full = peer.is_stalled || peer.is_blocked();
@@ -132,13 +142,15 @@ impl Router {
         self.peers.get(id).is_some_and(|peer| peer.connection() == Some(connection) && has_taken(peer))
     }
 
-    /// The peers that are in the mesh of any topic.
+    /// Returns the peers that are in the mesh of any topic.
+    #[doc(hidden)]
     pub fn all_mesh(&self) -> impl Iterator<Item = &PeerId> {
         self.peers.iter().filter(|(_, peer)| !peer.mesh.is_empty()).map(|(id, _)| id)
     }
 
-    /// A peer says in a message of the application that it leaves a topic. If it disconnects now, and connects again, it is
-    /// not in the topic any more.
+    /// Unsubscribes a peer that has announced in an application message that it leaves a topic. If the peer then
+    /// reconnects, its subscription is not restored.
+    #[doc(hidden)]
     pub fn on_goodbye(&mut self, id: &PeerId, topic: TopicId) {
         if let Some(peer) = self.peers.get_mut(id) {
             peer.forget(topic);
@@ -158,7 +170,7 @@ impl Router {
         let Some(topic) = found else {
             let hash = hash(name);
             match is_subscribed {
-                true => peer.elsewhere.insert(hash),
+                true => peer.elsewhere.insert_with_limit(hash, self.bounds.other_topics),
                 false => peer.elsewhere.remove(hash),
             };
             return 0;
@@ -179,7 +191,7 @@ impl Router {
         let in_mesh = self.mesh(topic).count();
         let Some(peer) = self.peers.get_mut(id) else { return };
         // Users receive an event each time, and no peer leaves more topics than there are.
-        if peer.budget(now).left > TOPICS {
+        if peer.budget(now).left > self.bounds.peer_topics {
             return;
         }
         peer.confirmed.insert(topic);
@@ -279,12 +291,17 @@ impl Router {
     /// A peer asks for messages.
     fn on_request(&mut self, from: &PeerId, ids: Ids<'_>, now: Instant) -> usize {
         let Some(peer) = self.peers.get_mut(from) else { return 0 };
+        let max_bytes = self.bounds.answer_bytes;
         let mut count = 0;
         for id in peer.admit(ids, now).filter_map(|id| id.try_into().ok()) {
-            if peer.queue.bytes(Origin::Answer) >= limits::ANSWER_BYTES {
+            if peer.queue.bytes(Origin::Answer) >= max_bytes {
                 break;
             }
-            count += usize::from(self.store.get(id).is_some_and(|entry| peer.answer(entry)));
+            if let Some(entry) = self.store.get(id)
+                && peer.answer(entry, max_bytes)
+            {
+                count += 1;
+            }
         }
         self.is_dirty |= count > 0;
         count * ID_BYTES
@@ -351,10 +368,10 @@ impl Router {
     /// rust-libp2p asks only once, perhaps over the dead connection, and then counts each message as a broken promise.
     pub(super) fn reoffer(&mut self, id: &PeerId, since: Instant, now: Instant) {
         let Some(peer) = self.peers.get_mut(id) else { return };
-        let topics = peer.subscribed;
+        let topics = peer.subscribed.clone();
         let age = now.duration_since(since.max(peer.since)).min(limits::OFFER_AGAIN);
         if peer.branch.is_known {
-            return self.offer(id, topics, age, now);
+            return self.offer(id, &topics, age, now);
         }
         let tag = tag_of(id);
         let mut latest = Vec::new();
@@ -364,19 +381,19 @@ impl Router {
             let is_its_own = entry.author == tag || entry.from == Origin::Peer(peer.number);
             if topics.contains(entry.topic) && !is_its_own && peer.lacks(entry.topic, &entry.message) {
                 bytes += entry.message.size();
-                if bytes > limits::ANSWER_BYTES {
+                if bytes > self.bounds.answer_bytes {
                     break;
                 }
                 latest.push(entry);
             }
         }
         while let Some(entry) = latest.pop() {
-            peer.answer(entry);
+            peer.answer(entry, self.bounds.answer_bytes);
         }
     }
 
     /// Offers a peer the messages of these topics that it may lack.
-    pub(super) fn offer(&mut self, id: &PeerId, topics: TopicSet, age: Duration, now: Instant) {
+    pub(super) fn offer(&mut self, id: &PeerId, topics: &TopicSet, age: Duration, now: Instant) {
         let Some(peer) = self.peers.get_mut(id) else { return };
         for (topic, state) in self.topics.iter().filter(|(topic, _)| topics.contains(*topic)) {
             let recent = self.store.since(age, now).filter(|entry| entry.topic == topic);

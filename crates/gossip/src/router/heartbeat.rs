@@ -107,7 +107,7 @@ impl Router {
         let offers = self.choose_offers(&topics, now);
         is_busy |= !offers.is_empty();
         for (peer, topics) in offers.iter() {
-            self.offer(peer, *topics, limits::OFFER_TIME, now);
+            self.offer(peer, topics, limits::OFFER_TIME, now);
         }
         is_busy
     }

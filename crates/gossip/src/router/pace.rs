@@ -61,7 +61,7 @@ impl Router {
         let mut next = None;
         for (id, peer) in self.peers.iter_mut().filter(|(_, peer)| peer.is_blocked() && !peer.is_stalled) {
             let due = peer.progress + peer.patience();
-            if due <= now || peer.credit == 0 || peer.queue.is_overfull() {
+            if due <= now || peer.credit == 0 || peer.queue.total_bytes() >= self.bounds.queue_bytes {
                 peer.is_stalled = true;
                 let event = Event::Stalled { peer: *id, messages: peer.queue.clear() };
                 self.actions.push_back(Action::Report(event));

@@ -10,7 +10,6 @@ use libp2p::PeerId;
 
 use super::{Action, Event, PublishError, Router, control::hash};
 use crate::{
-    limits,
     peer::Peer,
     score::Score,
     spans::{Span, Spans},
@@ -19,7 +18,8 @@ use crate::{
 };
 
 impl Router {
-    /// Tells the peers whether this node only sends in a topic, if that has changed.
+    /// Sets whether this node only sends in a topic, and notifies all peers of a change.
+    #[doc(hidden)]
     pub fn set_sends_only(&mut self, topic: TopicId, sends_only: bool) {
         if let Some(topic) = self.topics.get_mut(topic).filter(|topic| topic.sends_only != sends_only) {
             topic.sends_only = sends_only;
@@ -29,16 +29,19 @@ impl Router {
     }
 
     /// Whether a connected peer only sends in a topic.
+    #[doc(hidden)]
     pub fn is_sender(&self, peer: &PeerId, topic: TopicId) -> bool {
         self.peers.get(peer).is_some_and(|peer| peer.is_sender(topic, &self.topics))
     }
 
-    /// The connected subscribers of a topic that stay or read.
+    /// Returns the connected subscribers of a topic, without those that only send.
+    #[doc(hidden)]
     pub fn receivers(&self, topic: TopicId) -> impl Iterator<Item = &PeerId> {
         self.peers.iter().filter(move |(_, peer)| peer.receives(topic, &self.topics)).map(|(id, _)| id)
     }
 
-    /// Fails as [`Self::publish`] does without peers, unless a message would go to a receiver now.
+    /// Checks that a message would reach a receiver now. Otherwise fails as [`Self::publish`] does without peers.
+    #[doc(hidden)]
     pub fn check_receiver(&mut self, topic: TopicId, now: Instant) -> Result<(), PublishError> {
         let is_target = |peer: &mut Peer| {
             peer.receives(topic, &self.topics)
@@ -48,12 +51,14 @@ impl Router {
         if self.peers.values_mut().any(is_target) { Ok(()) } else { Err(self.why_no_receiver(topic, now)) }
     }
 
-    /// Whether a connected peer knows acknowledgements. Browsers and versions up to 0.3 do not.
+    /// Whether a connected peer supports acknowledgements. Browsers and warren up to version 0.3 do not.
+    #[doc(hidden)]
     pub fn acknowledges(&self, peer: &PeerId) -> bool {
         self.peers.get(peer).is_some_and(|peer| peer.acknowledges)
     }
 
-    /// Tells an author which of its lines this node has, if the author is a connected sender and this node a receiver.
+    /// Acknowledges messages to their author, if the author is a connected sender and this node is a receiver.
+    #[doc(hidden)]
     pub fn acknowledge(&mut self, author: &PeerId, topic: TopicId, spans: &Spans) {
         if let Some(peer) = self.peers.get_mut(author).filter(|peer| peer.is_sender(topic, &self.topics))
             && let Some(topic) = self.topics.get(topic).filter(|topic| !topic.sends_only)
@@ -66,7 +71,9 @@ impl Router {
         }
     }
 
-    /// The lines of this node that a receiver has. The caller sets their run, and adds what it learns in other ways.
+    /// Returns the set of this node's messages that a receiver has acknowledged. The caller sets the run that the
+    /// set refers to, and may add messages that were confirmed in other ways.
+    #[doc(hidden)]
     pub fn acknowledged(&mut self, topic: TopicId) -> Option<&mut Spans> {
         self.topics.get_mut(topic).map(|topic| &mut topic.acknowledged)
     }
@@ -94,12 +101,12 @@ impl Router {
         let was_sender = peer.sends_only.contains(&hash);
         peer.sends_only.retain(|other| *other != hash);
         peer.sends_only.extend(sends_only.then_some(hash));
-        if peer.sends_only.len() > limits::TOPICS {
+        if peer.sends_only.len() > self.bounds.peer_topics {
             peer.sends_only.remove(0);
         }
         if was_sender != sends_only
             && let Some(topic) = self.topics.find(name).filter(|topic| peer.subscribed.contains(*topic))
-            && peer.budget(now).roles < limits::TOPICS
+            && peer.budget(now).roles < self.bounds.peer_topics
         {
             peer.budget(now).roles += 1;
             self.actions.push_back(Action::Report(Event::Subscribed { peer: *from, topic }));

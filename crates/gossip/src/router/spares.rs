@@ -61,12 +61,14 @@ impl Allowance {
 }
 
 impl Router {
-    /// This node pays for its bytes, and wants no spare copies.
+    /// Sets whether this node pays for its traffic. A metered node wants no spare copies.
+    #[doc(hidden)]
     pub fn set_metered(&mut self, is_metered: bool) {
         self.allowance.is_metered = is_metered;
     }
 
-    /// A peer pays for its bytes, and is not asked for spare copies.
+    /// Sets whether a peer pays for its traffic. A metered peer is not asked for spare copies.
+    #[doc(hidden)]
     pub fn set_peer_metered(&mut self, id: &PeerId, is_metered: bool) {
         if let Some(peer) = self.peers.get_mut(id) {
             peer.branch.is_metered = is_metered;

@@ -142,7 +142,8 @@ impl Router {
         let Self { routes, peers, topics, .. } = self;
         routes.retain(|&Route { topic, author, parent, is_direct, .. }| {
             let is_parent = |peer: &Peer| {
-                peer.number == parent && if is_direct { peer.subscribed } else { peer.mesh }.contains(topic)
+                let topics = if is_direct { &peer.subscribed } else { &peer.mesh };
+                peer.number == parent && topics.contains(topic)
             };
             let is_whole = peers.values().any(is_parent);
             for peer in peers.values_mut().filter(|peer| !is_whole && peer.mesh.contains(topic)) {
@@ -182,7 +183,7 @@ impl Router {
                     peer.branch.asked = Some(now);
                     if let Some(entry) = self.store.find(key) {
                         peer.branch.choked.remove(topic.key(entry.author));
-                        peer.answer(entry);
+                        peer.answer(entry, self.bounds.answer_bytes);
                     }
                 }
                 Note::Choke => drop(peer.branch.choked.insert(key)),
@@ -218,7 +219,9 @@ impl Router {
         }
     }
 
-    /// A message has come from the history of a peer, and gossip may never bring it here. Other peers may get it by themselves.
+    /// Records that the caller has fetched a message from a peer's history, so that gossip may never bring it here.
+    /// The message counts as *unconfirmed* for each other subscriber until that peer shows that it has the message.
+    #[doc(hidden)]
     pub fn on_recovered(&mut self, from: &PeerId, topic: TopicId, id: &MessageId) {
         let key = topic.key(short(id));
         for (_, peer) in
@@ -233,7 +236,8 @@ impl Router {
         }
     }
 
-    /// Whether a peer may lack such a message, of those since the last call.
+    /// Returns whether a peer may lack a message that was passed to [`Self::on_recovered`] since the last call.
+    #[doc(hidden)]
     pub fn take_unconfirmed(&mut self, id: &PeerId, topic: TopicId) -> bool {
         let Some(peer) = self.peers.get_mut(id) else { return true };
         let before = peer.branch.unconfirmed.len();
@@ -241,13 +245,16 @@ impl Router {
         peer.branch.unconfirmed.len() < before
     }
 
-    /// A recent message has come from a history, and its copy by gossip may still wait in a queue. That copy is forwarded like
-    /// a new message. Peers behind this node would otherwise get nothing until a whole exchange has crossed their link.
+    /// Records that the caller has fetched a recent message from a history, while its gossip copy may still wait in a
+    /// queue. The caller forwards that copy like a new message. Otherwise the peers behind this node would get nothing
+    /// until a whole history exchange has crossed their link.
+    #[doc(hidden)]
     pub fn on_overtaken(&mut self, id: &MessageId, now: Instant) {
         self.overtaken.insert(short(id), now);
     }
 
-    /// Whether this is the first copy by gossip of such a message.
+    /// Returns whether a message was passed to [`Self::on_overtaken`], and forgets it.
+    #[doc(hidden)]
     pub fn take_overtaken(&mut self, id: &MessageId) -> bool {
         self.overtaken.remove(short(id))
     }

@@ -1,4 +1,4 @@
-//! Cuts a peer's stream into RPCs of at most [`limits::GOSSIP_RPC_BYTES`].
+//! Cuts a peer's stream into RPCs that do not exceed the configured maximum size.
 //!
 //! go- and js-libp2p answer a request with one RPC, however many messages it names. The fields of an RPC mean the same in
 //! RPCs of their own, so a long one is passed on field by field and is never held whole.
@@ -12,8 +12,10 @@ use crate::limits;
 /// them as useless and slows their sender down.
 const MALFORMED: &[u8] = &[7];
 
-#[derive(Default)]
+/// The state of reading one inbound stream.
 pub(crate) struct Splitter {
+    /// Size of the largest RPC that is passed on.
+    max_rpc_bytes: usize,
     /// The beginning of a short RPC, or of a field of a long one.
     held: Vec<u8>,
     /// Bytes to skip: the rest of a field that is too long, or of a long RPC with a malformed field.
@@ -22,7 +24,23 @@ pub(crate) struct Splitter {
     left: usize,
 }
 
+#[cfg(any(test, feature = "fuzzing"))]
+impl Default for Splitter {
+    fn default() -> Self {
+        Splitter::new(limits::GOSSIP_RPC_BYTES)
+    }
+}
+
 impl Splitter {
+    pub(crate) fn new(max_rpc_bytes: usize) -> Self {
+        Splitter { max_rpc_bytes, held: Vec::new(), skipped: 0, left: 0 }
+    }
+
+    /// Discards all state, for a new stream.
+    pub(crate) fn reset(&mut self) {
+        *self = Splitter::new(self.max_rpc_bytes);
+    }
+
     /// Takes the next bytes of the stream, and appends whole RPCs to `rpcs`, each behind its length.
     ///
     /// # Errors
@@ -37,7 +55,7 @@ impl Splitter {
                 self.skipped -= count;
                 (MALFORMED, take(&mut rest, count))
             } else if self.left == 0 {
-                let Ok(rpc) = next_rpc(&mut rest, limits::GOSSIP_RPC_BYTES) else {
+                let Ok(rpc) = next_rpc(&mut rest, self.max_rpc_bytes) else {
                     let length = varint(&mut rest).filter(|n| *n <= limits::GOSSIP_LONG_RPC_BYTES as u64);
                     self.left = length.ok_or(TooLong)? as usize;
                     continue;
@@ -48,7 +66,7 @@ impl Splitter {
                     None if rest.len() < self.left.min(2 * MOST_VARINT) => break,
                     length => length.unwrap_or(usize::MAX),
                 };
-                if length > self.left.min(limits::GOSSIP_RPC_BYTES) {
+                if length > self.left.min(self.max_rpc_bytes) {
                     self.skipped = length.min(self.left);
                     self.left -= self.skipped;
                     continue;
