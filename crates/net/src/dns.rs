@@ -20,7 +20,7 @@ pub(crate) fn bounded(message: &[u8]) -> Option<Vec<u8>> {
     for count in message.get_mut(COUNTS..HEADER)?.as_chunks_mut().0 {
         let kept = u16::from_be_bytes(*count).min(left);
         *count = kept.to_be_bytes();
-        left = left - kept;
+        left -= kept;
     }
     Some(message)
 }

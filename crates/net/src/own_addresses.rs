@@ -60,7 +60,10 @@ pub fn rank(addr: &Multiaddr) -> u8 {
 /// address of the relay. Returns `None` for other reservations, or if `listeners` has no such address.
 pub(crate) fn from_outside(reservation: &Multiaddr, listeners: &[Multiaddr]) -> Option<Multiaddr> {
     let is_inside = |addr: &Multiaddr| scope::next_hop(addr).is_some_and(|ip| !scope::is_public(ip));
-    let relay = scope::relay_of(reservation).filter(|_| is_inside(reservation))?;
+    let relay = scope::relay_of(reservation)?;
+    if !is_inside(reservation) {
+        return None;
+    }
     let Protocol::P2p(local) = reservation.iter().last()? else { return None };
     let listed = listeners.iter().filter(|addr| scope::relay_of(addr) == Some(relay));
     let mut outside = listed.filter(|addr| !is_inside(addr) && !scope::is_for_browsers(addr));
@@ -123,7 +126,11 @@ impl OwnAddresses {
             at
         });
         let Some(own) = self.known.get_mut(at) else { return };
-        *if is_listener { &mut own.is_listener } else { &mut own.is_external } = is_new;
+        if is_listener {
+            own.is_listener = is_new;
+        } else {
+            own.is_external = is_new;
+        }
         if own.is_told {
             tell(event);
         }
@@ -152,15 +159,17 @@ impl OwnAddress {
         let addr = &self.addr;
         let listener_id = ListenerId::next();
         if self.is_listener {
-            tell(match self.is_told {
-                true => FromSwarm::NewListenAddr(NewListenAddr { listener_id, addr }),
-                false => FromSwarm::ExpiredListenAddr(ExpiredListenAddr { listener_id, addr }),
+            tell(if self.is_told {
+                FromSwarm::NewListenAddr(NewListenAddr { listener_id, addr })
+            } else {
+                FromSwarm::ExpiredListenAddr(ExpiredListenAddr { listener_id, addr })
             });
         }
         if self.is_external {
-            tell(match self.is_told {
-                true => FromSwarm::ExternalAddrConfirmed(ExternalAddrConfirmed { addr }),
-                false => FromSwarm::ExternalAddrExpired(ExternalAddrExpired { addr }),
+            tell(if self.is_told {
+                FromSwarm::ExternalAddrConfirmed(ExternalAddrConfirmed { addr })
+            } else {
+                FromSwarm::ExternalAddrExpired(ExternalAddrExpired { addr })
             });
         }
     }

@@ -212,7 +212,7 @@ pub fn relay_of(addr: &Multiaddr) -> Option<PeerId> {
         Protocol::P2p(peer) => Some(peer),
         _ => None,
     });
-    relay.filter(|_| is_circuit(addr))
+    if is_circuit(addr) { relay } else { None }
 }
 
 /// A parsed address of one of our transports.
@@ -267,7 +267,8 @@ fn kind_v4(ip: Ipv4Addr) -> AddressKind {
 /// Classifies an IPv6 address. Addresses outside the global range (2000::/3) are generally local or unusable.
 fn kind_v6(ip: Ipv6Addr) -> AddressKind {
     let embedded = |high: u16, low: u16| {
-        let ([a, b], [c, d]) = (high.to_be_bytes(), low.to_be_bytes());
+        let [a, b] = high.to_be_bytes();
+        let [c, d] = low.to_be_bytes();
         // An address of a translator or tunnel is public only if the embedded IPv4 address is.
         match kind_v4(Ipv4Addr::new(a, b, c, d)) {
             AddressKind::Public => AddressKind::Public,

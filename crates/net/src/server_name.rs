@@ -100,9 +100,10 @@ impl fmt::Display for ServerName {
         if let Some(addr) = self.dnsaddr() {
             return write!(f, "{addr}");
         }
-        match self.host.contains(':') {
-            true => write!(f, "[{}]:{}", self.host, self.port),
-            false => write!(f, "{}:{}", self.host, self.port),
+        if self.host.contains(':') {
+            write!(f, "[{}]:{}", self.host, self.port)
+        } else {
+            write!(f, "{}:{}", self.host, self.port)
         }
     }
 }

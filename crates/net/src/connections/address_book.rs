@@ -191,7 +191,11 @@ impl Book {
     /// When `peer` may be dialled, which may be in the past. `None` as with [`Self::due`], except while the peer is
     /// backed off.
     pub fn next_due(&self, peer: PeerId) -> Option<Instant> {
-        self.peers.get(&peer).filter(|_| self.access.admits(&peer))?.next_due(&self.networks)
+        let known = self.peers.get(&peer)?;
+        if !self.access.admits(&peer) {
+            return None;
+        }
+        known.next_due(&self.networks)
     }
 
     /// Records that a dial of `peer` has started, for whatever reason.
@@ -268,7 +272,9 @@ impl Book {
     pub fn set_findable(&mut self, is_findable: bool, now: Instant) -> bool {
         let has_changed = std::mem::replace(&mut self.is_findable, is_findable) != is_findable;
         if has_changed {
-            self.peers.values_mut().filter(|known| known.calls_back).for_each(|known| known.hurry(now));
+            for known in self.peers.values_mut().filter(|known| known.calls_back) {
+                known.hurry(now);
+            }
         }
         has_changed
     }
@@ -454,7 +460,9 @@ impl Book {
                 .filter(|(_, known)| !known.is_pinned())
                 .max_by_key(|(peer, known)| (known.failures, known.latest_news, **peer))
                 .map(|(peer, _)| *peer);
-            worst.and_then(|peer| self.peers.remove(&peer));
+            if let Some(peer) = worst {
+                self.peers.remove(&peer);
+            }
         }
     }
 

@@ -206,10 +206,10 @@ impl Admission {
         if of_peer >= limits::CONNECTIONS_PER_PEER as usize {
             return Err(ConnectionDenied::new(Denied::Peer));
         }
-        match self.excess() < limits::CLOSING_CONNECTIONS {
-            true => Ok(dummy::ConnectionHandler),
-            false => Err(ConnectionDenied::new(Denied::Full)),
+        if self.excess() >= limits::CLOSING_CONNECTIONS {
+            return Err(ConnectionDenied::new(Denied::Full));
         }
+        Ok(dummy::ConnectionHandler)
     }
 }
 

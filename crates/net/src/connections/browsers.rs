@@ -103,9 +103,14 @@ impl BrowserAddresses {
     /// `/p2p/PEER`.
     pub fn all(&self, local: PeerId, is_used: &dyn Fn(&PeerId) -> bool) -> Vec<Multiaddr> {
         let mut all = Vec::new();
-        let mut add = |peer, addr: &Multiaddr| all.extend(addr.clone().with_p2p(peer).ok());
-        self.own.iter().for_each(|addr| add(local, addr));
-        self.relays.iter().filter(|(relay, _)| is_used(relay)).for_each(|(relay, addr)| add(*relay, addr));
+        for addr in &self.own {
+            all.extend(addr.clone().with_p2p(local).ok());
+        }
+        for (relay, addr) in &self.relays {
+            if is_used(relay) {
+                all.extend(addr.clone().with_p2p(*relay).ok());
+            }
+        }
         all
     }
 }

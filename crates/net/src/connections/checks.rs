@@ -76,7 +76,9 @@ impl NetworkWatch {
     pub fn has_moved(&mut self) -> bool {
         let mut outer = self.known.clone();
         let outward = Outward::now();
-        outer.1.iter_mut().for_each(|all| all.retain(|(ip, _)| !outward.is_inner(*ip)));
+        if let (_, Some(addrs)) = &mut outer {
+            addrs.retain(|(ip, _)| !outward.is_inner(*ip));
+        }
         std::mem::replace(&mut self.outer, outer) != self.outer
     }
 }
@@ -118,7 +120,9 @@ impl Checks {
 
     /// Queues a check of each connection to a peer.
     pub fn request_all(&mut self, peer: PeerId, entry: &ConnectedPeer) {
-        entry.connections.keys().for_each(|id| self.request(peer, *id, entry.rtt));
+        for id in entry.connections.keys() {
+            self.request(peer, *id, entry.rtt);
+        }
     }
 
     /// Like [`Self::request_all`], but shortens the timeouts by `spent`, the time that the peer already had
@@ -126,7 +130,9 @@ impl Checks {
     pub fn request_late(&mut self, peer: PeerId, entry: &ConnectedPeer, spent: Duration) {
         let earlier = self.queue.len();
         self.request_all(peer, entry);
-        self.queue.iter_mut().skip(earlier).for_each(|(.., time)| *time = time.saturating_sub(spent));
+        for (.., time) in self.queue.iter_mut().skip(earlier) {
+            *time = time.saturating_sub(spent);
+        }
     }
 
     /// Queues a ping on each connection to a peer, with a long timeout, since it travels behind the data sent

@@ -70,7 +70,9 @@ pub fn verdict(links: &[Link], networks: &Networks, now: Instant) -> PruneVerdic
     let mut left: Vec<&Link> = links.iter().collect();
     while left.len() > limits::CONNECTIONS_LOW {
         let mut counts: FlatMap<Prefix, usize> = FlatMap::default();
-        left.iter().filter_map(|link| owner(link)).for_each(|owner| *counts.get_or_insert(owner, 0) += 1);
+        for network in left.iter().filter_map(|link| owner(link)) {
+            *counts.get_or_insert(network, 0) += 1;
+        }
         let count_of = |link: &Link| owner(link).and_then(|owner| counts.get(&owner).copied()).unwrap_or(1);
         let may_go = |peer: PeerId| {
             let mut all = links.iter().filter(|link| link.peer == peer);
@@ -108,7 +110,7 @@ pub fn displaced(newcomer: &Link, links: &[Link], networks: &Networks) -> Option
     // Sort the best candidate for eviction last.
     taken.sort_by_key(|link| (Reverse(link.worth), link.is_inbound, link.since, link.peer));
     // A peer that this node dialled is wanted, so its network is not charged.
-    let of_newcomer = origin(newcomer).filter(|_| newcomer.is_inbound);
+    let of_newcomer = if newcomer.is_inbound { origin(newcomer) } else { None };
     shares::displaced((of_newcomer, 1), taken.iter().map(|link| (link.peer, origin(link), link.count)))
 }
 
@@ -131,10 +133,14 @@ pub fn surplus(links: &[Link], rooms: &[FlatSet<PeerId>], now: Instant) -> Prune
         if shared.iter().any(|room| counts[*room] <= limits::ROOM_LINKS) {
             continue;
         }
-        shared.iter().for_each(|room| counts[*room] -= 1);
-        match may_go_at(link) {
-            at if at > now => verdict.again = verdict.again.into_iter().chain([at]).min(),
-            _ => verdict.go.push(link.peer),
+        for room in shared {
+            counts[room] -= 1;
+        }
+        let at = may_go_at(link);
+        if at > now {
+            verdict.again = Some(verdict.again.map_or(at, |again| again.min(at)));
+        } else {
+            verdict.go.push(link.peer);
         }
     }
     verdict

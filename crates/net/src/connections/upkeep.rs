@@ -157,13 +157,14 @@ impl Behaviour {
             self.browsers.update(&self.own, &mut |_| ());
         }
         let mut message = self.name.clone();
-        self.own
-            .iter()
-            .filter(|addr| !self.browsers.own.contains(addr))
-            .chain(&self.browsers.own)
-            .for_each(|addr| info::add_address(&mut message, addr));
+        let native = self.own.iter().filter(|addr| !self.browsers.own.contains(addr));
+        for addr in native.chain(&self.browsers.own) {
+            info::add_address(&mut message, addr);
+        }
         let mut facts = self.shared.lock();
-        facts.edition = facts.edition.wrapping_add((facts.message != message).into());
+        if facts.message != message {
+            facts.edition = facts.edition.wrapping_add(1);
+        }
         facts.message = message;
         if self.outer.update(&mut self.own.listeners().chain(&self.browsers.own)) {
             self.uninformed = self.connections.peers().copied().collect();

@@ -64,8 +64,13 @@ impl Hearsay {
                 let most = if dials.take(network, now) { limits::HEARSAY_ADDRESSES } else { 0 };
                 tried.insert(network, most);
             }
-            let left = tried.get_mut(&network).filter(|left| **left > 0);
-            left.map(|left| *left -= 1).is_some()
+            match tried.get_mut(&network) {
+                Some(left) if *left > 0 => {
+                    *left -= 1;
+                    true
+                }
+                _ => false,
+            }
         });
     }
 }

@@ -178,7 +178,9 @@ impl Kademlia {
         let (DhtQuery::Lookup(key) | DhtQuery::Provide(key)) = query;
         if query == DhtQuery::Lookup(key) {
             let mut peers = self.records.providers(&key.multihash(), now);
-            peers.iter_mut().for_each(|(_, addrs)| addrs.retain(|addr| self.networks.may_dial_peer(addr)));
+            for (_, addrs) in &mut peers {
+                addrs.retain(|addr| self.networks.may_dial_peer(addr));
+            }
             self.on_found(key, peers);
         } else if !self.provided.contains(&key) {
             self.provided.push(key);
@@ -222,9 +224,10 @@ impl Kademlia {
         let is_alive = |peer: &PeerId| network.is_connected(peer) || network.is_fellow(peer, None);
         let doubted = self.table.add((peer, addrs), owner, &is_alive);
         if let Some(contact) = doubted.and_then(|peer| self.table.get(&peer)).cloned() {
-            match self.backed_off.contains(&contact.0, now) {
-                true => self.table.on_dial_failure(&contact.0),
-                false => drop(self.dial(contact, false, network, now)),
+            if self.backed_off.contains(&contact.0, now) {
+                self.table.on_dial_failure(&contact.0);
+            } else {
+                self.dial(contact, false, network, now);
             }
         }
         if self.table.len() > before && before < limits::DHT_CLOSER {

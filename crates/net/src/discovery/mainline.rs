@@ -208,7 +208,12 @@ impl Mainline {
         {
             *has_news |= client.on_datagram(datagram.from, &datagram.bytes, Instant::now());
         }
-        while self.timer.poll_unpin(cx).is_ready() | std::mem::take(has_news) {
+        loop {
+            let is_due = self.timer.poll_unpin(cx).is_ready();
+            let had_news = std::mem::take(has_news);
+            if !is_due && !had_news {
+                break;
+            }
             let now = Instant::now();
             let mut send =
                 |bytes: &[u8], to| sockets.as_ref().is_some_and(|all| all.send_to(bytes, to).is_ok());

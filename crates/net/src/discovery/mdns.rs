@@ -209,7 +209,9 @@ impl Behaviour {
     fn on_socket_error(&mut self, segment: Segment, error: &io::Error) {
         let is_known = self.failed.contains(&segment);
         let level = if is_known { log::Level::Debug } else { log::Level::Info };
-        self.failed.extend((!is_known).then_some(segment));
+        if !is_known {
+            self.failed.push(segment);
+        }
         logs::at!(level, "no mDNS on {segment} for now: {error}");
         self.retry.get_or_insert_with(|| Delay::new(limits::MDNS_RETRY));
     }

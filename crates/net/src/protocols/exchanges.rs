@@ -29,7 +29,9 @@ impl Exchanges {
     }
 
     pub(super) fn on_closed(&mut self, connection: ConnectionId) {
-        self.0.iter_mut().for_each(|(_, used)| used.retain(|other| *other != connection));
+        for (_, used) in &mut self.0 {
+            used.retain(|other| *other != connection);
+        }
     }
 
     pub(super) fn uses(&self, connection: ConnectionId) -> bool {

@@ -156,18 +156,15 @@ impl LeaseTable {
     fn entry(&mut self, peer: PeerId) -> &mut Leased {
         let at = self.peers.iter().position(|leased| leased.peer == peer).unwrap_or(self.peers.len());
         if at == self.peers.len() {
-            let wakers = Vec::new();
-            let dialled = Instant::now();
-            let pause = Duration::ZERO;
             self.peers.push(Leased {
                 peer,
                 leases: 0,
                 dialing_leases: 0,
                 connection: None,
                 circuit_limit: CircuitLimit::Ample,
-                wakers,
-                dialled,
-                pause,
+                wakers: Vec::new(),
+                dialled: Instant::now(),
+                pause: Duration::ZERO,
             });
         }
         &mut self.peers[at]

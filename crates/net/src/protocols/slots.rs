@@ -98,7 +98,10 @@ impl<T> Slots<T> {
 
     /// Frees the oldest slot.
     pub(super) fn pop(&mut self) -> Option<(Caller, T)> {
-        let first = (!self.taken.is_empty()).then(|| self.taken.remove(0))?;
+        if self.taken.is_empty() {
+            return None;
+        }
+        let first = self.taken.remove(0);
         Some((first.caller, first.content))
     }
 

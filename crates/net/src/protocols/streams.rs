@@ -282,7 +282,8 @@ impl Handler {
 
     fn on_inbound(&mut self, stream: Stream, name: &StreamProtocol) {
         let mut offers = self.offers.lock();
-        let origin = self.place.origin(&offers.networks).filter(|_| !offers.named.contains(&self.peer));
+        let origin =
+            if offers.named.contains(&self.peer) { None } else { self.place.origin(&offers.networks) };
         let caller = Caller { peer: self.peer, origin };
         // If the protocol is not offered any more, or its streams are not accepted as fast as they come, the peer notices
         // that this one is dropped.

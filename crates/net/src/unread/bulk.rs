@@ -34,10 +34,13 @@ pub fn mark_bulk(stream: &mut (dyn AsyncWrite + Unpin)) {
 
 /// Runs `flush`. If `is_bulk` is set, the streams that it flushes become bulk.
 pub(crate) fn marking<R>(is_bulk: bool, flush: impl FnOnce() -> R) -> R {
-    let set = |is_bulk| IS_BUILT.then(|| IS_MARKING.set(is_bulk));
-    set(is_bulk);
+    if IS_BUILT {
+        IS_MARKING.set(is_bulk);
+    }
     let result = flush();
-    set(false);
+    if IS_BUILT {
+        IS_MARKING.set(false);
+    }
     result
 }
 

@@ -131,10 +131,7 @@ impl AddressEntry {
     /// Whether `new` may replace this entry in a full table. Hearsay does not replace hearsay without failures, so a
     /// flood of it changes nothing. What a peer reports now replaces what it reported before.
     pub(super) fn is_replaced_by(&self, new: &AddressEntry) -> bool {
-        match new.is_hearsay() {
-            true => self.is_hearsay() && self.failures > 0,
-            false => self.class() <= new.class(),
-        }
+        if new.is_hearsay() { self.is_hearsay() && self.failures > 0 } else { self.class() <= new.class() }
     }
 
     /// Ranks the entry's best source, in ascending order: third parties, the peer, this node, the operator.

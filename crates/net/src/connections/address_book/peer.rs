@@ -122,7 +122,9 @@ impl KnownPeer {
 
     /// Ends the long delay set by [`Self::slow_down`], and resets the failure count to one.
     pub(super) fn hurry(&mut self, now: Instant) {
-        if let (DialState::Waiting(at), limits::BOOK_TRIES..) = (&mut self.state, self.failures) {
+        if let DialState::Waiting(at) = &mut self.state
+            && self.failures >= limits::BOOK_TRIES
+        {
             *at = now.min(*at);
             self.failures = 1;
         }
@@ -161,7 +163,9 @@ impl KnownPeer {
             self.latest_news = now;
         }
         // The operator expects a dial soon, and a dial in the local network costs little.
-        if let (DialState::Waiting(at), Source::Operator | Source::Mdns) = (&mut self.state, source) {
+        if let DialState::Waiting(at) = &mut self.state
+            && matches!(source, Source::Operator | Source::Mdns)
+        {
             let soon = self.failed.map_or(now, |failed| now.max(failed + limits::BOOK_REDIAL_LEAST));
             *at = soon.min(*at);
         }

@@ -53,7 +53,8 @@ impl Store {
 
     /// When [`Self::poll`] has something to write.
     pub fn next_timeout(&self) -> Option<Instant> {
-        self.schedule.due().filter(|_| self.file.is_on_disk())
+        let due = self.schedule.due()?;
+        self.file.is_on_disk().then_some(due)
     }
 
     pub fn poll(&mut self, book: &Book, now: Instant) {

@@ -166,8 +166,11 @@ impl Handler {
     fn on_stream(&mut self, kind: Kind, mut stream: Stream, is_inbound: bool) {
         match (kind, is_inbound) {
             (Kind::Identify, true) | (Kind::Push, false) => {
-                self.has_answered |= is_inbound;
-                self.is_pushing &= is_inbound;
+                if is_inbound {
+                    self.has_answered = true;
+                } else {
+                    self.is_pushing = false;
+                }
                 self.told = Some(self.shared.lock().edition);
                 let message = self.shared.lock().message.clone();
                 let frame = info::frame(message, &self.protocols, &self.remote);
@@ -186,9 +189,10 @@ impl Handler {
             }
             (Kind::Ping, _) => {
                 stream.ignore_for_keep_alive();
-                match is_inbound {
-                    true => self.start(Some(kind), echo(stream).map(|_| Outcome::Done).boxed()),
-                    false => self.ping_after(Duration::ZERO, stream),
+                if is_inbound {
+                    self.start(Some(kind), echo(stream).map(|_| Outcome::Done).boxed());
+                } else {
+                    self.ping_after(Duration::ZERO, stream);
                 }
             }
         }
@@ -217,12 +221,14 @@ impl Handler {
         }
         let added = reading.info.add(&message, &self.peer, &self.shared.lock().networks);
         let has_news = added.ok_or_else(frame::malformed)?;
-        let is_answer = reading.kind == Kind::Identify;
-        if is_answer && reading.messages == 1 {
+        let starts_answer = reading.kind == Kind::Identify && reading.messages == 1;
+        if starts_answer {
             let observed = self.known.take().and_then(|known| known.observed);
             self.known = Some(Info { observed, ..Info::default() });
         }
-        if let Some(known) = self.known.as_mut().filter(|_| has_news || is_answer && reading.messages == 1) {
+        if let Some(known) = &mut self.known
+            && (has_news || starts_answer)
+        {
             known.update(&reading.info);
             let is_metered = known.is_metered == Some(true);
             if is_metered {
@@ -387,9 +393,11 @@ impl ConnectionHandler for Handler {
             }
             ConnectionEvent::LocalProtocolsChange(change) => {
                 match change {
-                    ProtocolsChange::Added(names) => names.for_each(|name| self.protocols.push(name.clone())),
+                    ProtocolsChange::Added(names) => self.protocols.extend(names.cloned()),
                     ProtocolsChange::Removed(names) => {
-                        names.for_each(|name| self.protocols.retain(|own| own != name))
+                        for name in names {
+                            self.protocols.retain(|own| own != name);
+                        }
                     }
                 }
                 if self.has_answered {

@@ -41,7 +41,9 @@ pub(super) fn add_address(message: &mut Vec<u8>, addr: &Multiaddr) {
 /// Completes a message for one connection and prefixes its length. `remote` is the address at which this node
 /// sees the peer.
 pub(super) fn frame(mut message: Vec<u8>, protocols: &[StreamProtocol], remote: &Multiaddr) -> Vec<u8> {
-    protocols.iter().for_each(|name| write_bytes(&mut message, 3, name.as_ref().as_bytes()));
+    for name in protocols {
+        write_bytes(&mut message, 3, name.as_ref().as_bytes());
+    }
     write_bytes(&mut message, 4, remote.as_ref());
     let mut frame = Vec::new();
     write_varint(&mut frame, message.len() as u64);

@@ -98,9 +98,11 @@ impl Query {
         for contact in contacts {
             if let Some(near) = self.find(&contact.0) {
                 // Another path may have been told wrong addresses.
-                for addr in contact.1.into_iter().filter(|_| near.paths & paths == 0) {
-                    if !near.contact.1.contains(&addr) {
-                        near.contact.1.push(addr);
+                if near.paths & paths == 0 {
+                    for addr in contact.1 {
+                        if !near.contact.1.contains(&addr) {
+                            near.contact.1.push(addr);
+                        }
                     }
                 }
                 near.paths |= paths;
@@ -116,7 +118,9 @@ impl Query {
         self.nodes.retain_mut(|near| {
             if near.state == State::Known && near.paths & paths != 0 {
                 count += 1;
-                near.paths &= if count > limits::DHT_KNOWN { !paths } else { ALL_PATHS };
+                if count > limits::DHT_KNOWN {
+                    near.paths &= !paths;
+                }
             }
             near.paths != 0
         });
@@ -174,7 +178,7 @@ impl Query {
             for near in self.nodes.iter_mut().filter(|near| near.paths & (1 << path) != 0) {
                 if wanted > 0 && near.state == State::Answered {
                     near.asker = ALL_PATHS;
-                    wanted = wanted - 1;
+                    wanted -= 1;
                 }
             }
         }

@@ -54,7 +54,9 @@ impl Message {
             for (peer, addrs) in peers {
                 let mut fields = Vec::new();
                 write_bytes(&mut fields, ID as u64, &peer.to_bytes());
-                addrs.iter().for_each(|addr| write_bytes(&mut fields, ADDRESS as u64, addr.as_ref()));
+                for addr in addrs {
+                    write_bytes(&mut fields, ADDRESS as u64, addr.as_ref());
+                }
                 if body.len() + fields.len() < limits::DHT_SENT_BYTES {
                     write_bytes(&mut body, tag as u64, &fields);
                 }

@@ -53,7 +53,9 @@ impl Client {
                 hosts.remove(0);
             }
             hosts.push(*addr);
-            self.searches.iter_mut().for_each(|search| search.add(None, *addr, usize::MAX));
+            for search in &mut self.searches {
+                search.add(None, *addr, usize::MAX);
+            }
         }
     }
 
@@ -82,7 +84,8 @@ impl Client {
         self.searches.clear();
         self.events.clear();
         self.contacts.stop();
-        (self.votes, self.unanswered) = Default::default();
+        self.votes = Default::default();
+        self.unanswered = None;
     }
 
     pub(super) fn seen(&self, is_ipv6: bool) -> Option<Seen> {

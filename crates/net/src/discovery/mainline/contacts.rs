@@ -316,7 +316,9 @@ impl Contacts {
         let alike = || self.known.iter().filter(|(_, other)| other.id.is_some() == contact.id.is_some());
         let worst =
             alike().min_by_key(|(_, other)| (other.misses == Some(0), other.at)).map(|(addr, _)| *addr);
-        if let Some(worst) = worst.filter(|_| alike().count() >= limits::MAINLINE_CONTACTS) {
+        if let Some(worst) = worst
+            && alike().count() >= limits::MAINLINE_CONTACTS
+        {
             self.known.remove(&worst);
         }
         self.known.insert(addr, contact);

@@ -14,7 +14,9 @@ pub(super) fn hash(first: &[u8], second: &[u8]) -> Id {
 
 /// Returns the XOR distance of two IDs, as a big-endian number.
 pub(super) fn distance(mut one: Id, other: &Id) -> Id {
-    one.iter_mut().zip(other).for_each(|(byte, other)| *byte ^= other);
+    for (byte, other) in one.iter_mut().zip(other) {
+        *byte ^= other;
+    }
     one
 }
 
@@ -46,7 +48,9 @@ pub(super) fn bound_to(ip: IpAddr, mut id: Id) -> Id {
     };
     masked |= u64::from(id[19]) << 61;
     let [first, second, third, _] = crc32c(&masked.to_be_bytes()[..len]).to_be_bytes();
-    (id[0], id[1], id[2]) = (first, second, third & 0xf8 | id[2] & 7);
+    id[0] = first;
+    id[1] = second;
+    id[2] = third & 0xf8 | id[2] & 7;
     id
 }
 

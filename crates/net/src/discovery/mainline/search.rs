@@ -155,11 +155,12 @@ impl Search {
     /// Starts a get on an idle search. `turns` is the number of holders per IP family that a poll asks.
     pub(super) fn get(&mut self, turns: usize, now: Instant) {
         self.near.retain(|near| near.token.is_some() || near.state != State::Done);
-        let memory = match self.holders() >= limits::MAINLINE_ENOUGH && self.losses < limits::MAINLINE_LOSSES
-        {
-            _ if self.far_lookups > 0 => FAR.nth(self.far_lookups.into()),
-            true => limits::MAINLINE_MEMORY,
-            false => limits::MAINLINE_SHORT_MEMORY,
+        let memory = if self.far_lookups > 0 {
+            FAR.nth(self.far_lookups.into())
+        } else if self.holders() >= limits::MAINLINE_ENOUGH && self.losses < limits::MAINLINE_LOSSES {
+            limits::MAINLINE_MEMORY
+        } else {
+            limits::MAINLINE_SHORT_MEMORY
         };
         // A value that has expired may be followed by one with a lower `seq`, which a poll would not get.
         let is_gone = self.seq.is_some() && self.polls_without > 2 * limits::MAINLINE_POLL_TURNS;
@@ -245,9 +246,13 @@ impl Search {
                 self.answers += u8::from(id.is_some());
             }
             // The host has reported its ID. Ask it again, since it may also support BEP 44.
-            (_, Some(_)) if near.distance == FARTHEST => (near.state, near.is_guide) = (State::Due, false),
+            (_, Some(_)) if near.distance == FARTHEST => {
+                near.state = State::Due;
+                near.is_guide = false;
+            }
             (_, None) if !near.is_guide && near.token.is_none() => {
-                (near.state, near.is_guide) = (State::Due, true)
+                near.state = State::Due;
+                near.is_guide = true;
             }
             // The refusal of a put from the stage before, or the acknowledgement, says nothing about the token.
             _ if answer.token.is_none() && near.token.is_some() && is_put => {}
@@ -257,7 +262,7 @@ impl Search {
                 let is_twin =
                     self.near.iter().any(|other| other.token.is_some() && machine.contains(other.addr.ip()));
                 let is_holder = !near.is_guide && (!is_twin || near.addr.ip().is_loopback());
-                near.token = answer.token.filter(|_| is_holder).map(<[u8]>::to_vec);
+                near.token = if is_holder { answer.token.map(<[u8]>::to_vec) } else { None };
                 match self.stage {
                     // The node was late for the lookup, but is in time to store the value.
                     Stage::Store if near.token.is_some() => near.state = State::Due,
@@ -455,8 +460,14 @@ impl Search {
             _ => Query::Get(self.found),
         };
         match contacts.ask(near.addr, &query, self.target, now, send) {
-            Some(transaction) => (near.state, self.queries) = (State::Asked(transaction), self.queries + 1),
-            None => (near.state, near.token) = (State::Done, None),
+            Some(transaction) => {
+                near.state = State::Asked(transaction);
+                self.queries += 1;
+            }
+            None => {
+                near.state = State::Done;
+                near.token = None;
+            }
         }
     }
 

@@ -189,7 +189,9 @@ impl Core {
 
     /// Restarts discovery on an interface that has regained its carrier, since its link may have new peers.
     pub(super) fn link_up(&mut self, index: u32, now: Instant) {
-        [false, true].into_iter().for_each(|v6| self.restart(Segment { index, v6 }, now));
+        for v6 in [false, true] {
+            self.restart(Segment { index, v6 }, now);
+        }
     }
 
     /// The segments on which mDNS runs.

@@ -61,9 +61,10 @@ pub(super) fn read(bytes: &[u8]) -> Option<Message> {
     }
     let bytes = dns::bounded(bytes)?;
     let packet = Packet::parse(&bytes).ok()?;
-    match packet.has_flags(PacketFlag::RESPONSE) {
-        true => answer(&packet).map(Message::Answer),
-        false => query(&packet).map(Message::Query),
+    if packet.has_flags(PacketFlag::RESPONSE) {
+        answer(&packet).map(Message::Answer)
+    } else {
+        query(&packet).map(Message::Query)
     }
 }
 
@@ -176,7 +177,9 @@ impl Announcement<'_> {
         let mut packet = Packet::new_reply(query.id);
         packet.set_flags(PacketFlag::AUTHORITATIVE_ANSWER);
         for (name, is_asked) in [(SERVICE, query.peers), (SERVICES, query.services)] {
-            packet.questions.extend((is_asked && !flush).then(|| question(name)));
+            if is_asked && !flush {
+                packet.questions.push(question(name));
+            }
         }
         if query.services {
             // First: js-libp2p reads only the last pointer.

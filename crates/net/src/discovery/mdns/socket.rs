@@ -30,9 +30,10 @@ pub(super) struct Socket {
 
 impl Socket {
     pub(super) fn open(segment: Segment) -> io::Result<Self> {
-        let group = match segment.v6 {
-            false => SocketAddr::from((GROUP_V4, PORT)),
-            true => SocketAddrV6::new(GROUP_V6, PORT, 0, segment.index).into(),
+        let group = if segment.v6 {
+            SocketAddrV6::new(GROUP_V6, PORT, 0, segment.index).into()
+        } else {
+            SocketAddr::from((GROUP_V4, PORT))
         };
         let kind = Type::DGRAM.nonblocking().cloexec();
         let socket = socket2::Socket::new_raw(Domain::for_address(group), kind, Some(Protocol::UDP))?;

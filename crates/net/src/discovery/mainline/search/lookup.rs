@@ -20,12 +20,14 @@ impl Search {
         self.near.retain(|near| near.token.is_some() || matches!(near.state, State::Asked(_)));
         self.begin(Stage::Lookup, now, &|_, _, _| true);
         self.near.retain(|near| near.state != State::Done);
-        self.near
-            .iter_mut()
-            .for_each(|near| (near.is_alive, near.is_probed, near.has_value) = (false, false, false));
+        for near in &mut self.near {
+            near.is_alive = false;
+            near.is_probed = false;
+            near.has_value = false;
+        }
         self.found = None;
         self.wider = None;
-        self.tries = self.tries + 1;
+        self.tries += 1;
         contacts.for_each_seed(now, &mut |id, addr| {
             if !contacts.hosts.contains(&addr) {
                 self.add(Some(id), addr, limits::MAINLINE_SEEDS);
@@ -73,12 +75,13 @@ impl Search {
     pub(in super::super) fn drop_crawler(&mut self, from: SocketAddr, id: Id) -> bool {
         let distance = node_id::distance(id, &self.target);
         let has_moved = |near: &Near| near.addr == from && ![distance, FARTHEST].contains(&near.distance);
-        let at = self
-            .near
-            .iter()
-            .position(has_moved)
-            .filter(|_| self.shared_bits(id) >= limits::MAINLINE_CHANGED_BITS);
-        at.map(|at| self.near.remove(at)).is_some()
+        if let Some(at) = self.near.iter().position(has_moved)
+            && self.shared_bits(id) >= limits::MAINLINE_CHANGED_BITS
+        {
+            self.near.remove(at);
+            return true;
+        }
+        false
     }
 
     /// Sends `find_node` to the closest nodes whose answers are late. Some nodes ignore a get, but still name
@@ -107,7 +110,8 @@ impl Search {
             && near.is_probed
             && self.stage == Stage::Lookup
         {
-            (near.state, near.is_neighbour) = (State::Due, near.names_further(answer, &self.target));
+            near.state = State::Due;
+            near.is_neighbour = near.names_further(answer, &self.target);
         }
     }
 
@@ -180,7 +184,11 @@ impl Search {
     /// again.
     pub(super) fn judge(&mut self, is_far: bool, contacts: &mut Contacts) {
         self.far_lookups = if is_far { self.far_lookups.saturating_add(1) } else { 0 };
-        self.near.iter().filter(|near| is_far && !near.is_alive).for_each(|near| contacts.pardon(near.addr));
+        if is_far {
+            for near in self.near.iter().filter(|near| !near.is_alive) {
+                contacts.pardon(near.addr);
+            }
+        }
     }
 
     fn shared_bits(&self, id: Id) -> u32 {

@@ -193,7 +193,9 @@ impl LanPeer {
     /// If the list is full, removes the address that expires first.
     fn make_space(&mut self) {
         let first = self.addrs.iter().enumerate().min_by_key(|(_, record)| record.expires).map(|(at, _)| at);
-        if let Some(first) = first.filter(|_| self.addrs.len() >= limits::MDNS_PEER_ADDRESSES) {
+        if let Some(first) = first
+            && self.addrs.len() >= limits::MDNS_PEER_ADDRESSES
+        {
             self.addrs.swap_remove(first);
         }
     }

@@ -47,7 +47,7 @@ fn bits(ip: IpAddr) -> u32 {
 /// The IP of an address that our transports can dial. Excludes IPv6 link-local addresses: they need a zone, which an
 /// announcement cannot contain.
 pub(super) fn dialable_ip(addr: &Multiaddr) -> Option<IpAddr> {
-    let quic = || Endpoint::from_quic(addr).filter(|_| features::QUIC);
+    let quic = || if features::QUIC { Endpoint::from_quic(addr) } else { None };
     let endpoint = Endpoint::from_tcp(addr).or_else(quic);
     endpoint.filter(|endpoint| endpoint.zone.is_none() && endpoint.is_dialable()).map(|endpoint| endpoint.ip)
 }
