@@ -37,7 +37,7 @@ struct OwnAddress {
     /// Whether the address is confirmed as external, or was configured by the operator.
     is_external: bool,
     /// Whether the protocol has been notified of the address.
-    is_told: bool,
+    is_advertised: bool,
 }
 
 /// Returns a sort key for an address of this node. Addresses that more peers can reach sort first.
@@ -82,12 +82,12 @@ impl OwnAddresses {
 
     /// Returns the advertised addresses at which the node listens.
     pub(crate) fn listeners(&self) -> impl Iterator<Item = &Multiaddr> {
-        self.known.iter().filter(|own| own.is_told && own.is_listener).map(|own| &own.addr)
+        self.known.iter().filter(|own| own.is_advertised && own.is_listener).map(|own| &own.addr)
     }
 
     /// Whether an address is advertised and confirmed as external.
     pub(crate) fn is_external(&self, addr: &Multiaddr) -> bool {
-        self.known.iter().any(|own| own.is_told && own.is_external && own.addr == *addr)
+        self.known.iter().any(|own| own.is_advertised && own.is_external && own.addr == *addr)
     }
 
     /// Whether all addresses fit the limits.
@@ -121,8 +121,9 @@ impl OwnAddresses {
             let rank = (rank(addr), !scope::ip_of(addr).is_some_and(|ip| Outward::now().has(ip)));
             let at = self.known.partition_point(|own| own.rank <= rank);
             let addr = addr.clone();
-            let is_told = false;
-            self.known.insert(at, OwnAddress { addr, rank, is_listener: false, is_external: false, is_told });
+            let is_advertised = false;
+            self.known
+                .insert(at, OwnAddress { addr, rank, is_listener: false, is_external: false, is_advertised });
             at
         });
         let Some(own) = self.known.get_mut(at) else { return };
@@ -131,7 +132,7 @@ impl OwnAddresses {
         } else {
             own.is_external = is_new;
         }
-        if own.is_told {
+        if own.is_advertised {
             tell(event);
         }
         self.known.retain(|own| own.is_listener || own.is_external);
@@ -141,12 +142,12 @@ impl OwnAddresses {
     /// Withdraws the addresses that no longer fit, and advertises those that fit now.
     fn choose(&mut self, tell: &mut impl FnMut(FromSwarm<'_>)) {
         let room = self.room();
-        for own in self.known.iter_mut().skip(room).filter(|own| own.is_told) {
-            own.is_told = false;
+        for own in self.known.iter_mut().skip(room).filter(|own| own.is_advertised) {
+            own.is_advertised = false;
             own.tell(tell);
         }
-        for own in self.known.iter_mut().take(room).filter(|own| !own.is_told) {
-            own.is_told = true;
+        for own in self.known.iter_mut().take(room).filter(|own| !own.is_advertised) {
+            own.is_advertised = true;
             own.tell(tell);
         }
     }
@@ -159,14 +160,14 @@ impl OwnAddress {
         let addr = &self.addr;
         let listener_id = ListenerId::next();
         if self.is_listener {
-            tell(if self.is_told {
+            tell(if self.is_advertised {
                 FromSwarm::NewListenAddr(NewListenAddr { listener_id, addr })
             } else {
                 FromSwarm::ExpiredListenAddr(ExpiredListenAddr { listener_id, addr })
             });
         }
         if self.is_external {
-            tell(if self.is_told {
+            tell(if self.is_advertised {
                 FromSwarm::ExternalAddrConfirmed(ExternalAddrConfirmed { addr })
             } else {
                 FromSwarm::ExternalAddrExpired(ExternalAddrExpired { addr })

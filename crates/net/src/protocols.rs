@@ -190,7 +190,7 @@ impl<T: Send + 'static> Protocol<T> {
 
     /// Whether [`Self::serve`] has a slot for a peer.
     pub fn has_slot(&self, caller: Caller) -> bool {
-        self.0.serving.has_one(caller, Instant::now())
+        self.0.serving.has_slot_for(caller, Instant::now())
     }
 
     /// Runs a task that serves a peer. Its result is a [`StreamEvent::Done`].

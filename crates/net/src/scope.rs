@@ -72,7 +72,7 @@ impl Networks {
     /// Records the node's listen addresses, so that it does not dial itself. Many machines have the same
     /// address on a container bridge, and peers report theirs.
     pub fn with_listeners<'a>(self, addrs: impl IntoIterator<Item = &'a Multiaddr>) -> Self {
-        let listeners = addrs.into_iter().filter(|addr| !is_circuit(addr)).filter_map(Shape::read);
+        let listeners = addrs.into_iter().filter(|addr| !is_circuit(addr)).filter_map(TransportAddress::read);
         Self { listeners: listeners.map(|shape| shape.target).collect(), ..self }
     }
 
@@ -92,7 +92,7 @@ impl Networks {
     /// circuit (`.../p2p/RELAY/p2p-circuit`) the relay's address is checked; whether there is a transport for it is
     /// another question. Names are never dialled: a lookup sends packets to the name's owner.
     pub fn may_dial(&self, addr: &Multiaddr) -> bool {
-        let Some(Shape { target, zone }) = Shape::read(addr) else { return false };
+        let Some(TransportAddress { target, zone }) = TransportAddress::read(addr) else { return false };
         // A link-local IPv6 address needs a zone, and any other address must not have one.
         let ip = target.ip;
         if zone != matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local()) {
@@ -109,7 +109,8 @@ impl Networks {
     /// Whether an address reported for another peer may be dialled: it passes [`Self::may_dial`], and this
     /// node does not listen there itself.
     pub fn may_dial_peer(&self, addr: &Multiaddr) -> bool {
-        let is_here = || Shape::read(addr).is_some_and(|shape| self.listeners.contains(&shape.target));
+        let is_here =
+            || TransportAddress::read(addr).is_some_and(|shape| self.listeners.contains(&shape.target));
         self.may_dial(addr) && !is_here()
     }
 
@@ -146,7 +147,7 @@ impl Networks {
 /// Whether an address has the form of one of our transports: the requirements of [`Networks::may_dial`], for an address
 /// in any network.
 pub fn is_transport_address(addr: &Multiaddr) -> bool {
-    Shape::read(addr).is_some_and(|shape| kind(shape.target.ip) != AddressKind::Unusable)
+    TransportAddress::read(addr).is_some_and(|shape| kind(shape.target.ip) != AddressKind::Unusable)
 }
 
 /// Whether an address begins with a DNS name.
@@ -216,12 +217,12 @@ pub fn relay_of(addr: &Multiaddr) -> Option<PeerId> {
 }
 
 /// A parsed address of one of our transports.
-struct Shape {
+struct TransportAddress {
     target: DialTarget,
     zone: bool,
 }
 
-impl Shape {
+impl TransportAddress {
     fn read(addr: &Multiaddr) -> Option<Self> {
         let mut parts = addr.iter();
         let Host { ip, zone } = Host::read(&mut parts)?;

@@ -14,7 +14,7 @@ pub struct AccessLists {
     /// Bootstrap peers and relays.
     named: FlatSet<PeerId>,
     /// Addresses of bootstrap peers without a peer ID, each with the peer that was last found there.
-    places: Vec<(Multiaddr, Option<PeerId>)>,
+    anonymous: Vec<(Multiaddr, Option<PeerId>)>,
 }
 
 impl AccessLists {
@@ -35,14 +35,14 @@ impl AccessLists {
             allowed: allow.iter().copied().collect(),
             denied: deny.iter().copied().collect(),
             named: bootstrap.iter().filter_map(peer_of).chain(relays).collect(),
-            places: unknown.map(|addr| (addr.clone(), None)).collect(),
+            anonymous: unknown.map(|addr| (addr.clone(), None)).collect(),
         }
     }
 
     /// Carries over from `before` the peers that were found at bootstrap addresses without a peer ID.
     pub fn after(mut self, before: &AccessLists) -> Self {
-        for (addr, peer) in &mut self.places {
-            *peer = before.places.iter().find(|(other, _)| other == addr).and_then(|(_, peer)| *peer);
+        for (addr, peer) in &mut self.anonymous {
+            *peer = before.anonymous.iter().find(|(other, _)| other == addr).and_then(|(_, peer)| *peer);
         }
         self
     }
@@ -52,8 +52,9 @@ impl AccessLists {
         if !features::ACCESS_LISTS {
             return true;
         }
-        let is_named =
-            || self.named.contains(peer) || self.places.iter().any(|(_, found)| found.as_ref() == Some(peer));
+        let is_named = || {
+            self.named.contains(peer) || self.anonymous.iter().any(|(_, found)| found.as_ref() == Some(peer))
+        };
         !self.denied.contains(peer) && (self.allowed.is_empty() || self.allowed.contains(peer) || is_named())
     }
 
@@ -63,12 +64,12 @@ impl AccessLists {
         if !features::ACCESS_LISTS {
             return;
         }
-        let is_there = |place: &Multiaddr| {
+        let is_there = |bootstrap: &Multiaddr| {
             let mut parts = addr.iter();
-            place.iter().all(|part| parts.next() == Some(part))
+            bootstrap.iter().all(|part| parts.next() == Some(part))
                 && parts.all(|part| part == Protocol::P2p(peer))
         };
-        if let Some((_, found)) = self.places.iter_mut().find(|(place, _)| is_there(place)) {
+        if let Some((_, found)) = self.anonymous.iter_mut().find(|(bootstrap, _)| is_there(bootstrap)) {
             *found = Some(peer);
         }
     }
@@ -100,7 +101,7 @@ mod tests {
 
     #[test]
     fn of_the_others_only_named_peers_are_admitted_beside_allowed_ones() {
-        let [ada, bootstrap, relay, place, eve] = [(); 5].map(|()| PeerId::random());
+        let [ada, bootstrap, relay, bootstrap, eve] = [(); 5].map(|()| PeerId::random());
         let options = [
             ("allow", ada.to_base58()),
             ("bootstrap", format!("/ip4/192.0.2.1/tcp/1/p2p/{bootstrap}")),
@@ -109,19 +110,19 @@ mod tests {
         ];
         let mut lists = access(&options);
         assert!([ada, bootstrap, relay].iter().all(|peer| lists.admits(peer)));
-        assert!(!lists.admits(&place) && !lists.admits(&eve));
+        assert!(!lists.admits(&bootstrap) && !lists.admits(&eve));
         let found = |addr: &str, peer| (addr.parse::<Multiaddr>().expect("valid"), peer);
         for (addr, peer) in [
             found("/dns4/meet.example.net/tcp/2", eve),
             found("/dns4/meet.example.net", eve),
             found(&format!("/dns4/meet.example.net/tcp/1/p2p/{relay}/p2p-circuit/p2p/{eve}"), eve),
-            found("/dns4/meet.example.net/tcp/1", place),
+            found("/dns4/meet.example.net/tcp/1", bootstrap),
         ] {
             lists.found(&addr, peer);
         }
-        assert!(lists.admits(&place) && !lists.admits(&eve));
+        assert!(lists.admits(&bootstrap) && !lists.admits(&eve));
         let again = access(&options).after(&lists);
-        assert!(again.admits(&place), "a reload does not forget it");
-        assert!(!access(&options[..2]).after(&lists).admits(&place), "unless it is not named any more");
+        assert!(again.admits(&bootstrap), "a reload does not forget it");
+        assert!(!access(&options[..2]).after(&lists).admits(&bootstrap), "unless it is not named any more");
     }
 }

@@ -130,7 +130,7 @@ impl Book {
             addrs.sort_by_key(|addr| self.networks.rank(addr) != usize::MAX);
             addrs.truncate(limits::BOOK_ADDRESSES);
         }
-        let before = self.worth_saving(&peer);
+        let before = self.saved_hash(&peer);
         let is_reported_by_peer = matches!(source, Source::Identify | Source::Member);
         if is_reported_by_peer && let Some(known) = self.peers.get_mut(&peer) {
             known.retract(source, |addr| !addrs.contains(addr));
@@ -151,7 +151,7 @@ impl Book {
     /// Withdraws the report of `source` for one address of `peer`, as after an mDNS goodbye, or for all if
     /// `addr` is `None`.
     pub fn forget_source(&mut self, peer: PeerId, addr: Option<&Multiaddr>, source: Source) {
-        let before = self.worth_saving(&peer);
+        let before = self.saved_hash(&peer);
         let addr = addr.map(|addr| without_peer(addr.clone(), peer));
         if let Some(known) = self.peers.get_mut(&peer) {
             known.retract(source, |known| addr.as_ref().is_none_or(|addr| addr == known));
@@ -214,7 +214,7 @@ impl Book {
         if peer == self.local {
             return;
         }
-        let before = self.worth_saving(&peer);
+        let before = self.saved_hash(&peer);
         let known = self.peers.get_or_insert(peer, KnownPeer::new(now));
         known.connected(now);
         if let Some(addr) = dialled.map(|addr| without_peer(addr.clone(), peer)) {
@@ -241,7 +241,7 @@ impl Book {
         now: Instant,
         jitter: f64,
     ) -> Option<Duration> {
-        let before = self.worth_saving(&peer);
+        let before = self.saved_hash(&peer);
         let known = self.peers.get_mut(&peer)?;
         for addr in tried {
             known.missed_at(&without_peer(addr.clone(), peer));
@@ -296,7 +296,7 @@ impl Book {
     /// Records that a dial of `peer` at `addr` reached a different peer. The address is forgotten unless the
     /// operator named it. Also call [`Self::failed`].
     pub fn on_wrong_peer(&mut self, peer: PeerId, addr: &Multiaddr) {
-        let before = self.worth_saving(&peer);
+        let before = self.saved_hash(&peer);
         let addr = without_peer(addr.clone(), peer);
         if let Some(known) = self.peers.get_mut(&peer) {
             known.entries.retain(|entry| entry.addr != addr || entry.sources.has(Source::Operator));
@@ -318,7 +318,7 @@ impl Book {
     /// Marks `peer` as sharing a topic with this node, which makes it worth keeping. Unknown peers are
     /// ignored.
     pub fn on_room_member(&mut self, peer: PeerId) {
-        let before = self.worth_saving(&peer);
+        let before = self.saved_hash(&peer);
         if let Some(known) = self.peers.get_mut(&peer) {
             known.is_member = true;
         }
@@ -470,7 +470,7 @@ impl Book {
     fn evict_beyond(&mut self, most: usize, counts: &dyn Fn(&KnownPeer) -> bool) {
         while self.peers.len() > most && self.peers.values().filter(|known| counts(known)).count() > most {
             let Some(worst) = self.worst(counts) else { return };
-            let before = self.worth_saving(&worst);
+            let before = self.saved_hash(&worst);
             self.peers.remove(&worst);
             self.note_change(&worst, before);
         }
@@ -499,7 +499,7 @@ impl Book {
 
     /// Returns a hash of the data that would be saved for a peer, or `None` if nothing would be. It ignores
     /// the order of peers, which changes all the time.
-    fn worth_saving(&self, peer: &PeerId) -> Option<u64> {
+    fn saved_hash(&self, peer: &PeerId) -> Option<u64> {
         let known = self.peers.get(peer).filter(|known| known.is_worth_saving())?;
         let worth = known.entries.iter().filter(|entry| entry.is_worth_saving());
         let hash = |entry: &AddressEntry| {
@@ -513,7 +513,7 @@ impl Book {
 
     /// Increments the generation if the peer's data to save no longer has the hash `before`.
     fn note_change(&mut self, peer: &PeerId, before: Option<u64>) {
-        if self.worth_saving(peer) != before {
+        if self.saved_hash(peer) != before {
             self.generation = self.generation.wrapping_add(1);
         }
     }

@@ -163,7 +163,7 @@ impl Admission {
         let newcomer = (origin, 1);
         if self.established().count() >= self.most + self.leaves.len() {
             // The connection manager evicts a connection once the new one is established.
-            shares::displaced(newcomer, self.settled()).ok_or(Denied::Share(network))?;
+            shares::displaced(newcomer, self.evictable()).ok_or(Denied::Share(network))?;
         }
         if self.pending().count() >= PENDING_INBOUND as usize {
             let id = shares::displaced(newcomer, self.pending()).ok_or(Denied::Share(network))?;
@@ -190,7 +190,7 @@ impl Admission {
     }
 
     /// The established connections that can be evicted.
-    fn settled(&self) -> impl Iterator<Item = (ConnectionId, Origin, usize)> + Clone {
+    fn evictable(&self) -> impl Iterator<Item = (ConnectionId, Origin, usize)> + Clone {
         let may_go =
             |(id, peer, _): &(ConnectionId, PeerId, Origin)| self.served.get(peer) != Some(&Some(*id));
         self.established().filter(may_go).map(|(id, _, origin)| (id, origin, 1))
@@ -483,12 +483,12 @@ mod tests {
         gate.establish(second, peer);
         gate.admission.hold(peer);
         gate.admission.hold(peer);
-        let settled = |gate: &Gate| gate.admission.settled().map(|(id, ..)| id).collect::<Vec<_>>();
-        assert_eq!(settled(&gate), [ConnectionId::new_unchecked(second)]);
+        let evictable = |gate: &Gate| gate.admission.evictable().map(|(id, ..)| id).collect::<Vec<_>>();
+        assert_eq!(evictable(&gate), [ConnectionId::new_unchecked(second)]);
         gate.close(first, peer);
-        assert_eq!(settled(&gate), [], "the other one");
+        assert_eq!(evictable(&gate), [], "the other one");
         gate.admission.lose(peer);
-        assert_eq!(settled(&gate).len(), 1);
+        assert_eq!(evictable(&gate).len(), 1);
         gate.admission.hold(peer);
         gate.close(second, peer);
         gate.admission.lose(peer);

@@ -20,7 +20,7 @@ use crate::{
 pub struct BootstrapPeers {
     targets: Vec<BootstrapPeer>,
     /// Whether the node has found the peers that it needs. Dials are then less frequent.
-    calm: bool,
+    is_steady: bool,
     /// The addresses of members that invited this node. Failing to reach them is not worth a warning.
     pub friends: Vec<Multiaddr>,
 }
@@ -69,7 +69,7 @@ impl BootstrapPeers {
                 }),
             }
         }
-        Self { targets, calm: false, friends: Vec::new() }
+        Self { targets, is_steady: false, friends: Vec::new() }
     }
 
     /// Replaces the bootstrap addresses. Unchanged targets keep their state, and new ones are not dialled if
@@ -93,8 +93,8 @@ impl BootstrapPeers {
     }
 
     /// Sets whether the node has found the peers that it needs. While it has, the back-off may grow longer.
-    pub fn set_steady(&mut self, calm: bool, now: Instant) {
-        if std::mem::replace(&mut self.calm, calm) && !calm {
+    pub fn set_steady(&mut self, is_steady: bool, now: Instant) {
+        if std::mem::replace(&mut self.is_steady, is_steady) && !is_steady {
             let soon = now + REDIAL_MOST;
             for target in &mut self.targets {
                 target.delay = target.delay.min(REDIAL_MOST);
@@ -125,7 +125,7 @@ impl BootstrapPeers {
     }
 
     fn max_delay(&self) -> Duration {
-        if self.calm { limits::REDIAL_STEADY } else { REDIAL_MOST }
+        if self.is_steady { limits::REDIAL_STEADY } else { REDIAL_MOST }
     }
 
     /// Returns the index and addresses of a target whose dial is due. The caller must then call

@@ -90,14 +90,14 @@ pub enum News {
 }
 
 /// State shared between the behaviour and its connection handlers.
-type Shared = Arc<Mutex<Facts>>;
+type Shared = Arc<Mutex<SharedState>>;
 
 #[derive(Default)]
-struct Facts {
+struct SharedState {
     /// The encoded fields of this node's identify message that are the same on all connections.
     message: Vec<u8>,
     /// Incremented whenever `message` changes.
-    edition: u32,
+    version: u32,
     handshakes: Handshakes,
     /// Used to sort a peer's dialable addresses first.
     networks: Networks,
@@ -114,7 +114,10 @@ impl Behaviour {
             resolved: ResolvedNames::default(),
             outer: OuterAddresses::default(),
             name,
-            shared: Arc::new(Mutex::new(Facts { handshakes: handshakes.clone(), ..Facts::default() })),
+            shared: Arc::new(Mutex::new(SharedState {
+                handshakes: handshakes.clone(),
+                ..SharedState::default()
+            })),
             connections: Preferred::default(),
             handshakes,
             events: VecDeque::new(),
@@ -161,11 +164,11 @@ impl Behaviour {
         for addr in native.chain(&self.browsers.own) {
             info::add_address(&mut message, addr);
         }
-        let mut facts = self.shared.lock();
-        if facts.message != message {
-            facts.edition = facts.edition.wrapping_add(1);
+        let mut shared = self.shared.lock();
+        if shared.message != message {
+            shared.version = shared.version.wrapping_add(1);
         }
-        facts.message = message;
+        shared.message = message;
         if self.outer.update(&mut self.own.listeners().chain(&self.browsers.own)) {
             self.uninformed = self.connections.peers().copied().collect();
         }

@@ -40,7 +40,7 @@ use warren_base::{
 };
 
 use self::{
-    addresses::Best,
+    addresses::BestAddresses,
     query::{Query, State},
     records::Records,
     table::Table,
@@ -206,7 +206,7 @@ impl Kademlia {
         now: Instant,
     ) {
         let Some(addrs) = addrs else { return self.table.remove(&peer) };
-        let mut best = Best::default();
+        let mut best = BestAddresses::default();
         for addr in addrs.iter().filter(|addr| self.networks.may_dial_peer(addr) && !scope::is_circuit(addr))
         {
             best.add(addr);
@@ -253,8 +253,8 @@ impl Kademlia {
         self.backed_off.failed(peer, now);
         self.table.on_dial_failure(&peer);
         for query in &mut self.queries {
-            if let Some(near) = query.find(&peer).filter(|near| near.state == State::Dialled) {
-                near.state = State::Failed;
+            if let Some(node) = query.find(&peer).filter(|node| node.state == State::Dialled) {
+                node.state = State::Failed;
             }
         }
         self.due = Some(now);
@@ -265,8 +265,8 @@ impl Kademlia {
         self.due = Some(now);
         let query = self.queries.iter_mut().find(|query| query.id == ticket.query);
         let Some(Message { mut closer, providers, .. }) = answer else {
-            if let Some(near) = query.and_then(|query| query.find(&ticket.peer)) {
-                near.state = State::Failed;
+            if let Some(node) = query.and_then(|query| query.find(&ticket.peer)) {
+                node.state = State::Failed;
             }
             return;
         };
@@ -339,7 +339,7 @@ impl Kademlia {
         self.due = None;
         for mut query in std::mem::take(&mut self.queries) {
             if self.advance(&mut query, network, now) {
-                let waits = query.nodes.iter().filter(|near| near.is_pending()).map(|near| near.patience);
+                let waits = query.nodes.iter().filter(|node| node.is_pending()).map(|node| node.late_at);
                 let due = waits.filter(|at| *at > now).chain(self.due).fold(query.deadline, Instant::min);
                 self.due = Some(due);
                 self.queries.push(query);
@@ -389,17 +389,17 @@ impl Kademlia {
         let is_record = query.request.kind == wire::ADD_PROVIDER;
         let mut is_settled = true;
         let key = query.purpose.map(|(DhtQuery::Lookup(key) | DhtQuery::Provide(key))| key);
-        let has_neighbour = query.nodes.iter().any(|near| network.is_connected(&near.contact.0));
-        for near in query.nodes.iter_mut().filter(|near| matches!(near.state, State::Chosen | State::Dialled))
+        let has_neighbour = query.nodes.iter().any(|node| network.is_connected(&node.contact.0));
+        for node in query.nodes.iter_mut().filter(|node| matches!(node.state, State::Chosen | State::Dialled))
         {
-            let ticket = Ticket { peer: near.contact.0, is_record, query: query.id, purpose: query.purpose };
-            near.state = if network.is_connected(&ticket.peer) {
+            let ticket = Ticket { peer: node.contact.0, is_record, query: query.id, purpose: query.purpose };
+            node.state = if network.is_connected(&ticket.peer) {
                 // If too many requests are in progress, this is retried when one of them finishes.
                 let is_sent = network.send(ticket, query.request.encode(), &self.networks);
                 if is_sent { State::Asked } else { State::Chosen }
-            } else if near.state == State::Dialled
+            } else if node.state == State::Dialled
                 || !(has_neighbour && network.is_fellow(&ticket.peer, key))
-                    && self.dial(near.contact.clone(), key.is_some(), network, now)
+                    && self.dial(node.contact.clone(), key.is_some(), network, now)
             {
                 State::Dialled
             } else {

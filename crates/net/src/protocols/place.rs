@@ -14,17 +14,17 @@ use crate::{
 /// The machine from which a connection's packets come: the peer or, for a relayed connection, the relay. Only
 /// the relay knows the address of a relayed peer.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Place {
+pub(crate) struct NextHop {
     ip: Option<IpAddr>,
     is_relayed: bool,
 }
 
-impl Place {
+impl NextHop {
     /// Derives the next hop from the local and remote addresses of a connection.
     pub(super) fn new(local: &Multiaddr, remote: &Multiaddr) -> Self {
         let circuit = [local, remote].into_iter().find(|addr| scope::is_circuit(addr));
         let host = Host::read(&mut circuit.unwrap_or(remote).iter());
-        Place { ip: host.map(|host| host.ip.to_canonical()), is_relayed: circuit.is_some() }
+        NextHop { ip: host.map(|host| host.ip.to_canonical()), is_relayed: circuit.is_some() }
     }
 
     pub(super) fn of(endpoint: &ConnectedPoint) -> Self {
@@ -55,7 +55,7 @@ mod tests {
         let peer = addr(format!("/p2p/{relay}"));
         let networks = Networks::new([([10, 0, 0, 1].into(), 24)], &[]);
         let origin = |local: &Multiaddr, remote: &Multiaddr| {
-            Place::new(local, remote).origin(&networks).map(|ip| ip.to_string())
+            NextHop::new(local, remote).origin(&networks).map(|ip| ip.to_string())
         };
         let (inbound, outbound) = (circuit(&public), circuit(&home));
         assert_eq!(origin(&own, &public).as_deref(), Some("203.0.113.5"));

@@ -10,19 +10,19 @@ use libp2p::{
 };
 use warren_base::flat::FlatMap;
 
-use super::place::Place;
+use super::place::NextHop;
 use crate::{scope::Networks, shares::Origin};
 
 /// The connections of each peer. The preferred connection is last in its list.
 #[derive(Default)]
-pub struct Preferred(FlatMap<PeerId, Vec<(ConnectionId, Place)>>);
+pub struct Preferred(FlatMap<PeerId, Vec<(ConnectionId, NextHop)>>);
 
 impl Preferred {
     pub fn on_swarm_event(&mut self, event: &FromSwarm<'_>) {
         match event {
             // A new connection is least preferred until the peer identifies itself on it.
             FromSwarm::ConnectionEstablished(made) => {
-                let connection = (made.connection_id, Place::of(made.endpoint));
+                let connection = (made.connection_id, NextHop::of(made.endpoint));
                 self.0.get_or_insert(made.peer_id, Vec::new()).insert(0, connection);
             }
             FromSwarm::ConnectionClosed(closed) => {

@@ -55,7 +55,7 @@ impl<T> Slots<T> {
         patience: Duration,
         now: Instant,
     ) -> Option<SlotId> {
-        if let Some(at) = self.successor(caller, now)? {
+        if let Some(at) = self.find_slot(caller, now)? {
             self.taken.remove(at);
         }
         let id = self.next;
@@ -65,8 +65,8 @@ impl<T> Slots<T> {
     }
 
     /// Whether [`Self::take`] would succeed.
-    pub(super) fn has_one(&self, caller: Caller, now: Instant) -> bool {
-        self.successor(caller, now).is_some()
+    pub(super) fn has_slot_for(&self, caller: Caller, now: Instant) -> bool {
+        self.find_slot(caller, now).is_some()
     }
 
     /// Decides how a new stream of `caller` gets a slot. Returns `Some(Some(index))` to evict that slot,
@@ -74,7 +74,7 @@ impl<T> Slots<T> {
     ///
     /// A peer at its own limit loses its oldest slot, which may belong to a dead connection. When all slots
     /// are taken, the network with the most loses one; failing that, a slow stream does.
-    fn successor(&self, caller: Caller, now: Instant) -> Option<Option<usize>> {
+    fn find_slot(&self, caller: Caller, now: Instant) -> Option<Option<usize>> {
         let mut own = self.taken.iter().enumerate().filter(|(_, taken)| taken.caller.peer == caller.peer);
         let oldest = own.next();
         if let Some((at, _)) = oldest

@@ -30,7 +30,7 @@ use warren_base::{flat::FlatSet, logs, mutex::Mutex};
 
 use super::{
     exchanges::Exchanges,
-    place::Place,
+    place::NextHop,
     preferred::Preferred,
     slots::{Caller, Slots},
 };
@@ -222,7 +222,7 @@ impl NetworkBehaviour for Behaviour {
         local: &Multiaddr,
         remote: &Multiaddr,
     ) -> Result<Handler, ConnectionDenied> {
-        Ok(Handler::new(peer, id, Place::new(local, remote), self.control.offers.clone()))
+        Ok(Handler::new(peer, id, NextHop::new(local, remote), self.control.offers.clone()))
     }
 
     fn handle_established_outbound_connection(
@@ -235,7 +235,7 @@ impl NetworkBehaviour for Behaviour {
     ) -> Result<Handler, ConnectionDenied> {
         let answered = self.resolved.get(addr, peer);
         let addr = answered.as_ref().unwrap_or(addr);
-        Ok(Handler::new(peer, id, Place::new(addr, addr), self.control.offers.clone()))
+        Ok(Handler::new(peer, id, NextHop::new(addr, addr), self.control.offers.clone()))
     }
 
     fn on_swarm_event(&mut self, event: FromSwarm<'_>) {
@@ -270,20 +270,20 @@ impl NetworkBehaviour for Behaviour {
 pub struct Handler {
     peer: PeerId,
     connection: ConnectionId,
-    place: Place,
+    next_hop: NextHop,
     offers: Offers,
     requests: VecDeque<OpenStream>,
 }
 
 impl Handler {
-    fn new(peer: PeerId, connection: ConnectionId, place: Place, offers: Offers) -> Self {
-        Handler { peer, connection, place, offers, requests: VecDeque::new() }
+    fn new(peer: PeerId, connection: ConnectionId, next_hop: NextHop, offers: Offers) -> Self {
+        Handler { peer, connection, next_hop, offers, requests: VecDeque::new() }
     }
 
     fn on_inbound(&mut self, stream: Stream, name: &StreamProtocol) {
         let mut offers = self.offers.lock();
         let origin =
-            if offers.named.contains(&self.peer) { None } else { self.place.origin(&offers.networks) };
+            if offers.named.contains(&self.peer) { None } else { self.next_hop.origin(&offers.networks) };
         let caller = Caller { peer: self.peer, origin };
         // If the protocol is not offered any more, or its streams are not accepted as fast as they come, the peer notices
         // that this one is dropped.

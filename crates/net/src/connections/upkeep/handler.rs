@@ -72,7 +72,7 @@ pub struct Handler {
     /// changes.
     has_answered: bool,
     /// The version of this node's message that the peer has. `None` if it may have missed a push.
-    told: Option<u32>,
+    sent_version: Option<u32>,
     is_relayed: bool,
     /// The peer's merged information, kept because a push may omit unchanged fields. `None` before its first
     /// response.
@@ -96,7 +96,7 @@ pub struct Handler {
 enum Outcome {
     Done,
     /// This node's message could not be sent.
-    Untold,
+    SendFailed,
     /// A timer expired: a stream of this kind is due.
     Due(Kind),
     Pinged(Stream, io::Result<Duration>),
@@ -125,7 +125,7 @@ impl Handler {
             remote,
             protocols: Vec::new(),
             has_answered: false,
-            told: None,
+            sent_version: None,
             is_relayed,
             known: None,
             ping_interval,
@@ -157,7 +157,7 @@ impl Handler {
     }
 
     fn push(&mut self) {
-        self.told = None;
+        self.sent_version = None;
         if !std::mem::replace(&mut self.is_pushing, true) {
             self.wanted.push(Kind::Push);
         }
@@ -171,14 +171,14 @@ impl Handler {
                 } else {
                     self.is_pushing = false;
                 }
-                self.told = Some(self.shared.lock().edition);
+                self.sent_version = Some(self.shared.lock().version);
                 let message = self.shared.lock().message.clone();
                 let frame = info::frame(message, &self.protocols, &self.remote);
                 let send = async move {
                     stream.write_all(&frame).await?;
                     stream.close().await
                 };
-                let outcome = |sent: io::Result<()>| sent.map_or(Outcome::Untold, |()| Outcome::Done);
+                let outcome = |sent: io::Result<()>| sent.map_or(Outcome::SendFailed, |()| Outcome::Done);
                 self.start(
                     Some(Kind::Identify),
                     io_timeout(limits::IDENTIFY_TIMEOUT, send).map(outcome).boxed(),
@@ -301,12 +301,12 @@ impl Handler {
     fn on_outcome(&mut self, outcome: Outcome) {
         match outcome {
             Outcome::Done => {}
-            Outcome::Untold => self.told = None,
+            Outcome::SendFailed => self.sent_version = None,
             Outcome::Due(Kind::Identify)
                 if self.known.as_ref().is_some_and(|known| known.is_metered.is_some()) =>
             {
                 self.open_later(Kind::Identify, limits::IDENTIFY_INTERVAL);
-                if self.told != Some(self.shared.lock().edition) {
+                if self.sent_version != Some(self.shared.lock().version) {
                     self.push();
                 }
             }

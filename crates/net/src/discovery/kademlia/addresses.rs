@@ -15,14 +15,14 @@ pub type Contact = (PeerId, Vec<Multiaddr>);
 /// Collects up to [`limits::DHT_ADDRESSES`] addresses in rounds: one of each kind, then a second of each, and
 /// so on. Many addresses of one IP family or transport thus cannot displace the only one that works here.
 #[derive(Default)]
-pub(super) struct Best {
+pub(super) struct BestAddresses {
     /// The best first.
     addrs: Vec<Multiaddr>,
     /// The sort key of each address: 16 times its round, plus its kind.
     ranks: Vec<u8>,
 }
 
-impl Best {
+impl BestAddresses {
     pub(super) fn add(&mut self, addr: &Multiaddr) {
         let addr = without_peer(addr);
         if addr.len() > ADDRESS_BYTES || self.addrs.contains(&addr) {
@@ -60,7 +60,7 @@ impl Best {
 pub(super) fn announced(mut own: Vec<Multiaddr>, networks: &scope::Networks) -> Vec<Multiaddr> {
     own.sort_by_key(|addr| (own_addresses::rank(addr), networks.rank(addr)));
     let circuit = |addr: &Multiaddr| Some((scope::relay_of(addr)?, scope::next_hop(addr)?.is_ipv6()));
-    let mut best = Best::default();
+    let mut best = BestAddresses::default();
     for addr in &own {
         let is_private = scope::ip_of(addr).is_some_and(|ip| ip.is_loopback()) && !networks.may_dial(addr);
         let via = circuit(addr);

@@ -29,11 +29,11 @@ pub(super) struct Query {
     pub(super) deadline: Instant,
     target: Hash,
     /// The closest first.
-    pub(super) nodes: Vec<Near>,
+    pub(super) nodes: Vec<Candidate>,
 }
 
 /// A node that the query knows.
-pub(super) struct Near {
+pub(super) struct Candidate {
     pub(super) contact: Contact,
     pub(super) state: State,
     distance: Hash,
@@ -42,7 +42,7 @@ pub(super) struct Near {
     /// Bit of the path that asks this node; 0 until it is chosen.
     asker: u8,
     /// When the path stops waiting for this node. A later response still counts.
-    pub(super) patience: Instant,
+    pub(super) late_at: Instant,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -56,7 +56,7 @@ pub(super) enum State {
     Failed,
 }
 
-impl Near {
+impl Candidate {
     pub(super) fn is_pending(&self) -> bool {
         matches!(self.state, State::Chosen | State::Dialled | State::Asked)
     }
@@ -78,84 +78,84 @@ impl Query {
         }
     }
 
-    pub(super) fn find(&mut self, peer: &PeerId) -> Option<&mut Near> {
-        self.nodes.iter_mut().find(|near| near.contact.0 == *peer)
+    pub(super) fn find(&mut self, peer: &PeerId) -> Option<&mut Candidate> {
+        self.nodes.iter_mut().find(|node| node.contact.0 == *peer)
     }
 
     pub(super) fn has_answer(&self) -> bool {
-        self.nodes.iter().any(|near| near.state == State::Answered)
+        self.nodes.iter().any(|node| node.state == State::Answered)
     }
 
     /// Adds the nodes from the response of `source`, or from the routing table if `source` is `None`.
     pub(super) fn learn(&mut self, contacts: Vec<Contact>, source: Option<&PeerId>) {
         let paths = match source.and_then(|peer| self.find(peer)) {
-            Some(near) => {
-                near.state = State::Answered;
-                near.asker
+            Some(node) => {
+                node.state = State::Answered;
+                node.asker
             }
             None => ALL_PATHS,
         };
         for contact in contacts {
-            if let Some(near) = self.find(&contact.0) {
+            if let Some(node) = self.find(&contact.0) {
                 // Another path may have been told wrong addresses.
-                if near.paths & paths == 0 {
+                if node.paths & paths == 0 {
                     for addr in contact.1 {
-                        if !near.contact.1.contains(&addr) {
-                            near.contact.1.push(addr);
+                        if !node.contact.1.contains(&addr) {
+                            node.contact.1.push(addr);
                         }
                     }
                 }
-                near.paths |= paths;
+                node.paths |= paths;
                 continue;
             }
             let distance = hash(&contact.0.to_bytes()) ^ self.target;
-            let at = self.nodes.iter().take_while(|near| near.distance < distance).count();
-            let near =
-                Near { contact, state: State::Known, distance, paths, asker: 0, patience: self.deadline };
-            self.nodes.insert(at, near);
+            let at = self.nodes.iter().take_while(|node| node.distance < distance).count();
+            let node =
+                Candidate { contact, state: State::Known, distance, paths, asker: 0, late_at: self.deadline };
+            self.nodes.insert(at, node);
         }
         let mut count = 0;
-        self.nodes.retain_mut(|near| {
-            if near.state == State::Known && near.paths & paths != 0 {
+        self.nodes.retain_mut(|node| {
+            if node.state == State::Known && node.paths & paths != 0 {
                 count += 1;
                 if count > limits::DHT_KNOWN {
-                    near.paths &= !paths;
+                    node.paths &= !paths;
                 }
             }
-            near.paths != 0
+            node.paths != 0
         });
     }
 
     /// Chooses the next nodes to ask, for each path in turn. Returns whether the query has to continue, which
     /// it does until the `k` closest nodes of each path have answered.
     pub(super) fn choose(&mut self, k: usize, now: Instant) -> bool {
-        let is_awaited = |near: &Near| near.is_pending() && now < near.patience;
+        let is_awaited = |node: &Candidate| node.is_pending() && now < node.late_at;
         if self.request.kind == wire::ADD_PROVIDER {
             let is_stored = self.has_answer();
             return self
                 .nodes
                 .iter()
-                .any(|near| if is_stored { is_awaited(near) } else { near.is_pending() });
+                .any(|node| if is_stored { is_awaited(node) } else { node.is_pending() });
         }
         let mut is_open = false;
         for turn in 0..limits::DHT_PATHS * limits::DHT_PATH_REQUESTS {
             let path = 1 << (turn % limits::DHT_PATHS);
-            let asked = self.nodes.iter().filter(|near| near.asker == path && is_awaited(near)).count();
+            let asked = self.nodes.iter().filter(|node| node.asker == path && is_awaited(node)).count();
             let mut wanted = k;
             let mut has_late = false;
-            for near in
-                self.nodes.iter_mut().filter(|near| near.paths & path != 0 && near.state != State::Failed)
+            for node in
+                self.nodes.iter_mut().filter(|node| node.paths & path != 0 && node.state != State::Failed)
             {
-                if near.state == State::Known && asked < limits::DHT_PATH_REQUESTS {
-                    near.state = State::Chosen;
-                    near.asker = path;
-                    near.patience = now + limits::DHT_PATIENCE;
+                if node.state == State::Known && asked < limits::DHT_PATH_REQUESTS {
+                    node.state = State::Chosen;
+                    node.asker = path;
+                    node.late_at = now + limits::DHT_PATIENCE;
                     is_open = true;
                     break;
                 }
-                let is_late = near.is_pending() && !is_awaited(near);
+                let is_late = node.is_pending() && !is_awaited(node);
                 has_late |= is_late;
-                is_open |= !is_late && near.state != State::Answered;
+                is_open |= !is_late && node.state != State::Answered;
                 wanted -= usize::from(!is_late);
                 if wanted == 0 {
                     break;
@@ -175,17 +175,17 @@ impl Query {
         self.request.providers = vec![record];
         for path in 0..limits::DHT_PATHS {
             let mut wanted = k;
-            for near in self.nodes.iter_mut().filter(|near| near.paths & (1 << path) != 0) {
-                if wanted > 0 && near.state == State::Answered {
-                    near.asker = ALL_PATHS;
+            for node in self.nodes.iter_mut().filter(|node| node.paths & (1 << path) != 0) {
+                if wanted > 0 && node.state == State::Answered {
+                    node.asker = ALL_PATHS;
                     wanted -= 1;
                 }
             }
         }
-        self.nodes.retain_mut(|near| {
-            near.state = State::Chosen;
-            near.patience = now + limits::DHT_PATIENCE;
-            near.asker == ALL_PATHS
+        self.nodes.retain_mut(|node| {
+            node.state = State::Chosen;
+            node.late_at = now + limits::DHT_PATIENCE;
+            node.asker == ALL_PATHS
         });
     }
 }

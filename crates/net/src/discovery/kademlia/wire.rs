@@ -14,7 +14,7 @@ use libp2p::{Multiaddr, PeerId};
 use warren_base::protobuf::{write_bytes, write_varint};
 
 use super::{
-    addresses::{Best, Contact},
+    addresses::{BestAddresses, Contact},
     limits,
 };
 use crate::{limits::ADDRESS_BYTES, protocols::frame::malformed, scope::Networks};
@@ -136,9 +136,9 @@ struct Reader {
     /// While a `Peer` is being read: its field number, and the value of `left` at which it ends.
     within: Option<(usize, usize)>,
     /// The index at which the current peer is stored among the kept peers.
-    place: usize,
+    index: usize,
     id: Option<PeerId>,
-    addrs: Best,
+    addrs: BestAddresses,
     /// Numbers of closer peers and of providers seen so far.
     seen: [usize; 2],
 }
@@ -155,9 +155,9 @@ impl Reader {
             tag: 0,
             bytes: Vec::new(),
             within: None,
-            place: 0,
+            index: 0,
             id: None,
-            addrs: Best::default(),
+            addrs: BestAddresses::default(),
             seen: [0; 2],
         }
     }
@@ -224,7 +224,7 @@ impl Reader {
                 };
             }
             Part::Size
-                if self.within.is_none() && matches!(self.tag, CLOSER | PROVIDERS) && self.draw_place() =>
+                if self.within.is_none() && matches!(self.tag, CLOSER | PROVIDERS) && self.choose_index() =>
             {
                 self.within = Some((self.tag, self.left.checked_sub(number).ok_or_else(malformed)?));
             }
@@ -261,18 +261,18 @@ impl Reader {
     ///
     /// When the list is full, peers without an address are replaced first. Otherwise all peers have equal
     /// chances (reservoir sampling), so that different servers and later lookups yield different peers.
-    fn draw_place(&mut self) -> bool {
+    fn choose_index(&mut self) -> bool {
         let (peers, most, seen) = match self.tag {
             CLOSER => (&self.message.closer, limits::DHT_CLOSER, &mut self.seen[0]),
             _ => (&self.message.providers, limits::DHT_PROVIDERS_PER_KEY, &mut self.seen[1]),
         };
         *seen += 1;
-        self.place = match peers.iter().position(|(_, addrs)| addrs.is_empty()) {
+        self.index = match peers.iter().position(|(_, addrs)| addrs.is_empty()) {
             _ if peers.len() < most => peers.len(),
             Some(useless) => useless,
             None => fastrand::usize(..*seen),
         };
-        self.place < most
+        self.index < most
     }
 
     fn on_peer(&mut self, tag: usize) {
@@ -284,7 +284,7 @@ impl Reader {
         if is_foreign || peers.iter().any(|(other, _)| *other == peer) {
             return;
         }
-        match peers.get_mut(self.place) {
+        match peers.get_mut(self.index) {
             None => peers.push((peer, addrs)),
             Some(kept) if !addrs.is_empty() => *kept = (peer, addrs),
             Some(_) => {}

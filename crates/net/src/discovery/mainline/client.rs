@@ -7,7 +7,7 @@ use libp2p::identity::Keypair;
 
 use super::{
     Event, Outcome, Seen, Slot, Urgency,
-    contacts::{Contacts, Send},
+    contacts::{Contacts, SendDatagram},
     krpc::Answer,
     limits,
     node_id::{self, Id},
@@ -28,7 +28,7 @@ pub(super) struct Client {
     /// Since when work has been in progress without any answer.
     unanswered: Option<Instant>,
     /// When the latest urgent lookup began.
-    hurried: Option<Instant>,
+    last_urgent: Option<Instant>,
 }
 
 impl Client {
@@ -41,7 +41,7 @@ impl Client {
             searches: Vec::new(),
             votes: Default::default(),
             unanswered: None,
-            hurried: None,
+            last_urgent: None,
         }
     }
 
@@ -110,12 +110,12 @@ impl Client {
             search.on_answer(from, &answer, &self.contacts);
         }
         if self.is_silent(now) {
-            self.contacts.forgive();
+            self.contacts.clear_all_back_offs();
         }
         self.unanswered = None;
         self.contacts.on_answer(&query, answer.id, bytes.len(), now);
         if is_crawler {
-            self.contacts.shun(from, now);
+            self.contacts.mark_dead(from, now);
             return true;
         }
         // The nodes that a host names seed all running lookups.
@@ -143,7 +143,7 @@ impl Client {
 
     /// Sends the queries that are due and finishes completed stages. Returns when to call it again at the
     /// latest.
-    pub(super) fn step(&mut self, now: Instant, send: Send<'_>) -> Option<Instant> {
+    pub(super) fn step(&mut self, now: Instant, send: SendDatagram<'_>) -> Option<Instant> {
         let lost = self.contacts.expire(now);
         // This ends, because a search has few stages and tries.
         loop {
@@ -170,14 +170,14 @@ impl Client {
         let queued = self.searches.iter_mut().filter(|search| search.stage == Stage::Queued);
         let Some(search) = queued.min_by_key(|search| search.urgency) else { return false };
         let reserved = match search.urgency {
-            _ if self.hurried.is_none_or(|at| now >= at + limits::MAINLINE_RESERVE) => 0,
+            _ if self.last_urgent.is_none_or(|at| now >= at + limits::MAINLINE_RESERVE) => 0,
             Urgency::Now | Urgency::Soon => 1,
             Urgency::Later | Urgency::Last => 2,
         };
         let flows = self.contacts.flows.count(now) + (lookups + 1 + reserved) * limits::MAINLINE_LOOKUP_FLOWS;
         match search.urgency {
             _ if lookups >= limits::MAINLINE_LOOKUPS => return false,
-            Urgency::Now => self.hurried = Some(now),
+            Urgency::Now => self.last_urgent = Some(now),
             _ if flows > limits::MAINLINE_FLOWS => return false,
             _ => {}
         }

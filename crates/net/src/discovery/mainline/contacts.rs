@@ -31,7 +31,7 @@ const TO_ONE: Rate = Rate { burst: limits::MAINLINE_NODE_BURST, interval: limits
 const TO_ALL: Rate = Rate { burst: limits::MAINLINE_BURST, interval: limits::MAINLINE_PACE };
 
 /// Callback that sends a datagram. It returns `false` if that fails, for example without a route.
-pub(super) type Send<'a> = &'a mut dyn FnMut(&[u8], SocketAddr) -> bool;
+pub(super) type SendDatagram<'a> = &'a mut dyn FnMut(&[u8], SocketAddr) -> bool;
 
 #[derive(Default)]
 pub(super) struct Contacts {
@@ -123,7 +123,7 @@ impl Contacts {
     pub(super) fn for_each_seed(&self, now: Instant, take: &mut dyn FnMut(Id, SocketAddr)) {
         for (addr, contact) in self.known.iter() {
             if let Some(id) = contact.id
-                && !self.is_pausing(*addr, contact, now)
+                && !self.is_backed_off(*addr, contact, now)
             {
                 take(id, *addr);
             }
@@ -157,7 +157,7 @@ impl Contacts {
     /// Returns the prospect of a node that a search has not asked yet.
     pub(super) fn prospect(&self, addr: SocketAddr, now: Instant) -> Prospect {
         let contact = self.known.get(&addr);
-        if contact.is_some_and(|contact| self.is_pausing(addr, contact, now)) {
+        if contact.is_some_and(|contact| self.is_backed_off(addr, contact, now)) {
             return Prospect::None;
         }
         if contact.is_none_or(|contact| contact.id.is_none()) {
@@ -177,7 +177,7 @@ impl Contacts {
 
     /// Whether a node has missed so many queries that it is not asked for a while.
     pub(super) fn is_dead(&self, addr: SocketAddr, now: Instant) -> bool {
-        self.known.get(&addr).is_some_and(|contact| self.is_pausing(addr, contact, now))
+        self.known.get(&addr).is_some_and(|contact| self.is_backed_off(addr, contact, now))
     }
 
     /// Whether a node whose answer is late may get a second query.
@@ -203,7 +203,7 @@ impl Contacts {
         query: &Query<'_>,
         target: Id,
         now: Instant,
-        send: Send<'_>,
+        send: SendDatagram<'_>,
     ) -> Option<Transaction> {
         let (of_one, of_all) = self.take_tokens(to, now)?;
         let transaction = *node_id::hash(&self.secret, &self.counts.queries.to_be_bytes()).first_chunk()?;
@@ -265,20 +265,20 @@ impl Contacts {
     }
 
     /// Treats a node that has lied about its ID as one that never answered.
-    pub(super) fn shun(&mut self, addr: SocketAddr, now: Instant) {
+    pub(super) fn mark_dead(&mut self, addr: SocketAddr, now: Instant) {
         self.pending.retain(|query| query.to != addr);
         self.remember(addr, Contact::new(None, Some(1), now));
     }
 
     /// Allows a node to be queried again at once, since the link may have lost its queries.
-    pub(super) fn pardon(&mut self, addr: SocketAddr) {
+    pub(super) fn clear_back_off(&mut self, addr: SocketAddr) {
         if let Some(contact) = self.known.get_mut(&addr) {
             contact.misses = contact.id.and(contact.misses).map(|misses| misses.min(1));
         }
     }
 
     /// Ends all back-offs after this machine was offline, since the lost queries were not the nodes' fault.
-    pub(super) fn forgive(&mut self) {
+    pub(super) fn clear_all_back_offs(&mut self) {
         self.known.retain(|_, contact| contact.id.is_some());
         for contact in self.known.values_mut() {
             contact.misses = contact.misses.map(|misses| misses.min(1));
@@ -290,7 +290,7 @@ impl Contacts {
         self.pending.clear();
     }
 
-    fn is_pausing(&self, addr: SocketAddr, contact: &Contact, now: Instant) -> bool {
+    fn is_backed_off(&self, addr: SocketAddr, contact: &Contact, now: Instant) -> bool {
         let doubled =
             |first, times: u8| Backoff { first, most: limits::MAINLINE_PAUSE_MOST }.nth(times.into());
         let pause = match (contact.misses.unwrap_or(0), contact.id, self.hosts.contains(&addr)) {

@@ -17,7 +17,7 @@ use warren_base::{backoff::Backoff, logs};
 use super::{
     Event, Outcome, Slot, Urgency,
     bencode::{self, Value},
-    contacts::{Contacts, Prospect, Send},
+    contacts::{Contacts, Prospect, SendDatagram},
     item::Item,
     krpc::{Answer, Query, Transaction},
     limits,
@@ -38,7 +38,7 @@ pub(super) struct Search {
     /// When the stage began.
     began: Instant,
     /// The known nodes of both IP families, the closest first.
-    near: Vec<Near>,
+    near: Vec<Candidate>,
     /// When the last lookup finished. `None` if the next get needs a lookup.
     looked_up: Option<Instant>,
     /// Number of consecutive lookups that did not get near the slot.
@@ -97,7 +97,7 @@ struct Put {
 }
 
 /// A node that the search knows.
-struct Near {
+struct Candidate {
     distance: Id,
     addr: SocketAddr,
     state: State,
@@ -229,7 +229,7 @@ impl Search {
     pub(super) fn on_answer(&mut self, from: SocketAddr, answer: &Answer<'_>, contacts: &Contacts) {
         let asked = State::Asked(answer.transaction);
         let Some(at) = self.near.iter().position(|near| near.state == asked) else {
-            return self.on_sign_of_life(from, answer);
+            return self.on_other_answer(from, answer);
         };
         let mut near = self.near.remove(at);
         near.state = State::Done;
@@ -280,14 +280,14 @@ impl Search {
         contacts: &mut Contacts,
         is_open: bool,
         now: Instant,
-        send: Send<'_>,
+        send: SendDatagram<'_>,
     ) -> bool {
         self.give_up(contacts, now);
         if matches!(self.stage, Stage::Idle | Stage::Queued) {
             return false;
         }
         let is_lookup = self.stage == Stage::Lookup;
-        let prospect = |near: &Near, contacts: &Contacts| match near.state {
+        let prospect = |near: &Candidate, contacts: &Contacts| match near.state {
             State::Due => contacts.prospect(near.addr, now),
             State::Asked(query) => contacts.prospect_of(query, now),
             State::Done => Prospect::None,
@@ -329,7 +329,7 @@ impl Search {
         let is_soon = |query: &Transaction| contacts.prospect_of(*query, now) == Prospect::Soon;
         is_waiting |= is_lookup && self.wider.iter().flatten().any(is_soon);
         let enough = if is_lookup { limits::MAINLINE_ENOUGH } else { 1 };
-        let may_come = |near: &Near| prospect(near, contacts) == Prospect::Late;
+        let may_come = |near: &Candidate| prospect(near, contacts) == Prospect::Late;
         // An unanswered poll need not wait: another poll and then a lookup follow, which also accept late
         // values.
         let is_patient = is_far || self.stage != Stage::Poll && usize::from(self.answers) < enough;
@@ -338,7 +338,7 @@ impl Search {
             || self.queries >= limits::MAINLINE_LOOKUP_QUERIES
             || now >= self.began + limits::MAINLINE_STAGE;
         if is_lookup && has_ended {
-            self.judge(is_far, contacts);
+            self.finish_lookup(is_far, contacts);
         } else if is_lookup && self.urgency == Urgency::Now && self.looked_up.is_none() {
             self.store_early(contacts, now, send);
         }
@@ -449,7 +449,7 @@ impl Search {
         }
     }
 
-    fn ask(&mut self, at: usize, contacts: &mut Contacts, now: Instant, send: Send<'_>) {
+    fn ask(&mut self, at: usize, contacts: &mut Contacts, now: Instant, send: SendDatagram<'_>) {
         let near = &mut self.near[at];
         let query = match (self.stage, &self.put, &near.token) {
             _ if near.is_guide => Query::FindNode(self.target),
@@ -475,23 +475,23 @@ impl Search {
     ///
     /// Anybody can choose an ID next to a slot, but not one that also matches its IP address. Many honest
     /// nodes have no matching ID either, so such nodes may make up half of the result.
-    fn closest(&self, is_ipv6: bool, wanted: &dyn Fn(&Near) -> bool) -> Vec<usize> {
-        let mut places = Vec::new();
+    fn closest(&self, is_ipv6: bool, wanted: &dyn Fn(&Candidate) -> bool) -> Vec<usize> {
+        let mut indices = Vec::new();
         let mut bound = 0;
         let mut others = 0;
         for (at, near) in self.near.iter().enumerate() {
             if near.addr.is_ipv6() == is_ipv6 && wanted(near) {
-                places.push(at);
+                indices.push(at);
                 bound += usize::from(near.is_bound);
             }
         }
-        places.retain(|at| {
+        indices.retain(|at| {
             let is_bound = self.near[*at].is_bound;
             others += usize::from(!is_bound);
             is_bound || others <= limits::MAINLINE_ENOUGH || bound < limits::MAINLINE_ENOUGH
         });
-        places.truncate(limits::MAINLINE_CLOSEST);
-        places
+        indices.truncate(limits::MAINLINE_CLOSEST);
+        indices
     }
 
     fn holders(&self) -> usize {
@@ -499,7 +499,7 @@ impl Search {
     }
 
     /// Inserts a node in order of distance. `id`, if given, is the latest ID reported for it.
-    fn insert(&mut self, mut near: Near, id: Option<Id>) {
+    fn insert(&mut self, mut near: Candidate, id: Option<Id>) {
         if let Some(id) = id {
             near.distance = node_id::distance(id, &self.target);
             near.is_bound = node_id::bound_to(near.addr.ip(), id) == id;
@@ -509,7 +509,7 @@ impl Search {
     }
 }
 
-impl Near {
+impl Candidate {
     fn names_further(&self, answer: &Answer<'_>, target: &Id) -> bool {
         answer.nodes.iter().any(|(id, _)| node_id::distance(*id, target) > self.distance)
     }

@@ -5,9 +5,9 @@
 
 use std::{net::SocketAddr, time::Instant};
 
-use super::{FARTHEST, Near, Search, Stage, State};
+use super::{Candidate, FARTHEST, Search, Stage, State};
 use crate::discovery::mainline::{
-    contacts::{Contacts, Prospect, Send},
+    contacts::{Contacts, Prospect, SendDatagram},
     krpc::{Answer, Query},
     limits,
     node_id::{self, Id},
@@ -47,7 +47,7 @@ impl Search {
         }
         let state = State::Due;
         let is_guide = id.is_none();
-        let near = Near {
+        let near = Candidate {
             distance: FARTHEST,
             addr,
             state,
@@ -74,7 +74,8 @@ impl Search {
     /// only other crawlers.
     pub(in super::super) fn drop_crawler(&mut self, from: SocketAddr, id: Id) -> bool {
         let distance = node_id::distance(id, &self.target);
-        let has_moved = |near: &Near| near.addr == from && ![distance, FARTHEST].contains(&near.distance);
+        let has_moved =
+            |near: &Candidate| near.addr == from && ![distance, FARTHEST].contains(&near.distance);
         if let Some(at) = self.near.iter().position(has_moved)
             && self.shared_bits(id) >= limits::MAINLINE_CHANGED_BITS
         {
@@ -86,7 +87,7 @@ impl Search {
 
     /// Sends `find_node` to the closest nodes whose answers are late. Some nodes ignore a get, but still name
     /// closer nodes.
-    pub(super) fn probe(&mut self, contacts: &mut Contacts, now: Instant, send: Send<'_>) {
+    pub(super) fn probe(&mut self, contacts: &mut Contacts, now: Instant, send: SendDatagram<'_>) {
         let mut alive = [0; 2];
         for near in &mut self.near {
             let closer = &mut alive[usize::from(near.addr.is_ipv6())];
@@ -104,7 +105,7 @@ impl Search {
 
     /// Handles an answer to a query other than the one that this search waits for. A probed node is asked
     /// again, since its get may just have been lost.
-    pub(super) fn on_sign_of_life(&mut self, from: SocketAddr, answer: &Answer<'_>) {
+    pub(super) fn on_other_answer(&mut self, from: SocketAddr, answer: &Answer<'_>) {
         if let Some(near) = self.near.iter_mut().find(|near| near.addr == from)
             && !std::mem::replace(&mut near.is_alive, true)
             && near.is_probed
@@ -118,7 +119,7 @@ impl Search {
     /// Searches a wider area, since all nodes name the same closest nodes, which may be dead. The next
     /// closest are found around IDs that differ from the target in one bit, at the end of the prefix that the
     /// closest nodes share with it.
-    pub(super) fn widen(&mut self, contacts: &mut Contacts, now: Instant, send: Send<'_>) {
+    pub(super) fn widen(&mut self, contacts: &mut Contacts, now: Instant, send: SendDatagram<'_>) {
         let Some(edge) = self.near.iter().take(limits::MAINLINE_ENOUGH).next_back() else { return };
         let mut bit = (node_id::shared_bits(&edge.distance) as usize).max(limits::MAINLINE_WIDER - 1);
         for near in self.near.iter().cycle().take(self.near.len() * limits::MAINLINE_WIDER) {
@@ -137,7 +138,7 @@ impl Search {
 
     /// Sends the value to the closest holders as they are found, since a lookup spends its last seconds
     /// waiting for dead nodes. [`Stage::Store`] sends it again, with a greater `seq` if necessary.
-    pub(super) fn store_early(&mut self, contacts: &mut Contacts, now: Instant, send: Send<'_>) {
+    pub(super) fn store_early(&mut self, contacts: &mut Contacts, now: Instant, send: SendDatagram<'_>) {
         let Some(put) = &mut self.put else { return };
         for near in self.near.iter_mut().filter(|near| near.token.is_some()).take(limits::MAINLINE_ENOUGH) {
             if let Some(token) = &near.token
@@ -182,11 +183,11 @@ impl Search {
 
     /// Records the result of a lookup. If it stayed far from the slot, the next one asks the silent nodes
     /// again.
-    pub(super) fn judge(&mut self, is_far: bool, contacts: &mut Contacts) {
+    pub(super) fn finish_lookup(&mut self, is_far: bool, contacts: &mut Contacts) {
         self.far_lookups = if is_far { self.far_lookups.saturating_add(1) } else { 0 };
         if is_far {
             for near in self.near.iter().filter(|near| !near.is_alive) {
-                contacts.pardon(near.addr);
+                contacts.clear_back_off(near.addr);
             }
         }
     }
