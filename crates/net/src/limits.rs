@@ -57,12 +57,6 @@ pub(crate) const MAINLINE_ANSWER_BYTES: usize = 1500;
 /// Maximum number of datagrams or other events that the STUN driver handles before it yields to other tasks.
 pub const STUN_TURNS: usize = 8;
 
-/// A relay whose circuits carry fewer bytes is avoided for bulk data. libp2p's default is 128 KiB.
-pub(crate) const AMPLE_CIRCUIT_BYTES: u64 = 16 << 20;
-
-/// A relay whose circuits last fewer seconds is avoided for bulk data. libp2p's default is 120.
-pub(crate) const AMPLE_CIRCUIT_SECONDS: u32 = 10 * 60;
-
 /// Memory budget for data that peers have sent and this node has not read yet, over all connections.
 ///
 /// Honest traffic is read at once and hardly uses the budget. Including the incomplete messages held by Noise
@@ -82,10 +76,6 @@ pub const UNREAD_BYTES_BESIDE: usize = 1024 * 1024;
 /// Maximum window of a connection's bulk streams, in bytes. It allows 200 Mbit/s at 100 ms.
 pub(crate) const BULK_WINDOW: usize = UNREAD_BYTES / 2;
 
-/// Time added to the period over which the demand for a bulk window is measured. On a LAN, a task waits
-/// longer to be scheduled than a packet waits for its acknowledgement.
-pub(crate) const BULK_PERIOD: Duration = Duration::from_millis(5);
-
 /// Maximum number of bytes of one yamux stream that are in flight or unread.
 ///
 /// This is the protocol's initial window, which cannot be negotiated. It allows 5 MB/s at 50 ms.
@@ -97,17 +87,3 @@ pub const DNS_RESOLVED: usize = 32;
 
 /// Maximum number of addresses for each of `--bootstrap`, `--listen` and `--external`.
 pub const ADDRESSES: usize = 64;
-
-/// Maximum number of requests that a `Responder` reads or answers concurrently. A request that causes a dial
-/// holds its slot for seconds if a NAT drops the dial.
-pub(crate) const RESPONSES: usize = 128;
-
-/// Maximum number of concurrent requests from one peer. A client registers in all its namespaces at once, and
-/// must receive the refusal if it has one too many.
-pub(crate) const RESPONSES_PER_PEER: usize = 48;
-
-/// Maximum size of a request: enough for the addresses of a host with many containers.
-pub(crate) const RESPONDER_BYTES: usize = 16 * 1024;
-
-/// Timeout for reading a request, and for producing and sending its response, which may include a dial.
-pub(crate) const RESPONSE_STEP: Duration = Duration::from_secs(15);

@@ -98,10 +98,6 @@ pub const REDIAL_SETTLED: Duration = Duration::from_secs(30);
 /// each, that is 500 kB.
 pub const BOOK_PEERS: usize = 512;
 
-/// Absence after which a peer counts as long gone. The book keeps only [`SAVED_PEERS`] such peers. It is
-/// longer than a weekend.
-pub(crate) const BOOK_AGE: Duration = Duration::from_secs(3 * 24 * 60 * 60);
-
 /// Maximum number of addresses kept for one peer: QUIC and TCP, IPv4 and IPv6, in the LAN and outside.
 pub const BOOK_ADDRESSES: usize = 8;
 
@@ -143,10 +139,6 @@ pub const BOOK_DEMOTE_AFTER: u32 = 3;
 
 /// Maximum of the back-off between dials of a peer in the book, which starts at [`REDIAL_FIRST`] and doubles.
 pub const BOOK_REDIAL_MOST: Duration = Duration::from_secs(5 * 60);
-
-/// Delay between dials after [`BOOK_TRIES`] failures, if the peer will dial this node when it returns or the
-/// link is metered.
-pub(crate) const BOOK_REDIAL_ABSENT: Duration = Duration::from_secs(2 * 60 * 60);
 
 /// Minimum delay after a failed dial, even if the operator or the LAN supplies a new address. It limits how
 /// often a malicious machine in the LAN can make this node dial its neighbours.
@@ -219,18 +211,8 @@ const _: () = assert!(CONNECTIONS_LOW < CONNECTIONS_HIGH && CONNECTIONS_HIGH < C
 /// Maximum size of a received identify message. go-libp2p has the same limit.
 pub(crate) const IDENTIFY_READ_BYTES: usize = 8 * 1024;
 
-/// Maximum number of messages on one identify stream, as in go-libp2p.
-pub(crate) const IDENTIFY_MESSAGES: usize = 10;
-
 /// Maximum number of bytes kept of a peer's address list, and of its protocol list: about 340 IPv4 addresses.
 pub(crate) const IDENTIFY_LIST_BYTES: usize = 8 * 1024;
 
 /// Overhead in bytes that each list item counts for, in addition to its length.
 pub(crate) const IDENTIFY_ITEM_BYTES: usize = 16;
-
-/// Timeout for sending or receiving one identify message.
-pub(crate) const IDENTIFY_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// Maximum number of concurrent streams per connection for each of: answering pings, reading pushes, and
-/// sending this node's identify message. The number is from libp2p's ping specification.
-pub(crate) const UPKEEP_STREAMS: usize = 2;

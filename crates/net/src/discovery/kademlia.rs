@@ -57,6 +57,10 @@ use crate::{
     transport::limits::{STREAM_BURST, STREAM_INTERVAL},
 };
 
+/// Delay before a refresh when a peer is added to a routing table with fewer than [`limits::DHT_CLOSER`] peers, since
+/// more may follow.
+const DHT_REFRESH_DELAY: Duration = Duration::from_millis(500);
+
 /// Rate limit for the requests of one peer. It equals the limit for new streams, which alone is not enough,
 /// since one stream can carry any number of requests.
 pub const PACE: Rate = Rate { burst: STREAM_BURST, interval: STREAM_INTERVAL };
@@ -238,7 +242,7 @@ impl Kademlia {
                     self.due = Some(now);
                 }
             }
-            let soon = now + limits::DHT_REFRESH_DELAY;
+            let soon = now + DHT_REFRESH_DELAY;
             self.refresh = Some(self.refresh.map_or(soon, |due| due.min(soon)));
         }
     }

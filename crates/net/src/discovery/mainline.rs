@@ -27,7 +27,7 @@ use std::{
     path::Path,
     pin::Pin,
     task::{Context, Poll},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use futures::{FutureExt, StreamExt, future::BoxFuture};
@@ -41,6 +41,9 @@ use crate::{
     server_name::ServerName,
     transport::{Datagrams, Side, dns, quic::Datagram},
 };
+
+/// Interval between DNS lookups of the hosts while the DHT is silent.
+const MAINLINE_RESOLVE: Duration = Duration::from_secs(15);
 
 /// An event of the mainline DHT client.
 #[cfg_attr(test, derive(Debug, PartialEq))]
@@ -186,7 +189,7 @@ impl Mainline {
             self.received = Some(Box::pin(sockets.krpc()));
             self.saved.load(&mut self.client.contacts, now);
         }
-        let is_due = |at| self.client.is_silent(now) && now >= at + limits::MAINLINE_RESOLVE;
+        let is_due = |at| self.client.is_silent(now) && now >= at + MAINLINE_RESOLVE;
         if self.resolving.is_empty() && self.resolved.is_none_or(is_due) {
             self.resolved = Some(now);
             for host in &self.hosts {

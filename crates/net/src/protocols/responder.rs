@@ -9,7 +9,20 @@ use smol::future;
 use warren_base::{delay::Delay, protobuf::write_varint, timeout::io_timeout};
 
 use super::{Caller, Protocol, StreamEvent, Streams, frame};
-use crate::limits;
+
+/// Maximum number of requests that a `Responder` reads or answers concurrently. A request that causes a dial
+/// holds its slot for seconds if a NAT drops the dial.
+const RESPONSES: usize = 128;
+
+/// Maximum number of concurrent requests from one peer. A client registers in all its namespaces at once, and
+/// must receive the refusal if it has one too many.
+const RESPONSES_PER_PEER: usize = 48;
+
+/// Maximum size of a request: enough for the addresses of a host with many containers.
+const RESPONDER_BYTES: usize = 16 * 1024;
+
+/// Timeout for reading a request, and for producing and sending its response, which may include a dial.
+const RESPONSE_STEP: Duration = Duration::from_secs(15);
 
 /// Maximum number of streams that wait for a further request. Each holds a task but no buffer. Peers and
 /// networks share these slots like the slots for requests; a stream that gets none is closed after its
@@ -52,15 +65,14 @@ enum Step {
 impl Responder {
     /// Serves one request on each stream.
     pub fn new(streams: &Streams, name: StreamProtocol, is_offered: bool) -> Self {
-        let mut active =
-            Protocol::new(streams, name, limits::RESPONSES, false).with_share(limits::RESPONSES_PER_PEER);
+        let mut active = Protocol::new(streams, name, RESPONSES, false).with_share(RESPONSES_PER_PEER);
         active.offer(is_offered);
         Responder { active, idle: None }
     }
 
     /// Serves any number of requests on each stream, one after the other.
     pub fn keeping_streams(self, streams: &Streams) -> Self {
-        let idle = Protocol::new(streams, IDLE, IDLE_STREAMS, false).with_share(limits::RESPONSES_PER_PEER);
+        let idle = Protocol::new(streams, IDLE, IDLE_STREAMS, false).with_share(RESPONSES_PER_PEER);
         Responder { idle: Some(idle), ..self }
     }
 
@@ -106,7 +118,7 @@ impl Responder {
     fn read(&mut self, caller: Caller, mut stream: Box<Stream>, first: Option<u8>) {
         let read = async move {
             let mut whole = first.as_slice().chain(&mut *stream);
-            let bytes = frame::read_bytes(&mut whole, limits::RESPONDER_BYTES).await?;
+            let bytes = frame::read_bytes(&mut whole, RESPONDER_BYTES).await?;
             Ok(Some(Step::Received(Request { caller, bytes, stream })))
         };
         self.serve(caller, read.boxed());
@@ -127,11 +139,7 @@ impl Responder {
 
     fn serve(&mut self, caller: Caller, step: BoxFuture<'static, io::Result<Option<Step>>>) {
         // The client notices a failure by itself.
-        self.active.serve(
-            caller,
-            io_timeout(limits::RESPONSE_STEP, step).map(Result::unwrap_or_default),
-            None,
-        );
+        self.active.serve(caller, io_timeout(RESPONSE_STEP, step).map(Result::unwrap_or_default), None);
     }
 }
 

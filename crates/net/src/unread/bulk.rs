@@ -16,6 +16,10 @@ use futures::AsyncWrite;
 
 use crate::{features, limits};
 
+/// Time added to the period over which the demand for a bulk window is measured. On a LAN, a task waits
+/// longer to be scheduled than a packet waits for its acknowledgement.
+const BULK_PERIOD: Duration = Duration::from_millis(5);
+
 /// Whether this build has protocols that use bulk streams.
 pub(crate) const IS_BUILT: bool = features::BULK;
 
@@ -62,7 +66,7 @@ pub(crate) struct Demand {
 
 impl Demand {
     pub(crate) fn on_read(&mut self, bytes: usize, round_trip: Duration, now: Instant) {
-        let period = round_trip + round_trip / 2 + limits::BULK_PERIOD;
+        let period = round_trip + round_trip / 2 + BULK_PERIOD;
         let passed = now.saturating_duration_since(*self.since.get_or_insert(now));
         if passed > period {
             self.window = if passed / 8 > period { 0 } else { self.window - self.window / 8 };

@@ -12,6 +12,14 @@ use crate::{
     scope::{Networks, Prefix},
 };
 
+/// Delay between dials after [`limits::BOOK_TRIES`] failures, if the peer will dial this node when it returns or the
+/// link is metered.
+const BOOK_REDIAL_ABSENT: Duration = Duration::from_secs(2 * 60 * 60);
+
+/// Absence after which a peer counts as long gone. The book keeps only [`limits::SAVED_PEERS`] such peers. It is
+/// longer than a weekend.
+pub(super) const BOOK_AGE: Duration = Duration::from_secs(3 * 24 * 60 * 60);
+
 /// Back-off between failed dials.
 const REDIAL: Backoff = Backoff { first: REDIAL_FIRST, most: limits::BOOK_REDIAL_MOST };
 
@@ -116,7 +124,7 @@ impl KnownPeer {
     /// Lengthens the next delay of a peer that has been away for minutes.
     pub(super) fn slow_down(&mut self) {
         if self.failures >= limits::BOOK_TRIES {
-            self.delay = limits::BOOK_REDIAL_ABSENT;
+            self.delay = BOOK_REDIAL_ABSENT;
         }
     }
 
@@ -260,10 +268,10 @@ impl KnownPeer {
         matches!(self.state, DialState::Connected(_) | DialState::Dialing)
     }
 
-    /// Whether there has been neither a connection nor a new address for [`limits::BOOK_AGE`]. Peers that the
+    /// Whether there has been neither a connection nor a new address for [`BOOK_AGE`]. Peers that the
     /// operator named never expire.
     pub(super) fn is_long_gone(&self, now: Instant) -> bool {
-        now > self.left.max(self.latest_news) + limits::BOOK_AGE
+        now > self.left.max(self.latest_news) + BOOK_AGE
             && !self.is_pinned()
             && self.source() != Some(Source::Operator)
     }

@@ -569,13 +569,13 @@ fn the_bridges_of_a_peer_do_not_hide_its_public_address() {
 #[test]
 fn few_of_the_peers_that_are_long_gone_stay() {
     let (mut book, now) = book();
-    let (named, friend, end) = (bogus(1000), bogus(1001), now + limits::BOOK_AGE + 3600 * SECOND);
+    let (named, friend, end) = (bogus(1000), bogus(1001), now + peer::BOOK_AGE + 3600 * SECOND);
     book.learn(named, [addr("/ip4/203.0.113.1/tcp/1")], Source::Operator, now);
     book.connected(friend, None, now);
     book.learn(friend, [addr("/ip4/203.0.113.2/tcp/1")], Source::Identify, now);
     (0..200).for_each(|n| reach(&mut book, bogus(n), &format!("/ip4/44.0.{n}.1/tcp/1"), now));
-    book.disconnected(friend, now + limits::BOOK_AGE, 1.0);
-    reach(&mut book, bogus(200), "/ip4/44.1.0.1/tcp/1", now + limits::BOOK_AGE);
+    book.disconnected(friend, now + peer::BOOK_AGE, 1.0);
+    reach(&mut book, bogus(200), "/ip4/44.1.0.1/tcp/1", now + peer::BOOK_AGE);
     assert_eq!(book.len(), 203);
     reach(&mut book, bogus(201), "/ip4/44.1.1.1/tcp/1", end);
     assert_eq!(book.len(), limits::SAVED_PEERS + 4);

@@ -31,6 +31,16 @@ use super::{
 };
 use crate::{connections::limits, features, protocols::frame};
 
+/// Maximum number of messages on one identify stream, as in go-libp2p.
+const IDENTIFY_MESSAGES: usize = 10;
+
+/// Timeout for sending or receiving one identify message.
+const IDENTIFY_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Maximum number of concurrent streams per connection for each of: answering pings, reading pushes, and
+/// sending this node's identify message. The number is from libp2p's ping specification.
+const UPKEEP_STREAMS: usize = 2;
+
 /// The ping protocol, which every libp2p peer answers.
 pub const PING: StreamProtocol = StreamProtocol::new(Kind::Ping.name());
 
@@ -143,7 +153,7 @@ impl Handler {
     fn start(&mut self, kind: Option<Kind>, task: BoxFuture<'static, Outcome>) {
         let mut same = (0..self.tasks.len()).filter(|at| kind.is_some() && self.tasks[*at].0 == kind);
         if let Some(oldest) = same.next()
-            && same.count() + 1 == limits::UPKEEP_STREAMS
+            && same.count() + 1 == UPKEEP_STREAMS
         {
             logs::debug!("{} has too many streams of identify or ping: the oldest is dropped", self.peer);
             drop(self.tasks.remove(oldest));
@@ -179,10 +189,7 @@ impl Handler {
                     stream.close().await
                 };
                 let outcome = |sent: io::Result<()>| sent.map_or(Outcome::SendFailed, |()| Outcome::Done);
-                self.start(
-                    Some(Kind::Identify),
-                    io_timeout(limits::IDENTIFY_TIMEOUT, send).map(outcome).boxed(),
-                );
+                self.start(Some(Kind::Identify), io_timeout(IDENTIFY_TIMEOUT, send).map(outcome).boxed());
             }
             (Kind::Identify | Kind::Push, _) => {
                 self.read(Box::new(Reading { stream, kind, messages: 0, info: Info::default() }));
@@ -202,7 +209,7 @@ impl Handler {
         let kind = Some(reading.kind).filter(|kind| *kind == Kind::Push);
         let task = async move {
             let message = frame::read_bytes(&mut reading.stream, limits::IDENTIFY_READ_BYTES);
-            let message = io_timeout(limits::IDENTIFY_TIMEOUT, message).await;
+            let message = io_timeout(IDENTIFY_TIMEOUT, message).await;
             Outcome::Read(reading, message)
         };
         self.start(kind, task.boxed());
@@ -216,7 +223,7 @@ impl Handler {
             message => message?,
         };
         reading.messages += 1;
-        if reading.messages > limits::IDENTIFY_MESSAGES {
+        if reading.messages > IDENTIFY_MESSAGES {
             return Err(io::Error::other("the peer sent too many messages"));
         }
         let added = reading.info.add(&message, &self.peer, &self.shared.lock().networks);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::limits::{ADDRESS_BYTES, PENDING_OUTBOUND};
+use crate::limits::ADDRESS_BYTES;
 
 // ---- the DHT ------------------------------------------------------------------------------------
 
@@ -96,32 +96,9 @@ const _: () = assert!(
 
 // ---- messages and requests ----------------------------------------------------------------------
 
-/// Maximum size of a received response, as in go-libp2p, whose peers have dozens of addresses each.
-///
-/// A response is never held in memory: only [`DHT_CLOSER`] nodes and [`DHT_PROVIDERS_PER_KEY`] providers are
-/// kept, with [`DHT_ADDRESSES`] each, which is 60 kB at most.
-pub(crate) const DHT_ANSWER_BYTES: usize = 4 * 1024 * 1024;
-
-/// Maximum size of a received request. It has at most one peer, for which go-libp2p sends up to 8 KiB and
-/// rust-libp2p 16.
-pub(crate) const DHT_REQUEST_BYTES: usize = 64 * 1024;
-
-/// Maximum size of a sent message. rust-libp2p, and so warren 0.2, reads no more than 16 KiB.
-pub(crate) const DHT_SENT_BYTES: usize = 16_000;
-
 /// Maximum number of closer nodes in a response. This is libp2p's k, and so also the number of nodes that
 /// store a record in the public DHT.
 pub(crate) const DHT_CLOSER: usize = 20;
-
-/// Maximum number of nodes that one path of a query knows and has not asked yet. Half of them may be gone.
-pub(crate) const DHT_KNOWN: usize = 2 * DHT_CLOSER;
-
-/// Maximum number of requests that one path of a query waits for at once.
-pub(crate) const DHT_PATH_REQUESTS: usize = 2;
-
-/// How long a path waits for a node before it also asks another one. A dial and a request take five round
-/// trips.
-pub(crate) const DHT_PATIENCE: Duration = Duration::from_secs(3);
 
 /// Maximum number of concurrent outbound requests; further ones wait. The kept parts of their responses take
 /// 2 MB at most.
@@ -134,11 +111,5 @@ pub const DHT_SERVED: usize = 128;
 /// Maximum number of inbound streams served for one peer. In a small DHT all its queries ask this node, and
 /// older nodes do not wait for an announcement to finish.
 pub const DHT_SERVED_PER_PEER: usize = 24;
-
-/// Delay before a refresh when a peer is added to a routing table with fewer than [`DHT_CLOSER`] peers, since
-/// more may follow.
-pub(crate) const DHT_REFRESH_DELAY: Duration = Duration::from_millis(500);
-
-const _: () = assert!(DHT_QUERIES * DHT_PATHS * DHT_PATH_REQUESTS < PENDING_OUTBOUND as usize);
 
 const _: () = assert!(DHT_KEY_BYTES <= ADDRESS_BYTES && DHT_PATHS > 1 && DHT_PATHS < 8);

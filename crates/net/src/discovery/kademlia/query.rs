@@ -3,7 +3,7 @@
 //! A query has disjoint paths (S/Kademlia): each node is asked on behalf of one path, and only that path
 //! learns the nodes in its response. A malicious node can thus mislead only one path.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use libp2p::PeerId;
 
@@ -13,7 +13,20 @@ use super::{
     table::{Hash, hash},
     wire::{self, Message},
 };
-use crate::discovery::dht_query::DhtQuery;
+use crate::{discovery::dht_query::DhtQuery, limits::PENDING_OUTBOUND};
+
+/// Maximum number of nodes that one path of a query knows and has not asked yet. Half of them may be gone.
+const DHT_KNOWN: usize = 2 * limits::DHT_CLOSER;
+
+/// Maximum number of requests that one path of a query waits for at once.
+const DHT_PATH_REQUESTS: usize = 2;
+
+const _: () =
+    assert!(limits::DHT_QUERIES * limits::DHT_PATHS * DHT_PATH_REQUESTS < PENDING_OUTBOUND as usize);
+
+/// How long a path waits for a node before it also asks another one. A dial and a request take five round
+/// trips.
+pub(super) const DHT_PATIENCE: Duration = Duration::from_secs(3);
 
 /// A bit for each path.
 const ALL_PATHS: u8 = (1 << limits::DHT_PATHS) - 1;
@@ -118,7 +131,7 @@ impl Query {
         self.nodes.retain_mut(|node| {
             if node.state == State::Known && node.paths & paths != 0 {
                 count += 1;
-                if count > limits::DHT_KNOWN {
+                if count > DHT_KNOWN {
                     node.paths &= !paths;
                 }
             }
@@ -138,7 +151,7 @@ impl Query {
                 .any(|node| if is_stored { is_awaited(node) } else { node.is_pending() });
         }
         let mut is_open = false;
-        for turn in 0..limits::DHT_PATHS * limits::DHT_PATH_REQUESTS {
+        for turn in 0..limits::DHT_PATHS * DHT_PATH_REQUESTS {
             let path = 1 << (turn % limits::DHT_PATHS);
             let asked = self.nodes.iter().filter(|node| node.asker == path && is_awaited(node)).count();
             let mut wanted = k;
@@ -146,10 +159,10 @@ impl Query {
             for node in
                 self.nodes.iter_mut().filter(|node| node.paths & path != 0 && node.state != State::Failed)
             {
-                if node.state == State::Known && asked < limits::DHT_PATH_REQUESTS {
+                if node.state == State::Known && asked < DHT_PATH_REQUESTS {
                     node.state = State::Chosen;
                     node.asker = path;
-                    node.late_at = now + limits::DHT_PATIENCE;
+                    node.late_at = now + DHT_PATIENCE;
                     is_open = true;
                     break;
                 }
@@ -184,7 +197,7 @@ impl Query {
         }
         self.nodes.retain_mut(|node| {
             node.state = State::Chosen;
-            node.late_at = now + limits::DHT_PATIENCE;
+            node.late_at = now + DHT_PATIENCE;
             node.asker == ALL_PATHS
         });
     }

@@ -278,7 +278,7 @@ fn a_new_server_is_asked_for_others_within_the_small_budget() {
     }
     for _ in 0..3 {
         scene.node.poll(&mut scene.outside, scene.now);
-        scene.now += limits::DHT_PATIENCE;
+        scene.now += query::DHT_PATIENCE;
     }
     assert_eq!(scene.outside.dials.len(), limits::DHT_UPKEEP_DIALS.into());
     assert!(scene.node.events.is_empty());

@@ -19,6 +19,19 @@ use super::{
 };
 use crate::{limits::ADDRESS_BYTES, protocols::frame::malformed, scope::Networks};
 
+/// Maximum size of a received response, as in go-libp2p, whose peers have dozens of addresses each.
+///
+/// A response is never held in memory: only [`limits::DHT_CLOSER`] nodes and [`limits::DHT_PROVIDERS_PER_KEY`] providers are
+/// kept, with [`limits::DHT_ADDRESSES`] each, which is 60 kB at most.
+const DHT_ANSWER_BYTES: usize = 4 * 1024 * 1024;
+
+/// Maximum size of a received request. It has at most one peer, for which go-libp2p sends up to 8 KiB and
+/// rust-libp2p 16.
+const DHT_REQUEST_BYTES: usize = 64 * 1024;
+
+/// Maximum size of a sent message. rust-libp2p, and so warren 0.2, reads no more than 16 KiB.
+const DHT_SENT_BYTES: usize = 16_000;
+
 /// The types of messages. The others are about values, which this node does not keep.
 pub(super) const GET_VALUE: u8 = 1;
 pub(super) const ADD_PROVIDER: u8 = 2;
@@ -45,7 +58,7 @@ pub struct Message {
 }
 
 impl Message {
-    /// Encodes the message with its length prefix. Peers that would exceed [`limits::DHT_SENT_BYTES`] are
+    /// Encodes the message with its length prefix. Peers that would exceed [`DHT_SENT_BYTES`] are
     /// omitted; providers take priority.
     pub(super) fn encode(&self) -> Vec<u8> {
         let mut body = vec![8 * TYPE as u8, self.kind];
@@ -57,7 +70,7 @@ impl Message {
                 for addr in addrs {
                     write_bytes(&mut fields, ADDRESS as u64, addr.as_ref());
                 }
-                if body.len() + fields.len() < limits::DHT_SENT_BYTES {
+                if body.len() + fields.len() < DHT_SENT_BYTES {
                     write_bytes(&mut body, tag as u64, &fields);
                 }
             }
@@ -205,8 +218,8 @@ impl Reader {
         match mem::replace(&mut self.part, Part::Tag) {
             Part::Length => {
                 let (most, fault) = match self.wanted {
-                    Wanted::Sender(_) => (limits::DHT_REQUEST_BYTES, "its request has more than 64 KiB"),
-                    Wanted::Dialable(_) => (limits::DHT_ANSWER_BYTES, "its answer has more than 4 MiB"),
+                    Wanted::Sender(_) => (DHT_REQUEST_BYTES, "its request has more than 64 KiB"),
+                    Wanted::Dialable(_) => (DHT_ANSWER_BYTES, "its answer has more than 4 MiB"),
                 };
                 if number > most {
                     return Err(io::Error::new(io::ErrorKind::InvalidData, fault));

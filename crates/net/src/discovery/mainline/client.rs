@@ -1,7 +1,11 @@
 //! The state machine of the mainline DHT client. It routes requests and answers to the [`Search`] of their
 //! slot, and decides when lookups start. It does no I/O and takes the time as an argument.
 
-use std::{collections::VecDeque, net::SocketAddr, time::Instant};
+use std::{
+    collections::VecDeque,
+    net::SocketAddr,
+    time::{Duration, Instant},
+};
 
 use libp2p::identity::Keypair;
 
@@ -14,6 +18,33 @@ use super::{
     search::{Search, Stage},
     votes::Votes,
 };
+
+/// Maximum number of bootstrap host addresses. The latest are kept.
+const MAINLINE_HOSTS: usize = 32;
+
+/// Maximum number of concurrent lookups. Polls do not count.
+const MAINLINE_LOOKUPS: usize = 6;
+
+/// Number of NAT entries reserved for each lookup.
+const MAINLINE_LOOKUP_FLOWS: usize = 60;
+
+/// How long NAT entries stay reserved after an urgent lookup, for the call and the answer that may follow it.
+const MAINLINE_RESERVE: Duration = Duration::from_secs(20);
+
+/// Interval between checks of lookups that wait for NAT entries to expire.
+const MAINLINE_FLOW_TICK: Duration = Duration::from_secs(1);
+
+/// Maximum number of idle slots whose closest nodes are remembered, at about 2 kB each.
+const MAINLINE_SLOTS: usize = 32;
+
+/// Maximum number of slots with work in progress. Further work fails.
+const MAINLINE_BUSY_SLOTS: usize = 128;
+
+/// Interval between checks of work in progress.
+const MAINLINE_TICK: Duration = Duration::from_millis(50);
+
+/// Time without any answer after which the DHT counts as silent.
+const MAINLINE_SILENCE: Duration = Duration::from_secs(6);
 
 pub(super) struct Client {
     pub(super) contacts: Contacts,
@@ -49,7 +80,7 @@ impl Client {
         let hosts = &mut self.contacts.hosts;
         for addr in addrs {
             hosts.retain(|other| other != addr);
-            if hosts.len() == limits::MAINLINE_HOSTS {
+            if hosts.len() == MAINLINE_HOSTS {
                 hosts.remove(0);
             }
             hosts.push(*addr);
@@ -93,7 +124,7 @@ impl Client {
     }
 
     pub(super) fn is_silent(&self, now: Instant) -> bool {
-        self.unanswered.is_some_and(|since| now >= since + limits::MAINLINE_SILENCE)
+        self.unanswered.is_some_and(|since| now >= since + MAINLINE_SILENCE)
     }
 
     /// Handles a datagram, and returns whether it is a valid answer to a pending query. Other datagrams are
@@ -158,8 +189,8 @@ impl Client {
         }
         let tick = |search: &Search| match search.stage {
             Stage::Idle => None,
-            Stage::Queued => Some(now + limits::MAINLINE_FLOW_TICK),
-            _ => Some(now + limits::MAINLINE_TICK),
+            Stage::Queued => Some(now + MAINLINE_FLOW_TICK),
+            _ => Some(now + MAINLINE_TICK),
         };
         self.searches.iter().filter_map(tick).min().or(lost)
     }
@@ -170,13 +201,13 @@ impl Client {
         let queued = self.searches.iter_mut().filter(|search| search.stage == Stage::Queued);
         let Some(search) = queued.min_by_key(|search| search.urgency) else { return false };
         let reserved = match search.urgency {
-            _ if self.last_urgent.is_none_or(|at| now >= at + limits::MAINLINE_RESERVE) => 0,
+            _ if self.last_urgent.is_none_or(|at| now >= at + MAINLINE_RESERVE) => 0,
             Urgency::Now | Urgency::Soon => 1,
             Urgency::Later | Urgency::Last => 2,
         };
-        let flows = self.contacts.flows.count(now) + (lookups + 1 + reserved) * limits::MAINLINE_LOOKUP_FLOWS;
+        let flows = self.contacts.flows.count(now) + (lookups + 1 + reserved) * MAINLINE_LOOKUP_FLOWS;
         match search.urgency {
-            _ if lookups >= limits::MAINLINE_LOOKUPS => return false,
+            _ if lookups >= MAINLINE_LOOKUPS => return false,
             Urgency::Now => self.last_urgent = Some(now),
             _ if flows > limits::MAINLINE_FLOWS => return false,
             _ => {}
@@ -215,11 +246,11 @@ impl Client {
         // Only idle searches count towards this limit, so that queued work does not evict cached nodes.
         let mut idle = self.searches.iter().filter(|search| search.stage == Stage::Idle).count();
         self.searches.retain(|search| {
-            let is_dropped = search.stage == Stage::Idle && idle >= limits::MAINLINE_SLOTS;
+            let is_dropped = search.stage == Stage::Idle && idle >= MAINLINE_SLOTS;
             idle -= usize::from(is_dropped);
             !is_dropped
         });
-        if self.searches.len() - idle >= limits::MAINLINE_BUSY_SLOTS {
+        if self.searches.len() - idle >= MAINLINE_BUSY_SLOTS {
             self.events.push_back(Event::Done(Outcome { key: slot.key, nodes: 0, is_near: false }));
             return None;
         }

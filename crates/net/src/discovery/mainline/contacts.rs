@@ -22,13 +22,49 @@ use super::{
 use crate::{
     discovery::{hearsay::Hearsay, limits::HEARSAY_NETWORKS},
     scope::{self, Prefix},
+    transport::limits::DATAGRAM_QUEUE,
 };
 
+/// Timeout after which a query counts as lost.
+const MAINLINE_LOST: Duration = Duration::from_millis(2500);
+
+const _: () = assert!(limits::MAINLINE_LATE[1].as_millis() < MAINLINE_LOST.as_millis());
+
+/// Maximum burst of queries to one IP address. With [`MAINLINE_NODE_PACE`], this allows 25 in 10 s;
+/// libtorrent bans at 50.
+const MAINLINE_NODE_BURST: u32 = 15;
+
+/// Interval between queries to one IP address once the burst is spent.
+const MAINLINE_NODE_PACE: Duration = Duration::from_secs(1);
+
+const _: () = assert!(MAINLINE_NODE_BURST as u64 + 10 / MAINLINE_NODE_PACE.as_secs() <= 25);
+
+/// Maximum burst of queries to all nodes, chosen so that their answers fit the socket's queue.
+const MAINLINE_BURST: u32 = DATAGRAM_QUEUE as u32;
+
+/// Interval between queries once [`MAINLINE_BURST`] is spent.
+const MAINLINE_PACE: Duration = Duration::from_millis(20);
+
+/// Maximum number of remembered nodes that have answered, and of those that have not. Each takes 80 bytes.
+const MAINLINE_CONTACTS: usize = 192;
+
+/// Initial back-off for a node that has never answered. It doubles with each lost query, up to an hour.
+const MAINLINE_DEAD: Duration = Duration::from_secs(60);
+
+/// Initial back-off for a node that has answered before. It applies from the second consecutive lost query.
+const MAINLINE_PAUSE: Duration = Duration::from_secs(4);
+
+/// Maximum back-off for a node.
+const MAINLINE_PAUSE_MOST: Duration = Duration::from_secs(3600);
+
+/// Back-off for a host that has lost several queries in a row. It is short, since hosts are the last resort.
+const MAINLINE_HOST_PAUSE: Duration = Duration::from_secs(10);
+
 /// Rate limit for queries to one IP address.
-const TO_ONE: Rate = Rate { burst: limits::MAINLINE_NODE_BURST, interval: limits::MAINLINE_NODE_PACE };
+const TO_ONE: Rate = Rate { burst: MAINLINE_NODE_BURST, interval: MAINLINE_NODE_PACE };
 
 /// Rate limit for all queries.
-const TO_ALL: Rate = Rate { burst: limits::MAINLINE_BURST, interval: limits::MAINLINE_PACE };
+const TO_ALL: Rate = Rate { burst: MAINLINE_BURST, interval: MAINLINE_PACE };
 
 /// Callback that sends a datagram. It returns `false` if that fails, for example without a route.
 pub(super) type SendDatagram<'a> = &'a mut dyn FnMut(&[u8], SocketAddr) -> bool;
@@ -248,8 +284,8 @@ impl Contacts {
     pub(super) fn expire(&mut self, now: Instant) -> Option<Instant> {
         loop {
             let Pending { to, sent, is_of_values, .. } = *self.pending.first()?;
-            if now < sent + limits::MAINLINE_LOST {
-                return Some(sent + limits::MAINLINE_LOST);
+            if now < sent + MAINLINE_LOST {
+                return Some(sent + MAINLINE_LOST);
             }
             self.pending.remove(0);
             let old = self.known.get(&to).copied().unwrap_or(Contact::new(None, None, sent));
@@ -291,12 +327,11 @@ impl Contacts {
     }
 
     fn is_backed_off(&self, addr: SocketAddr, contact: &Contact, now: Instant) -> bool {
-        let doubled =
-            |first, times: u8| Backoff { first, most: limits::MAINLINE_PAUSE_MOST }.nth(times.into());
+        let doubled = |first, times: u8| Backoff { first, most: MAINLINE_PAUSE_MOST }.nth(times.into());
         let pause = match (contact.misses.unwrap_or(0), contact.id, self.hosts.contains(&addr)) {
-            (limits::MAINLINE_TRIES.., _, true) => limits::MAINLINE_HOST_PAUSE,
-            (misses @ 1.., None, false) => doubled(limits::MAINLINE_DEAD, misses - 1),
-            (misses @ 2.., Some(_), false) => doubled(limits::MAINLINE_PAUSE, misses - 2),
+            (limits::MAINLINE_TRIES.., _, true) => MAINLINE_HOST_PAUSE,
+            (misses @ 1.., None, false) => doubled(MAINLINE_DEAD, misses - 1),
+            (misses @ 2.., Some(_), false) => doubled(MAINLINE_PAUSE, misses - 2),
             _ => return false,
         };
         now < contact.at + pause
@@ -317,7 +352,7 @@ impl Contacts {
         let worst =
             alike().min_by_key(|(_, other)| (other.misses == Some(0), other.at)).map(|(addr, _)| *addr);
         if let Some(worst) = worst
-            && alike().count() >= limits::MAINLINE_CONTACTS
+            && alike().count() >= MAINLINE_CONTACTS
         {
             self.known.remove(&worst);
         }

@@ -1,9 +1,18 @@
 //! Estimates how many entries the client's queries occupy in the home's NAT, assuming the timeouts of Linux.
 //! The client delays lookups that are not urgent while there are too many.
 
-use std::{net::SocketAddr, time::Instant};
+use std::{
+    net::SocketAddr,
+    time::{Duration, Instant},
+};
 
 use super::limits;
+
+/// How long Linux keeps the NAT entry of a short exchange, and of a long one.
+const MAINLINE_FLOW_AGE: [Duration; 2] = [Duration::from_secs(30), Duration::from_secs(120)];
+
+/// Duration above which an exchange counts as long.
+const MAINLINE_FLOW_SHORT: Duration = Duration::from_secs(2);
 
 /// One flow for each IPv4 node that was queried recently, the least recently used first.
 #[derive(Default)]
@@ -31,8 +40,8 @@ impl Flows {
         if self.0.len() == limits::MAINLINE_FLOWS {
             self.0.remove(0);
         }
-        let is_long = now > began + limits::MAINLINE_FLOW_SHORT;
-        self.0.push(Flow { to, began, expires: now + limits::MAINLINE_FLOW_AGE[usize::from(is_long)] });
+        let is_long = now > began + MAINLINE_FLOW_SHORT;
+        self.0.push(Flow { to, began, expires: now + MAINLINE_FLOW_AGE[usize::from(is_long)] });
     }
 
     pub(super) fn count(&self, now: Instant) -> usize {

@@ -10,6 +10,9 @@ use super::{
 };
 use crate::{ip_from_bytes, limits::MAINLINE_ANSWER_BYTES};
 
+/// Maximum size of a write token. Known programs use 4 to 20 bytes.
+const MAINLINE_TOKEN_BYTES: usize = 64;
+
 /// An unguessable transaction ID, which matches an answer to its query.
 pub(super) type Transaction = [u8; 4];
 
@@ -97,7 +100,7 @@ impl<'a> Answer<'a> {
         let token = body.get("token").string();
         if bytes.len() > MAINLINE_ANSWER_BYTES
             || value.len() > limits::MAINLINE_VALUE_BYTES
-            || token.is_some_and(|token| token.len() > limits::MAINLINE_TOKEN_BYTES)
+            || token.is_some_and(|token| token.len() > MAINLINE_TOKEN_BYTES)
         {
             return None;
         }

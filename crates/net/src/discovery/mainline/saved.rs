@@ -6,7 +6,7 @@
 
 use std::{
     path::{Path, PathBuf},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use warren_base::{
@@ -20,6 +20,15 @@ use warren_base::{
 
 use super::{contacts::Contacts, limits};
 use crate::server_name::ServerName;
+
+/// Maximum number of nodes saved for the next start.
+const MAINLINE_SAVED: usize = 32;
+
+/// Maximum size of the file, with the hosts' names and the nodes.
+const MAINLINE_FILE_BYTES: u64 = 16 * 1024;
+
+/// Minimum interval between writes of the file, to spare flash memory.
+const MAINLINE_SAVE: Duration = Duration::from_secs(12 * 3600);
 
 const VERSION: &str = "warren mainline nodes 1\n";
 
@@ -51,7 +60,7 @@ impl Saved {
         let faults = self.faults.clone();
         let mut opened = Errands::new(DISK_PATIENCE).fetch(move || {
             files::remove_leftovers(&path);
-            StateFile::open_cache(Some(&path), limits::MAINLINE_FILE_BYTES, &faults)
+            StateFile::open_cache(Some(&path), MAINLINE_FILE_BYTES, &faults)
         });
         // If the disk hangs, this run does without the file.
         let (file, bytes) = opened.try_recv().ok().flatten().unwrap_or_default();
@@ -79,7 +88,7 @@ impl Saved {
     /// Writes the file if it is due, and enough nodes have answered.
     pub(super) fn update(&mut self, contacts: &Contacts, now: Instant) {
         if !self.file.is_on_disk()
-            || self.written.is_some_and(|at| now < at + limits::MAINLINE_SAVE)
+            || self.written.is_some_and(|at| now < at + MAINLINE_SAVE)
             || (contacts.counts().nodes as usize) < 2 * limits::MAINLINE_CLOSEST
         {
             return;
@@ -87,7 +96,7 @@ impl Saved {
         self.written = Some(now);
         let mut text = self.head.clone();
         let good = contacts.good();
-        for (id, addr) in good.iter().step_by(good.len().div_ceil(limits::MAINLINE_SAVED)) {
+        for (id, addr) in good.iter().step_by(good.len().div_ceil(MAINLINE_SAVED)) {
             text += &format!("{addr} {}\n", base64::encode(id));
         }
         self.file.write(text.into_bytes());

@@ -9,7 +9,11 @@
 
 mod lookup;
 
-use std::{collections::VecDeque, net::SocketAddr, time::Instant};
+use std::{
+    collections::VecDeque,
+    net::SocketAddr,
+    time::{Duration, Instant},
+};
 
 use libp2p::identity::Keypair;
 use warren_base::{backoff::Backoff, logs};
@@ -24,8 +28,42 @@ use super::{
     node_id::{self, Id},
 };
 
+/// A lookup that finds fewer nodes with BEP 44 searches a wider area around the slot.
+const MAINLINE_FEW: u8 = 6;
+
+/// Number of holders after the two closest through which polls rotate. A poll asks one of these, and one of
+/// the two closest, which every writer finds.
+const MAINLINE_POLL_TURNS: usize = 4;
+
+const _: () = assert!(2 + MAINLINE_POLL_TURNS <= limits::MAINLINE_CLOSEST);
+
+/// Maximum number of concurrent queries to new nodes per lookup and IP family, not counting late ones.
+const MAINLINE_PARALLEL: usize = 4;
+
+/// Maximum number of queries in a lookup. Among ten million nodes, a lookup takes about 60 in each IP family.
+const MAINLINE_LOOKUP_QUERIES: u8 = 160;
+
+/// How long the closest nodes of a slot are used before the next lookup, like a bucket refresh in BEP 5. A
+/// lookup costs about 10 kB.
+const MAINLINE_MEMORY: Duration = Duration::from_secs(15 * 60);
+
+/// Replaces [`MAINLINE_MEMORY`] if a slot has too few holders, or [`MAINLINE_LOSSES`] of them have died.
+const MAINLINE_SHORT_MEMORY: Duration = Duration::from_secs(30);
+
+/// Number of dead holders after which a lookup replaces them. Each loss moves the polls further from the
+/// slot.
+const MAINLINE_LOSSES: u8 = 2;
+
+/// Initial delay before repeating a lookup that did not get near its slot. It doubles up to
+/// [`MAINLINE_MEMORY`].
+const MAINLINE_FAR_MEMORY: Duration = Duration::from_secs(1);
+
+/// Maximum duration of a stage, such as a lookup or the puts after it. The stage then finishes with the
+/// results so far.
+const MAINLINE_STAGE: Duration = Duration::from_secs(15);
+
 /// Back-off between lookups that do not get near their slot.
-const FAR: Backoff = Backoff { first: limits::MAINLINE_FAR_MEMORY, most: limits::MAINLINE_MEMORY };
+const FAR: Backoff = Backoff { first: MAINLINE_FAR_MEMORY, most: MAINLINE_MEMORY };
 
 /// The distance assumed for a host until it has reported its ID.
 const FARTHEST: Id = [0xff; 20];
@@ -157,13 +195,13 @@ impl Search {
         self.near.retain(|near| near.token.is_some() || near.state != State::Done);
         let memory = if self.far_lookups > 0 {
             FAR.nth(self.far_lookups.into())
-        } else if self.holders() >= limits::MAINLINE_ENOUGH && self.losses < limits::MAINLINE_LOSSES {
-            limits::MAINLINE_MEMORY
+        } else if self.holders() >= limits::MAINLINE_ENOUGH && self.losses < MAINLINE_LOSSES {
+            MAINLINE_MEMORY
         } else {
-            limits::MAINLINE_SHORT_MEMORY
+            MAINLINE_SHORT_MEMORY
         };
         // A value that has expired may be followed by one with a lower `seq`, which a poll would not get.
-        let is_gone = self.seq.is_some() && self.polls_without > 2 * limits::MAINLINE_POLL_TURNS;
+        let is_gone = self.seq.is_some() && self.polls_without > 2 * MAINLINE_POLL_TURNS;
         if is_gone || self.looked_up.is_none_or(|at| now >= at + memory) {
             self.stage = Stage::Queued;
             return;
@@ -179,7 +217,7 @@ impl Search {
         self.turn = first.wrapping_add(turns);
         self.polls_without = self.polls_without.saturating_add(turns);
         self.begin(Stage::Poll, now, &|rank, count, is_ipv6| {
-            let next = count.saturating_sub(2).clamp(1, limits::MAINLINE_POLL_TURNS);
+            let next = count.saturating_sub(2).clamp(1, MAINLINE_POLL_TURNS);
             (0..turns).map(|n| first.wrapping_add(n)).any(|turn| match turn % 2 {
                 _ if count <= 2 => true,
                 0 => rank == turn / 2 % 2,
@@ -311,8 +349,7 @@ impl Search {
                 }
                 let expected = prospect(near, contacts);
                 is_waiting |= matches!(expected, Prospect::Ready | Prospect::Soon);
-                if expected == Prospect::Ready && (near.token.is_some() || asked < limits::MAINLINE_PARALLEL)
-                {
+                if expected == Prospect::Ready && (near.token.is_some() || asked < MAINLINE_PARALLEL) {
                     asked += 1;
                     self.ask(at, contacts, now, send);
                 }
@@ -322,8 +359,7 @@ impl Search {
             self.probe(contacts, now, send);
         }
         let is_far = is_lookup && !self.is_near();
-        if is_lookup && !is_waiting && self.wider.is_none() && (is_far || self.answers < limits::MAINLINE_FEW)
-        {
+        if is_lookup && !is_waiting && self.wider.is_none() && (is_far || self.answers < MAINLINE_FEW) {
             self.widen(contacts, now, send);
         }
         let is_soon = |query: &Transaction| contacts.prospect_of(*query, now) == Prospect::Soon;
@@ -334,9 +370,8 @@ impl Search {
         // values.
         let is_patient = is_far || self.stage != Stage::Poll && usize::from(self.answers) < enough;
         is_waiting |= is_patient && ((is_lookup && is_open) || self.near.iter().any(may_come));
-        let has_ended = !is_waiting
-            || self.queries >= limits::MAINLINE_LOOKUP_QUERIES
-            || now >= self.began + limits::MAINLINE_STAGE;
+        let has_ended =
+            !is_waiting || self.queries >= MAINLINE_LOOKUP_QUERIES || now >= self.began + MAINLINE_STAGE;
         if is_lookup && has_ended {
             self.finish_lookup(is_far, contacts);
         } else if is_lookup && self.urgency == Urgency::Now && self.looked_up.is_none() {

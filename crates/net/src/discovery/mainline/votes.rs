@@ -1,10 +1,18 @@
 //! Determines this node's external address in one IP family by a majority vote. DHT nodes report in their
 //! answers where a query came from (BEP 42).
 
-use std::{net::SocketAddr, time::Instant};
+use std::{
+    net::SocketAddr,
+    time::{Duration, Instant},
+};
 
-use super::limits;
 use crate::scope::Prefix;
+
+/// Number of latest voters on the external address. More than half of them must agree.
+const MAINLINE_VOTERS: usize = 5;
+
+/// How long a vote counts: the time of several slow polls.
+const MAINLINE_VOTE_AGE: Duration = Duration::from_secs(5 * 60);
 
 /// Where other machines see the QUIC socket.
 #[derive(Clone, Copy, PartialEq)]
@@ -33,8 +41,8 @@ struct Vote {
 impl Votes {
     /// Adds a vote, and returns whether [`Self::seen`] has changed.
     pub(super) fn add(&mut self, voter: Prefix, addr: SocketAddr, now: Instant) -> bool {
-        self.latest.retain(|vote| vote.voter != voter && now < vote.at + limits::MAINLINE_VOTE_AGE);
-        if self.latest.len() == limits::MAINLINE_VOTERS {
+        self.latest.retain(|vote| vote.voter != voter && now < vote.at + MAINLINE_VOTE_AGE);
+        if self.latest.len() == MAINLINE_VOTERS {
             self.latest.remove(0);
         }
         self.latest.push(Vote { voter, addr, at: now });
@@ -50,7 +58,7 @@ impl Votes {
             }
         }
         // Two equal ports decide nothing: the others may be lies, or from before a change.
-        if of_ip <= limits::MAINLINE_VOTERS / 2 || most == 2 {
+        if of_ip <= MAINLINE_VOTERS / 2 || most == 2 {
             return false;
         }
         let new = Seen { addr: best, is_stable: most > 1 };

@@ -110,12 +110,12 @@ fn a_request_keeps_only_the_record_of_its_sender_and_leaves_the_next_one_unread(
 fn a_message_that_is_too_long_or_cut_is_refused_with_the_reason() {
     let fault = |bytes: &[u8]| read(bytes.to_vec(), Wanted::Sender(PeerId::random())).err().expect("refused");
     let mut length = Vec::new();
-    write_varint(&mut length, limits::DHT_REQUEST_BYTES as u64 + 1);
-    assert!(fault(&length).to_string().contains(&format!("{} KiB", limits::DHT_REQUEST_BYTES >> 10)));
+    write_varint(&mut length, DHT_REQUEST_BYTES as u64 + 1);
+    assert!(fault(&length).to_string().contains(&format!("{} KiB", DHT_REQUEST_BYTES >> 10)));
     length.clear();
-    write_varint(&mut length, limits::DHT_ANSWER_BYTES as u64 + 1);
+    write_varint(&mut length, DHT_ANSWER_BYTES as u64 + 1);
     let refusal = read(length, Wanted::Dialable(Networks::default())).err().expect("refused");
-    assert!(refusal.to_string().contains(&format!("{} MiB", limits::DHT_ANSWER_BYTES >> 20)));
+    assert!(refusal.to_string().contains(&format!("{} MiB", DHT_ANSWER_BYTES >> 20)));
     assert_eq!(fault(&[5, 8, 4]).kind(), io::ErrorKind::UnexpectedEof);
     // A field, a peer and an address that reach beyond what has them; a group; a number without end.
     for bytes in [&[3, 18, 2, 0][..], &[2, 66, 1], &[6, 66, 2, 18, 2, 0, 0], &[1, 11], &[0x80; 12]] {

@@ -13,6 +13,25 @@ use crate::discovery::mainline::{
     node_id::{self, Id},
 };
 
+/// Number of queries with which a lookup searches a wider area.
+const MAINLINE_WIDER: usize = 3;
+
+/// Number of closest answering nodes by which a lookup is judged. Closer nodes that stay silent are asked a
+/// second time.
+const MAINLINE_WITNESSES: usize = 3;
+
+/// How many fewer bits the last of the [`MAINLINE_WITNESSES`] may share with the slot than the eighth closest
+/// named node does. This allows for a DHT in which one node in twenty stores values.
+const MAINLINE_SLACK_BITS: u32 = 3;
+
+/// A node whose ID shares this many bits with a slot is assumed to have chosen it, and is ignored. Among 16
+/// million nodes, one slot in 256 has such a node by chance, and does without it.
+const MAINLINE_CHOSEN_BITS: u32 = 32;
+
+/// A node that answers with a changed ID that shares this many bits with the slot is treated as a crawler.
+/// One in 1,024 of the nodes that take a new ID comes this close by chance.
+const MAINLINE_CHANGED_BITS: u32 = 10;
+
 impl Search {
     /// Starts a lookup from the current holders, the closest known nodes and the hosts.
     pub(in super::super) fn look_up(&mut self, contacts: &Contacts, now: Instant) {
@@ -41,7 +60,7 @@ impl Search {
     /// Adds a node to a running lookup, which keeps the `most` closest nodes that it has not asked yet. A
     /// host has no `id`.
     pub(in super::super) fn add(&mut self, id: Option<Id>, addr: SocketAddr, most: usize) {
-        let is_chosen = id.is_some_and(|id| self.shared_bits(id) >= limits::MAINLINE_CHOSEN_BITS);
+        let is_chosen = id.is_some_and(|id| self.shared_bits(id) >= MAINLINE_CHOSEN_BITS);
         if self.stage != Stage::Lookup || is_chosen || self.near.iter().any(|near| near.addr == addr) {
             return;
         }
@@ -77,7 +96,7 @@ impl Search {
         let has_moved =
             |near: &Candidate| near.addr == from && ![distance, FARTHEST].contains(&near.distance);
         if let Some(at) = self.near.iter().position(has_moved)
-            && self.shared_bits(id) >= limits::MAINLINE_CHANGED_BITS
+            && self.shared_bits(id) >= MAINLINE_CHANGED_BITS
         {
             self.near.remove(at);
             return true;
@@ -92,7 +111,7 @@ impl Search {
         for near in &mut self.near {
             let closer = &mut alive[usize::from(near.addr.is_ipv6())];
             *closer += usize::from(near.is_alive);
-            if *closer < limits::MAINLINE_WITNESSES
+            if *closer < MAINLINE_WITNESSES
                 && !(near.is_alive || near.is_probed || near.is_guide)
                 && matches!(near.state, State::Asked(query) if contacts.prospect_of(query, now) == Prospect::Late)
                 && contacts.may_repeat(near.addr, now)
@@ -121,14 +140,14 @@ impl Search {
     /// closest nodes share with it.
     pub(super) fn widen(&mut self, contacts: &mut Contacts, now: Instant, send: SendDatagram<'_>) {
         let Some(edge) = self.near.iter().take(limits::MAINLINE_ENOUGH).next_back() else { return };
-        let mut bit = (node_id::shared_bits(&edge.distance) as usize).max(limits::MAINLINE_WIDER - 1);
-        for near in self.near.iter().cycle().take(self.near.len() * limits::MAINLINE_WIDER) {
+        let mut bit = (node_id::shared_bits(&edge.distance) as usize).max(MAINLINE_WIDER - 1);
+        for near in self.near.iter().cycle().take(self.near.len() * MAINLINE_WIDER) {
             if contacts.is_good(near.addr) && contacts.prospect(near.addr, now) == Prospect::Ready {
                 let mut around = self.target;
                 around[bit / 8] ^= 0x80 >> (bit % 8);
                 let wider = self.wider.get_or_insert_default();
                 wider.extend(contacts.ask(near.addr, &Query::FindNode(around), self.target, now, send));
-                if wider.len() == limits::MAINLINE_WIDER {
+                if wider.len() == MAINLINE_WIDER {
                     return;
                 }
                 bit = bit.saturating_sub(1);
@@ -169,11 +188,11 @@ impl Search {
                 if named <= limits::MAINLINE_CLOSEST {
                     edge = bits;
                     has_arrived = has_arrived || near.is_alive && near.is_neighbour;
-                } else if near.is_alive && (!has_arrived || bits + limits::MAINLINE_SLACK_BITS < edge) {
+                } else if near.is_alive && (!has_arrived || bits + MAINLINE_SLACK_BITS < edge) {
                     return false;
                 }
                 holders += usize::from(near.is_alive && near.token.is_some());
-                if holders == limits::MAINLINE_WITNESSES {
+                if holders == MAINLINE_WITNESSES {
                     break;
                 }
             }
