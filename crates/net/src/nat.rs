@@ -1,9 +1,14 @@
-//! Getting through the NATs of home routers: [`stun`] finds out what kind of NAT there is, [`portmap`] asks the router
-//! for ports, [`autonat`] asks peers whether they can dial this node, and [`hole_punch`] makes direct connections out
-//! of relayed ones. [`Traversal`] is all four, and [`uplinks`], which chooses the way out of the home.
+//! NAT traversal: makes this node reachable from behind a home router.
 //!
-//! Each acts on the swarm by [`Action`]s and reads the rest of the node through a [`View`]. In a build without one of
-//! them, that one does nothing.
+//! - [`stun`] discovers the external address and the kind of NAT.
+//! - [`portmap`] asks the router to forward ports.
+//! - [`autonat`] asks peers to test whether they can dial this node.
+//! - [`hole_punch`] upgrades relayed connections to direct ones.
+//! - [`uplinks`] chooses the route to the Internet if there are several.
+//!
+//! The node's event loop owns a [`Traversal`], which combines these subsystems. They read the node's state
+//! through a [`View`], and change it by returning [`Action`]s. A subsystem whose Cargo feature is off does
+//! nothing.
 
 pub mod autonat;
 pub mod hole_punch;
@@ -38,24 +43,25 @@ use crate::{
     transport::{Outbound, Side, TransportSet, egress},
 };
 
-/// What the operator sets for NAT traversal.
+/// The part of the node's configuration that NAT traversal needs.
 pub struct Settings<'a> {
+    /// The configured listen addresses.
     pub listen: &'a [Multiaddr],
-    /// Addresses at which the operator says that peers reach this node.
+    /// External addresses that the operator configured. They are trusted without a test.
     pub external: &'a [Multiaddr],
     pub transports: TransportSet,
-    /// The node is a relay, and serves STUN.
+    /// Whether the node is a relay. A relay also runs a STUN server.
     pub is_relay: bool,
-    /// Request port mappings from the router.
+    /// Whether to request port mappings from the router.
     pub portmap: bool,
     pub stun_servers: &'a [ServerName],
-    /// An uplink works if it reaches one of these, or of the bootstrap peers.
+    /// The configured relays. An uplink counts as working if it reaches a relay or a bootstrap peer.
     pub relays: &'a [(PeerId, Multiaddr)],
     pub bootstrap: &'a [Multiaddr],
     pub faults: &'a FaultList,
 }
 
-/// What NAT traversal reads of the rest of the node.
+/// The state of the node that NAT traversal reads, borrowed for one call.
 pub struct View<'a> {
     pub now: Instant,
     pub local: PeerId,
@@ -65,43 +71,46 @@ pub struct View<'a> {
     pub listeners: Vec<Multiaddr>,
     /// Addresses that the swarm publishes.
     pub external: Vec<Multiaddr>,
-    /// Whether the operator named a peer, as a relay or a bootstrap peer.
+    /// Returns whether the operator configured a peer as a relay or a bootstrap peer.
     pub is_named: &'a dyn Fn(&PeerId) -> bool,
 }
 
-/// What NAT traversal requests of the node.
+/// A request or notification from NAT traversal to the node.
 pub enum Action {
-    /// As [`libp2p::swarm::ToSwarm::Dial`]. A dial that fails at once is reported as one that fails later.
+    /// Dial a peer, like [`libp2p::swarm::ToSwarm::Dial`]. The node reports an immediate failure in the same
+    /// way as a later one.
     Dial(DialOpts),
     AddExternalAddress(Multiaddr),
     RemoveExternalAddress(Multiaddr),
-    /// The addresses of this node have changed: its rooms need to know.
+    /// This node's addresses have changed, and should be announced to its peers again.
     Announce,
-    /// The egress of IPv4 to the Internet may be another one.
+    /// The IPv4 route to the Internet may have changed.
     Uplink(uplinks::UplinkChange),
-    /// More is known of the router.
+    /// The report on the router's port mapping has changed.
     Router,
-    /// An IP family has this kind of NAT.
+    /// STUN has classified the NAT of one IP family.
     Nat(NatSummary),
-    /// Whether peers can dial this node, and at which addresses.
+    /// AutoNAT has a new verdict on whether peers can dial this node, and at which addresses.
     Reachability {
         verdict: Reachability,
         addrs: Vec<Multiaddr>,
     },
 }
 
-/// The parts.
+/// All subsystems of NAT traversal. Passes events between them.
 pub struct Traversal {
     pub stun: StunService,
     pub port_mapping: PortMapping,
     pub autonat: AutoNat,
+    /// Tracks the listen addresses that may lead to the Internet.
     outer: OuterAddresses,
     pub hole_punch: HolePunch,
     uplinks: Option<Uplinks>,
+    /// Hole punches that do not use a relay.
     pub approaches: hole_punch::Approaches,
 }
 
-/// An event of one of the parts.
+/// An event of one subsystem. Pass it to [`Traversal::on_event`].
 pub enum Event {
     Stun(stun::Event),
     PortMapping(portmap::Event),
@@ -111,7 +120,8 @@ pub enum Event {
 }
 
 impl Traversal {
-    /// `side`: what arrives at the sockets of QUIC beside QUIC, if this node has such.
+    /// Creates the subsystems. `side` receives the STUN and hole punching datagrams that arrive at the QUIC
+    /// sockets, and is `None` without QUIC.
     pub fn from_settings(
         settings: &Settings<'_>,
         key: &Keypair,
@@ -132,7 +142,7 @@ impl Traversal {
         }
     }
 
-    /// `None`: the kernel alone chooses the egress.
+    /// Returns the uplink selection, or `None` if the kernel alone chooses the route.
     pub fn uplinks(&mut self) -> Option<&mut Uplinks> {
         self.uplinks.as_mut().filter(|_| egress::IS_BUILT)
     }
@@ -151,6 +161,7 @@ impl Traversal {
         future::or(future::or(punch, autonat), future::or(stun, future::or(port, uplink))).await
     }
 
+    /// Handles an event from [`Self::next`], and appends the resulting actions to `actions`.
     pub fn on_event(
         &mut self,
         event: Event,
@@ -182,7 +193,7 @@ impl Traversal {
         }
     }
 
-    /// When [`Self::poll`] has something to do.
+    /// Returns the next time at which [`Self::poll`] has work to do.
     pub fn next_timeout(&self) -> Option<Instant> {
         self.autonat.next_timeout().into_iter().chain(self.next_punch()).min()
     }
@@ -192,18 +203,18 @@ impl Traversal {
         if features::MAINLINE { due.into_iter().chain(self.approaches.next_timeout()).min() } else { due }
     }
 
-    /// Whether [`Self::poll`] has something to do. To be asked after each event, too.
+    /// Whether [`Self::poll`] has work to do now. Check this after each event, too.
     pub fn is_due(&self, now: Instant) -> bool {
         self.autonat.is_due(now) || self.next_punch().is_some_and(|due| due <= now)
     }
 
-    /// Does what is due.
+    /// Starts the AutoNAT tests and hole punches that are due.
     pub fn poll(&mut self, view: &View<'_>, actions: &mut Vec<Action>) {
         self.autonat.poll(view, self.hole_punch.observed(), actions);
         self.hole_punch.poll(view);
     }
 
-    /// A peer is connected. `is_direct`: by at least one direct connection.
+    /// Handles a new connection. `is_direct` is true if the peer has at least one direct connection.
     pub fn on_connected(
         &mut self,
         peer: PeerId,
@@ -223,7 +234,7 @@ impl Traversal {
         }
     }
 
-    /// The last connection to a peer is closed.
+    /// Handles the closing of the last connection to a peer.
     pub fn on_disconnected(&mut self, peer: &PeerId) {
         self.uplinks().into_iter().for_each(Uplinks::suspect);
         self.autonat.on_disconnected(peer);
@@ -233,7 +244,7 @@ impl Traversal {
         }
     }
 
-    /// A peer reports an address at which it sees this node.
+    /// Records an address at which a peer reports seeing this node.
     pub fn on_observed(&mut self, addr: Multiaddr) {
         if !scope::is_circuit(&addr) {
             self.hole_punch.on_observed(addr);
@@ -241,14 +252,14 @@ impl Traversal {
         }
     }
 
-    /// Another NAT is in front of this node.
+    /// Handles a change of uplink, which puts this node behind a different NAT.
     pub fn on_other_uplink(&mut self, now: Instant) {
         self.stun.on_listeners_changed();
         self.autonat.retest(now);
         self.hole_punch.on_other_uplink();
     }
 
-    /// The swarm listens at other addresses than before, or another one may lead to the Internet.
+    /// Handles a change of the listen addresses, or of which address leads to the Internet.
     pub fn on_listeners_changed(&mut self, listeners: &[Multiaddr], now: Instant) {
         if self.outer.update(&mut listeners.iter()) {
             self.autonat.on_listeners_changed(self.outer.all(), now);
@@ -257,8 +268,7 @@ impl Traversal {
         self.port_mapping.on_listeners_changed(listeners);
     }
 
-    /// The addresses at which peers may dial this node, the best first, without those that AutoNAT found to be
-    /// unreachable.
+    /// Returns the addresses to advertise to peers, best first. Omits those that AutoNAT found unreachable.
     pub fn advertised(&self, view: &View<'_>) -> Vec<Multiaddr> {
         let mut addrs = view.addresses();
         addrs.retain(|addr| !self.autonat.is_unreachable(addr));
@@ -267,17 +277,17 @@ impl Traversal {
 }
 
 impl View<'_> {
-    /// The addresses of this node, the best first, including those at which its NAT only admits peers that it has sent
-    /// to.
+    /// Returns all addresses of this node, best first. This includes addresses at which the NAT admits only
+    /// peers that this node has sent to.
     pub fn addresses(&self) -> Vec<Multiaddr> {
         let is_public = |addr: &&Multiaddr| Networks::default().may_dial(addr);
-        // Each reservation is among the external addresses, and a listener there leads to the same relay.
+        // Skip relay listeners: each reservation is among the external addresses already.
         let direct = self.listeners.iter().filter(|addr| !scope::is_circuit(addr));
         let (public, mut local): (Vec<_>, Vec<_>) =
             direct.filter(|addr| self.networks.may_dial(addr)).partition(is_public);
-        // Peers receive only the first ones, and a host of containers has many.
+        // Peers receive only the first few addresses, and a container host has many.
         local.sort_by_key(|addr| self.networks.rank(addr));
-        // The swarm has them in no order.
+        // The swarm keeps its external addresses unordered.
         let mut external: Vec<&Multiaddr> =
             self.external.iter().filter(|addr| !scope::is_for_browsers(addr)).collect();
         external.sort_by_key(|addr| own_addresses::rank(addr));

@@ -1,5 +1,6 @@
-//! What the frontends show of a node's NAT, its router and its reachability. Every build has these types; one without STUN,
-//! port mapping or AutoNAT just never learns anything to put into them.
+//! Reports on a node's NAT, router and reachability, for frontends to display.
+//!
+//! Every build has these types. A build without STUN, port mapping or AutoNAT just never fills them in.
 
 use std::{
     fmt,
@@ -19,7 +20,7 @@ pub struct NatInfo {
     pub relays: Vec<PeerId>,
 }
 
-/// The address of a node whose QUIC socket has this external address, as options take it.
+/// Converts the address of a QUIC socket to a multiaddress, in the form that options accept.
 pub fn quic_addr(addr: SocketAddr) -> Multiaddr {
     Multiaddr::from(addr.ip()).with(Protocol::Udp(addr.port())).with(Protocol::QuicV1)
 }
@@ -27,11 +28,11 @@ pub fn quic_addr(addr: SocketAddr) -> Multiaddr {
 /// Whether peers can dial this node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Reachability {
-    /// No server has tested it.
+    /// No AutoNAT server has tested this node.
     #[default]
     Unknown,
     Reachable,
-    /// By IPv6 only, although there is IPv4: peers without IPv6 cannot.
+    /// Reachable by IPv6 but not by IPv4, so peers without IPv6 cannot dial this node.
     Partly,
     Unreachable,
 }
@@ -39,7 +40,7 @@ pub enum Reachability {
 impl Reachability {
     pub const ALL: [Self; 4] = [Self::Reachable, Self::Partly, Self::Unreachable, Self::Unknown];
 
-    /// The word for programs.
+    /// Returns the machine-readable name.
     pub fn word(self) -> &'static str {
         match self {
             Reachability::Unknown => "unknown",
@@ -49,7 +50,7 @@ impl Reachability {
         }
     }
 
-    /// The sentence for humans.
+    /// Returns a description for humans.
     pub fn sentence(self) -> &'static str {
         match self {
             Reachability::Unknown => "it is not known whether others can dial this node",
@@ -60,7 +61,7 @@ impl Reachability {
     }
 }
 
-/// A NAT in words for programs, which are those of RFC 4787 and RFC 5780, and in a sentence for humans.
+/// A NAT's behaviour, in the machine-readable terms of RFC 4787 and RFC 5780 and as a sentence for humans.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NatSummary {
     /// `IPv4` or `IPv6`.
@@ -71,35 +72,35 @@ pub struct NatSummary {
     pub ports: &'static str,
     /// The external addresses of this node.
     pub external: Vec<SocketAddr>,
-    /// The peers to which a direct connection is possible.
+    /// A sentence that describes to which peers a direct connection is possible.
     pub reach: &'static str,
 }
 
 impl fmt::Display for NatSummary {
-    /// The words alone, without addresses and reach.
+    /// Writes mapping, filtering and ports, without `external` and `reach`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "mapping {}, filtering {}, ports {}", self.mapping, self.filtering, self.ports)
     }
 }
 
-/// Counters of STUN since the start. Each one wraps.
+/// STUN counters since the node started. They wrap around.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StunCounts {
-    /// Rounds of requests to servers.
+    /// Checks started. A check is one round of requests to the servers.
     pub checks: u32,
     /// Responses that were dropped as invalid.
     pub dropped: u32,
-    /// Requests of peers that the STUN server of this node answered.
+    /// Requests that this node's STUN server answered.
     pub answered: u32,
-    /// Those that it refused, because it does not understand an attribute.
+    /// Requests that the server rejected because of an unknown attribute.
     pub refused: u32,
-    /// Those over the rate limit.
+    /// Requests that the server dropped because of its rate limit.
     pub rationed: u32,
-    /// Datagrams that are not a valid request.
+    /// Datagrams that the server ignored because they are not valid requests.
     pub ignored: u32,
 }
 
-/// Whether a gateway supports a protocol.
+/// Whether a gateway supports a port mapping protocol.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Support {
     /// Not tried: another protocol works, or no mapping was requested.
@@ -108,7 +109,7 @@ pub enum Support {
     Supported,
     /// There was no response.
     Silent,
-    /// There was a response but no mapping, for this reason.
+    /// The gateway responded but granted no mapping, for this reason.
     Refused(String),
 }
 
@@ -125,12 +126,14 @@ pub struct RouterReport {
     pub upnp: Support,
     /// The external address that the gateway reports.
     pub external: Option<IpAddr>,
-    /// The external address is not public: there is another NAT behind the gateway, such as a carrier's.
+    /// Whether the external address is not public, which means that there is a second NAT, such as a
+    /// carrier's.
     pub double_nat: bool,
-    /// No mapping is needed: the local address is public (IPv4), or there is no gateway.
+    /// Whether no mapping is needed, because the local IPv4 address is public or there is no gateway.
     pub not_needed: bool,
-    /// The gateway supports only permanent mappings (UPnP): they remain if this node is killed.
+    /// Whether the gateway supports only permanent UPnP mappings. They remain if this node is killed.
     pub permanent: bool,
-    /// The gateway has granted less than half of the requested lifetime, or has lost a mapping before its time.
+    /// Whether the gateway has granted less than half of the requested lifetime, or has dropped a mapping
+    /// early.
     pub ends_early: bool,
 }

@@ -1,25 +1,27 @@
-//! The ways of IPv4 from a machine to the Internet.
+//! Reports on a machine's uplinks, for frontends to display. An uplink is an IPv4 route to the Internet; see
+//! [`super::uplinks`].
 
 use std::fmt;
 
+/// One uplink and its state.
 #[derive(Clone, Debug)]
 pub struct UplinkInfo {
-    /// The interface, or [`Self::NAT64`].
+    /// The name of the interface, or [`Self::NAT64`].
     pub name: String,
-    /// This machine's address there, or the prefix of the NAT64.
+    /// This machine's address on the interface, or the prefix of the NAT64.
     pub addr: String,
     pub state: UplinkState,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UplinkState {
-    /// The node dials by it.
+    /// The node dials through this uplink.
     Active,
-    /// It carries only answers to what arrives by it.
+    /// The uplink is a spare. It carries only replies to packets that arrive through it.
     Standby,
-    /// Named peers answer by another uplink, and not by this one.
+    /// The configured peers respond through another uplink, but not through this one.
     Silent,
-    /// It has no carrier.
+    /// The interface has no carrier.
     Down,
 }
 
@@ -28,6 +30,7 @@ impl UplinkInfo {
 }
 
 impl UplinkState {
+    /// Returns the machine-readable name.
     pub fn word(self) -> &'static str {
         match self {
             Self::Active => "active",

@@ -1,7 +1,9 @@
-//! Chooses the egress of IPv4 to the Internet: the best uplink that works, or a NAT64 if there is no uplink.
+//! Chooses the *egress*, the way by which IPv4 packets leave for the Internet: the best working uplink
+//! (default route), or a NAT64 if there is no uplink.
 //!
-//! The kernel keeps using a route whose cable is pulled, or whose provider is dead. It reports the first. The second shows
-//! when packets stay unanswered; then `probe` tries one uplink after the other. Sockets follow by `egress`.
+//! The kernel keeps using a route whose cable is unplugged or whose provider is down. It reports the
+//! unplugged cable. A dead provider shows only as unanswered packets, which start an *examination*: `probe`
+//! tries one uplink after another. The result is written to an [`UplinkTable`], which the sockets consult.
 
 mod probe;
 
@@ -35,56 +37,61 @@ use crate::{
     },
 };
 
-/// Between examinations that find no working uplink.
+/// Backoff between examinations that find no working uplink.
 const RETRY: Backoff = Backoff::with_doublings(limits::UPLINK_RETRY, limits::UPLINK_DOUBLINGS as u32);
 
+/// Monitors the uplinks, and selects the egress.
 pub struct Uplinks {
-    /// `None`: the kernel does not report changes.
+    /// Notifications of route and link changes. `None` if the kernel does not provide them.
     changes: Option<Changes>,
-    /// The addresses of bootstrap peers and relays, and what they resolve to.
+    /// The configured addresses of bootstrap peers and relays.
     named: Vec<Multiaddr>,
+    /// The resolved addresses of those peers, to which probes are sent.
     targets: Vec<ProbeTarget>,
-    /// Examinations in a row that found no working uplink.
+    /// Number of consecutive examinations that found no working uplink.
     failures: u8,
-    /// The best first.
+    /// The uplinks, best first.
     links: Vec<UplinkEntry>,
-    /// One whose route has gone. Its connections must not send by another uplink: in that NAT they would take the external
-    /// port that the next punch needs.
+    /// An uplink whose route has been removed. Its connections must not send through another uplink: in that
+    /// uplink's NAT they would occupy the external port that the next hole punch needs.
     former: Option<Exit>,
     /// This machine's address, if it has IPv6 only.
     ipv6_only: Option<IpAddr>,
-    /// The prefix of a NAT64 according to the router, with its expiry; and according to DNS.
+    /// The NAT64 prefix from a router advertisement, and its expiry.
     advertised: Option<(nat64::Prefix, Instant)>,
+    /// The NAT64 prefix discovered through DNS.
     resolved: Option<nat64::Prefix>,
-    /// What is in use. [`Egress::Kernel`]: nothing that is known here.
+    /// The egress in use. [`Egress::Kernel`] if no usable uplink or NAT64 is known.
     egress: Egress,
-    /// Fires when the routes are to be read.
+    /// Fires when the routes should be read again after a change.
     settle: Option<Delay>,
-    /// The routes were too many, or could not be read.
+    /// Whether the routes were too many, or could not be read.
     lacks_routes: bool,
     examination: Option<BoxFuture<'static, Examination>>,
-    /// Another examination is needed, after the pause behind the last one.
+    /// Whether another examination should start once `pause` has elapsed.
     is_suspect: bool,
+    /// The minimum delay before the next examination.
     pause: Option<Delay>,
-    /// The sockets of the node follow this table.
+    /// The table that the node's sockets consult.
     table: UplinkTable,
 }
 
 struct UplinkEntry {
     exit: Exit,
     name: String,
-    /// Never [`UplinkState::Active`].
+    /// Never [`UplinkState::Active`], which is derived from the egress.
     state: UplinkState,
 }
 
-/// The egress has changed, or more is known about it.
+/// Event: the egress has changed, or more is known about it.
 pub struct UplinkChange {
-    /// Peers see this node at another address now.
+    /// Whether peers see this node at a different address now.
     pub has_moved: bool,
 }
 
 impl Uplinks {
-    /// `None`: the operator has chosen the addresses of the node, and with them its egress.
+    /// Returns `None` unless the node listens on the IPv4 wildcard address. Specific listen addresses already
+    /// determine the egress.
     pub(crate) fn from_settings(settings: &Settings<'_>, table: &UplinkTable) -> Option<Self> {
         let is_any = |addr| scope::ip_of(addr).is_some_and(|ip| ip.is_ipv4() && ip.is_unspecified());
         let mut uplinks = (egress::IS_BUILT && settings.listen.iter().any(is_any))
@@ -93,11 +100,12 @@ impl Uplinks {
         Some(uplinks)
     }
 
-    /// Watches the uplinks, and steers the sockets that belong to no node.
+    /// Starts monitoring the uplinks for sockets that belong to no node.
     pub fn start() -> Self {
         Self::steering(UplinkTable::default())
     }
 
+    /// Starts monitoring the uplinks, and keeps `table` up to date.
     pub(crate) fn steering(table: UplinkTable) -> Self {
         let mut uplinks = Uplinks {
             // The connection manager logs the same failure.
@@ -122,6 +130,7 @@ impl Uplinks {
         uplinks
     }
 
+    /// Applies the configured relays and bootstrap peers, and requests a new examination.
     pub fn reconfigure(&mut self, settings: &Settings<'_>) {
         let mut named: Vec<_> = settings.relays.iter().map(|(_, addr)| addr.clone()).collect();
         named.extend_from_slice(settings.bootstrap);
@@ -132,6 +141,7 @@ impl Uplinks {
         self.start_over();
     }
 
+    /// Cancels the running examination and the backoff, and requests a new examination.
     fn start_over(&mut self) {
         self.examination = None;
         self.pause = None;
@@ -139,7 +149,8 @@ impl Uplinks {
         self.is_suspect = true;
     }
 
-    /// A dial has failed, or a peer is lost. Over TCP, that is the only sign of a dead uplink.
+    /// Requests an examination because a dial failed or a peer was lost. Over TCP, these are the only signs
+    /// of a dead uplink.
     pub fn suspect(&mut self) {
         self.is_suspect = true;
     }
@@ -149,11 +160,13 @@ impl Uplinks {
         self.ipv6_only.is_some() && self.egress == Egress::Kernel
     }
 
-    /// The named peers by IPv4: a connection to them by name or by IPv6 does not tell the external IPv4 address.
+    /// Returns the IPv4 QUIC addresses of the configured peers, for use as STUN servers. A connection to
+    /// these peers by name or by IPv6 does not reveal the external IPv4 address.
     pub fn stun_servers(&self) -> Vec<Multiaddr> {
         self.targets.iter().filter(|target| target.is_quic).map(|target| quic_addr(target.addr)).collect()
     }
 
+    /// Returns a report on each uplink, and on the NAT64 if one is in use.
     pub fn infos(&self) -> Vec<UplinkInfo> {
         let mut infos = Vec::new();
         for UplinkEntry { exit, name, state } in &self.links {
@@ -170,6 +183,7 @@ impl Uplinks {
         infos
     }
 
+    /// Processes route changes and runs examinations. Ready whenever the egress has been selected anew.
     pub fn poll(&mut self, cx: &mut Context<'_>) -> Poll<UplinkChange> {
         self.poll_kernel(cx);
         if self.settle.take_if(|delay| delay.poll_unpin(cx).is_ready()).is_some() {
@@ -189,9 +203,11 @@ impl Uplinks {
         }
     }
 
+    /// Reads the kernel's notifications, and starts the `settle` timer if the routes need to be read again.
     fn poll_kernel(&mut self, cx: &mut Context<'_>) {
+        // Handles an option of a router advertisement. Returns whether the egress may have to change.
         let mut on_option = |option: &[u8]| {
-            // A router withdraws a former prefix beside the present one.
+            // A router may withdraw an old prefix while it advertises the current one.
             if let Some((prefix, lifetime)) = nat64::Prefix::of_option(option)
                 && (!lifetime.is_zero() || self.advertised.is_some_and(|(known, _)| known == prefix))
             {
@@ -230,7 +246,7 @@ impl Uplinks {
         self.examination = None;
         self.targets = found.targets;
         self.resolved = found.nat64.or(self.resolved);
-        // If no uplink works, the peers may be at fault, and all stays as it is.
+        // If no uplink works, the peers may be down instead, so the states are left unchanged.
         if let Some(working) = self.links.iter().position(|link| Some(link.exit.interface) == found.working) {
             for (place, link) in
                 self.links.iter_mut().enumerate().filter(|(_, link)| link.state != UplinkState::Down)
@@ -246,7 +262,7 @@ impl Uplinks {
         self.choose()
     }
 
-    /// Reads the routes, and tells the sockets which egress to use.
+    /// Reads the routes, selects the egress, and updates the sockets' table.
     fn choose(&mut self) -> UplinkChange {
         let routes = routes();
         self.lacks_routes = routes.routed.is_empty();
@@ -261,7 +277,7 @@ impl Uplinks {
             self.start_over();
         }
         if ipv6.is_none() {
-            // The next network has another NAT64.
+            // The next network will have a different NAT64.
             self.advertised = None;
             self.resolved = None;
         }
@@ -293,8 +309,11 @@ impl Uplinks {
         UplinkChange { has_moved }
     }
 
-    /// `kernel`: the source address that the kernel chooses. If it is none of an uplink, the administrator sends all into
-    /// a VPN, and no packet may pass that by.
+    /// Builds the list of uplinks from the default routes, each an interface index and whether it has a
+    /// carrier.
+    ///
+    /// `kernel` is the source address that the kernel chooses. If it belongs to no uplink, the administrator
+    /// routes everything into a VPN. The list is then empty, so that no packet bypasses the VPN.
     fn links_of(&self, defaults: &[(u32, bool)], kernel: Option<IpAddr>) -> Vec<UplinkEntry> {
         let mut links: Vec<UplinkEntry> = Vec::new();
         for (interface, has_carrier) in defaults.iter().take(limits::UPLINKS) {
@@ -305,7 +324,7 @@ impl Uplinks {
                 _ => UplinkState::Standby,
             };
             if links.iter().all(|link| link.exit != exit) {
-                // Rules may prefer another uplink than the metrics do.
+                // Routing rules may prefer a different uplink than the metrics do.
                 let place = if kernel == Some(exit.ip.into()) { 0 } else { links.len() };
                 links.insert(place, UplinkEntry { exit, name, state });
             }
@@ -317,7 +336,7 @@ impl Uplinks {
     }
 }
 
-/// The address and name of an interface. `None`: it is one of a VPN, or sockets cannot be bound to it.
+/// Returns the address and name of an interface, or `None` if it is a VPN or sockets cannot be bound to it.
 fn exit_at(interface: u32) -> Option<(Exit, String)> {
     let interface = NonZeroU32::new(interface)?;
     let socket =
@@ -326,7 +345,7 @@ fn exit_at(interface: u32) -> Option<(Exit, String)> {
     let ip = *socket.local_addr().ok()?.as_socket_ipv4()?.ip();
     let name = rustix::net::netdevice::index_to_name(&socket, interface.get()).ok()?;
     let read = |file: &str| fs::read_to_string(format!("/sys/class/net/{name}/{file}")).ok();
-    // TUN and TAP; and `ARPHRD_NONE` without hardware, which is WireGuard and not a modem.
+    // Detects TUN and TAP, and WireGuard: type `ARPHRD_NONE` without the hardware device that a modem has.
     let is_vpn = read("tun_flags").is_some() || read("type")? == "65534\n" && read("device/uevent").is_none();
     (!is_vpn).then_some((Exit { interface, ip }, name))
 }

@@ -1,4 +1,5 @@
-//! Replaces port mapping in a build without it.
+//! Stand-in for `nat/portmap.rs` in builds without the `portmap` feature. It has the same interface, but maps
+//! no ports and never yields an event.
 
 use std::{net::IpAddr, time::Duration};
 

@@ -1,4 +1,5 @@
-//! Replaces STUN in a build without it.
+//! Stand-in for `nat/stun.rs` in builds without the `stun` feature. It has the same interface, but sends no
+//! requests and never yields an event.
 
 use std::time::Instant;
 

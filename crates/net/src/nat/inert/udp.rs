@@ -1,4 +1,5 @@
-//! Replaces UDP hole punching in a build without STUN.
+//! Stand-in for `nat/hole_punch/udp.rs` in builds without the `stun` feature. It has the same interface, but
+//! never punches, so such builds use DCUtR only.
 
 use std::time::Instant;
 

@@ -1,4 +1,5 @@
-//! Asks the network: which uplink reaches the peers that the operator named, and whether there is a NAT64.
+//! Network probes for [`super::Uplinks`]: finds the best uplink that reaches the configured relays and
+//! bootstrap peers, and discovers a NAT64.
 
 use std::{
     io,
@@ -16,37 +17,42 @@ use crate::{
     transport::{dns, egress::UplinkTable, nat64, netlink::routes::gateways},
 };
 
-/// A public IPv4 address of a named peer.
+/// A public IPv4 address of a configured peer.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct ProbeTarget {
     pub(super) addr: SocketAddr,
     pub(super) is_quic: bool,
 }
 
-/// What an examination needs, and what it finds.
+/// The inputs and results of one examination. [`Self::run`] fills in the results.
 #[derive(Default)]
 pub(super) struct Examination {
-    /// The addresses to look up if no target answers.
+    /// The configured addresses, which are resolved if no target responds.
     pub(super) named: Vec<Multiaddr>,
-    /// Those of earlier lookups stay, since the name server may be behind the uplink that has died.
+    /// The addresses to probe. Results of earlier lookups are kept, since the name server may be behind the
+    /// dead uplink.
     pub(super) targets: Vec<ProbeTarget>,
-    /// The interfaces to try, the best first.
+    /// The interfaces to try, best first.
     pub(super) interfaces: Vec<NonZeroU32>,
-    /// The one in use.
+    /// The interface in use.
     pub(super) active: Option<NonZeroU32>,
-    /// The first of them that works.
+    /// Result: the first interface that works.
     pub(super) working: Option<NonZeroU32>,
-    /// A target has answered.
+    /// Result: whether a target has responded.
     pub(super) has_answer: bool,
+    /// Whether to solicit a router advertisement, which may contain a NAT64 prefix.
     pub(super) needs_advertisement: bool,
+    /// Whether to look for a NAT64 through DNS.
     pub(super) needs_nat64: bool,
+    /// Result: the NAT64 prefix that DNS revealed.
     pub(super) nat64: Option<nat64::Prefix>,
 }
 
 impl Examination {
     pub(super) async fn run(mut self, uplinks: UplinkTable) -> Self {
         if self.needs_advertisement {
-            // Without the privilege, the router's next advertisement comes within minutes.
+            // This needs a privilege. Without it, the router's next advertisement still arrives within
+            // minutes.
             let _ = solicit_router();
         }
         if self.needs_nat64 {
@@ -55,7 +61,7 @@ impl Examination {
                 IpAddr::V4(_) => None,
             });
         }
-        // The known targets come first: a lookup by a dead uplink would delay the change to the next one.
+        // Probe the known targets first: a DNS lookup through a dead uplink would delay failover.
         loop {
             self.probe(&uplinks).await;
             let known = self.targets.clone();
@@ -74,8 +80,10 @@ impl Examination {
         }
     }
 
-    /// A later uplink may cost money, and gets no packet while an earlier one works. The earlier ones are probed along
-    /// with it, so a target that was only away for a moment causes no change.
+    /// Probes the interfaces in order until one works.
+    ///
+    /// A later uplink may be metered, so it gets no packet while an earlier one works. The earlier uplinks
+    /// are probed again along with it, so that a target that was only briefly down causes no failover.
     async fn probe(&mut self, uplinks: &UplinkTable) {
         if self.targets.is_empty() {
             return;
@@ -99,7 +107,7 @@ impl Examination {
                     return;
                 }
             }
-            // Other peers get through, so the targets are at fault.
+            // Packets from other peers arrive through this uplink, so it is the targets that are down.
             if self.active == Some(*interface) && uplinks.take_received() {
                 self.working = self.active;
                 return;
@@ -119,21 +127,23 @@ impl Examination {
     }
 }
 
-/// A socket that uses one interface, and connects to the target. One for QUIC has sent nothing yet.
+/// Creates a socket that is bound to `interface`, and starts connecting it to `target`. A socket for QUIC
+/// sends nothing yet.
 pub(super) fn connect(interface: NonZeroU32, target: ProbeTarget) -> io::Result<Socket> {
     let kind = if target.is_quic { Type::DGRAM } else { Type::STREAM };
     let socket = Socket::new_raw(Domain::IPV4, kind.nonblocking().cloexec(), None)?;
     socket.bind_device_by_index_v4(Some(interface))?;
-    // It is in progress, or the target never answers.
+    // The error means "in progress", or else the target will simply never respond.
     let _ = socket.connect(&target.addr.into());
     Ok(socket)
 }
 
-/// Each QUIC server answers a reserved version with its own, and keeps no state (RFC 9000, sections 6.1 and 15).
+/// Sends a QUIC packet with a reserved version. Every QUIC server responds with its own versions, and keeps
+/// no state (RFC 9000, sections 6.1 and 15).
 fn ask(socket: &Socket) {
     let mut packet = [0; 1200];
     packet[..6].copy_from_slice(&[0xc0, 0x1a, 0x2a, 0x3a, 0x4a, 8]);
-    // As if it were lost.
+    // A packet that cannot be sent counts as lost.
     let _ = socket.send(&packet);
 }
 
@@ -141,7 +151,8 @@ fn has_answered(socket: &Socket, is_quic: bool) -> bool {
     if is_quic { socket.recv(&mut []).is_ok() } else { socket.peer_addr().is_ok() }
 }
 
-/// Asks for a router advertisement (RFC 4861, section 4.1): the kernel does not keep PREF64 of earlier ones.
+/// Solicits a router advertisement (RFC 4861, section 4.1), because the kernel does not keep the PREF64
+/// option of earlier ones.
 fn solicit_router() -> io::Result<()> {
     let [_, Some(gateway)] = gateways()? else { return Ok(()) };
     let socket =
