@@ -1,13 +1,17 @@
-//! STUN (RFC 8489): the node's external address, and the behaviour of the NAT in between (RFC 4787, RFC 5780).
+//! STUN (RFC 8489): discovers the node's external address and the behaviour of its NAT (RFC 4787, RFC 5780).
 //!
-//! From the inside out:
-//! - `message` encodes and decodes messages;
-//! - [`client`] sends requests to several servers, and repeats them until there are responses;
-//! - [`verdict`] derives the NAT's behaviour from the responses, and [`schedule`] decides when to check again;
-//! - [`server`] responds to other clients, at a limited rate, so that it cannot be used to flood third parties;
-//! - none of these has a clock or a socket; [`driver`] runs them on the QUIC socket, so that the address found is the
-//!   one at which QUIC is reachable;
-//! - [`survey`] has sockets of its own, and finds the [`block`] from which a NAT takes random ports.
+//! A *check* is one round of requests to the servers, and a *verdict* is the NAT behaviour that follows from
+//! it. These modules do no I/O:
+//! - `message` encodes and decodes messages.
+//! - [`client`] sends requests to several servers, and retransmits them.
+//! - [`verdict`] derives the NAT's behaviour from the responses, and [`schedule`] decides when to check
+//!   again.
+//! - [`server`] responds to other clients, at a limited rate so that it cannot be used to flood third
+//!   parties.
+//!
+//! [`driver`] runs them on the QUIC socket, so that the discovered address is the one at which QUIC is
+//! reachable, and [`service`] connects the driver to the node. [`survey`] uses its own sockets to find the
+//! [`block`] from which a NAT takes random ports.
 //!
 //! Not implemented: authentication (binding requests need none), TCP and TLS, ALTERNATE-SERVER, RESPONSE-PORT, PADDING.
 
@@ -58,7 +62,8 @@ impl std::fmt::Display for Family {
     }
 }
 
-/// Which parts of its address a server is to change for its response (CHANGE-REQUEST, RFC 5780, section 7.2).
+/// Which parts of its source address a server should change for its response (CHANGE-REQUEST, RFC 5780,
+/// section 7.2).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ChangeRequest {
     pub ip: bool,

@@ -1,4 +1,7 @@
-//! The block of external ports that a carrier's NAT gives to one customer (RFC 7422, RFC 7597). Pure.
+//! The block of external ports that a carrier's NAT assigns to one customer (RFC 7422, RFC 7597).
+//!
+//! A [survey](super::survey) estimates the block from observed ports. Hole punching then probes only the
+//! ports of the block, instead of the whole range.
 
 use crate::nat::limits;
 
@@ -9,20 +12,22 @@ const OFFSETS: [u8; 3] = [0, 4, 6];
 /// but they have the same bits after the first few.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Block {
-    /// The rotation to the left. Unit: bits, below 16.
+    /// Number of bits by which ports are rotated to the left. Less than 16.
     pub offset: u8,
-    /// The least rotated port.
+    /// The lowest port after rotation.
     pub first: u16,
-    /// Unit: ports, from 2 to [`limits::BLOCK_PORTS`].
+    /// Number of ports, from 2 to [`limits::BLOCK_PORTS`].
     pub size: u16,
-    /// The NAT was seen to use one port for two sockets at once, so mappings do not use the block up.
+    /// Whether the NAT was seen to use one port for two sockets at once. If so, mappings do not exhaust the
+    /// block.
     pub reuses_ports: bool,
 }
 
 impl Block {
-    /// The smallest block with these ports. `None` if they are too far apart, or all the same.
+    /// Returns the smallest block that contains `ports`, or `None` if they are too far apart or all equal.
     ///
-    /// The real block is a little larger. That costs nothing: a probe to any port of it is as good as another.
+    /// The real block is a little larger. That does no harm, since a probe to any of its ports is equally
+    /// likely to hit.
     pub fn around(ports: &[u16]) -> Option<Block> {
         let mut smallest: Option<Block> = None;
         for offset in OFFSETS {
@@ -36,24 +41,25 @@ impl Block {
         smallest
     }
 
-    /// Its ports, except those that NATs do not assign.
+    /// Returns the ports of the block, except the low ones that NATs do not assign.
     pub fn ports(self) -> Vec<u16> {
         let all = (0..self.size).map(|n| self.first.wrapping_add(n).rotate_right(self.offset.into()));
         all.filter(|port| *port >= limits::PUNCH_LEAST_PORT).collect()
     }
 
-    /// Whether the real block may have this port: it is at most half of the size away.
+    /// Whether the real block may contain `port`, which must be at most half a block size outside this one.
     pub fn is_near(self, port: u16) -> bool {
         port.rotate_left(self.offset.into()).abs_diff(self.first.saturating_add(self.size / 2)) <= self.size
     }
 
-    /// The mappings that a survey makes at most. Of `n` mappings to each of two servers, `n² / size` are expected to
-    /// share a port if the NAT reuses ports.
+    /// Returns the maximum number of mappings that a survey creates. Of `n` mappings to each of two servers,
+    /// `n² / size` are expected to share a port if the NAT reuses ports.
     pub fn samples(self) -> usize {
         usize::from((2 * (limits::SURVEY_COLLISIONS * self.size).isqrt()).min(self.size / 2))
     }
 
-    /// The mappings that punches may hold at once. If each one may take a port, a quarter of the block stays free.
+    /// Returns how many mappings hole punches may hold at once. If each mapping may occupy a port, a quarter
+    /// of the block stays free.
     pub fn spare(self) -> usize {
         if self.reuses_ports {
             return limits::PUNCH_SEARCH;

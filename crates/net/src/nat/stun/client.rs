@@ -1,18 +1,18 @@
-//! The STUN client: sends requests, repeats them until there is a response, and reports the results. It accepts only
-//! responses to its own requests.
+//! The STUN client: sends requests, retransmits them, and reports the results. It accepts only responses to
+//! its own requests. It does no I/O and takes the time as an argument; [`super::driver`] runs it.
 //!
-//! A check of one IP family has these steps:
-//! 1. Requests go to all servers of the family at once, from the same socket.
-//! 2. A [`Depth::Full`] check goes on with the first server that has an alternate address (RFC 5780): requests ask for
-//!    responses from there. Those that arrive reveal the NAT's filtering.
-//! 3. After that, requests go to the alternate addresses. The external addresses that these see reveal the NAT's
-//!    mapping. This must not happen earlier, since it makes the NAT admit packets from there.
+//! A *check* of one IP family has these steps:
+//! 1. The client sends requests to all servers of the family at once, from the same socket.
+//! 2. A [`Depth::Full`] check continues with the first server that has an alternate address (RFC 5780), and
+//!    asks it to respond from there. Which responses arrive reveals the NAT's filtering.
+//! 3. The client sends requests to the alternate addresses. The external addresses that they see reveal the
+//!    NAT's mapping. This must come last, since it makes the NAT admit packets from the alternate addresses.
 //!
-//! A gateway with nothing but `masquerade` gives the port away to a response of step 2. A request to its sender would get
-//! another port, and so would every new destination after it. So where a NAT preserves the port and has kept such a
-//! response out, step 3 can leave the alternate port to a [survey](super::survey), which has sockets of its own.
-//!
-//! No clock, no socket: input and output are datagrams and instants.
+//! A Linux gateway with only a `masquerade` rule records an unsolicited response of step 2 as a connection to
+//! itself, which occupies the external port. A request to the sender of that response would get a different
+//! port, and so would every new destination afterwards. So if a NAT preserves the port and has blocked such a
+//! response, step 3 can *withhold* its requests to the alternate port. A [survey](super::survey) then sends
+//! them from other sockets.
 
 mod transaction;
 
@@ -36,39 +36,40 @@ use crate::{
     scope::{Prefix, is_public},
 };
 
-/// A server, and the local address of requests to it: the port of the socket, and the IP address of the route.
+/// A server to query, and the local address of requests to it: the socket's port and the route's source IP
+/// address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Target {
     pub server: SocketAddr,
     pub local: SocketAddr,
 }
 
-/// How much to learn of the NAT.
+/// How much a check finds out about the NAT.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Depth {
     /// Only the external addresses.
     Light,
-    /// The behaviour, too, if a server supports behaviour discovery.
+    /// Also the mapping and filtering, if a server supports behaviour discovery.
     Full,
 }
 
-/// A datagram to send, from the socket that is checked.
+/// A datagram to send from the socket that is being checked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Transmit {
     pub to: SocketAddr,
     pub bytes: Vec<u8>,
 }
 
-/// What a check has found.
+/// A result of a check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
     /// A server reported this node's external address.
     Observed(Observation),
-    /// A test of filtering has ended.
+    /// A filtering test has finished.
     Tested(FilterTest),
     /// A server gave no result.
     Failed { server: SocketAddr, cause: ServerFailure },
-    /// There is enough for a verdict on a family, although some servers may still respond.
+    /// The results suffice for a verdict on this family, although some servers may still respond.
     Settled(Family),
     /// The check of a family has ended.
     Done(Family),
@@ -85,56 +86,60 @@ pub enum ServerFailure {
     NoAddress,
 }
 
-/// Checks, dropped responses by reason, and errors. Each counter wraps.
+/// Counters of checks, of dropped responses by reason, and of errors. They wrap around.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ClientCounters {
-    /// Checks that have begun, each of one IP family.
+    /// Checks started. Each IP family counts separately.
     pub checks: u32,
-    /// The datagram is not STUN, or malformed.
+    /// Datagrams that are not STUN, or are malformed.
     pub malformed: u32,
-    /// The fingerprint is wrong.
+    /// Responses with a wrong fingerprint.
     pub fingerprint: u32,
-    /// No request has this ID: a repeated response, or a guess.
+    /// Responses whose ID matches no request: duplicates or guesses.
     pub unmatched: u32,
-    /// The ID is right, but the sender is not the server that the request went to.
+    /// Responses with a matching ID but an unexpected source address.
     pub stranger: u32,
-    /// An unknown comprehension-required attribute, or another method.
+    /// Responses with an unknown comprehension-required attribute, or with a method other than Binding.
     pub not_understood: u32,
     /// Error responses.
     pub errors: u32,
 }
 
-/// The client. See the module.
+/// The state machine of the STUN client. See the module documentation for the steps of a check.
 #[derive(Debug)]
 pub struct Client {
     ids: Ids,
     transactions: Vec<Transaction>,
-    /// The checks under way, by family.
+    /// The latest check of each family, indexed by [`Family`].
     checks: [Check; 2],
     events: VecDeque<Event>,
-    /// Alternate addresses of servers, and the time of the latest request to each.
+    /// Alternate IP addresses that were recently sent to, with the time of the latest request. The NAT may
+    /// still admit packets from them, which would falsify a filtering test.
     contacted: Deque<(IpAddr, Instant), { limits::STUN_QUIET_ADDRESSES }>,
     counters: ClientCounters,
-    /// Whether to withhold the requests that may cost the external port.
+    /// Whether to withhold mapping tests that could make the NAT change the external port.
     pub(super) keeps_port: bool,
 }
 
-/// A check of one family.
+/// The progress of a check of one family.
 #[derive(Debug, Default)]
 struct Check {
     is_running: bool,
     is_full: bool,
     has_response: bool,
+    /// Whether [`Event::Settled`] was emitted.
     has_settled: bool,
     /// The server for behaviour discovery, and its alternate address.
     alternate: Option<(Target, SocketAddr)>,
+    /// Whether step 3 has started.
     tests_mapping: bool,
-    /// A request to the alternate port may cost the external port.
+    /// Whether step 3 skips the alternate port, because a request to it could change the external port.
     withholds: bool,
 }
 
 impl Client {
-    /// `seed`: unpredictable bytes. The IDs depend on them, so that only hosts which have seen a request know its ID.
+    /// Creates a client. `seed` must be unpredictable: transaction IDs derive from it, so that only hosts
+    /// that have seen a request know its ID.
     pub fn new(seed: [u8; 32]) -> Self {
         Client {
             ids: Ids { seed, next: 0 },
@@ -147,7 +152,7 @@ impl Client {
         }
     }
 
-    /// Begins a check of one family. An earlier one that is still under way ends without an event.
+    /// Starts a check of one family. An unfinished earlier check is cancelled without an event.
     ///
     /// Uses the first [`limits::STUN_SERVERS`] targets of the family. Without any, the check is [done](Event::Done) at
     /// once.
@@ -166,9 +171,10 @@ impl Client {
         self.advance(family, now);
     }
 
-    /// Handles a datagram. Returns whether it was for the client; if not, it may be for a server.
+    /// Handles a received datagram. Returns `false` if it is not a response, in which case it may be for the
+    /// server.
     ///
-    /// Any response is for the client, whether it is accepted or dropped and [counted](Self::counters).
+    /// Every response is consumed, whether it is accepted or dropped and [counted](Self::counters).
     pub fn handle_input(&mut self, from: SocketAddr, bytes: &[u8], now: Instant) -> bool {
         if !message::is_response(bytes) {
             return false;
@@ -184,7 +190,7 @@ impl Client {
         true
     }
 
-    /// Repeats and gives up the requests that are due.
+    /// Retransmits the requests that are due, and fails those that have timed out.
     pub fn handle_timeout(&mut self, now: Instant) {
         let mut i = 0;
         while i < self.transactions.len() {
@@ -207,12 +213,12 @@ impl Client {
         }
     }
 
-    /// When [`Self::handle_timeout`] has something to do.
+    /// Returns when to call [`Self::handle_timeout`] next.
     pub fn poll_timeout(&self) -> Option<Instant> {
         self.transactions.iter().map(|transaction| transaction.due).min()
     }
 
-    /// The next datagram to send.
+    /// Returns the next datagram to send.
     pub fn poll_transmit(&mut self) -> Option<Transmit> {
         let transaction = self.transactions.iter_mut().find(|transaction| transaction.is_unsent)?;
         transaction.is_unsent = false;
@@ -224,7 +230,8 @@ impl Client {
         self.events.pop_front()
     }
 
-    /// Forgets which addresses were contacted: another NAT admits no packets from there.
+    /// Forgets which alternate addresses were contacted. Call this behind a new NAT, which admits no packets
+    /// from them.
     pub fn forget_contacted(&mut self) {
         self.contacted.clear();
     }
@@ -233,13 +240,13 @@ impl Client {
         self.counters
     }
 
-    /// The address to which the latest check has sent no test of mapping.
+    /// Returns the alternate address for which the latest check withheld its mapping test, if any.
     pub(super) fn withheld(&self, family: Family) -> Option<SocketAddr> {
         let check = &self.checks[family as usize];
         check.alternate.filter(|_| check.withholds).map(|(_, other)| other)
     }
 
-    /// Returns the counter for a dropped response.
+    /// Handles a decoded response. If the response is dropped, returns the counter to increment.
     fn handle_response(&mut self, from: SocketAddr, binding: &Binding, now: Instant) -> Option<&mut u32> {
         let Some(index) = self.transactions.iter().position(|transaction| transaction.id == binding.id)
         else {
@@ -249,7 +256,7 @@ impl Client {
             return Some(&mut self.counters.not_understood);
         }
         let transaction = &self.transactions[index];
-        // The response should have come from another address of the server, which ignores that part of the request.
+        // A server that ignores CHANGE-REQUEST responds from the address that the request went to.
         let ignores_change = from != transaction.respond_from && from == transaction.to;
         if from != transaction.respond_from && !ignores_change {
             return Some(&mut self.counters.stranger);
@@ -288,6 +295,8 @@ impl Client {
         }
     }
 
+    /// Reports an external address, and starts step 2 if this is the first server with a usable alternate
+    /// address.
     fn observe(
         &mut self,
         transaction: &Transaction,
@@ -317,7 +326,8 @@ impl Client {
         }
     }
 
-    /// Step 2, unless the NAT may still admit packets from the alternate address after an earlier check.
+    /// Starts step 2, unless the NAT may still admit packets from the alternate address because of an earlier
+    /// check.
     fn test_filtering(&mut self, target: Target, other: SocketAddr, now: Instant) {
         let server = target.server;
         self.contacted.retain(|(_, at)| now.duration_since(*at) < limits::STUN_QUIET);
@@ -334,12 +344,12 @@ impl Client {
         }
     }
 
-    /// Step 3.
+    /// Starts step 3.
     fn test_mapping(&mut self, target: Target, other: SocketAddr, now: Instant) {
         let server = target.server;
         self.contacted.retain(|(ip, _)| *ip != other.ip());
         if let Err(latest) = self.contacted.push_back((other.ip(), now)) {
-            // The first address is the one that was contacted the longest ago.
+            // Evict the address that was contacted longest ago.
             self.contacted.pop_front();
             let _ = self.contacted.push_back(latest);
         }
@@ -356,7 +366,7 @@ impl Client {
         }
     }
 
-    /// Begins the next step of a check if the one before it has ended.
+    /// Starts the next step of a check if the previous one has finished, and emits `Settled` or `Done`.
     fn advance(&mut self, family: Family, now: Instant) {
         let check = &self.checks[family as usize];
         if !check.is_running {
@@ -407,8 +417,11 @@ impl Client {
     }
 }
 
-/// Where the client reaches the alternate address that `server` reports. A server behind a NAT that knows its external address
-/// only by name reports private addresses. If its two addresses differ only in the port, both are where the client has reached it.
+/// Returns the address at which this client can reach the alternate address `other` that `server` reports.
+///
+/// A server behind a NAT that knows its external address only by name reports private addresses. If its two
+/// addresses differ only in the port, the alternate port is at the IP address that the client has already
+/// reached.
 fn reachable_alternate(server: SocketAddr, origin: Option<SocketAddr>, other: SocketAddr) -> SocketAddr {
     if origin.is_some_and(|origin| origin.ip() == other.ip()) {
         SocketAddr::new(server.ip(), other.port())
@@ -417,8 +430,9 @@ fn reachable_alternate(server: SocketAddr, origin: Option<SocketAddr>, other: So
     }
 }
 
-/// Whether the client may send requests to an alternate address that a server reports: only if both are public, or both
-/// of the same owner. Otherwise a server outside could have it send packets into the local network.
+/// Whether the client may send to an alternate address that a server reports. Both addresses must be public,
+/// or in the same network ([`Prefix::of_owner`]). Otherwise an outside server could direct packets into the
+/// local network.
 fn is_allowed(server: SocketAddr, other: SocketAddr) -> bool {
     let is_related = is_public(server.ip()) && is_public(other.ip())
         || Prefix::of_owner(server.ip()).contains(other.ip().to_canonical());
@@ -430,13 +444,14 @@ fn is_allowed(server: SocketAddr, other: SocketAddr) -> bool {
         && !other.ip().is_multicast()
 }
 
-/// A sequence of transaction IDs that cannot be predicted without the seed: SHA-256 of seed and number.
+/// Generates transaction IDs that are unpredictable without the seed: SHA-256 of the seed and a counter.
 struct Ids {
     seed: [u8; 32],
     next: u32,
 }
 
 impl Ids {
+    /// Returns the next ID and its sequence number.
     fn next(&mut self) -> (TransactionId, u32) {
         let number = self.next;
         self.next = self.next.wrapping_add(1);

@@ -1,6 +1,7 @@
-//! Runs the client and the server: gives them sockets, a clock and the addresses of servers.
+//! The task that runs the STUN client and server: it provides their sockets and timers, and resolves the
+//! names of servers.
 //!
-//! [`new`] returns a future to spawn, and a [`Handle`], which sends commands to it and receives events.
+//! [`new`] returns the task as a future to spawn, and a [`Handle`] for sending commands and receiving events.
 
 mod alternates;
 mod findings;
@@ -43,12 +44,14 @@ use crate::{
     },
 };
 
-/// The configuration.
+/// Configuration of the STUN driver.
 #[derive(Clone, Debug, Default)]
 pub struct Config {
-    /// The servers to use, the first [`limits::STUN_SERVER_NAMES`] of them. Without any there are no checks.
+    /// The servers to query. Only the first [`limits::STUN_SERVER_NAMES`] are used. Without any, there are no
+    /// checks.
     pub servers: Vec<ServerName>,
-    /// How many of them the operator named: the first ones. It is worth a warning if one does not respond.
+    /// How many of the first `servers` the operator configured. A failure of one of these is logged as a
+    /// warning.
     pub named: usize,
     /// The STUN server of this node, if it has one.
     pub serve: Option<Serve>,
@@ -56,7 +59,7 @@ pub struct Config {
     pub dns: dns::Config,
 }
 
-/// The STUN server of this node.
+/// Configuration of this node's STUN server.
 #[derive(Clone, Debug, Default)]
 pub struct Serve {
     /// Alternate addresses of the server, for behaviour discovery: another port and, if there is another IP address,
@@ -66,14 +69,14 @@ pub struct Serve {
     pub seen: Vec<(SocketAddr, SocketAddr)>,
 }
 
-/// What the client has found.
+/// A result that the driver reports to the node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
     /// The external address of this node, if it is the same for all destinations.
     External { addr: SocketAddr, family: Family },
     /// This is no longer the external address.
     Expired { addr: SocketAddr, family: Family },
-    /// The behaviour of the NAT: after each check that differs from the one before it, or that was requested.
+    /// The behaviour of the NAT. Reported when it differs from the previous verdict, or was requested.
     Verdict(Box<Verdict>),
 }
 
@@ -85,7 +88,7 @@ pub struct Counters {
 }
 
 impl Counters {
-    /// The counters for the frontends.
+    /// Returns the counters that frontends display.
     pub fn summary(&self) -> StunCounts {
         let Counters { client, server } = self;
         let dropped = [
@@ -114,34 +117,38 @@ pub enum Error {
     Random,
 }
 
-/// Sends commands to the driver. Dropping it ends the driver.
+/// Sends commands to the driver and receives its events. Dropping the handle stops the driver.
 #[derive(Debug)]
 pub struct Handle {
     commands: async_channel::Sender<DriverCommand>,
-    /// The events. A slow reader gets only the latest verdicts and addresses.
+    /// The driver's events. A slow reader gets only the latest verdicts and addresses.
     pub events: async_channel::Receiver<Event>,
     /// The local addresses of the server's alternate sockets at the start.
     pub alternates: Vec<SocketAddr>,
+    /// The health of the configured servers.
     pub named: NamedServers,
-    /// Of the server, if there is one.
+    /// The hosts with a connected peer, shared with the server if there is one.
     connected: Option<ConnectedHosts>,
 }
 
 #[derive(Debug)]
 enum DriverCommand {
     AddressesChanged,
+    /// See [`Handle::request_fresh`].
     Fresh,
+    /// See [`Handle::set_servers`].
     Servers(Vec<ServerName>, usize),
     Counters(async_channel::Sender<Box<Counters>>),
 }
 
 impl Handle {
-    /// The addresses of this node have changed, or there are sockets now: all results may be outdated.
+    /// Reports that this node's addresses or sockets have changed, so that all results may be outdated.
     pub fn addresses_changed(&self) {
         self.send(DriverCommand::AddressesChanged);
     }
 
-    /// There is a connection to a host, or no longer: the server has a share for such hosts.
+    /// Reports that a connection to a host has opened or closed. The server grants connected hosts a higher
+    /// rate.
     pub fn on_connection(&self, id: ConnectionId, ip: IpAddr, is_open: bool) {
         match &self.connected {
             Some(connected) if is_open => connected.add(id, ip),
@@ -150,18 +157,18 @@ impl Handle {
         }
     }
 
-    /// A caller is going to use the external ports soon: requests a verdict, and keeps it fresh for
-    /// [`limits::STUN_REQUEST_TTL`].
+    /// Requests a verdict, and keeps its ports fresh for [`limits::STUN_REQUEST_TTL`]. Call this shortly
+    /// before using the external ports.
     pub fn request_fresh(&self) {
         self.send(DriverCommand::Fresh);
     }
 
-    /// Uses these servers from now on. The operator named the first ones.
+    /// Replaces the list of servers. The first `named` ones are those that the operator configured.
     pub fn set_servers(&self, servers: Vec<ServerName>, named: usize) {
         self.send(DriverCommand::Servers(servers, named));
     }
 
-    /// `None` when the driver has ended.
+    /// Fetches the counters. Resolves to `None` if the driver has stopped.
     pub fn counters(&self) -> impl Future<Output = Option<Counters>> + Send + use<> {
         let (sender, receiver) = async_channel::bounded(1);
         let commands = self.commands.clone();
@@ -214,7 +221,7 @@ struct StunDriver {
     client: Client,
     server: Option<Server>,
     schedule: Schedule,
-    /// The findings by family.
+    /// The results of each family, indexed by [`Family`].
     findings: [Findings; 2],
     /// The depth of the latest check.
     depth: Depth,
@@ -222,6 +229,7 @@ struct StunDriver {
     /// The resolution of the servers' names, and the depth of the check that follows it.
     resolving: Option<(Depth, BoxFuture<'static, Vec<Lookup>>)>,
     datagrams: Datagrams,
+    /// The server's sockets other than those of QUIC.
     alternates: Vec<SideSocket>,
     commands: async_channel::Receiver<DriverCommand>,
     event_sender: async_channel::Sender<Event>,
@@ -229,14 +237,16 @@ struct StunDriver {
     config: Config,
 }
 
-/// An input of the driver.
+/// An event that wakes the driver.
 enum Input {
-    /// A datagram from QUIC's sockets. `None`: QUIC has ended.
+    /// A datagram from QUIC's sockets, or `None` if QUIC has shut down.
     Datagram(Option<Datagram>),
+    /// A datagram from one of the server's alternate sockets.
     Alternate(Datagram),
-    /// `None`: the handle was dropped.
+    /// A command, or `None` if the handle was dropped.
     Command(Option<DriverCommand>),
     Resolved(Depth, Vec<Lookup>),
+    /// A timer has fired, or a survey has finished.
     Due,
 }
 
@@ -258,7 +268,7 @@ impl StunDriver {
                 Input::Due => {}
                 Input::Datagram(None) | Input::Command(None) => return,
             }
-            // After any input, so that a flood of datagrams does not delay timeouts.
+            // This runs after every input, so that a flood of datagrams does not delay timeouts.
             self.client.handle_timeout(now);
             if self.schedule.due().is_some_and(|due| due <= now) {
                 self.begin(now);
@@ -321,10 +331,10 @@ impl StunDriver {
         }
     }
 
-    /// Begins to resolve the servers' names. The check follows.
+    /// Starts resolving the servers' names. [`Self::check`] continues with the result.
     fn begin(&mut self, now: Instant) {
         if self.config.servers.is_empty() || self.datagrams.local_addrs().is_empty() {
-            // Until a command reports servers or sockets.
+            // Pause until a command reports servers or sockets.
             self.schedule.pause();
             return;
         }
@@ -332,6 +342,7 @@ impl StunDriver {
         self.resolving = Some((depth, targets::resolve(&self.config)));
     }
 
+    /// Starts a check of both families with the resolved servers.
     fn check(&mut self, found: &[Lookup], depth: Depth, now: Instant) {
         self.resolving = None;
         self.named.on_check(found, now);
@@ -351,8 +362,8 @@ impl StunDriver {
         }
     }
 
-    /// Opens the alternate sockets that are missing: this machine may have got their addresses since. Without them, the
-    /// server only reports external addresses.
+    /// Opens the alternate sockets that are still missing, since this machine may have acquired their
+    /// addresses by now. Without them, the server only reports external addresses.
     fn open_alternates(&mut self) {
         let all = self.config.serve.iter().flat_map(|serve| &serve.beside).take(limits::STUN_SOCKETS);
         for addr in all {
@@ -370,7 +381,7 @@ impl StunDriver {
         }
     }
 
-    /// Sets the sockets of the server.
+    /// Updates the server's list of sockets.
     fn set_sockets(&mut self) {
         self.open_alternates();
         let Some(server) = &mut self.server else { return };
@@ -383,6 +394,7 @@ impl StunDriver {
         }));
     }
 
+    /// Passes a datagram to the server, and sends the response.
     fn serve(&mut self, datagram: &Datagram, now: Instant) {
         let Some(server) = &mut self.server else { return };
         let to = SocketAddr::new(datagram.local_ip.unwrap_or(datagram.to.ip()), datagram.to.port());
@@ -399,7 +411,7 @@ impl StunDriver {
     /// Sends all datagrams and handles all events of the client.
     fn drain(&mut self, now: Instant) {
         while let Some(transmit) = self.client.poll_transmit() {
-            // The client repeats the request.
+            // A failure needs no handling: the client retransmits the request.
             if let Err(error) = self.datagrams.send_to(&transmit.bytes, transmit.to) {
                 logs::debug!("cannot send a STUN request to {}: {error}", transmit.to);
             }
@@ -430,6 +442,7 @@ impl StunDriver {
         self.named.set(servers.get(..*named).unwrap_or(servers), now);
     }
 
+    /// Derives the verdict for a family whose check has settled or finished, and schedules the next check.
     fn conclude(&mut self, family: Family, is_done: bool, now: Instant) {
         let is_requested = self.schedule.needs_fresh(now);
         let findings = &mut self.findings[family as usize];
@@ -442,7 +455,7 @@ impl StunDriver {
                 self.schedule.on_change(now);
             }
         }
-        // A full check follows any change, except one that a full check has found itself.
+        // Confirm a changed mapping with a full check, unless a full check found it.
         if conclusion.has_other_mapping && self.depth == Depth::Light {
             self.schedule.on_change(now);
         }
@@ -455,7 +468,7 @@ impl StunDriver {
         }
     }
 
-    /// Reports what is not reported yet. `false`: the handle was dropped. A slow reader gets the latest only.
+    /// Sends the unreported results to the handle. Returns `false` if the handle was dropped.
     fn report(&mut self) -> bool {
         let StunDriver { findings, event_sender, .. } = self;
         findings.iter_mut().all(|findings| findings.report(event_sender))

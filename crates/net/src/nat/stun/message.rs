@@ -1,10 +1,11 @@
-//! Binding requests and responses on the wire (RFC 8489, section 5; RFC 5780, section 7).
+//! Encodes and decodes STUN Binding messages for the client and the server (RFC 8489, section 5; RFC 5780,
+//! section 7).
 //!
 //! `stun_codec` encodes and decodes the attributes. Three things are done here on the bytes themselves:
 //! - FINGERPRINT: the crate computes the checksum of the message as it would encode it, which ignores some of the
 //!   received bits, and it allows attributes after the FINGERPRINT.
 //! - CHANGE-REQUEST: the crate's decoder reads the wrong bits.
-//! - the frame: a malformed message is refused before anything is allocated for it.
+//! - Framing: a malformed message is rejected before anything is allocated for it.
 
 use std::net::SocketAddr;
 
@@ -45,10 +46,10 @@ define_attribute_enums!(
     [XorMappedAddress, MappedAddress, ErrorCode, UnknownAttributes, ResponseOrigin, OtherAddress]
 );
 
-/// Why a message is refused.
+/// Why a message is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum DecodeError {
-    /// It is not STUN, or an attribute is malformed.
+    /// The datagram is not STUN, or an attribute is malformed.
     Malformed,
     /// The checksum is wrong, or not at the end.
     Fingerprint,
@@ -62,7 +63,7 @@ pub(super) enum Class {
     Error,
 }
 
-/// A message of the method Binding. Of another method, only the common parts are meaningful.
+/// A decoded message. If its method is not Binding, only the header fields are meaningful.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Binding {
     pub(super) class: Class,
@@ -70,9 +71,12 @@ pub(super) struct Binding {
     pub(super) id: TransactionId,
     /// XOR-MAPPED-ADDRESS or, from old servers, MAPPED-ADDRESS, which some routers rewrite in transit.
     pub(super) mapped: Option<SocketAddr>,
+    /// RESPONSE-ORIGIN: the address from which the server sent the response.
     pub(super) origin: Option<SocketAddr>,
+    /// OTHER-ADDRESS: the server's alternate address.
     pub(super) other: Option<SocketAddr>,
     pub(super) change: Option<ChangeRequest>,
+    /// The code of an error response.
     pub(super) error: Option<u16>,
     pub(super) has_fingerprint: bool,
     /// Unknown comprehension-required attributes, the first [`limits::STUN_UNKNOWN`].
@@ -85,10 +89,11 @@ pub(super) struct Success {
     pub(super) mapped: SocketAddr,
     pub(super) origin: Option<SocketAddr>,
     pub(super) other: Option<SocketAddr>,
+    /// Whether to append a FINGERPRINT.
     pub(super) fingerprint: bool,
 }
 
-/// Whether a datagram has the class of a response: its high bit, RFC 8489, section 5.
+/// Whether a datagram is a response, judged by the high bit of its class (RFC 8489, section 5).
 pub(super) fn is_response(bytes: &[u8]) -> bool {
     bytes.first().is_some_and(|first| first & 1 == 1)
 }
@@ -125,7 +130,7 @@ pub(super) fn decode(bytes: &[u8]) -> Result<Binding, DecodeError> {
     })
 }
 
-/// A binding request, with a fingerprint. 28 bytes, or 36 with a change.
+/// Encodes a binding request with a fingerprint: 28 bytes, or 36 with a CHANGE-REQUEST.
 pub(super) fn request(id: TransactionId, change: Option<ChangeRequest>) -> Option<Vec<u8>> {
     let mut bytes = encode(MessageClass::Request, id, vec![])?;
     if let Some(ChangeRequest { ip, port }) = change {
@@ -136,14 +141,14 @@ pub(super) fn request(id: TransactionId, change: Option<ChangeRequest>) -> Optio
     Some(bytes)
 }
 
-/// Whether a request has the form of [`request`], which all versions of warren send: a fingerprint, and nothing else but
-/// a change.
+/// Whether a request has the form that [`request`] produces in all versions of warren: a fingerprint, an
+/// optional CHANGE-REQUEST, and nothing else.
 pub(super) fn is_own(request: &Binding, bytes: &[u8]) -> bool {
     request.has_fingerprint
         && bytes.len() == HEADER_BYTES + FINGERPRINT_BYTES + request.change.map_or(0, |_| 8)
 }
 
-/// A success response to a binding request. It has the client's address in both forms (RFC 5780, section 6.1).
+/// Encodes a success response. It contains the client's address in both forms (RFC 5780, section 6.1).
 pub(super) fn success(success: &Success) -> Option<Vec<u8>> {
     let mut attributes =
         vec![XorMappedAddress::new(success.mapped).into(), MappedAddress::new(success.mapped).into()];
@@ -156,9 +161,9 @@ pub(super) fn success(success: &Success) -> Option<Vec<u8>> {
     Some(bytes)
 }
 
-/// Error 420: unknown comprehension-required attributes (RFC 8489, section 6.3.1).
+/// Encodes error 420, which lists unknown comprehension-required attributes (RFC 8489, section 6.3.1).
 pub(super) fn unknown_attributes(id: TransactionId, unknown: &[u16], fingerprint: bool) -> Option<Vec<u8>> {
-    // Without the reason phrase, which is for humans, the response is shorter.
+    // The reason phrase is only for humans; omitting it keeps the response short.
     let code = ErrorCode::new(420, String::new()).ok()?;
     let unknown = UnknownAttributes::new(unknown.iter().copied().map(Into::into).collect());
     let mut bytes = encode(MessageClass::ErrorResponse, id, vec![code.into(), unknown.into()])?;
@@ -168,7 +173,7 @@ pub(super) fn unknown_attributes(id: TransactionId, unknown: &[u16], fingerprint
     Some(bytes)
 }
 
-/// A message of any type with any bytes as attributes.
+/// Builds a message of any type around arbitrary attribute bytes, for tests.
 #[cfg(any(test, feature = "fuzzing"))]
 pub fn framed(kind: u16, id: TransactionId, attributes: &[u8], fingerprint: bool) -> Vec<u8> {
     let length = attributes.len() as u16;
@@ -179,7 +184,8 @@ pub fn framed(kind: u16, id: TransactionId, attributes: &[u8], fingerprint: bool
     bytes
 }
 
-/// `None` does not happen: all messages of this module are short and valid.
+/// Encodes a message. Never returns `None` in practice, since all messages of this module are short and
+/// valid.
 fn encode(class: MessageClass, id: TransactionId, attributes: Vec<Attribute>) -> Option<Vec<u8>> {
     let mut message = Message::new(class, BINDING, stun_codec::TransactionId::new(id));
     for attribute in attributes {
@@ -202,13 +208,13 @@ fn append_fingerprint(bytes: &mut Vec<u8>) {
     bytes[end + 4..].copy_from_slice(&fingerprint.to_be_bytes());
 }
 
-/// What the check of the frame found in the attributes.
+/// The attributes that [`frame`] parses itself.
 struct Frame {
     change: Option<ChangeRequest>,
     has_fingerprint: bool,
 }
 
-/// Checks header, lengths and fingerprint.
+/// Validates the header, the attribute lengths and the fingerprint.
 fn frame(bytes: &[u8]) -> Result<Frame, DecodeError> {
     let (header, mut rest) = bytes.split_at_checked(HEADER_BYTES).ok_or(DecodeError::Malformed)?;
     let length = usize::from(u16::from_be_bytes([header[2], header[3]]));
@@ -234,7 +240,7 @@ fn frame(bytes: &[u8]) -> Result<Frame, DecodeError> {
                 return Err(DecodeError::Fingerprint);
             }
             FINGERPRINT => frame.has_fingerprint = true,
-            // RFC 8489, section 14: of attributes that repeat, the first counts.
+            // Only the first of repeated attributes counts (RFC 8489, section 14).
             CHANGE_REQUEST if frame.change.is_none() => {
                 let flags = number()?;
                 frame.change = Some(ChangeRequest { ip: flags & 4 != 0, port: flags & 2 != 0 });

@@ -1,10 +1,12 @@
-//! The rate limit of the server's responses: a token bucket for each owner of a network, and one for all together.
+//! Rate limits for the STUN server's responses: a token bucket for each *owner* (an IPv4 /24 or IPv6 /48),
+//! and a global one.
 //!
-//! The source address of a UDP request may be forged, and the response goes to that address. So the limit counts the
-//! addresses that responses go to, both at once and over time.
+//! The source address of a UDP request may be forged, and the response goes to that address. So the limits
+//! count responses by destination.
 //!
-//! Forged addresses can be of any network. So that they cannot use up what all networks share, hosts from which a peer is
-//! connected have a bucket of their own beside that. They also get the many responses of a [survey](super::survey).
+//! Forged addresses can come from any network, and could exhaust the global bucket. Hosts with a connected
+//! peer therefore share a second bucket. They also get an allowance for the many responses of a
+//! [survey](super::survey).
 
 use std::{
     net::IpAddr,
@@ -30,7 +32,7 @@ const fn per_second(responses: u32, burst: u32) -> Rate {
     Rate { burst, interval: Duration::from_micros(1_000_000 / responses as u64) }
 }
 
-/// The hosts from which peers are connected. Written by the node, read by the server.
+/// The hosts from which peers are connected. The node writes this set, and the server reads it.
 #[derive(Clone, Debug, Default)]
 pub struct ConnectedHosts(Arc<Mutex<FlatMap<ConnectionId, Prefix>>>);
 
@@ -53,10 +55,11 @@ impl ConnectedHosts {
 pub(super) struct RateLimiter {
     owners: FlatMap<Prefix, Bucket>,
     all: Bucket,
-    /// What only connected hosts may use, once `all` is used up.
+    /// The bucket that only connected hosts may use, when `all` has no token for them.
     reserved: Bucket,
-    /// What each connected host may use beyond the limit of its owner, and all of them together.
+    /// Each connected host's allowance beyond the limit of its owner.
     surveys: FlatMap<Prefix, Bucket>,
+    /// The limit on all of those allowances together.
     all_surveys: Bucket,
     pub(super) connected: ConnectedHosts,
 }
@@ -74,7 +77,7 @@ impl RateLimiter {
         }
     }
 
-    /// Whether the server may respond to `ip` now. If so, the response is counted.
+    /// Takes a token for a response to `ip`. Returns `false` if the response must be dropped.
     pub(super) fn take(&mut self, ip: IpAddr, now: Instant) -> bool {
         let owner = Prefix::of_owner(ip);
         let of_owner = self.owners.get(&owner).copied();
@@ -94,6 +97,7 @@ impl RateLimiter {
         true
     }
 
+    /// Takes a token from the survey allowance, which only connected hosts have.
     fn take_for_survey(&mut self, ip: IpAddr, now: Instant) -> bool {
         let host = Prefix::of_host(ip);
         if let Some(of_host) = SURVEY.take(self.surveys.get(&host).copied(), now)

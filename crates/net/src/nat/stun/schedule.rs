@@ -1,7 +1,8 @@
-//! When to check the NAT again.
+//! Decides when the STUN driver checks the NAT again. It does no I/O and takes the time as an argument.
 //!
-//! A check is due at the start, when addresses change, and before the ports of the last check become stale if a caller
-//! needs fresh ones; otherwise rarely. An idle node wakes up once in several minutes for this.
+//! A check is due at startup and when addresses change. While a caller needs fresh ports for a hole punch,
+//! one is also due before the ports of the last check become stale. Otherwise an idle node checks once in
+//! several minutes.
 
 use std::time::{Duration, Instant};
 
@@ -10,23 +11,23 @@ use warren_base::backoff::{self, Backoff};
 use super::client::Depth;
 use crate::nat::limits;
 
-/// Between checks without a response.
+/// Backoff between checks without a response.
 const RETRY: Backoff = Backoff { first: limits::STUN_RETRY, most: limits::STUN_CHECK };
 
-/// There is one schedule for all families: they are checked together.
+/// The schedule of checks. Both IP families are checked together.
 #[derive(Clone, Debug)]
 pub struct Schedule {
-    /// When the next check begins, if there is a server.
+    /// When the next check starts. `None` while paused.
     due: Option<Instant>,
     /// When the last check began.
     last: Option<Instant>,
-    /// The next check is a full one.
+    /// Whether the next check must be a full one.
     is_full: bool,
-    /// A caller needs fresh ports until then.
+    /// Until when a caller needs fresh ports.
     needed_until: Option<Instant>,
     /// When the ports of the last check become stale.
     stale: Option<Instant>,
-    /// Successive checks without a response.
+    /// Number of consecutive checks without a response.
     failures: u32,
     /// When the last full check began.
     last_full: Option<Instant>,
@@ -46,12 +47,12 @@ impl Schedule {
         }
     }
 
-    /// When [`Self::begin`] or [`Self::pause`] is to be called.
+    /// Returns when to call [`Self::begin`] or [`Self::pause`].
     pub fn due(&self) -> Option<Instant> {
         self.due
     }
 
-    /// There is no server or no socket: nothing is due before [`Self::on_change`].
+    /// Suspends checks until [`Self::on_change`], because there is no server or no socket.
     pub fn pause(&mut self) {
         self.due = None;
         self.is_full = true;
@@ -62,7 +63,7 @@ impl Schedule {
         self.needed_until.is_some_and(|until| now < until)
     }
 
-    /// The addresses of this node or the servers have changed: all results may be outdated.
+    /// Schedules a full check soon, because this node's addresses or the servers have changed.
     pub fn on_change(&mut self, now: Instant) {
         self.is_full = true;
         self.failures = 0;
@@ -71,16 +72,17 @@ impl Schedule {
         self.not_later_than(now + limits::STUN_SETTLE, now);
     }
 
-    /// A caller is going to use the external ports within [`limits::STUN_REQUEST_TTL`].
+    /// Keeps the external ports fresh for the next [`limits::STUN_REQUEST_TTL`].
     pub fn request_fresh(&mut self, now: Instant) {
         self.needed_until = Some(now + limits::STUN_REQUEST_TTL);
         let due = self.stale.map_or(now, |stale| stale.checked_sub(limits::STUN_AHEAD).unwrap_or(now));
         self.not_later_than(due.max(now), now);
     }
 
-    /// A check begins. Returns its depth. `random`, from 0 to 1, spreads the checks of many nodes over time.
+    /// Records the start of a check, and returns its depth. `random`, from 0 to 1, spreads the checks of many
+    /// nodes over time.
     pub fn begin(&mut self, now: Instant, random: f64) -> Depth {
-        // Long before a verdict expires, so that there always is a valid one.
+        // Repeat the full check long before the verdict expires, so that there is always a valid one.
         let is_overdue = self.last_full.is_none_or(|at| now.duration_since(at) >= limits::STUN_BEHAVIOUR / 2);
         let depth = if self.is_full || is_overdue { Depth::Full } else { Depth::Light };
         if depth == Depth::Full {
@@ -93,7 +95,7 @@ impl Schedule {
         depth
     }
 
-    /// The check had a response. Its ports become stale at that time.
+    /// Records that the check had a response, whose ports become stale at `stale`.
     pub fn succeeded(&mut self, stale: Instant, now: Instant) {
         self.failures = 0;
         self.stale = Some(stale);
@@ -102,7 +104,7 @@ impl Schedule {
         }
     }
 
-    /// The check had no response, or there was no server to send a request to.
+    /// Records that the check had no response or no server, and schedules a retry.
     pub fn failed(&mut self, now: Instant, random: f64) {
         let delay = RETRY.nth(self.failures);
         self.failures = self.failures.saturating_add(1);
@@ -110,14 +112,15 @@ impl Schedule {
         self.not_later_than(now + jitter(delay, random), now);
     }
 
+    /// Moves the next check forward to `due`, but keeps the minimum interval after the last one.
     fn not_later_than(&mut self, due: Instant, now: Instant) {
         let least = self.last.map_or(now, |last| last + limits::STUN_CHECK_LEAST);
-        // While nothing is due, nothing becomes due here.
+        // A paused schedule stays paused.
         self.due = self.due.map(|before| before.min(due.max(least)));
     }
 }
 
-/// From three quarters of a time to all of it.
+/// Shortens `time` at random by up to a quarter.
 fn jitter(time: Duration, random: f64) -> Duration {
     backoff::shorten(time, 0.25, random)
 }

@@ -1,15 +1,17 @@
-//! The STUN server: responds to binding requests with the client's external address (RFC 8489) and, if it has a second
-//! IP address or port, from there, too, so that clients can find out the behaviour of their NAT (RFC 5780).
+//! The STUN server of a relay: responds to binding requests with the client's external address (RFC 8489). If
+//! it has a second IP address or port, it can respond from there, so that clients can discover the behaviour
+//! of their NAT (RFC 5780). It does no I/O; [`super::driver`] runs it.
 //!
-//! RFC 5780 allows that only with a second IP address, which few relays have. warren's client learns much from a second
-//! port alone, so requests in its form are offered that, and all others are served as the RFC says.
+//! RFC 5780 requires a second IP address for that, which few relays have. warren's client learns much from a
+//! second port alone, so the server offers one to requests that look like warren's. All others are served as
+//! the RFC specifies.
 //!
-//! It is of little use for attacks on third parties:
+//! The server is of little use for attacks on third parties:
 //! - A response is at most 2.5 times as long as the request, headers of IP and UDP included (an IPv6 response to the
 //!   shortest request; an IPv4 one is twice as long).
-//! - The rate of responses is limited, for each network of one owner and for all together ([`limits`]); connected hosts
-//!   have as much again.
-//! - The server responds only to requests, so that two servers never send each other packets without end.
+//! - Responses are rate-limited per network and globally ([`limits`]). Hosts with a connected peer have a
+//!   second allowance.
+//! - The server responds only to requests, so two servers never bounce packets back and forth.
 
 use std::{
     net::{IpAddr, SocketAddr},
@@ -34,7 +36,7 @@ pub struct ServerSocket {
 }
 
 impl ServerSocket {
-    /// A socket that clients reach at the address to which it is bound, unless that is a wildcard.
+    /// Creates a socket whose external address is its bound address, or unknown if that is a wildcard.
     pub fn bound(bound: SocketAddr) -> Self {
         ServerSocket { bound, external: Some(bound).filter(|addr| !addr.ip().is_unspecified()) }
     }
@@ -45,8 +47,8 @@ impl ServerSocket {
         self.bound.port() == to.port() && (is_wildcard || self.bound.ip() == to.ip())
     }
 
-    /// The same socket for a client that has reached this machine at `ip`. A wildcard socket has that address, too,
-    /// unless a NAT translates it.
+    /// Returns this socket as seen by a client that reached this machine at `ip`. A wildcard socket is
+    /// reachable at that address, too, unless a NAT translates it.
     fn reached_at(self, ip: IpAddr) -> Self {
         let external = self.external.map(|external| {
             let is_same_family = external.is_ipv4() == ip.is_ipv4() && !ip.is_unspecified();
@@ -68,22 +70,22 @@ pub struct OutboundResponse {
     pub bytes: Vec<u8>,
 }
 
-/// Counters of datagrams. Each one wraps.
+/// Counters of received datagrams. They wrap around.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ServerCounters {
     pub answered: u32,
-    /// Error 420.
+    /// Requests rejected with error 420 (unknown attribute).
     pub refused: u32,
-    /// Over the rate limit.
+    /// Requests dropped by the rate limit.
     pub rationed: u32,
-    /// Not a request, malformed, or from an impossible address.
+    /// Datagrams that are not requests, are malformed, or come from an impossible address.
     pub ignored: u32,
 }
 
 /// Selects a counter.
 type Counter = fn(&mut ServerCounters) -> &mut u32;
 
-/// The server. See the module.
+/// The state of the STUN server: its sockets, rate limits and counters.
 #[derive(Debug)]
 pub struct Server {
     sockets: Vec<ServerSocket>,
@@ -105,7 +107,7 @@ impl Server {
         self.sockets = sockets.into_iter().take(limits::STUN_SOCKETS).collect();
     }
 
-    /// For the hosts from which peers are connected, which have a rate of their own.
+    /// Returns the shared set of hosts with a connected peer, which get a higher rate.
     pub fn connected(&self) -> ConnectedHosts {
         self.limiter.connected.clone()
     }
@@ -114,8 +116,8 @@ impl Server {
         self.counters
     }
 
-    /// Handles a datagram that was sent to `to`: an address of this machine, or the one to which the socket is bound, if
-    /// that is all that is known.
+    /// Handles a datagram, and returns the response to send, if any. `to` is the datagram's destination, or
+    /// the socket's bound address if the destination is unknown.
     pub fn handle(
         &mut self,
         from: SocketAddr,
@@ -137,7 +139,8 @@ impl Server {
         Some(reply)
     }
 
-    /// The response, and whether it is an error; or the counter of the ignored datagram.
+    /// Builds the response, and returns it with whether it is an error response. If the datagram is dropped,
+    /// returns the counter to increment.
     fn respond(
         &mut self,
         from: SocketAddr,
@@ -191,20 +194,21 @@ impl Server {
         Ok((OutboundResponse { from: from_socket, to: from, bytes }, is_refusal))
     }
 
-    /// The socket whose address differs from that of `socket` as `change` requests, and in nothing else.
+    /// Returns the socket whose address differs from that of `socket` exactly as `change` requests.
     fn alternate(&self, socket: ServerSocket, change: ChangeRequest, at: IpAddr) -> Option<ServerSocket> {
         let own = socket.external?;
         self.others(own, at).find(|(_, differs)| *differs == change).map(|(other, _)| other)
     }
 
-    /// OTHER-ADDRESS (RFC 5780, section 7.4): differs in IP address and port. For warren's client, the port is enough.
+    /// Returns the OTHER-ADDRESS (RFC 5780, section 7.4), which differs in both IP address and port. For
+    /// warren's client, a different port is enough.
     fn other(&self, socket: ServerSocket, at: IpAddr, is_warren: bool) -> Option<SocketAddr> {
         let port = self.alternate(socket, ChangeRequest::PORT, at).filter(|_| is_warren);
         self.alternate(socket, ChangeRequest::BOTH, at).or(port)?.external
     }
 
-    /// The other sockets of a family, and the differences of their addresses, for a client that has reached this machine
-    /// `at` an address.
+    /// Returns the sockets in the family of `own`, each with how its address differs from `own`. `at` is the
+    /// address at which the client reached this machine.
     fn others(&self, own: SocketAddr, at: IpAddr) -> impl Iterator<Item = (ServerSocket, ChangeRequest)> {
         self.sockets.iter().filter_map(move |socket| {
             let socket = socket.reached_at(at);
@@ -214,7 +218,8 @@ impl Server {
     }
 }
 
-/// Whether an address can be that of a client. Others are forged, or would send the response to many hosts.
+/// Whether `from` can be a client's address. Any other address is forged, or would send the response to many
+/// hosts.
 fn is_client(from: SocketAddr) -> bool {
     let ip = from.ip().to_canonical();
     let is_broadcast = matches!(ip, IpAddr::V4(ip) if ip.is_broadcast());

@@ -1,4 +1,5 @@
-//! STUN for a node: the servers that it uses, the verdicts on its NAT, and the STUN server of a relay.
+//! Connects the STUN [`driver`] to the node: starts it, chooses its servers, and keeps the latest verdicts on
+//! the NAT. On a relay, it also configures the STUN server.
 
 use std::{
     net::{IpAddr, SocketAddr},
@@ -32,19 +33,20 @@ use crate::{
 
 pub use super::driver::Event;
 
+/// The node's interface to STUN.
 pub struct StunService {
     /// The client and, on a relay, the server. `None` without QUIC.
     driver: Option<Handle>,
-    /// Servers that the operator named.
+    /// The servers that the operator configured.
     named: Vec<ServerName>,
-    /// All servers that are used.
+    /// All servers in use: the configured ones, followed by peers.
     current: Vec<ServerName>,
     /// The latest verdict on the NAT of each family.
     verdicts: LinearMap<Family, Verdict, { limits::FAMILIES }>,
 }
 
 impl StunService {
-    /// `datagrams`: those of STUN at the sockets of QUIC.
+    /// Starts the driver. `datagrams` receives the STUN datagrams that arrive at the QUIC sockets.
     pub(crate) fn from_settings(
         settings: &Settings<'_>,
         datagrams: Option<Datagrams>,
@@ -81,33 +83,33 @@ impl StunService {
         }
     }
 
-    /// There is a connection, or no longer.
+    /// Reports that a connection has opened or closed.
     pub fn on_connection(&self, id: ConnectionId, endpoint: &ConnectedPoint, is_open: bool) {
         if let (Some(driver), Some(ip)) = (&self.driver, scope::ip_of(endpoint.get_remote_address())) {
             driver.on_connection(id, ip, is_open);
         }
     }
 
-    /// Checks the NAT again now: a punch, which needs to know its present state, may be about to begin.
+    /// Requests a fresh check of the NAT, because a hole punch may start soon.
     pub fn refresh(&self) {
         if let Some(driver) = &self.driver {
             driver.request_fresh();
         }
     }
 
-    /// Another network may have another NAT.
+    /// Schedules a new check, since a different network may have a different NAT.
     pub fn on_listeners_changed(&self) {
         if let Some(driver) = &self.driver {
             driver.addresses_changed();
         }
     }
 
-    /// The operator names other servers.
+    /// Stores the configured servers. They take effect with the next [`Self::ask_peers`].
     pub fn reconfigure(&mut self, settings: &Settings<'_>) {
         self.named = settings.stun_servers.to_vec();
     }
 
-    /// Uses the named servers and these peers as STUN servers: a relay offers STUN at its QUIC port.
+    /// Uses the configured servers and these peers as STUN servers. A relay offers STUN at its QUIC port.
     pub fn ask_peers<'a>(&mut self, peers: impl Iterator<Item = &'a Multiaddr>) {
         let Some(driver) = &self.driver else { return };
         let mut servers = self.named.clone();
@@ -122,7 +124,7 @@ impl StunService {
         }
     }
 
-    /// The servers that the operator named, and how they do.
+    /// Returns the status of the servers that the operator configured.
     pub fn named_servers(&self, now: Instant) -> Vec<NamedHost> {
         let unused = |name: &ServerName| {
             let host = Health::new(now).report(HostKind::Stun, name.to_string(), None, now);
@@ -134,7 +136,7 @@ impl StunService {
         }
     }
 
-    /// What kinds of NAT there are, IPv4 first.
+    /// Returns a summary of each known NAT, IPv4 first.
     pub fn summaries(&self) -> Vec<NatSummary> {
         Family::ALL.iter().filter_map(|family| self.verdicts.get(family)).map(NatSummary::of).collect()
     }
@@ -145,8 +147,9 @@ impl StunService {
         Box::pin(async { Some(counters?.await?.summary()) })
     }
 
-    /// Whether the NAT is known to admit, at this address, only packets from IP addresses that this node has sent to
-    /// (RFC 4787, section 5): in a test, the response from the server's second IP address did not arrive.
+    /// Whether the NAT is known to admit packets to `addr` only from IP addresses that this node has sent to
+    /// (RFC 4787, section 5). That is the case if a test response from a server's second IP address did not
+    /// arrive.
     pub fn is_address_dependent(&self, addr: &Multiaddr) -> bool {
         let Some(seen) = quic_socket(addr).map(SocketAddr::from) else { return false };
         let of_port = self.verdicts.values().find(|verdict| verdict.external.contains(&seen));
@@ -154,6 +157,7 @@ impl StunService {
     }
 }
 
+/// Spawns the driver. If that fails, records a fault and returns `None`.
 fn start(settings: &Settings<'_>, datagrams: Datagrams, streams: &Streams) -> Option<Handle> {
     let with = driver::Config {
         servers: settings.stun_servers.to_vec(),
@@ -169,9 +173,11 @@ fn start(settings: &Settings<'_>, datagrams: Datagrams, streams: &Streams) -> Op
     Some(handle)
 }
 
-/// The STUN server of a relay: at the port of QUIC and at the next one, since clients need a second port to find out
-/// whether their NAT's behaviour depends on ports. For that, the server reports the addresses of both, which a wildcard
-/// address does not reveal.
+/// Returns the configuration of a relay's STUN server.
+///
+/// The server listens at the QUIC port and at the next one, since clients need a second port to find out
+/// whether their NAT's behaviour depends on ports. It must report the addresses of both sockets, so a
+/// wildcard is replaced by the machine's best address.
 fn serve(settings: &Settings<'_>) -> Serve {
     let own = transport::local_networks().unwrap_or_default();
     let ip_for = |family: Family| {
@@ -179,7 +185,7 @@ fn serve(settings: &Settings<'_>) -> Serve {
         let own = own.iter().map(|(ip, _)| *ip);
         let of_family = |ip: &IpAddr| Family::of((*ip, 0).into()) == family && !needs_zone(*ip);
         let usable = external.chain(own).filter(of_family);
-        // A public address before a private one, and a loopback address last.
+        // Prefer a public address to a private one, and use a loopback address last.
         usable.min_by_key(|ip| (ip.is_loopback(), !scope::is_public(*ip)))
     };
     let mut serve = Serve::default();

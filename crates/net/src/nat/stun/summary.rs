@@ -1,4 +1,4 @@
-//! A verdict as a summary for the frontends, and as a line for the log. Pure.
+//! Formats a [`Verdict`] on the NAT: as a [`NatSummary`] for frontends, and as a line for the log.
 
 use std::{fmt, net::SocketAddr, time::Instant};
 
@@ -33,7 +33,7 @@ impl NatSummary {
 }
 
 impl Verdict {
-    /// The verdict for the log, with the evidence and its age.
+    /// Formats the verdict for the log, with the evidence and its age.
     pub fn display(&self, now: Instant) -> impl fmt::Display {
         fmt::from_fn(move |f| {
             write!(f, "{}: {}", self.family, NatSummary::of(self))?;
@@ -59,6 +59,7 @@ impl Verdict {
     }
 }
 
+/// Describes for the user which peers can be reached directly from behind this NAT.
 fn reach(verdict: &Verdict) -> &'static str {
     if verdict.external.is_empty() {
         return "no server responds: UDP may be blocked; direct by TCP to peers that can be dialled, a relay for all \

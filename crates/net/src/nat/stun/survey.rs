@@ -1,9 +1,13 @@
-//! Finds out whether a NAT with a port for each destination takes them from a [`Block`], and whether it reuses them.
+//! The *survey*: finds out whether a NAT that uses a new port for each destination takes its ports from a
+//! [`Block`], and whether it reuses them. The STUN driver starts a survey if a check's results suggest a
+//! block.
 //!
-//! New sockets send a request to each of two servers, in rounds. The first round is small, and ends the survey unless
-//! it shows a block. The others go on until two sockets have the same external port, or until that is unlikely.
+//! In each round, new sockets send a request to each of two servers. The first round is small, and ends the
+//! survey unless it shows a block. Later rounds continue until two sockets get the same external port, or
+//! until that has become unlikely.
 //!
-//! It also stands in for the test of mapping that the [client](super::client) withholds.
+//! A survey also replaces the mapping test that the [client](super::client) withholds to keep its external
+//! port.
 
 use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket},
@@ -25,18 +29,20 @@ use crate::{
     },
 };
 
-/// What a survey has found.
+/// The result of a survey.
 #[derive(Clone, Copy)]
 pub(super) struct Survey {
     pub(super) block: Option<Block>,
-    /// Each socket had one port for both servers.
+    /// Whether each socket had the same external port for both servers.
     pub(super) is_independent: bool,
-    /// The latest mapping: a sequential NAT goes on from there.
+    /// The most recent mapping. A sequential NAT continues from its port.
     pub(super) last: Observation,
 }
 
-/// Two observations whose servers saw different ports, if the ports may be those of a block. While the mapping is unknown,
-/// a `withheld` address takes the place of the second server.
+/// Chooses the two servers for a survey, or returns `None` if no survey is needed.
+///
+/// These are two servers that saw different ports which could belong to one block. While the mapping
+/// behaviour is unknown, a `withheld` alternate address serves as the second server.
 pub(super) fn servers(verdict: &Verdict, withheld: Option<SocketAddr>) -> Option<[Observation; 2]> {
     let first = *verdict.observations.first().filter(|first| first.mapped.is_ipv4())?;
     if let (Some(server), Mapping::Unknown(_)) = (withheld, verdict.mapping) {
@@ -48,7 +54,7 @@ pub(super) fn servers(verdict: &Verdict, withheld: Option<SocketAddr>) -> Option
     Block::around(&[first.mapped.port(), second.mapped.port()]).map(|_| [first, second])
 }
 
-/// Surveys the NAT. `None`: too few requests had a response.
+/// Surveys the NAT. Returns `None` if too few requests were answered.
 pub(super) async fn run(servers: [Observation; 2], uplinks: UplinkTable) -> Option<Survey> {
     let mut samples = Samples::default();
     while let count @ 1.. = samples.next_round() {
@@ -62,7 +68,8 @@ pub(super) async fn run(servers: [Observation; 2], uplinks: UplinkTable) -> Opti
         for (n, port) in round.mapped.iter().enumerate().filter(|(_, port)| **port != 0) {
             samples.add(round.sockets[n / 2].local_addr().ok()?.port(), n % 2 == 0, *port);
         }
-        // A server limits its responses, or the block is used up.
+        // At least half of the requests went unanswered: a server is rate-limiting, or the block is
+        // exhausted.
         if samples.external.len() - before <= count {
             break;
         }
@@ -77,15 +84,15 @@ pub(super) async fn run(servers: [Observation; 2], uplinks: UplinkTable) -> Opti
     Some(Survey { block: samples.block(), is_independent, last })
 }
 
-/// A new non-blocking socket, for which the NAT has no mapping.
+/// Creates a non-blocking socket, for which the NAT has no mapping yet.
 ///
 /// # Errors
-/// Those of the kernel.
+/// If the kernel cannot create or configure the socket.
 pub fn socket(to: IpAddr) -> std::io::Result<UdpSocket> {
     socket_by(to, &UplinkTable::default())
 }
 
-/// The same for a node: the socket uses the uplink that leads to `to`.
+/// Like [`socket`], but binds the socket to the uplink that `uplinks` selects for `to`.
 pub(crate) fn socket_by(to: IpAddr, uplinks: &UplinkTable) -> std::io::Result<UdpSocket> {
     let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
     if let Egress::Uplink(exit) = uplinks.lookup(to, None) {
@@ -95,19 +102,21 @@ pub(crate) fn socket_by(to: IpAddr, uplinks: &UplinkTable) -> std::io::Result<Ud
     Ok(socket)
 }
 
-/// The mappings so far, in the order of their requests. Pure.
+/// The mappings observed so far, in the order of their requests.
 #[derive(Default)]
 struct Samples {
-    /// The local port, and whether the request went to the first server.
+    /// For each mapping, the local port and whether the request went to the first server.
     local: Vec<(u16, bool)>,
+    /// For each mapping, the external port.
     external: Vec<u16>,
-    /// Requests, with or without a response.
+    /// Number of requests sent, whether answered or not.
     sent: usize,
     reuses_ports: bool,
 }
 
 impl Samples {
-    /// No NAT gives two sockets one port towards the same server, so such a claim does not count.
+    /// Records a mapping, and detects port reuse. No NAT gives two sockets the same port towards the same
+    /// server, so only a port shared across the two servers counts.
     fn add(&mut self, local: u16, is_first: bool, external: u16) {
         let mut earlier = self.local.iter().zip(&self.external);
         self.reuses_ports |=
@@ -116,12 +125,15 @@ impl Samples {
         self.external.push(external);
     }
 
+    /// Whether every socket that got both responses had the same external port for both. False if no socket
+    /// did.
     fn is_independent(&self) -> bool {
         let has_both = |n: &usize| self.local[n - 1].0 == self.local[*n].0;
         let mut seconds = (1..self.local.len()).filter(has_both).peekable();
         seconds.peek().is_some() && seconds.all(|n| self.external[n - 1] == self.external[n])
     }
 
+    /// Returns the block of the observed ports, unless they are endpoint-independent or sequential.
     fn block(&self) -> Option<Block> {
         let block = Block::around(&self.external).filter(|_| !self.is_independent())?;
         // Other hosts leave gaps between sequential ports, and a gateway may reorder requests.
@@ -131,7 +143,7 @@ impl Samples {
         (!is_sequential).then_some(Block { reuses_ports: self.reuses_ports, ..block })
     }
 
-    /// The sockets of the next round. 0: the survey has ended.
+    /// Returns the number of sockets for the next round, or 0 if the survey is finished.
     fn next_round(&self) -> usize {
         match self.block() {
             _ if self.sent == 0 => limits::SURVEY_FIRST_SOCKETS,
@@ -148,8 +160,9 @@ struct Round {
     sockets: Vec<UdpSocket>,
     /// The ID of all requests, except for the first byte, which is their number.
     id: TransactionId,
-    /// The external port by request. 0: no response yet.
+    /// The external port for each request, or 0 while there is no response.
     mapped: Vec<u16>,
+    /// When the round stops waiting.
     until: Instant,
 }
 
@@ -168,6 +181,7 @@ impl Round {
         Some(Round { sockets, id, mapped: vec![0; 2 * count], until })
     }
 
+    /// Reads the responses that have arrived, without blocking.
     fn receive(&mut self, servers: &[Observation; 2]) {
         let mut buffer = [0; DATAGRAM_BYTES];
         for turn in 0..self.mapped.len() {

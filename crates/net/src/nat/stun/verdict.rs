@@ -1,8 +1,9 @@
-//! The behaviour of the NAT in the terms of RFC 4787, and the evidence for it.
+//! Classifies the NAT's behaviour in the terms of RFC 4787, from the STUN client's results.
 //!
-//! [`Evidence`] collects the results of one check of one IP family; a [`Verdict`] follows from them. Results of
-//! different checks are never compared: a NAT whose mapping expired in between would look like one with several
-//! mappings. What one check cannot find out is taken from an earlier one, as long as it is likely to be the same NAT.
+//! [`Evidence`] collects the results of one *check* (a round of requests) of one IP family, and derives a
+//! [`Verdict`]. Results of different checks are never compared: a NAT whose mapping expired in between would
+//! seem to have several mappings. Whatever a check cannot determine is taken from an earlier one, as long as
+//! the NAT is likely to be the same.
 
 use std::{
     net::{IpAddr, SocketAddr},
@@ -12,12 +13,11 @@ use std::{
 use super::{ChangeRequest, Family, block::Block};
 use crate::nat::limits;
 
-/// A server reported the external address of this node.
+/// A server's report of this node's external address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Observation {
     /// The local address: the port of the socket, and the IP address of the route to the server.
     pub local: SocketAddr,
-    /// The server.
     pub server: SocketAddr,
     /// The source address of the request as the server saw it.
     pub mapped: SocketAddr,
@@ -26,7 +26,7 @@ pub struct Observation {
     pub number: u32,
 }
 
-/// A request for a response from another address of the server.
+/// The result of asking a server to respond from another of its addresses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FilterTest {
     pub local: SocketAddr,
@@ -45,8 +45,8 @@ pub enum Mapping {
     EndpointIndependent,
     /// Another external port for each destination IP address.
     AddressDependent,
-    /// Another external port for each destination IP address and port: "symmetric". Also if no server can distinguish
-    /// this from the former, which is not worse.
+    /// Another external port for each destination IP address and port: "symmetric". Also assumed, as the
+    /// worse case, if the servers cannot distinguish it from `AddressDependent`.
     AddressAndPortDependent,
     Unknown(UnknownReason),
 }
@@ -56,7 +56,8 @@ pub enum Mapping {
 pub enum UnknownReason {
     NoResponse,
     OneServer,
-    /// Two ports of one IP address see the same external address: it takes another IP address to find out.
+    /// Two ports of one server IP address see the same external address. A second IP address is needed to
+    /// decide.
     OneAddress,
 }
 
@@ -65,8 +66,8 @@ pub enum UnknownReason {
 pub enum Filtering {
     /// All sources.
     EndpointIndependent,
-    /// IP addresses that this node has sent to. Also if the only server has no second IP address to distinguish this
-    /// from the former.
+    /// IP addresses that this node has sent to. Also assumed if the server has no second IP address, which is
+    /// needed to distinguish this from `EndpointIndependent`.
     AddressDependent,
     /// IP addresses and ports that this node has sent to.
     AddressAndPortDependent,
@@ -90,24 +91,25 @@ pub enum Allocation {
     Block(Block),
 }
 
-/// What is known of the NAT in one IP family.
+/// The known behaviour of the NAT in one IP family.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Verdict {
     pub family: Family,
     pub mapping: Mapping,
     pub filtering: Filtering,
     pub allocation: Allocation,
-    /// Whether the external port is the local one: in all observations or in none. Otherwise unknown.
+    /// Whether the external port equals the local one. `None` if there are no observations, or they disagree.
     pub preserves_port: Option<bool>,
-    /// The external addresses in the order of the requests, each one once. There is one, unless mappings depend on the
-    /// destination.
+    /// The distinct external addresses, in the order of the requests. There is only one, unless the mapping
+    /// depends on the destination.
     pub external: Vec<SocketAddr>,
     /// The observations of the latest check, in the order of the requests.
     pub observations: Vec<Observation>,
     pub tests: Vec<FilterTest>,
-    /// When the mapping was last found out: earlier than the observations if these do not reveal it.
+    /// When the mapping was last determined. Earlier than the observations if it was taken from an earlier
+    /// check.
     pub mapping_at: Option<Instant>,
-    /// The same for the filtering.
+    /// When the filtering was last determined.
     pub filtering_at: Option<Instant>,
 }
 
@@ -125,7 +127,7 @@ impl Verdict {
         self.filtering == Filtering::AddressDependent && self.tests.iter().any(is_unanswered)
     }
 
-    /// Until when other ports can be predicted from the observed ones. `None` without observations.
+    /// Returns until when ports can be predicted from the observed ones, or `None` without observations.
     pub fn fresh_until(&self) -> Option<Instant> {
         fresh_until(&self.observations)
     }
@@ -134,12 +136,12 @@ impl Verdict {
         self.fresh_until().is_some_and(|until| now < until)
     }
 
-    /// The time since the mapping was last found out.
+    /// Returns the time since the mapping was last determined.
     pub fn age(&self, now: Instant) -> Option<Duration> {
         self.mapping_at.map(|at| now.saturating_duration_since(at))
     }
 
-    /// Whether another verdict has the same results, from any evidence.
+    /// Whether another verdict has the same conclusions, regardless of the evidence.
     pub fn agrees_with(&self, other: &Verdict) -> bool {
         let results = |verdict: &Verdict| {
             (verdict.mapping, verdict.filtering, verdict.allocation, verdict.preserves_port)
@@ -159,6 +161,7 @@ pub struct Evidence {
     earlier: Option<Earlier>,
 }
 
+/// The conclusions of earlier checks, and the addresses that identify their NAT.
 #[derive(Clone, Copy, Debug)]
 struct Earlier {
     /// Another local address means another network.
@@ -174,7 +177,7 @@ impl Evidence {
         Evidence { family, observations: Vec::new(), tests: Vec::new(), earlier: None }
     }
 
-    /// A check begins: only the conclusions of the one before it are kept.
+    /// Starts a new check. Only the conclusions of the previous check are kept.
     pub fn begin(&mut self, now: Instant) {
         if let Some(first) = self.observations.first() {
             let verdict = self.verdict(now);
@@ -189,11 +192,12 @@ impl Evidence {
         self.tests.clear();
     }
 
-    /// Forgets everything: this is another network.
+    /// Forgets all results, for use in a different network.
     pub fn forget(&mut self) {
         *self = Evidence::new(self.family);
     }
 
+    /// Adds an observation, keeping them in the order of the requests.
     pub fn observe(&mut self, observation: Observation) {
         if self.observations.len() < limits::STUN_TRANSACTIONS
             && Family::of(observation.server) == self.family
@@ -203,22 +207,24 @@ impl Evidence {
         }
     }
 
+    /// Adds the result of a filtering test.
     pub fn test(&mut self, test: FilterTest) {
         if self.tests.len() < limits::STUN_TRANSACTIONS && Family::of(test.server) == self.family {
             self.tests.push(test);
         }
     }
 
-    /// [`Verdict::fresh_until`], without the rest.
+    /// Returns [`Verdict::fresh_until`] without computing the whole verdict.
     pub fn fresh_until(&self) -> Option<Instant> {
         fresh_until(&self.observations)
     }
 
-    /// Whether the observations cannot be those of the NAT of the check before.
+    /// Whether the observations show a different NAT than the previous check did.
     pub fn is_another_nat(&self) -> bool {
         self.earlier.is_some_and(|earlier| !self.is_same_nat(&earlier))
     }
 
+    /// Derives the verdict from the current check, and fills its gaps from recent earlier ones.
     pub fn verdict(&self, now: Instant) -> Verdict {
         let mut external: Vec<SocketAddr> = Vec::new();
         for seen in &self.observations {
@@ -258,7 +264,8 @@ impl Evidence {
         }
     }
 
-    /// Without any observation it counts as the same NAT: a NAT does not change because servers are down.
+    /// Whether the NAT is still that of `earlier`. True without observations: a NAT does not change because
+    /// servers are down.
     fn is_same_nat(&self, earlier: &Earlier) -> bool {
         self.observations
             .first()
@@ -270,7 +277,7 @@ fn fresh_until(observations: &[Observation]) -> Option<Instant> {
     Some(observations.iter().map(|seen| seen.at).min()? + limits::STUN_FRESH)
 }
 
-/// The mapping that follows from the observations of one check.
+/// Derives the mapping behaviour from the observations of one check.
 ///
 /// Only observations of one local address are compared: a machine with two uplinks has two external addresses without
 /// any NAT.
@@ -298,7 +305,7 @@ fn mapping(observations: &[Observation]) -> Mapping {
     }
 }
 
-/// RFC 5780, section 4.4.
+/// Derives the filtering behaviour from the tests (RFC 5780, section 4.4).
 fn filtering(tests: &[FilterTest]) -> Filtering {
     let outcome = |change| tests.iter().rev().find(|test| test.change == change).map(|test| test.is_answered);
     match (outcome(ChangeRequest::BOTH), outcome(ChangeRequest::PORT)) {
@@ -309,6 +316,7 @@ fn filtering(tests: &[FilterTest]) -> Filtering {
     }
 }
 
+/// Derives how the NAT assigns ports from the observations of one check.
 fn allocation(observations: &[Observation]) -> Allocation {
     let mut ports: Vec<u16> = observations.iter().map(|seen| seen.mapped.port()).collect();
     ports.dedup();

@@ -1,4 +1,4 @@
-//! A request and its repetitions (RFC 8489, section 6.2.1).
+//! One request of the STUN client, with its retransmission timer (RFC 8489, section 6.2.1).
 
 use std::{net::SocketAddr, time::Instant};
 
@@ -11,15 +11,16 @@ use crate::nat::{
 /// The purpose of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Purpose {
-    /// The external address that a server sees.
+    /// Learn the external address that a server sees.
     Server,
-    /// A response from another address of the server.
+    /// Test whether a response from another address of the server passes the NAT.
     Filtering(ChangeRequest),
-    /// The external address that an alternate address of a server sees.
+    /// Learn the external address that an alternate address of a server sees.
     Mapping,
 }
 
 impl Purpose {
+    /// Returns the CHANGE-REQUEST attribute to send, if any.
     pub(super) fn change(self) -> Option<ChangeRequest> {
         match self {
             Purpose::Filtering(change) => Some(change),
@@ -28,21 +29,25 @@ impl Purpose {
     }
 }
 
+/// A request that awaits its response.
 #[derive(Debug)]
 pub(super) struct Transaction {
     pub(super) id: TransactionId,
-    /// The request's number among all requests: the order in which a NAT saw them, unless the first datagram was lost.
+    /// The request's sequence number. The NAT saw the requests in this order, unless a first transmission was
+    /// lost.
     pub(super) number: u32,
     pub(super) purpose: Purpose,
-    /// The server that is checked.
+    /// The server being queried, with its primary address.
     pub(super) target: Target,
+    /// The destination of the request: the server's primary address or an alternate one.
     pub(super) to: SocketAddr,
     /// The only address from which a response is accepted.
     pub(super) respond_from: SocketAddr,
-    /// How often the request was sent, including a datagram that is still to be sent.
+    /// Number of transmissions so far, including one that is still queued.
     pub(super) sends: u32,
+    /// Whether a transmission is queued.
     pub(super) is_unsent: bool,
-    /// When the request is repeated or given up.
+    /// When the request is retransmitted or fails.
     pub(super) due: Instant,
 }
 
@@ -64,7 +69,7 @@ impl Transaction {
         Family::of(self.to)
     }
 
-    /// Repeats the request if it is due. `false`: the last repetition has timed out.
+    /// Queues a retransmission if one is due. Returns `false` once the last transmission has timed out.
     pub(super) fn handle_timeout(&mut self, now: Instant) -> bool {
         if now < self.due {
             return true;
@@ -85,6 +90,7 @@ impl Transaction {
         true
     }
 
+    /// Returns the result of this request as a filtering test.
     pub(super) fn test(&self, change: ChangeRequest, is_answered: bool, now: Instant) -> FilterTest {
         FilterTest { local: self.target.local, server: self.to, change, is_answered, at: now }
     }

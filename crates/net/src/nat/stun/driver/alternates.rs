@@ -1,11 +1,12 @@
-//! The server's alternate sockets, beside those of QUIC: other ports and IP addresses to send responses from.
+//! Polls the STUN server's alternate sockets. They provide the other ports and IP addresses from which the
+//! server responds for behaviour discovery (RFC 5780).
 
 use std::task::{Context, Poll};
 
 use crate::transport::quic::{Datagram, SideSocket};
 
-/// The next datagram of any socket. Its socket is polled last the next time, so that a flood to one port does not block
-/// the others.
+/// Returns the next datagram from any socket. That socket moves to the end of the list, so that a flood to
+/// one port does not starve the others.
 pub(super) fn poll(sockets: &mut [SideSocket], cx: &mut Context<'_>) -> Poll<Datagram> {
     for i in 0..sockets.len() {
         if let Poll::Ready(datagram) = sockets[i].poll(cx) {

@@ -1,4 +1,7 @@
-//! The findings in one IP family, and which of them are reported.
+//! The STUN driver's results for one IP family.
+//!
+//! [`Findings`] turns the client's observations into a verdict, runs a [`survey`] of the NAT's ports if one
+//! is needed, and tracks which results still have to be reported to the node.
 
 use std::{
     net::SocketAddr,
@@ -26,35 +29,37 @@ use crate::{
 pub(super) struct Findings {
     family: Family,
     evidence: Evidence,
-    /// The check has a server.
+    /// Whether the latest check has a server in this family.
     has_server: bool,
-    /// The check has ended.
+    /// Whether the latest check has finished.
     pub(super) is_done: bool,
     /// The latest verdict.
     latest: Option<Verdict>,
-    /// The latest verdict is not reported yet.
+    /// Whether `latest` still has to be reported.
     is_unreported: bool,
-    /// The current external address, and the one that was reported.
+    /// The current external address, if it is the same for all destinations.
     external: Option<SocketAddr>,
+    /// The external address that was last reported.
     reported: Option<SocketAddr>,
-    /// Where the check has sent no test of mapping.
+    /// The alternate address for which the client withheld its mapping test. A survey makes up for that test.
     pub(super) withheld: Option<SocketAddr>,
     /// The latest survey of this NAT.
     survey: Option<Survey>,
-    /// When the latest survey began, unless it has succeeded.
+    /// When the latest survey started, unless it succeeded. This delays a retry.
     attempted: Option<Instant>,
-    /// The survey under way. The verdict waits for it.
+    /// The running survey. The verdict is not reported until it finishes.
     surveying: Option<BoxFuture<'static, Option<Survey>>>,
-    /// The sockets of a survey follow this table.
+    /// Selects the uplink for a survey's sockets.
     uplinks: UplinkTable,
 }
 
-/// What a check has found beside the verdict.
+/// How a check's results differ from the previous ones. The driver schedules the next check accordingly.
 pub(super) struct Conclusion {
+    /// Whether the local address or the external IP address has changed.
     pub(super) is_another_nat: bool,
-    /// The filtering is known, or was unknown before as well.
+    /// Whether the filtering is known, or was unknown before as well.
     pub(super) is_complete: bool,
-    /// The mapping, or the block of ports, differs from the one before.
+    /// Whether the mapping behaviour or the block of ports has changed.
     pub(super) has_other_mapping: bool,
 }
 
@@ -77,7 +82,8 @@ impl Findings {
         }
     }
 
-    /// A check begins. `has_server`: there is a server in this family.
+    /// Starts collecting the results of a new check. `has_server` is true if there is a server in this
+    /// family.
     pub(super) fn begin(&mut self, has_server: bool, now: Instant) {
         self.evidence.begin(now);
         self.is_done = false;
@@ -93,7 +99,8 @@ impl Findings {
         self.evidence.test(test);
     }
 
-    /// The check has enough for a verdict, or has ended.
+    /// Derives the verdict once a check has settled or finished. If `is_requested`, it is reported even if
+    /// unchanged.
     pub(super) fn conclude(&mut self, is_done: bool, is_requested: bool, now: Instant) -> Conclusion {
         self.is_done |= is_done;
         let mut verdict = self.evidence.verdict(now);
@@ -121,7 +128,8 @@ impl Findings {
         conclusion
     }
 
-    /// Adds the known block to a verdict, and begins a survey if one is due. Returns whether the NAT has left its block.
+    /// Adds the known block to a verdict, and starts a survey if one is due. Returns whether the external
+    /// address has moved out of the known block.
     fn apply_survey(&mut self, verdict: &mut Verdict, now: Instant) -> bool {
         let outdated = self.survey.take_if(|survey| {
             verdict.external.first().is_some_and(|addr| {
@@ -145,7 +153,8 @@ impl Findings {
         outdated.is_some_and(|survey| survey.block.is_some())
     }
 
-    /// Runs the survey. Ready when it has ended, and the latest verdict has its result.
+    /// Drives the running survey. Ready when it has finished and its result is merged into the latest
+    /// verdict.
     pub(super) fn poll_survey(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let Some(surveying) = &mut self.surveying else { return Poll::Pending };
         let found = std::task::ready!(surveying.poll_unpin(cx));
@@ -167,12 +176,12 @@ impl Findings {
         Poll::Ready(())
     }
 
-    /// Whether the NAT may have one port for all destinations, which is worth keeping.
+    /// Whether the NAT may use one port for all destinations. Such a port is worth keeping.
     pub(super) fn may_be_independent(&self) -> bool {
         self.survey.is_none_or(|survey| survey.is_independent)
     }
 
-    /// Reports the latest verdict again if it is still fresh.
+    /// Queues the latest verdict to be reported again, if it is still fresh.
     pub(super) fn repeat(&mut self, now: Instant) {
         self.is_unreported |= self.latest.as_ref().is_some_and(|latest| latest.is_fresh(now));
     }
@@ -181,7 +190,8 @@ impl Findings {
         self.evidence.fresh_until()
     }
 
-    /// `false`: the receiver was dropped.
+    /// Sends the unreported results, as far as the channel has room. Returns `false` if the receiver was
+    /// dropped.
     pub(super) fn report(&mut self, events: &Sender<Event>) -> bool {
         match self.try_report(events) {
             Ok(()) | Err(TrySendError::Full(_)) => true,
@@ -213,7 +223,7 @@ impl Findings {
         Ok(())
     }
 
-    /// An external address is only useful if it is the same for all destinations.
+    /// Updates the external address, which is useful only if it is the same for all destinations.
     fn set_external(&mut self, verdict: &Verdict) {
         let is_useful = !verdict.mapping.depends_on_destination();
         self.external = verdict.external.first().copied().filter(|_| is_useful);

@@ -1,4 +1,4 @@
-//! The state of the servers that the operator named.
+//! Tracks the health of the STUN servers that the operator configured ("named" servers), for status reports.
 
 use std::{net::SocketAddr, sync::Arc, time::Instant};
 
@@ -11,7 +11,8 @@ use crate::{
     outcomes::DialOutcome,
 };
 
-/// Written by the driver, read by the node when a frontend asks. Locked for single calls only.
+/// The health of the configured servers. The driver writes it, and the node reads it when a frontend asks.
+/// The lock is held for single calls only.
 #[derive(Clone, Debug, Default)]
 pub struct NamedServers(Arc<Mutex<ServerState>>);
 
@@ -26,13 +27,13 @@ struct ServerState {
 struct NamedServer {
     name: ServerName,
     addrs: Vec<SocketAddr>,
-    /// It has answered in the latest check: one of its addresses is enough.
+    /// Whether any of the server's addresses has responded in the latest check.
     has_answered: bool,
     health: Health,
 }
 
 impl NamedServers {
-    /// Those that are named again keep their state.
+    /// Replaces the list of servers. Servers that stay in the list keep their state.
     pub(super) fn set(&self, names: &[ServerName], now: Instant) {
         let servers = &mut self.0.lock().servers;
         let mut old = std::mem::take(servers);
@@ -52,7 +53,7 @@ impl NamedServers {
         self.0.lock().due = due;
     }
 
-    /// A check begins. The named servers are the first ones in `found`.
+    /// Records the name lookups at the start of a check. The configured servers come first in `found`.
     pub(super) fn on_check(&self, found: &[Lookup], now: Instant) {
         for (server, found) in self.0.lock().servers.iter_mut().zip(found) {
             server.has_answered = false;
@@ -63,7 +64,7 @@ impl NamedServers {
         }
     }
 
-    /// Returns whether the operator named the server at this address.
+    /// Records a response or failure from `addr`. Returns whether the address belongs to a configured server.
     pub(super) fn on_result(&self, addr: SocketAddr, failure: Option<ServerFailure>, now: Instant) -> bool {
         let mut is_named = false;
         for server in self.0.lock().servers.iter_mut().filter(|server| server.addrs.contains(&addr)) {
@@ -86,6 +87,7 @@ impl NamedServers {
         is_named
     }
 
+    /// Returns the status of each server.
     pub fn report(&self, now: Instant) -> Vec<NamedHost> {
         let state = self.0.lock();
         let report = |server: &NamedServer| {

@@ -1,4 +1,5 @@
-//! From server names to the servers' addresses, and the local addresses of requests.
+//! Chooses the targets of a STUN check for the driver: resolves the servers' names, orders the addresses, and
+//! finds the local address of requests to each.
 
 use std::{
     net::{IpAddr, SocketAddr},
@@ -23,7 +24,7 @@ use crate::{
     },
 };
 
-/// The addresses of a server, or why its name does not resolve.
+/// The addresses of a server, or the resolver's error message, which is only displayed.
 pub(super) type Lookup = Result<Vec<SocketAddr>, String>;
 
 /// Resolves the servers' names, all at once.
@@ -39,14 +40,14 @@ pub(super) fn resolve(config: &Config) -> BoxFuture<'static, Vec<Lookup>> {
     .boxed()
 }
 
-/// The addresses to ask: the first one of each name and family before the second ones.
+/// Returns the addresses to query: the first address of each name and family, followed by the second ones.
 pub(super) fn in_order(found: &[Lookup]) -> Vec<SocketAddr> {
     let of_rank = |rank| found.iter().flatten().flat_map(move |of_name| of_rank(of_name, rank));
     // A name with two addresses may be one server with two, which is enough to find out the mapping.
     of_rank(0).chain(of_rank(1)).collect()
 }
 
-/// The `rank`th address of each family.
+/// Returns the address at index `rank` among those of each family.
 fn of_rank(addrs: &[SocketAddr], rank: usize) -> impl Iterator<Item = SocketAddr> {
     Family::ALL
         .into_iter()
@@ -64,7 +65,7 @@ async fn look_up(name: &ServerName, config: &Config) -> Lookup {
     let ips = match name.host.parse::<IpAddr>() {
         Ok(ip) => vec![ip],
         Err(_) => dns::addresses(&name.host, config.dns.clone()).await.map_err(|error| {
-            // Only the operator names servers by name.
+            // Only configured servers have host names, so the operator should see this.
             logs::warn!("STUN server: {error}");
             error.to_string()
         })?,
@@ -72,7 +73,8 @@ async fn look_up(name: &ServerName, config: &Config) -> Lookup {
     Ok(ips.into_iter().map(|ip| SocketAddr::new(ip, name.port)).collect())
 }
 
-/// The servers in the records of a `/dnsaddr`: at their QUIC ports or, if there are none, at the numbers of their TCP ports.
+/// Returns the servers in the records of a `/dnsaddr`. Uses their QUIC ports or, if there are none, their TCP
+/// port numbers.
 fn of_records(mut addrs: Vec<Multiaddr>) -> Vec<SocketAddr> {
     if addrs.iter().any(scope::is_quic) {
         addrs.retain(scope::is_quic);
@@ -83,8 +85,8 @@ fn of_records(mut addrs: Vec<Multiaddr>) -> Vec<SocketAddr> {
     servers
 }
 
-/// The local address of a request to `server` that is sent on the socket bound at `bound`: its IP address is that of
-/// the kernel's route. `None`: there is no route. Sends nothing.
+/// Returns the local address of a request to `server` from the socket bound to `bound`, or `None` if there is
+/// no route. A wildcard is replaced by the route's source address. Sends nothing.
 pub(super) fn local(bound: SocketAddr, server: SocketAddr, uplinks: &UplinkTable) -> Option<SocketAddr> {
     if !bound.ip().is_unspecified() {
         return Some(bound);
@@ -99,17 +101,17 @@ pub(super) fn local(bound: SocketAddr, server: SocketAddr, uplinks: &UplinkTable
     Some(SocketAddr::new(socket.local_addr().ok()?.ip(), bound.port()))
 }
 
-/// Servers that gave no result lately. A check uses only some servers, so these come last.
+/// Servers that failed recently, oldest first. A check uses only a few servers, so these are tried last.
 #[derive(Default)]
 pub(super) struct Unresponsive(heapless::Vec<SocketAddr, { limits::STUN_SILENT }>);
 
 impl Unresponsive {
-    /// Returns whether the server responded before, or was not asked.
+    /// Records a failure. Returns whether the server was not in the list yet.
     pub(super) fn remember(&mut self, server: SocketAddr) -> bool {
         let is_new = !self.0.contains(&server);
         self.forget(server);
         if let Err(server) = self.0.push(server) {
-            // The first server failed the longest ago.
+            // Evict the server that failed longest ago.
             self.0.remove(0);
             let _ = self.0.push(server);
         }
@@ -120,7 +122,7 @@ impl Unresponsive {
         self.0.retain(|other| *other != server);
     }
 
-    /// Moves these servers to the end, the one that failed the longest ago first.
+    /// Moves the unresponsive servers to the end of `targets`, the one that failed longest ago first.
     pub(super) fn sort_last(&self, targets: &mut [Target]) {
         targets.sort_by_key(|target| self.0.iter().position(|unresponsive| *unresponsive == target.server));
     }
