@@ -1,4 +1,4 @@
-//! libp2p's *AutoNAT v2*: whether peers can dial this node, and at which of its addresses.
+//! libp2p's *AutoNAT v2*: asks peers to test whether they can dial this node, and at which of its addresses.
 //!
 //! ```text
 //!   client                                      server
@@ -10,16 +10,19 @@
 //!     DialBackResponse ═════════════════════════▶
 //!     ◀────────────────────────── DialResponse
 //! ```
-//! Each message is a protobuf behind its length as a varint. Source: libp2p/specs, autonat/autonat-v2.md.
+//! Each message is a protobuf, prefixed with its length as a varint. Source: libp2p/specs,
+//! autonat/autonat-v2.md.
 //!
-//! The test goes through a NAT or firewall that has seen this node send packets to the server. With one IP address, the
-//! server can only find out whether packets from *another of its ports* are admitted, not those from another IP
-//! address. So behind address-dependent filtering (RFC 4787, section 5) an address seems reachable to all servers. STUN
-//! with a server that has two addresses finds out the truth ([`super::stun`]), and overrules such a result.
+//! The test passes through a NAT or firewall that has already seen this node send packets to the server. A
+//! server with one IP address can only test whether packets from *another of its ports* are admitted, not
+//! packets from another IP address. So behind address-dependent filtering (RFC 4787, section 5), an address
+//! seems reachable to all servers. A STUN server with two addresses reveals such filtering ([`super::stun`]),
+//! and overrules the result.
 //!
-//! - [`client`] decides which address to test, when, and with which server, and evaluates the results (pure);
-//! - [`server`] decides which requests to accept, and which address to dial (pure);
-//! - [`exchange`] is the exchange of messages, for both sides.
+//! - [`client`] decides which address to test, when, and with which server, and evaluates the results.
+//! - [`server`] decides which requests to accept, and which address to dial.
+//! - [`exchange`] sends and receives the messages, for both sides.
+//! - [`AutoNat`] connects these to the node.
 
 pub mod client;
 pub mod exchange;
@@ -33,8 +36,8 @@ use libp2p::StreamProtocol;
 
 pub use self::service::{AutoNat, Event};
 
-/// A stream for the client's request. Only nodes that peers can dial offer this protocol.
+/// The protocol of the client's request. Only nodes that peers can dial offer it.
 pub const DIAL_REQUEST: StreamProtocol = StreamProtocol::new("/libp2p/autonat/2/dial-request");
 
-/// A stream on which the server returns the nonce.
+/// The protocol by which the server returns the nonce.
 pub const DIAL_BACK: StreamProtocol = StreamProtocol::new("/libp2p/autonat/2/dial-back");

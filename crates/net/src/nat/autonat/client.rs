@@ -1,8 +1,10 @@
-//! Which address to test, when, and with which server; and whether peers can dial this node. Pure.
+//! The AutoNAT client's logic: decides which address to test, when, and with which server, and concludes
+//! whether peers can dial this node. It does no I/O; [`super::AutoNat`] sends the requests.
 //!
-//! An address is tested in rounds. In each round, servers test it until two of different owners agree, or no more
-//! server is left. One round with the opposite result does not change an earlier result: a second one has to follow, a
-//! little later. The interval between rounds grows while the result stays the same.
+//! An address is tested in *rounds*. In each round, servers test it until two with different *owners* (IPv4
+//! /24 or IPv6 /48 networks) agree, or no server is left. A single round with the opposite result does not
+//! change an earlier result: a second round must confirm it shortly afterwards. The interval between rounds
+//! grows while the result stays the same.
 
 use std::{
     net::IpAddr,
@@ -22,10 +24,10 @@ use crate::{
     scope::{self, Prefix},
 };
 
-/// Between rounds with the same result.
+/// Backoff between rounds with the same result.
 const REST: Backoff = Backoff { first: limits::AUTONAT_REST, most: limits::AUTONAT_REST_MOST };
 
-/// Between requests to a server that is busy or fails.
+/// Backoff between requests to a server that is busy or fails.
 const SERVER_RETRY: Backoff =
     Backoff { first: limits::AUTONAT_SERVER_RETRY, most: limits::AUTONAT_REST_MOST };
 
@@ -36,15 +38,16 @@ pub struct Client {
     /// Boxed, since a full table has 5 kB.
     servers: Box<Servers>,
     verdict: Reachability,
-    /// A round has ended or the addresses have changed since the last [`Self::take_change`].
+    /// Whether a round has ended or the addresses have changed since the last [`Self::take_change`].
     has_changed: bool,
-    /// Requests under way.
+    /// Number of requests in progress.
     running: usize,
     /// The number of the latest request; wraps.
     number: u32,
-    /// The bytes sent to servers as data, and since when they are counted.
+    /// The start of the current budget period, and the bytes of dial data sent to servers in it.
     data_sent: Option<(Instant, u32)>,
-    /// Nothing suggests that a port is open, or is going to be.
+    /// Whether there is no sign that a port is open or will be opened. Unreachable addresses are then
+    /// retested rarely.
     pub(super) expects_closed: bool,
 }
 
@@ -56,13 +59,13 @@ struct Candidate {
     addr: Multiaddr,
     /// The result of the rounds so far.
     reachable: Option<bool>,
-    /// How many owners of servers confirmed that in one round.
+    /// The highest number of owners that confirmed this result in one round.
     confirmations: usize,
-    /// Successive rounds with the opposite result.
+    /// Number of consecutive rounds with the opposite result.
     contradictions: u32,
-    /// The end of the last round.
+    /// When the last round ended.
     concluded: Option<Instant>,
-    /// When the next round begins, or the current one goes on.
+    /// When the next round starts, or the current one continues.
     due: Instant,
     /// The interval to the next round.
     interval: Duration,
@@ -77,15 +80,14 @@ struct Candidate {
 /// A connected peer that offers AutoNAT.
 #[derive(Debug)]
 struct KnownServer {
-    /// Its IP address.
     ip: IpAddr,
-    /// The number of its request under way.
+    /// The number of the request in progress at this server.
     pending: Option<u32>,
-    /// When it may receive the next request.
+    /// The earliest time for the next request.
     available: Instant,
-    /// The next delay if it does not respond.
+    /// The next backoff if the server is busy or does not respond.
     interval: Duration,
-    /// When it last received a request.
+    /// When the last request was sent to the server.
     last_used: Option<Instant>,
 }
 
@@ -96,7 +98,7 @@ pub struct Test {
     pub addr: Multiaddr,
     /// The number of the request; wraps.
     pub number: u32,
-    /// The bytes that may be sent as data.
+    /// Maximum number of bytes of dial data to send, if the server demands any.
     pub allowance: u32,
 }
 
@@ -109,7 +111,7 @@ pub enum TestOutcome {
     Unreached,
     /// The server did not dial, or its result has no meaning.
     Declined,
-    /// The server serves too many others now.
+    /// The server rejected the request because it is overloaded.
     Busy,
     /// There was no response.
     Failed,
@@ -118,7 +120,8 @@ pub enum TestOutcome {
 }
 
 impl Client {
-    /// A peer with this address, which is connected directly, offers AutoNAT.
+    /// Adds a directly connected peer that offers AutoNAT. A server from a new network causes unconfirmed
+    /// addresses to be tested sooner.
     pub fn add_server(&mut self, peer: PeerId, ip: IpAddr, now: Instant) {
         let is_new_owner = self.servers.values().all(|server| server.owner() != Prefix::of_owner(ip));
         let interval = limits::AUTONAT_SERVER_RETRY;
@@ -129,14 +132,14 @@ impl Client {
             .insert(peer, KnownServer { ip, pending: None, available: now, interval, last_used: None })
             .is_err()
         {
-            // The known servers are enough.
+            // The table is full, so there are enough servers.
             return;
         }
         if is_new_owner {
             let needs_confirmation =
                 |candidate: &&mut Candidate| candidate.confirmations < limits::AUTONAT_CONFIRMATIONS;
             for candidate in self.candidates.iter_mut().filter(needs_confirmation) {
-                // The first server is often a fixed point, which is busy when many nodes start.
+                // The first server is often a bootstrap peer or relay, which is busy when many nodes start.
                 let pause = if candidate.reachable.is_some() {
                     limits::AUTONAT_AGAIN
                 } else {
@@ -148,13 +151,13 @@ impl Client {
         }
     }
 
-    /// The peer has disconnected.
+    /// Removes a server that has disconnected.
     pub fn remove_server(&mut self, peer: &PeerId) {
         self.servers.remove(peer);
     }
 
-    /// Sets the addresses at which peers may be able to dial this node, the most likely first. Others are forgotten. An
-    /// address with a new IP address puts all results in doubt.
+    /// Replaces the addresses to test, most likely first. An address with a new IP address causes all to be
+    /// retested.
     pub fn set_candidates(&mut self, addrs: impl IntoIterator<Item = Multiaddr>, now: Instant) {
         let mut known = std::mem::take(&mut self.candidates);
         let before: Vec<Option<IpAddr>> =
@@ -173,7 +176,8 @@ impl Client {
         self.update_verdict();
     }
 
-    /// The addresses or routes of this machine have changed: all results are in doubt.
+    /// Schedules a retest of all addresses, because this machine's addresses or routes have changed. A single
+    /// round then suffices to change a result.
     pub fn invalidate(&mut self, now: Instant) {
         for candidate in &mut self.candidates {
             candidate.interval = limits::AUTONAT_REST;
@@ -185,7 +189,8 @@ impl Client {
         }
     }
 
-    /// A peer connected through a relay, which it would not have done if it could dial this node.
+    /// Retests the reachable addresses soon. Call this when a peer connects through a relay, which suggests
+    /// that it could not dial this node.
     pub fn retest(&mut self, now: Instant) {
         for candidate in self.candidates.iter_mut().filter(|candidate| candidate.reachable == Some(true)) {
             let least =
@@ -194,8 +199,8 @@ impl Client {
         }
     }
 
-    /// The request to send now, if any. Call it until it returns `None`. `jitter`, from 0 to 1, spreads later requests
-    /// over time.
+    /// Returns the next request to send. Call it until it returns `None`. `jitter`, from 0 to 1, spreads
+    /// later requests over time.
     pub fn poll(&mut self, now: Instant, jitter: f64) -> Option<Test> {
         while self.running < limits::AUTONAT_REQUESTS && !self.servers.is_empty() {
             let due = self.candidates.iter().enumerate().filter(|(_, candidate)| candidate.is_due(now));
@@ -222,14 +227,14 @@ impl Client {
         None
     }
 
-    /// When [`Self::poll`] has something to do.
+    /// Returns the next time at which [`Self::poll`] has work to do.
     pub fn next_timeout(&self) -> Option<Instant> {
         let is_idle = self.running < limits::AUTONAT_REQUESTS && !self.servers.is_empty();
         let available = self.candidates.iter().filter(|candidate| is_idle && candidate.pending.is_none());
         available.map(|candidate| candidate.due).min()
     }
 
-    /// A request has ended with this outcome, after so many bytes of data.
+    /// Records the outcome of a request, for which `sent` bytes of dial data were sent.
     pub fn on_outcome(&mut self, test: &Test, outcome: TestOutcome, sent: u32, now: Instant, jitter: f64) {
         self.running = self.running.saturating_sub(1);
         if let Some((_, sum)) = &mut self.data_sent {
@@ -270,7 +275,7 @@ impl Client {
         self.has_changed
     }
 
-    /// Whether a result may have changed since the last call.
+    /// Returns whether a result may have changed since the last call, and clears the flag.
     pub fn take_change(&mut self) -> bool {
         std::mem::take(&mut self.has_changed)
     }
@@ -284,13 +289,13 @@ impl Client {
         self.candidates.iter().find(|candidate| candidate.addr == *addr)?.reachable
     }
 
-    /// The addresses at which peers can dial this node.
+    /// Returns the addresses at which peers can dial this node.
     pub fn reachable(&self) -> impl Iterator<Item = &Multiaddr> {
         let reachable = self.candidates.iter().filter(|candidate| candidate.reachable == Some(true));
         reachable.map(|candidate| &candidate.addr)
     }
 
-    /// A round has ended.
+    /// Ends the round of the candidate at `index`, and updates the verdict.
     fn conclude(&mut self, index: usize, now: Instant, jitter: f64) {
         let candidate = &mut self.candidates[index];
         let before = candidate.reachable;
@@ -323,7 +328,7 @@ impl Client {
         };
     }
 
-    /// The bytes that may be sent as data now.
+    /// Returns how many bytes of dial data the budget allows for the next request.
     fn allowance(&mut self, now: Instant) -> u32 {
         let (since, sum) = self.data_sent.get_or_insert((now, 0));
         if now.saturating_duration_since(*since) >= limits::AUTONAT_DATA_PERIOD {
@@ -336,19 +341,21 @@ impl Client {
 
 /// The next step for a candidate.
 enum Choice {
+    /// Request a test from this server.
     Test(PeerId),
-    /// A server is available then.
+    /// Wait until a server is available.
     Wait(Instant),
+    /// No server is left, so the round ends.
     NoServer,
 }
 
-/// The next server for a candidate. Its owner has no result in this round yet.
+/// Chooses the next server for a candidate, among those whose owner has no result in this round yet.
 fn choose(servers: &Servers, candidate: &Candidate, now: Instant) -> Choice {
     let is_left = |(peer, server): &(&PeerId, &KnownServer)| {
         !candidate.tried.contains(peer) && candidate.votes.iter().all(|(owner, _)| *owner != server.owner())
     };
     let left = || servers.iter().filter(is_left);
-    // Prefer a server of the same IP family, which requires no data; then the one that was used the longest ago.
+    // Prefer a server of the same IP family, which demands no dial data; then the least recently used one.
     let is_ipv4 = scope::ip_of(&candidate.addr).is_some_and(|ip| ip.is_ipv4());
     let idle = left().filter(|(_, server)| server.pending.is_none() && server.available <= now);
     let next = idle.min_by_key(|&(peer, server)| (server.ip.is_ipv4() != is_ipv4, server.last_used, peer));
@@ -382,7 +389,8 @@ impl Candidate {
         self.pending.is_none() && self.due <= now
     }
 
-    /// How many servers have to give this result until the round ends: one is enough to repeat what several confirmed.
+    /// Returns how many servers must report `result` to end the round. One suffices to repeat a result that
+    /// several have confirmed.
     fn needed(&self, result: bool) -> usize {
         let is_known = self.reachable == Some(result) && self.confirmations >= limits::AUTONAT_CONFIRMATIONS;
         if is_known { 1 } else { limits::AUTONAT_CONFIRMATIONS }
@@ -439,6 +447,7 @@ impl KnownServer {
         Prefix::of_owner(self.ip)
     }
 
+    /// Sets when the server may receive its next request.
     fn on_outcome(&mut self, outcome: TestOutcome, now: Instant) {
         self.pending = None;
         let pause = match outcome {

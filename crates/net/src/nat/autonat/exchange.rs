@@ -1,4 +1,5 @@
-//! The exchange of messages, for both sides. The callers limit its time.
+//! Sends and receives the messages of AutoNAT v2, for both client and server. The parent module shows the
+//! sequence. The callers apply timeouts.
 
 use std::{
     io,
@@ -67,7 +68,7 @@ async fn exchange(
             let bytes =
                 bytes.ok_or_else(|| invalid("a request for more data than the specification allows"))?;
             if bytes > allowance {
-                // This resets the stream, which declines the request for data.
+                // Dropping the stream resets it, which declines the request for data.
                 return Ok(TestOutcome::Declined);
             }
             *sent = bytes;
@@ -76,7 +77,8 @@ async fn exchange(
         }
         other => other,
     };
-    // Without this, the drop would reset the stream. There are no more messages in either case.
+    // Close the stream, since dropping it would reset it. No more messages follow, so an error does not
+    // matter.
     let _ = stream.close().await;
     let Some(Part::Response(DialResponse { status, index, dial_status })) = response else {
         return Err(invalid("a message that is not a response"));
@@ -112,7 +114,7 @@ pub async fn confirm_nonce(mut stream: impl AsyncWrite + Unpin) -> io::Result<()
     stream.close().await
 }
 
-/// The request of a client that waits for the result.
+/// The server's side of a request whose client waits for the result.
 pub struct PendingRequest<S> {
     stream: S,
     target: DialTarget,
@@ -120,8 +122,8 @@ pub struct PendingRequest<S> {
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> PendingRequest<S> {
-    /// Reads a request, and requires data if the address is not the client's own. `None`: no address may be dialled,
-    /// and the client has received that response.
+    /// Reads a request, and demands `data_size` bytes of dial data if the address is not the client's own.
+    /// Returns `None`, after sending a refusal, if no address may be dialled.
     ///
     /// # Errors
     /// If the client closes the stream or violates the protocol.
@@ -129,6 +131,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> PendingRequest<S> {
         Self::receive_by(stream, policy, data_size, has_route).await
     }
 
+    /// Like [`Self::receive`], with a replaceable route check for tests.
     async fn receive_by(
         mut stream: S,
         policy: &DialPolicy,
@@ -155,7 +158,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> PendingRequest<S> {
         &self.target.addr
     }
 
-    /// Dials, returns the nonce, and sends the result to the client. Returns whether the client was reached.
+    /// Awaits `dial`, sends the nonce over the new connection, and reports the result to the client. Returns
+    /// whether the client was reached.
     ///
     /// # Errors
     /// If the client does not receive the result.
@@ -165,7 +169,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> PendingRequest<S> {
         dial: impl Future<Output = Result<(PeerId, StreamMuxerBox), E>>,
     ) -> io::Result<bool> {
         let connection = timeout(limits::AUTONAT_DIAL, dial).await.and_then(Result::ok);
-        // Another peer at that address is not the client.
+        // Reaching a different peer at that address counts as a failure.
         let dial_status = match connection.filter(|(peer, _)| *peer == client) {
             None => dial_status::NO_CONNECTION,
             Some((_, muxer)) => {
@@ -181,7 +185,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> PendingRequest<S> {
     }
 }
 
-/// Returns the address if its dial reaches the client of AutoNAT v1.
+/// Awaits a dial for AutoNAT v1, and returns `addr` if the dial reached the client.
 pub(super) async fn reach<E>(
     client: PeerId,
     addr: Multiaddr,
@@ -193,7 +197,7 @@ pub(super) async fn reach<E>(
     if peer == client { Ok(addr) } else { Err(DialBackError::Unreached) }
 }
 
-/// Rejects a request: too many are being served.
+/// Rejects a request because the server is overloaded.
 pub async fn reject(stream: impl AsyncWrite + Unpin) -> io::Result<()> {
     respond(stream, DialResponse { status: status::REJECTED, index: 0, dial_status: 0 }).await
 }
@@ -224,7 +228,8 @@ fn has_route(ip: IpAddr) -> bool {
     socket.is_ok_and(|socket| socket.connect(SocketAddr::new(ip, 9)).is_ok())
 }
 
-/// Returns the nonce on a new stream of a new connection, and closes both.
+/// Sends the nonce on a new stream of the dial-back connection, and closes both. Returns `Some` if the client
+/// confirmed it.
 async fn return_nonce(muxer: StreamMuxerBox, nonce: u64) -> Option<()> {
     let mut connection = DrivenConnection(muxer);
     let stream = poll_fn(|cx| connection.poll_open(cx)).await.ok()?;
@@ -249,10 +254,12 @@ async fn return_nonce(muxer: StreamMuxerBox, nonce: u64) -> Option<()> {
     returned
 }
 
-/// Drives a connection until it fails. Refuses inbound streams.
+/// A connection outside the swarm. As a future, it drives the connection until it fails, and drops inbound
+/// streams.
 pub struct DrivenConnection(pub StreamMuxerBox);
 
 impl DrivenConnection {
+    /// Opens an outbound stream, and drives the connection meanwhile.
     pub fn poll_open(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<SubstreamBox>> {
         match self.0.poll_outbound_unpin(cx) {
             Poll::Pending => match Pin::new(self).poll(cx) {

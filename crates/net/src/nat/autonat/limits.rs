@@ -1,118 +1,126 @@
-//! Limits of AutoNAT.
+//! Limits and timing of the AutoNAT client and server.
+//!
+//! An *owner* is an IPv4 /24 or IPv6 /48 network. *Dial data* is the padding that a client must send before a
+//! server dials an IP address other than the client's.
 
 use std::time::Duration;
 
-/// Addresses of this node that are tested. Unit: addresses. Two of each IP family and transport.
+/// Maximum number of this node's addresses that are tested: two per IP family and transport.
 pub const AUTONAT_CANDIDATES: usize = 8;
 
-/// Servers remembered. Unit: peers, connected ones that support the dial request protocol.
+/// Maximum number of known servers: connected peers that support the dial request protocol.
 pub const AUTONAT_SERVERS: usize = 32;
 
-/// Servers of different owners that have to agree, where there are so many.
+/// Number of servers with different owners that must agree, if that many are available.
 pub const AUTONAT_CONFIRMATIONS: usize = 2;
 
-/// Rounds in a row that have to contradict a verdict before it changes.
+/// Number of consecutive rounds that must contradict a result before it changes.
 pub const AUTONAT_CONTRADICTIONS: u32 = 2;
 
-/// Requests in progress. Unit: streams.
+/// Maximum number of the client's requests in progress.
 pub const AUTONAT_REQUESTS: usize = 2;
 
-/// How long a request may take. Unit: time. Servers take up to 10 s for a dial, and may want 100 kB before.
+/// Timeout of a request. Servers take up to 10 s for a dial, and may demand 100 kB of dial data first.
 pub const AUTONAT_REQUEST_TIMEOUT: Duration = Duration::from_secs(25);
 
-/// An address is tested again after this; the delay doubles each time that nothing has changed ... What shows earlier that a
-/// result is outdated, such as a new address or a peer that comes through a relay, starts a test at once.
+/// Initial interval between tests of an address. It doubles each time that the result is unchanged. A sign
+/// that the result is outdated, such as a new address or a peer that connects through a relay, causes an
+/// earlier test.
 pub const AUTONAT_REST: Duration = Duration::from_secs(10 * 60);
 
-/// ... up to this. Unit: time. A test is a connection of about 6 kB, or two of them until the result is confirmed.
+/// Maximum interval between tests of an address. A test costs a connection of about 6 kB, or two until the
+/// result is confirmed.
 pub const AUTONAT_REST_MOST: Duration = Duration::from_secs(60 * 60);
 
-/// The delay for an address that is closed as expected: no test has ever reached it, and nobody has opened a port. Unit: time.
+/// Interval between tests of an address that is unreachable as expected: no test has ever succeeded, and no
+/// port was opened.
 pub(crate) const AUTONAT_REST_CLOSED: Duration = Duration::from_secs(6 * 60 * 60);
 
-/// Delay of the next round after one that contradicts the verdict, or that had fewer votes than there are servers.
+/// Delay of the next round after one that contradicts the result, or that had fewer votes than there are
+/// servers.
 pub const AUTONAT_AGAIN: Duration = Duration::from_secs(15);
 
-/// The least time between two rounds, even if peers come through a relay although they could dial us. Unit: time.
+/// Minimum interval between rounds that are triggered by peers connecting through a relay.
 pub const AUTONAT_DOUBT: Duration = Duration::from_secs(60);
 
-/// Delay after a change of addresses: routes and leases change one after the other. Also before a new server is asked about an
-/// address without any result.
+/// Delay of the test after an address change, because routes and leases change one after another. Also the
+/// delay before a new server tests an address that has no result yet.
 pub const AUTONAT_SETTLE: Duration = Duration::from_secs(2);
 
-/// The least time between two requests to the same server. Unit: time.
+/// Minimum interval between requests to the same server.
 pub const AUTONAT_SERVER_PAUSE: Duration = Duration::from_secs(1);
 
-/// A server that refuses a request, or does not answer, is backed off for this long, which doubles each time.
+/// Initial backoff for a server that rejects a request or does not respond. It doubles each time.
 pub const AUTONAT_SERVER_RETRY: Duration = Duration::from_secs(60);
 
-/// A round waits for a server that is available again within this time.
+/// How long a round waits for a backed-off server to become available.
 pub const AUTONAT_PATIENCE: Duration = Duration::from_secs(5);
 
-/// How long this node has to be reachable before it gives up its reservations. Unit: time.
+/// How long this node must be reachable before it releases its relay reservations.
 pub const AUTONAT_CONFIRMED_FOR: Duration = Duration::from_secs(60);
 
-/// Bytes that we send for one test at most, and the least that a server demands of a client: from the specification.
+/// Maximum bytes of dial data for one test, from the specification.
 pub const AUTONAT_DATA_MOST: u32 = 100_000;
 
-/// See [`AUTONAT_DATA_MOST`].
+/// Minimum bytes of dial data that the server demands, from the specification.
 pub const AUTONAT_DATA_LEAST: u32 = 30_000;
 
-/// Bytes that we send for tests in one [`AUTONAT_DATA_PERIOD`].
+/// Maximum bytes of dial data that the client sends per [`AUTONAT_DATA_PERIOD`].
 pub const AUTONAT_DATA_BUDGET: u32 = 1_000_000;
 
-/// See [`AUTONAT_DATA_BUDGET`]. Unit: time.
+/// The period of [`AUTONAT_DATA_BUDGET`].
 pub const AUTONAT_DATA_PERIOD: Duration = Duration::from_secs(60 * 60);
 
-/// Bytes of one message of that data. From the specification.
+/// Bytes of dial data per message, from the specification.
 pub const AUTONAT_DATA_PIECE: usize = 4096;
 
-/// Messages in which a client may send that data. Messages of 4096 bytes would be 25.
+/// Maximum number of messages in which a client may send its dial data. With 4096 bytes each, it needs 25.
 pub const AUTONAT_DATA_MESSAGES: usize = 1000;
 
-/// Bytes of one message: a piece of data, or fifty addresses.
+/// Maximum size of a message in bytes: enough for a piece of dial data, or fifty addresses.
 pub const AUTONAT_MESSAGE_BYTES: usize = 8192;
 
-/// Addresses of a request that a server reads.
+/// Maximum number of addresses that the server reads from a request.
 pub const AUTONAT_ADDRESSES: usize = 64;
 
-/// Addresses of a request of AutoNAT v1 that are dialled, all at once: two transports in two IP families.
+/// Maximum number of addresses from a request that are dialled, all at once: two transports in two IP
+/// families.
 pub(crate) const AUTONAT_V1_DIALS: usize = 4;
 
-/// Inbound dial-back streams. Unit: streams, each for [`AUTONAT_HANDOVER`].
+/// Maximum number of inbound dial-back streams. Each lasts at most [`AUTONAT_HANDOVER`].
 pub const AUTONAT_DIAL_BACKS: usize = 4;
 
-/// Requests that a server handles at once. Unit: streams, each with a dial.
+/// Maximum number of requests that the server handles at once. Each has a stream and a dial.
 pub const AUTONAT_SERVING: usize = 8;
 
-/// How long a client may take to send its request, and its data. Unit: time.
+/// Time limit for a client to send its request and its dial data.
 pub const AUTONAT_RECEIVE: Duration = Duration::from_secs(10);
 
-/// How long a dial-back may take. Unit: time. libp2p's clients wait for 10 s.
+/// Timeout of a dial-back. libp2p's clients wait for 10 s.
 pub const AUTONAT_DIAL: Duration = Duration::from_secs(6);
 
-/// How long it may take to send the nonce, and to read one. Unit: time. Four messages.
+/// Timeout for sending the nonce, and for reading one. This takes four messages.
 pub const AUTONAT_HANDOVER: Duration = Duration::from_secs(3);
 
-/// Requests that one peer may send at once; one more is allowed each time [`AUTONAT_RATE_PER_PEER`] has passed.
+/// Burst of requests that the server accepts from one peer.
 pub const AUTONAT_BURST_PER_PEER: u32 = 16;
 
-/// See [`AUTONAT_BURST_PER_PEER`]. Unit: time.
+/// Interval between a peer's requests once [`AUTONAT_BURST_PER_PEER`] is spent.
 pub const AUTONAT_RATE_PER_PEER: Duration = Duration::from_secs(25);
 
-/// The same for all peers of one owner (an IPv4 /24, an IPv6 /48).
+/// Burst of requests that the server accepts from all peers of one owner.
 pub const AUTONAT_BURST_PER_OWNER: u32 = 64;
 
-/// See [`AUTONAT_BURST_PER_OWNER`]. Unit: time.
+/// Interval between an owner's requests once [`AUTONAT_BURST_PER_OWNER`] is spent.
 pub const AUTONAT_RATE_PER_OWNER: Duration = Duration::from_secs(6);
 
-/// The same for all peers together: in the long run 2 dials a second, of 6 kB each.
+/// Burst of requests that the server accepts from all peers together.
 pub const AUTONAT_BURST: u32 = 128;
 
-/// See [`AUTONAT_BURST`]. Unit: time.
+/// Interval between requests once [`AUTONAT_BURST`] is spent: two dials a second, of 6 kB each.
 pub const AUTONAT_RATE: Duration = Duration::from_millis(500);
 
-/// Peers, and owners, whose rate limit is remembered. One that is fully restored need not be.
+/// Maximum number of peers, and of owners, whose token bucket is stored. A full bucket need not be stored.
 pub const AUTONAT_CLIENTS: usize = 1024;
 
 const _: () = assert!(AUTONAT_REST.as_secs() < AUTONAT_REST_MOST.as_secs() && AUTONAT_CONFIRMATIONS > 0);
@@ -128,7 +136,7 @@ const _: () = assert!(
 const _: () =
     assert!(AUTONAT_BURST_PER_PEER < AUTONAT_BURST_PER_OWNER && AUTONAT_BURST_PER_OWNER < AUTONAT_BURST);
 
-// In the time that a rate limit takes to be fully restored, at most this many clients can use up a part of theirs.
+// This bounds the number of clients that can take tokens in the time that a bucket needs to refill.
 const _: () = assert!(
     AUTONAT_BURST as u128
         + AUTONAT_RATE_PER_OWNER.as_millis() * AUTONAT_BURST_PER_OWNER as u128 / AUTONAT_RATE.as_millis()

@@ -1,4 +1,5 @@
-//! The limits of the server: which clients may request a dial, how often, and of which addresses. Pure.
+//! The AutoNAT server's policy: which clients may request a dial, how often, and to which addresses. It does
+//! no I/O; [`super::AutoNat`] performs the dials.
 //!
 //! A dial for a client sends packets to a third party, so there are rate limits: for each peer, for each owner of a
 //! network ([`Prefix::of_owner`]), and for all together. The server dials only an IP address of the client, or one for
@@ -19,7 +20,7 @@ use crate::{
     scope::{self, Networks, Prefix},
 };
 
-/// The state of the rate limits.
+/// The token buckets of the server's rate limits.
 #[derive(Debug, Default)]
 pub struct Server {
     peers: FlatMap<PeerId, Bucket>,
@@ -32,7 +33,7 @@ const OWNER: Rate = Rate { burst: limits::AUTONAT_BURST_PER_OWNER, interval: lim
 const ALL: Rate = Rate { burst: limits::AUTONAT_BURST, interval: limits::AUTONAT_RATE };
 
 impl Server {
-    /// A connected peer at `ip` sends a request. `false`: reject it.
+    /// Counts a request from `peer` at `ip` against the rate limits. Returns `false` if it must be rejected.
     pub fn admit(&mut self, peer: PeerId, ip: IpAddr, now: Instant) -> bool {
         let owner = Prefix::of_owner(ip);
         let peer_used = PEER.take(self.peers.get(&peer).copied(), now);
@@ -52,7 +53,7 @@ impl Server {
     }
 }
 
-/// The addresses that a client may have dialled.
+/// Decides which addresses the server dials for one client.
 pub struct DialPolicy {
     pub client: PeerId,
     /// The IP addresses of the client's connections.
@@ -65,15 +66,15 @@ pub struct DialPolicy {
 #[derive(Debug, PartialEq)]
 pub struct DialTarget {
     pub addr: Multiaddr,
-    /// Its index in the client's list.
+    /// The index of the address in the client's request.
     pub index: u32,
-    /// It is not an IP address of the client, which has to send data first.
+    /// Whether the client must send dial data first, because the IP address is not its own.
     pub needs_data: bool,
 }
 
 impl DialPolicy {
-    /// The first address of the request that may and can be dialled. An address in a network of this machine must be
-    /// the client's own.
+    /// Returns the first requested address that is allowed and has a route. An address that is not public
+    /// must be the client's own.
     pub fn choose(&self, requested: &[Vec<u8>], has_route: impl Fn(IpAddr) -> bool) -> Option<DialTarget> {
         let target = |(index, bytes): (u32, &Vec<u8>)| {
             let addr = Multiaddr::try_from(bytes.clone()).ok()?;
@@ -88,7 +89,8 @@ impl DialPolicy {
                 && named.is_none_or(|peer| peer == self.client);
             (may && has_route(ip)).then_some(DialTarget { addr, index, needs_data })
         };
-        // The client knows the tested address by its index, so those that are left out count, too.
+        // The client identifies the tested address by its index, so number the addresses before filtering
+        // them.
         let requested = (0..).zip(requested).take(limits::AUTONAT_ADDRESSES);
         requested.filter(|(_, addr)| addr.len() <= ADDRESS_BYTES).find_map(target)
     }

@@ -1,8 +1,9 @@
-//! AutoNAT for a node: it has servers test its addresses, and is a server itself while peers can dial it.
+//! Connects AutoNAT to the node: asks servers to test the node's addresses, and acts as a server while peers
+//! can dial the node.
 //!
-//! Addresses that servers reach are published, and those that they cannot reach are not. A node that all peers can dial
-//! needs no reservation at a relay, and is a server of the DHT. Before the first result, a node behaves as in a build
-//! without AutoNAT.
+//! Addresses that servers reach are published, and unreachable ones are withdrawn. A node that all peers can
+//! dial needs no relay reservation, and acts as a DHT server. Until the first result, a node behaves as in a
+//! build without AutoNAT.
 
 use std::{net::IpAddr, time::Instant};
 
@@ -48,18 +49,19 @@ use crate::{
 
 const FROM_NEW_PORT: DialOpts = DialOpts { role: Endpoint::Dialer, port_use: PortUse::New };
 
-/// Client and server.
+/// The node's AutoNAT client and server.
 pub struct AutoNat {
     streams: Streams,
     key: Keypair,
     transports: TransportSet,
     is_relay: bool,
-    /// The addresses that the operator named, which need no test.
+    /// The external addresses that the operator configured. They need no test.
     named: Vec<Multiaddr>,
     client: Client,
-    /// Requests without a response.
+    /// This node's requests that await a response.
     pending: Vec<Pending>,
-    /// The latest inbound connections since the first pending request. Boxed, since a full buffer has 3 kB.
+    /// The latest inbound connections since a request became pending, for verifying dial-backs. Boxed, since
+    /// a full buffer has 3 kB.
     inbound: Box<HistoryBuf<(PeerId, Carrier), { limits::AUTONAT_SERVERS }>>,
     /// Streams on which servers return nonces.
     dial_backs: Protocol<DialBack>,
@@ -67,33 +69,35 @@ pub struct AutoNat {
     mapped: heapless::Vec<Multiaddr, { PORTMAP_MAPPINGS }>,
     /// Addresses that peers reached, and that are published.
     confirmed: Vec<Multiaddr>,
+    /// The IP addresses of the listeners, for detecting a change of network.
     listening: FlatSet<IpAddr>,
-    /// The addresses to test may have changed.
+    /// Whether the addresses to test may have changed.
     is_stale: bool,
     /// The latest verdict, as published.
     verdict: Reachability,
-    /// When [`Reachability::Reachable`] has lasted long enough to do without relays.
+    /// When [`Reachability::Reachable`] will have lasted long enough to do without relays.
     settles: Option<Instant>,
+    /// Whether that time has passed.
     is_settled: bool,
     server: Server,
     /// Requests of this node, and those that it serves.
     requests: Protocol<RequestResult>,
-    /// Requests that are being rejected.
+    /// Number of rejections that are being sent.
     rejecting: usize,
-    /// Dials from new ports. Created for the first request.
+    /// The transport for dial-backs, which uses new ports. Created for the first request.
     dialler: Option<Authenticated>,
     outbound: Outbound,
 }
 
-/// A request without a response.
+/// A request of this node that awaits its response.
 struct Pending {
     test: Test,
     nonce: u64,
-    /// The nonce came back, over a connection that the server had to dial.
+    /// Whether the nonce came back from a peer that has dialled this node.
     has_nonce: bool,
 }
 
-/// The properties of a connection that a test depends on.
+/// The transport and IP family of a connection. A dial-back must match the tested address in both.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Carrier {
     is_quic: bool,
@@ -101,7 +105,7 @@ struct Carrier {
 }
 
 impl Carrier {
-    /// `None`: a relay.
+    /// Returns `None` for a relayed address or a DNS name.
     fn of(addr: &Multiaddr) -> Option<Self> {
         scope::ip_of(addr).map(|ip| Carrier { is_quic: scope::is_quic(addr), is_ipv4: ip.is_ipv4() })
     }
@@ -109,17 +113,13 @@ impl Carrier {
 
 /// The result of a task on [`DIAL_REQUEST`].
 pub enum RequestResult {
-    /// A server responded to this node's request.
-    Tested {
-        test: Test,
-        nonce: u64,
-        outcome: TestOutcome,
-        sent: u32,
-    },
-    /// A peer's request was received, or not.
+    /// A request of this node has finished.
+    Tested { test: Test, nonce: u64, outcome: TestOutcome, sent: u32 },
+    /// A peer's request was received, and is ready to be dialled.
     Received(Caller, PendingRequest<Stream>),
-    /// A peer's request was served, or not received.
+    /// A peer's request was served, or could not be received.
     Served,
+    /// A rejection was sent, or timed out.
     Rejected,
 }
 
@@ -128,10 +128,11 @@ pub enum RequestResult {
 pub enum DialBack {
     /// A server returned a nonce. The stream is for the confirmation.
     Nonce(Caller, u64, Stream),
-    /// That was confirmed, or there was no nonce.
+    /// The nonce was confirmed, or none arrived.
     Done,
 }
 
+/// An event from [`AutoNat::next`].
 pub enum Event {
     Request(StreamEvent<RequestResult>),
     DialBack(StreamEvent<DialBack>),
@@ -199,12 +200,12 @@ impl AutoNat {
         features::AUTONAT && self.client.is_reachable(addr) == Some(false)
     }
 
-    /// The addresses to test may have changed.
+    /// Notes that the addresses to test may have changed.
     pub fn addresses_changed(&mut self) {
         self.is_stale = true;
     }
 
-    /// The router maps an address to this node.
+    /// Adds an address that the router maps to this node to the addresses to test.
     pub fn on_mapped(&mut self, addr: Multiaddr) {
         if !features::AUTONAT {
             return;
@@ -225,7 +226,8 @@ impl AutoNat {
         self.is_stale = true;
     }
 
-    /// With other listen addresses the machine may be in another network.
+    /// Handles new listen addresses. If their IP addresses differ, the machine may be in another network, so
+    /// all addresses are retested.
     pub fn on_listeners_changed(&mut self, listeners: &[Multiaddr], now: Instant) {
         if !features::AUTONAT {
             return;
@@ -238,7 +240,7 @@ impl AutoNat {
         self.is_stale = true;
     }
 
-    /// A peer that knows this node's addresses came through a relay.
+    /// Schedules a retest, because a peer that knows this node's addresses still connected through a relay.
     pub fn retest(&mut self, now: Instant) {
         if !features::AUTONAT {
             return;
@@ -253,7 +255,7 @@ impl AutoNat {
         self.client.remove_server(peer);
     }
 
-    /// A peer dialled this node. Returns whether this node requested a test from it.
+    /// Records an inbound connection. Returns whether a test by this peer is pending.
     pub fn on_inbound(&mut self, peer: PeerId, addr: &Multiaddr) -> bool {
         if !features::AUTONAT {
             return false;
@@ -264,7 +266,7 @@ impl AutoNat {
         self.pending.iter().any(|pending| pending.test.server == peer)
     }
 
-    /// A peer may be a server.
+    /// Adds a peer as a server if its identify information lists the protocol.
     pub fn on_introduced(&mut self, peer: PeerId, info: &Introduction, view: &View<'_>) {
         if !features::AUTONAT {
             return;
@@ -277,7 +279,7 @@ impl AutoNat {
         }
     }
 
-    /// When [`Self::poll`] has something to do.
+    /// Returns the next time at which [`Self::poll`] has work to do.
     pub fn next_timeout(&self) -> Option<Instant> {
         if !features::AUTONAT {
             return None;
@@ -285,7 +287,7 @@ impl AutoNat {
         self.client.next_timeout().into_iter().chain(self.settles).min()
     }
 
-    /// Whether [`Self::poll`] has something to do.
+    /// Whether [`Self::poll`] has work to do now.
     pub fn is_due(&self, now: Instant) -> bool {
         if !features::AUTONAT {
             return false;
@@ -293,8 +295,8 @@ impl AutoNat {
         self.is_stale || self.client.has_changed() || self.next_timeout().is_some_and(|due| due <= now)
     }
 
-    /// Sends the requests that are due, and offers the server while peers can dial this node. `observed`: addresses at
-    /// which peers see it.
+    /// Sends the requests that are due, publishes changed results, and offers the server while peers can dial
+    /// this node. `observed` are the addresses at which peers see this node.
     pub fn poll<'a>(
         &mut self,
         view: &View<'_>,
@@ -323,7 +325,8 @@ impl AutoNat {
         self.requests.offer(is_dialable);
     }
 
-    /// `stun` knows the filtering of the NAT, which the dial of one server cannot reveal.
+    /// Handles an event from [`Self::next`]. `stun` provides the NAT's filtering, which a dial from one
+    /// server cannot reveal. `ports` is notified if a mapped address has stopped working.
     pub fn on_event(&mut self, event: Event, view: &View<'_>, stun: &StunService, ports: &PortMapping) {
         if !features::AUTONAT {
             return;
@@ -370,7 +373,8 @@ impl AutoNat {
             Event::DialBack(StreamEvent::Done(DialBack::Nonce(caller, nonce, stream))) => {
                 if self.is_expected(caller.peer, nonce) {
                     let confirm = async move {
-                        // The server reports whether the confirmation arrived.
+                        // The result is ignored: the server's response reports whether the confirmation
+                        // arrived.
                         timeout(limits::AUTONAT_HANDOVER, exchange::confirm_nonce(stream)).await;
                         DialBack::Done
                     };
@@ -381,8 +385,9 @@ impl AutoNat {
         }
     }
 
-    /// Whether a nonce belongs to a pending request, and the peer dialled this kind of address. Without that check, a
-    /// server could claim success over a connection that it did not have to dial.
+    /// Accepts a returned nonce if it belongs to a pending request and `peer` has dialled this kind of
+    /// address. Without the second check, a server could claim success over a connection that it did not have
+    /// to dial.
     fn is_expected(&mut self, peer: PeerId, nonce: u64) -> bool {
         let Self { pending, inbound, .. } = self;
         let expected = pending.iter_mut().find(|pending| pending.nonce == nonce && !pending.has_nonce);
@@ -412,7 +417,7 @@ impl AutoNat {
         });
     }
 
-    /// Ends a request. Returns whether its nonce came back.
+    /// Removes a pending request. Returns whether its nonce came back.
     fn end(&mut self, nonce: u64) -> bool {
         let index = self.pending.iter().position(|pending| pending.nonce == nonce);
         let has_nonce = index.is_some_and(|index| self.pending.swap_remove(index).has_nonce);
@@ -428,7 +433,7 @@ impl AutoNat {
         let previous = std::mem::replace(&mut self.confirmed, reachable.clone());
         let is_lost = |addr: &&Multiaddr| {
             let was_reachable = previous.contains(addr) && !reachable.contains(addr);
-            // The operator names the addresses of a relay.
+            // A relay's addresses are configured by the operator, and are never withdrawn.
             !self.is_relay && view.external.contains(addr) && (was_reachable || self.is_unreachable(addr))
         };
         let lost: Vec<Multiaddr> = previous.iter().chain(&self.mapped).filter(is_lost).cloned().collect();
@@ -460,8 +465,8 @@ impl AutoNat {
         self.settles = (verdict == Reachability::Reachable).then_some(now + limits::AUTONAT_CONFIRMED_FOR);
     }
 
-    /// Addresses that are valid for all peers, the most likely first. On a machine without a network, these include its
-    /// loopback addresses.
+    /// Returns the addresses to test, most likely first: those that are valid for all peers. On a machine
+    /// without a network, they include its loopback addresses.
     fn candidates<'a>(
         &self,
         view: &View<'_>,
@@ -476,6 +481,7 @@ impl AutoNat {
         own.chain(observed.filter(is_public).cloned()).collect()
     }
 
+    /// Starts reading a peer's request, or rejects it if the server is overloaded.
     fn on_request(&mut self, caller: Caller, stream: Stream, view: &View<'_>) {
         let peer = caller.peer;
         let observed: Vec<IpAddr> = view.connections.ips(|other| *other == peer).map(|(_, ip)| ip).collect();
@@ -498,8 +504,8 @@ impl AutoNat {
         }
     }
 
-    /// Dials the requested address from a new port. The peer's NAT may admit packets from the ports that the peer has
-    /// sent to.
+    /// Dials the requested address. A new port is used, because the peer's NAT may admit packets from ports
+    /// that the peer has sent to.
     fn serve(&mut self, caller: Caller, request: PendingRequest<Stream>) {
         let peer = caller.peer;
 
@@ -518,12 +524,13 @@ impl AutoNat {
         self.requests.serve_for(limits::AUTONAT_RECEIVE, caller, serve, RequestResult::Served);
     }
 
-    /// Counts a request of AutoNAT v1 against the rates of the server. `false`: refuse it.
+    /// Counts a request of either AutoNAT version against the server's rate limits. Returns `false` if it
+    /// must be rejected.
     pub fn admit(&mut self, policy: &DialPolicy, now: Instant) -> bool {
         policy.observed.first().is_some_and(|ip| self.server.admit(policy.client, *ip, now))
     }
 
-    /// Begins the dials for such a request. The result is the response.
+    /// Starts the dials for an AutoNAT v1 request. The future resolves to the encoded response.
     pub fn dial_for_v1(
         &mut self,
         client: PeerId,
@@ -542,6 +549,7 @@ impl AutoNat {
         Ok(Box::pin(first.map(|result| v1::response(result.map(|(addr, _)| addr)))))
     }
 
+    /// Returns the transport for dial-backs, creating it on first use.
     fn dialler(&mut self) -> Option<&mut Authenticated> {
         if self.dialler.is_none() {
             let created = transport::beside_node(&self.key, self.transports, &self.outbound);

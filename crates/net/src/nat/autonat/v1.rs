@@ -1,4 +1,5 @@
-//! The messages of AutoNAT v1, which a relay serves: go-libp2p makes reservations only after a verdict of this version. Pure.
+//! Parses requests and encodes responses of AutoNAT v1. A relay serves this version because go-libp2p makes
+//! reservations only after a v1 verdict. [`super::AutoNat::dial_for_v1`] performs the dials.
 //!
 //! ```proto
 //! message Message      { uint32 type = 1; Dial dial = 2; DialResponse response = 3; }   // type 0: dial, 1: response
@@ -24,9 +25,12 @@ pub enum DialBackError {
     BadRequest = 200,
 }
 
-/// The addresses to dial for a request. All of them have an IP address of the client's connections. Of any other address only
-/// the port counts, which a router may forward. `seen`: the address of a connection. go-libp2p relies on its being
-/// dialled, since it names none until several peers have observed one.
+/// Returns the addresses to dial for a request.
+///
+/// All results have an IP address of the client's connections. Of a requested address with another IP
+/// address, only the port is used, since a router may forward it. `seen` is the remote address of a
+/// connection. go-libp2p relies on it being dialled, because it lists no address until several peers have
+/// observed one.
 pub fn targets(
     request: &[u8],
     seen: &Multiaddr,
@@ -52,7 +56,8 @@ pub fn targets(
     if targets.is_empty() { Err(DialBackError::Unreached) } else { Ok(targets) }
 }
 
-/// `is_own`: the address must name the client's IP address itself.
+/// Parses a requested address, and gives it an observed IP address of the client. If `is_own`, it must have
+/// that IP address already.
 fn target(bytes: &[u8], is_own: bool, policy: &DialPolicy) -> Option<Multiaddr> {
     let mut addr = Multiaddr::try_from(bytes.to_vec()).ok()?;
     let named = scope::ip_of(&addr)?;
@@ -66,7 +71,7 @@ fn target(bytes: &[u8], is_own: bool, policy: &DialPolicy) -> Option<Multiaddr> 
     addr.replace(0, |_| Some((*ip).into())).filter(|addr| policy.networks.may_dial_peer(addr))
 }
 
-/// `result`: the address at which the client was reached.
+/// Encodes the response. `result` is the address at which the client was reached.
 pub fn response(result: Result<Multiaddr, DialBackError>) -> Vec<u8> {
     let mut message = Vec::new();
     let mut inner = Vec::new();

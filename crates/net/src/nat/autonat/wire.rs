@@ -1,4 +1,5 @@
-//! The messages.
+//! The protobuf messages of AutoNAT v2 (libp2p/specs, autonat/autonat-v2.md). [`super::exchange`] sends and
+//! receives them.
 
 use std::io;
 
@@ -61,6 +62,7 @@ pub(super) mod dial_status {
     pub(crate) const OK: u32 = 200;
 }
 
+/// The server's demand for `bytes` bytes of padding before it dials the address at `index`.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct DialDataRequest {
     #[prost(uint32, tag = "1")]
@@ -69,6 +71,7 @@ pub(super) struct DialDataRequest {
     pub(super) bytes: u64,
 }
 
+/// A piece of that padding.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct DialDataResponse {
     #[prost(bytes = "vec", tag = "1")]
@@ -89,6 +92,8 @@ pub(super) struct DialBackResponse {
     pub(super) status: u32,
 }
 
+/// Reads one length-prefixed message.
+///
 /// # Errors
 /// [`io::ErrorKind::InvalidData`] if the message is too long or malformed.
 pub(super) async fn read<M: prost::Message + Default>(
