@@ -1,11 +1,12 @@
-//! Names in addresses: a transport that resolves `/dns`, `/dns4`, `/dns6` and `/dnsaddr` before another one dials.
+//! A transport that resolves `/dns`, `/dns4`, `/dns6` and `/dnsaddr` before another transport dials the
+//! result.
 //!
 //! - The hosts file comes first, then the name servers of `resolv.conf`; both are read for each lookup. `localhost` is
 //!   this machine, and IP addresses in place of a name are used as they are.
 //! - `search`, `domain` and `ndots` complete a name as in glibc, unless it ends with a dot.
-//! - Queries are sent over UDP with EDNS, each from a port of its own, and over TCP when the answer is too long. Servers
-//!   are asked in turn until one answers, however late. Answers are checked against the question; aliases (CNAME) are
-//!   followed within the answer.
+//! - Queries are sent over UDP with EDNS, each from a port of its own, and over TCP when the answer is too
+//!   long. Servers are asked in turn until one answers, and late answers still count. Answers are checked
+//!   against the question; aliases (CNAME) are followed within the answer.
 //! - `/dns` queries IPv6 and IPv4 addresses at once and tries them alternately.
 //! - Addresses are dialled as soon as they are known, a quarter of a second apart (RFC 8305); the first connection
 //!   wins.
@@ -74,24 +75,27 @@ impl Default for Config {
     }
 }
 
-/// The addresses of a host by name, in the order in which a dial of `/dns` tries them. Never empty.
+/// Returns the addresses of a host, in the order in which a dial of `/dns` tries them. The list is never
+/// empty.
 ///
 /// # Errors
-/// Quotes the name that cannot be looked up, and gives the reason.
+/// The error quotes the name that cannot be looked up, and gives the reason.
 pub async fn addresses(name: &str, config: Config) -> Result<Vec<IpAddr>, LookupError> {
     Resolver::new(config).addresses(name, resolver::Family::Any).await
 }
 
-/// The addresses of one IP family, by the settings of this machine. Empty if the lookup fails.
+/// Returns the addresses of a host in one IP family, using this machine's settings. The list is empty if the
+/// lookup fails.
 pub(crate) async fn of_family(name: &str, is_ipv6: bool) -> Vec<IpAddr> {
     let family = if is_ipv6 { resolver::Family::V6 } else { resolver::Family::V4 };
     Resolver::new(Config::default()).addresses(name, family).await.unwrap_or_default()
 }
 
-/// The addresses without names for which `addr` stands, without dialling them. Never empty.
+/// Resolves all names in `addr`, and returns the resulting addresses without dialling them. The list is never
+/// empty.
 ///
 /// # Errors
-/// The last failed lookup, if there is no address at all.
+/// Returns the error of the last failed lookup if no address is found.
 pub(crate) async fn resolve(addr: Multiaddr, config: Config) -> Result<Vec<Multiaddr>, Error<Infallible>> {
     attempt::resolve(&Resolver::new(config), addr).await
 }
@@ -100,14 +104,16 @@ pub(crate) async fn resolve(addr: Multiaddr, config: Config) -> Result<Vec<Multi
 ///
 /// Addresses without a name are passed on unchanged.
 pub struct Transport<T> {
-    /// Shared with the dials in progress, which know later what to dial. Locked for single calls only.
+    /// Shared with the dials in progress, which need it when their lookups finish. It is locked for single
+    /// calls only.
     inner: Arc<Mutex<T>>,
     resolver: Resolver,
     resolved: ResolvedNames,
 }
 
 impl<T> Transport<T> {
-    /// Uses the settings of this machine, and notes in `resolved` where dials connect.
+    /// Creates a transport that uses this machine's settings, and records in `resolved` the address at which
+    /// each dial by name connects.
     pub fn system(inner: T, resolved: ResolvedNames) -> Self {
         Transport { resolved, ..Transport::new(inner, Config::default()) }
     }

@@ -1,7 +1,9 @@
-//! How IPv4 packets leave this machine where the kernel's choice does not work: by another uplink, or through a NAT64.
+//! Chooses how IPv4 packets leave this machine where the kernel's choice does not work: by another uplink, or
+//! through a NAT64.
 //!
-//! Sockets ask here, and everything above them sees plain IPv4. [`crate::nat::uplinks`] keeps the table. Each node
-//! passes its own [`UplinkTable`] to its sockets. A machine with one uplink pays the load of a flag for a packet.
+//! The TCP and UDP sockets look up each destination in their node's [`UplinkTable`], so everything above them
+//! sees plain IPv4. `nat::uplinks` fills the table, and probes the uplink when the sockets report that
+//! nothing comes back. On a machine with one uplink, a lookup only loads an atomic flag.
 
 use std::{
     io::{self, IoSlice},
@@ -22,10 +24,10 @@ use warren_base::{mutex::Mutex, task::wake};
 use super::{limits, nat64};
 use crate::{features, scope};
 
-/// Builds without STUN leave all to the kernel.
+/// Whether this build chooses the egress itself. Builds without STUN leave all routing to the kernel.
 pub const IS_BUILT: bool = features::STUN;
 
-/// An interface with a default route, and this machine's address there.
+/// An uplink: an interface with a default route, and this machine's address on that interface.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Exit {
     pub(crate) interface: NonZeroU32,
@@ -35,21 +37,25 @@ pub(crate) struct Exit {
 /// Where a packet leaves this machine.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Egress {
+    /// By the route that the kernel chooses.
     #[default]
     Kernel,
+    /// By this uplink.
     Uplink(Exit),
+    /// As IPv6, through the NAT64 with this prefix.
     Nat64(nat64::Prefix),
 }
 
+/// The data from which the egress of a packet is chosen.
 #[derive(Default)]
 pub(crate) struct Table {
-    /// For packets that have no source address yet.
+    /// The egress of packets that have no source address yet.
     pub(crate) default: Egress,
-    /// The address of the uplink that they take.
+    /// This machine's address on the uplink that such packets take.
     pub(crate) active: Option<IpAddr>,
     /// All uplinks, if there are several.
     pub(crate) exits: Vec<Exit>,
-    /// Destinations with routes of their own.
+    /// Destinations with routes of their own, which are left to the kernel.
     pub(crate) routed: Vec<scope::Prefix>,
 }
 
@@ -66,21 +72,24 @@ impl Table {
         }
     }
 
-    /// A private address means another machine behind each uplink, and none behind a NAT64.
+    /// Whether `ip` is a public IPv4 address without a route of its own. Only such packets are redirected: a
+    /// private address means a different machine behind each uplink, and none behind a NAT64.
     fn is_internet(&self, ip: IpAddr) -> bool {
         ip.is_ipv4() && scope::is_public(ip) && !self.routed.iter().any(|network| network.contains(ip))
     }
 }
 
-/// Notices that packets go out and none comes back. It needs no timer, since QUIC repeats what is not acknowledged.
+/// Detects that packets go out and none comes back. It needs no timer, since QUIC retransmits what is not
+/// acknowledged.
 #[derive(Default)]
 struct Silence {
-    /// The first and the latest of the packets without an answer.
+    /// When the first and the latest of the unanswered packets were sent.
     sent: Option<(Instant, Instant)>,
 }
 
 impl Silence {
-    /// Returns whether it has lasted too long. A packet that is not repeated was an acknowledgement, and does not count.
+    /// Records a sent packet, and returns whether the silence has lasted too long. A packet that is not
+    /// followed by a retransmission was an acknowledgement, and does not count.
     fn on_sent(&mut self, now: Instant) -> bool {
         let repeated = self.sent.filter(|(_, latest)| now - *latest < limits::UPLINK_REPEAT);
         let first = repeated.map_or(now, |(first, _)| first);
@@ -93,25 +102,30 @@ impl Silence {
 struct EgressState {
     table: Table,
     silence: Silence,
+    /// Whether the silence has lasted too long since the last [`UplinkTable::take_suspicion`].
     is_suspect: bool,
+    /// Whether the active uplink has received a packet since the last [`UplinkTable::take_received`].
     has_received: bool,
+    /// The task to wake when `is_suspect` is set.
     waker: Option<Waker>,
 }
 
 #[derive(Default)]
 struct Shared {
-    /// Whether the table has anything to say.
+    /// Whether the table differs from the kernel's choice or lists uplinks. If not, sockets skip the lock.
     is_used: AtomicBool,
     state: Mutex<EgressState>,
 }
 
-/// The [`Table`] of one node, and the signs of life of its uplink. A clone is the same table. Nodes that shared one would
-/// overwrite each other's choice, and take each other's signs of a dead uplink.
+/// A shared handle to the routing table of one node, and to the signs of life of its uplink.
+///
+/// Each node needs a table of its own. Nodes that shared one would overwrite each other's choice, and consume
+/// each other's signs of a dead uplink.
 #[derive(Clone)]
 pub struct UplinkTable(Arc<Shared>);
 
-/// The one table of all parts that a program makes without a node. Their released constructors take no table, and the sockets
-/// among them have to follow the program's `Uplinks`.
+/// Returns the process-wide table for transports and sockets that are created without a node. Their released
+/// constructors accept no table, and their sockets still have to follow the program's `Uplinks`.
 impl Default for UplinkTable {
     fn default() -> Self {
         static STANDALONE: LazyLock<UplinkTable> = LazyLock::new(UplinkTable::separate);
@@ -120,11 +134,12 @@ impl Default for UplinkTable {
 }
 
 impl UplinkTable {
-    /// A table for one node.
+    /// Creates a table that is not the process-wide one.
     pub(crate) fn separate() -> Self {
         UplinkTable(Arc::default())
     }
 
+    /// Locks the state, or returns `None` if all routing is left to the kernel.
     fn used(&self) -> Option<MutexGuard<'_, EgressState>> {
         (IS_BUILT && self.0.is_used.load(Relaxed)).then(|| self.0.state.lock())
     }
@@ -134,19 +149,21 @@ impl UplinkTable {
         self.0.state.lock().table = table;
     }
 
-    /// The egress of a packet. `source`: the address at which the packet arrived that this one answers.
+    /// Returns the egress of a packet for `to`. For a response, `source` is the local address at which the
+    /// request arrived.
     pub(crate) fn lookup(&self, to: IpAddr, source: Option<IpAddr>) -> Egress {
         self.used().map_or(Egress::Kernel, |shared| shared.table.lookup(to, source))
     }
 
-    /// [`Table::exits`], if they are not the `known` ones.
+    /// Returns [`Table::exits`] if they differ from `known`.
     pub(super) fn exits_unless(&self, known: &[Exit]) -> Option<Vec<Exit>> {
         let shared = self.used();
         let exits = shared.as_ref().map_or(&[][..], |shared| &shared.table.exits);
         (exits != known).then(|| exits.to_vec())
     }
 
-    /// The IPv4 peer behind an address of the NAT64.
+    /// Returns the public IPv4 address that is embedded in `from`, if `from` is an address of the NAT64 in
+    /// use.
     pub(super) fn original(&self, from: SocketAddr) -> Option<SocketAddr> {
         let (Egress::Nat64(prefix), IpAddr::V6(ip)) = (self.used()?.table.default, from.ip()) else {
             return None;
@@ -155,6 +172,8 @@ impl UplinkTable {
         scope::is_public(ip).then_some(SocketAddr::new(ip, from.port()))
     }
 
+    /// Records a sent packet. Wakes the task of [`Self::take_suspicion`] if nothing has come back for too
+    /// long.
     pub(super) fn on_sent(&self, to: IpAddr) {
         if let Some(mut shared) = self.used()
             && shared.table.is_internet(to)
@@ -165,7 +184,7 @@ impl UplinkTable {
         }
     }
 
-    /// `at`: the address of this machine at which the packet arrived.
+    /// Records a packet that arrived at this machine's address `at`.
     pub(super) fn on_received(&self, from: IpAddr, at: Option<IpAddr>) {
         if let Some(mut shared) = self.used()
             && shared.table.is_internet(from)
@@ -181,7 +200,7 @@ impl UplinkTable {
         std::mem::take(&mut self.0.state.lock().has_received)
     }
 
-    /// Whether the default egress has been silent since the last call. The task is woken when it is.
+    /// Whether the default egress has gone silent since the last call. The task is woken when it does.
     pub(crate) fn take_suspicion(&self, cx: &Context<'_>) -> bool {
         self.used().is_some_and(|mut shared| {
             shared.waker = Some(cx.waker().clone());
@@ -191,7 +210,8 @@ impl UplinkTable {
 }
 
 impl Exit {
-    /// Sends datagrams of `size` bytes by this uplink. quinn-udp can name the source address, but not the interface.
+    /// Sends `bytes` by this uplink, as datagrams of `size` bytes each. quinn-udp can set the source address,
+    /// but not the interface.
     pub(super) fn send(
         self,
         socket: &UdpSocket,
@@ -209,7 +229,7 @@ impl Exit {
         let buffers = [IoSlice::new(bytes)];
         let message = MsgHdr::new().with_addr(&addr).with_buffers(&buffers).with_control(&control);
         match SockRef::from(socket).sendmsg(&message, 0) {
-            // The interface has no GSO.
+            // The interface does not support segmentation offload (GSO), so each datagram is sent by itself.
             Err(error)
                 if are_several && matches!(Errno::from_io_error(&error), Some(Errno::IO | Errno::INVAL)) =>
             {
@@ -219,7 +239,7 @@ impl Exit {
         }
     }
 
-    /// The control message that chooses this uplink.
+    /// Returns the control message that selects this uplink.
     fn control(self) -> Vec<u8> {
         let mut control = Vec::new();
         // `IPPROTO_IP`, `IP_PKTINFO` (ip(7)).
@@ -232,7 +252,8 @@ impl Exit {
     }
 }
 
-/// Sends a datagram of no protocol that ends after `hops`. The TTL is that of this one datagram, not the socket's.
+/// Sends a one-byte datagram that opens this node's NAT towards `to`, and expires after `hops` routers. The
+/// TTL is set for this datagram only, not for the socket.
 pub(crate) fn send_opener(
     socket: &UdpSocket,
     exit: Option<Exit>,

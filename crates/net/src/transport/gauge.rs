@@ -1,6 +1,8 @@
-//! Tells from the counters of a QUIC connection when it carries little of much. It sends nothing and has no timer.
+//! Detects QUIC connections that have much data to carry but deliver little, from their byte counters.
 //!
-//! A symptom is no verdict: a slow line, a busy peer and a slow writer have the same ones.
+//! Each connection feeds a `Gauge`, which sends nothing and has no timer. The gauge's findings reach the
+//! caller through [`Strains`], and the caller may then try another path. A [`Symptom`] does not prove that
+//! the path is at fault: a slow link, a busy peer and a slow writer cause the same symptoms.
 
 use std::{
     net::IpAddr,
@@ -14,26 +16,29 @@ use warren_base::{mutex::Mutex, task::wake};
 
 use super::{limits, waiting::wait};
 
+/// How a connection performs badly.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Symptom {
-    /// Large packets pass at a low rate. A receiver sees no more than this.
+    /// Large packets pass at a low rate. This is the only symptom that the receiver's counters can show.
     Trickle,
-    /// Many of them are lost, too.
+    /// Large packets pass at a low rate, and many of them are lost.
     Loss,
-    /// Nothing is acknowledged, or most is lost.
+    /// Nothing is acknowledged, or most of what is sent is lost.
     Void,
 }
 
-/// A connection with a symptom.
+/// A report that a connection shows a symptom.
 pub struct Strain {
     pub peer: PeerId,
     pub ip: IpAddr,
     pub symptom: Symptom,
-    /// Follows the connection: its packets vanish. Otherwise they arrive, and what is late only waits for the peer.
+    /// Whether the connection's packets currently vanish. The connection keeps this flag up to date after the
+    /// report. If it is false, packets arrive, and data that is late only waits for the peer.
     pub is_void: Arc<AtomicBool>,
 }
 
-/// Holds the latest strain of a transport. One that is overwritten is reported again if it lasts.
+/// Holds the latest report of a transport, and the waker of the task that waits for reports. A report that is
+/// overwritten is made again if its symptom lasts.
 #[derive(Clone, Default)]
 pub struct Strains(Arc<Mutex<(Option<Strain>, Option<Waker>)>>);
 
@@ -44,24 +49,29 @@ impl Strains {
         wake(waker);
     }
 
+    /// Removes and returns the latest report, or waits for the next one.
     pub fn poll(&self, cx: &mut Context<'_>) -> Poll<Strain> {
         let (latest, waker) = &mut *self.0.lock();
         latest.take().map_or_else(|| wait(waker, cx), Poll::Ready)
     }
 }
 
-/// Totals of a connection, which wrap: the bytes sent, received and lost, the bytes sent and received in large
-/// datagrams, and the acknowledgements received.
+/// The wrapping totals of a connection, in this order: bytes sent, bytes received, bytes lost, bytes sent in
+/// large datagrams, bytes received in large datagrams, and acknowledgements received.
 pub(super) type Counters = [u32; 6];
 
-/// Compares the counters at the two ends of each period. Pure.
+/// Finds symptoms by comparing the counters at the start and the end of each period. It does no I/O and takes
+/// the time as an argument.
 pub(super) struct Gauge {
+    /// When the current period began.
     since: Instant,
+    /// The counters at the start of the current period.
     before: Counters,
-    /// The slow periods in a row so far, and when the latest one ended.
+    /// The number of slow periods in a row so far.
     slow: u8,
+    /// When the latest slow period ended.
     slow_at: Instant,
-    /// In that one, it was the received data that trickled.
+    /// Whether the received data trickled in the latest slow period.
     is_inbound: bool,
 }
 
@@ -70,6 +80,7 @@ impl Gauge {
         Gauge { since: now + limits::GAUGE_WARM_UP, before: [0; _], slow: 0, slow_at: now, is_inbound: false }
     }
 
+    /// Whether the current period is long enough for [`Self::end_period`].
     pub(super) fn is_due(&self, now: Instant) -> bool {
         now >= self.since + limits::GAUGE_PERIOD
     }
@@ -80,17 +91,19 @@ impl Gauge {
         acks > 0 && lost <= sent / 2
     }
 
+    /// Returns by how much each counter has grown in the current period.
     fn growth(&self, counters: Counters) -> Counters {
         std::array::from_fn(|at| counters[at].wrapping_sub(self.before[at]))
     }
 
-    /// Ends a period.
+    /// Ends the current period, begins the next, and returns the symptom if there is one.
     pub(super) fn read(&mut self, counters: Counters, now: Instant) -> Option<Symptom> {
         let [sent, received, lost, large_sent, large_received, acks] = self.growth(counters);
         let seconds = now.duration_since(self.since).as_secs().max(1) as u32;
         let is_low = received.max(sent.saturating_sub(lost)) / seconds < limits::SLOW_RATE;
-        // Each direction counts by itself, since a line may throttle only one. The number of datagrams says nothing,
-        // because the acknowledgements for the other direction can far outnumber the large ones.
+        // Each direction is judged by itself, since a link may throttle only one. Bytes are compared and not
+        // numbers of datagrams, because the acknowledgements for the other direction can far outnumber the
+        // large datagrams.
         let trickles = |bytes: u32, lost: u32, large: u32| {
             bytes / seconds >= limits::GAUGE_BYTES
                 && bytes.saturating_sub(lost) / seconds < limits::SLOW_RATE
@@ -98,7 +111,8 @@ impl Gauge {
         };
         let is_inbound = trickles(received, 0, large_received);
         let is_slow = trickles(sent, lost, large_sent) || is_inbound;
-        // While this node sends fast, the many small acknowledgements hide a trickle that comes in.
+        // While this node sends fast, the many small acknowledgements that it receives hide an inbound
+        // trickle.
         let is_hidden = self.is_inbound && received / seconds < limits::SLOW_RATE;
         let goes_on = (is_low || is_slow || is_hidden) && now <= self.slow_at + limits::GAUGE_PAUSE;
         let slow = u8::from(is_slow).saturating_add(if goes_on { self.slow } else { 0 });
@@ -109,7 +123,7 @@ impl Gauge {
             self.slow_at = now;
             self.is_inbound = is_inbound;
         }
-        // Acknowledgements get none in return, and they may be all that the receiver of a fast flow sends.
+        // Acknowledgements are not acknowledged, and they may be all that the receiver of a fast flow sends.
         let is_unanswered = acks == 0 && received / seconds < limits::SLOW_RATE;
         if sent >= limits::GAUGE_BYTES && (is_unanswered || is_low && lost > sent / 2) {
             return Some(Symptom::Void);

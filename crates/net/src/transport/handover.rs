@@ -1,5 +1,8 @@
-//! Connections of member pages that arrive at the port of `--web`. That server answers the WebSocket's handshake, and the
-//! transport takes the connection from there, with the same admission and limits as at its own ports.
+//! Passes WebSocket connections from the HTTP server of `--web` to the transport.
+//!
+//! Browsers that run the member page can connect at that server's port. The server answers the WebSocket
+//! handshake and queues the socket here, through [`Handshakes`](super::handshakes::Handshakes). The transport
+//! then treats the connection like one from its own ports, with the same admission and limits.
 
 use std::{
     net::{Ipv4Addr, SocketAddr, TcpStream},
@@ -8,20 +11,20 @@ use std::{
 
 use crate::limits::PENDING_INBOUND;
 
-/// Stands for all browsers behind a proxy. It is reserved (RFC 1112, section 4), so it is never dialled, and it has none of
-/// the exemptions of loopback and the local network.
+/// The address that represents all browsers behind a proxy. It is reserved (RFC 1112, section 4), so it is
+/// never dialled, and it has none of the exemptions of loopback and the local network.
 pub const BEHIND_PROXY: Ipv4Addr = Ipv4Addr::new(240, 0, 0, 1);
 
-/// The connections that the transport has yet to take, each with the address that it counts as coming from.
+/// The connections that wait for the transport, each with the remote address that is attributed to it.
 #[derive(Default)]
 pub(super) struct Handover {
     waiting: Vec<(TcpStream, SocketAddr)>,
-    /// Wakes the transport. `None`: the node has none for WebSockets.
+    /// Wakes the transport. `None` if no transport for WebSockets has polled yet.
     waker: Option<Waker>,
 }
 
 impl Handover {
-    /// A connection that cannot be taken is closed.
+    /// Queues a connection. Closes it instead if the queue is full or there is no transport.
     pub(super) fn give(&mut self, socket: TcpStream, remote: SocketAddr) {
         if let Some(waker) = self.waker.as_ref().filter(|_| self.waiting.len() < PENDING_INBOUND as usize) {
             self.waiting.push((socket, remote));
@@ -29,6 +32,7 @@ impl Handover {
         }
     }
 
+    /// Removes and returns a waiting connection, and registers the task to be woken for the next one.
     pub(super) fn take(&mut self, cx: &Context<'_>) -> Option<(TcpStream, SocketAddr)> {
         self.waker.get_or_insert_with(|| cx.waker().clone()).clone_from(cx.waker());
         self.waiting.pop()

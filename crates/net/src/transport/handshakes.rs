@@ -1,8 +1,10 @@
-//! Inbound handshakes: what the transports and admission share about them.
+//! State about handshakes that the transports share with each other and with admission control.
 //!
-//! A handshake costs a signature, and some memory afterwards, so TCP and QUIC limit their common pace before it begins. And
-//! the swarm has no way to end one, so each begins as an endable one: admission
-//! ends one of a network that has many when another network has none.
+//! A handshake costs a signature, and some memory afterwards, so TCP and QUIC check a common rate limit
+//! before they begin an inbound one. The swarm cannot cancel a pending handshake, so each is made abortable
+//! here: admission control aborts a handshake of a network that has many when another network has none.
+//! [`Handshakes`] also carries the settings that the transports need during a handshake, such as allowed web
+//! origins and keep-alive offers.
 
 use std::{
     io,
@@ -30,14 +32,14 @@ use crate::{
     shares::Origin,
 };
 
-/// Of all networks together.
+/// The rate limit for the inbound handshakes of all networks together.
 const ALL: Rate = Rate { burst: limits::HANDSHAKE_BURST, interval: limits::HANDSHAKE_PACE };
 
-/// Of one network, above that.
+/// The rate limit for one network, which applies once [`TOTAL_RATE`] is exceeded.
 const OWNER: Rate =
     Rate { burst: limits::HANDSHAKE_BURST_PER_OWNER, interval: limits::HANDSHAKE_PACE_PER_OWNER };
 
-/// The state that transports and admission share.
+/// A shared handle to the state of the transports and admission control.
 #[derive(Clone, Default)]
 pub struct Handshakes(Arc<Mutex<State>>);
 
@@ -45,29 +47,33 @@ pub struct Handshakes(Arc<Mutex<State>>);
 struct State {
     networks: Networks,
     pace: Pace,
-    /// Ends the latest handshake. The swarm tells its behaviours of each before it polls the transport again.
+    /// Aborts the latest handshake. One slot is enough, because the swarm reports each handshake to its
+    /// behaviours before it polls the transport again.
     latest: Option<AbortHandle>,
-    /// The sites that the operator named, whose pages may open a WebSocket.
+    /// The configured web origins whose pages may open a WebSocket.
     web_origins: Vec<String>,
-    /// A proxy on this machine passes strangers on to the port of TCP.
+    /// Whether a proxy on this machine forwards connections of unknown hosts to the TCP port.
     has_proxy: bool,
-    /// The addresses of the latest handshakes that turned out to be of browsers, with `/ws` or `/webtransport`.
+    /// The addresses, with `/ws` or `/webtransport`, of the latest handshakes that turned out to come from
+    /// browsers.
     browsers: Vec<Multiaddr>,
     handover: Handover,
-    /// QUIC has proved far worse than TCP with these, so its handshakes are refused in both directions.
+    /// Addresses with which QUIC has performed far worse than TCP. QUIC handshakes with them are refused in
+    /// both directions.
     shunned: Vec<IpAddr>,
-    /// This node asks its peers for rare keep-alives.
+    /// Whether this node is on a metered link, and so asks its peers for rare keep-alives.
     is_metered: bool,
-    /// The latest peers to which a dial of QUIC offers rare keep-alives.
+    /// The peers to which a QUIC dial offers rare keep-alives, the oldest entry first.
     patient: Vec<PeerId>,
 }
 
 impl Handshakes {
-    /// The networks of this machine: peers in them are exempt.
+    /// Sets the networks of this machine. Neighbours in them are exempt from the limits per network.
     pub fn set_networks(&self, networks: Networks) {
         self.0.lock().networks = networks;
     }
 
+    /// Sets the addresses with which QUIC handshakes are refused, in both directions.
     pub fn set_shunned(&self, ips: Vec<IpAddr>) {
         self.0.lock().shunned = ips;
     }
@@ -76,7 +82,7 @@ impl Handshakes {
         self.0.lock().shunned.contains(&ip.to_canonical())
     }
 
-    /// Call it before a transport is made.
+    /// Sets whether this node is on a metered link. Must be called before a transport is created.
     pub(crate) fn set_metered(&self, is_metered: bool) {
         self.0.lock().is_metered = is_metered;
     }
@@ -85,6 +91,8 @@ impl Handshakes {
         self.0.lock().is_metered
     }
 
+    /// Sets whether QUIC dials of `peer` offer rare keep-alives. If the list is full, the oldest peer is
+    /// forgotten.
     pub(crate) fn set_patient(&self, peer: PeerId, is_patient: bool) {
         let patient = &mut self.0.lock().patient;
         let oldest = (is_patient && patient.len() == limits::PATIENT_PEERS).then_some(0);
@@ -100,10 +108,12 @@ impl Handshakes {
         self.0.lock().patient.contains(peer)
     }
 
+    /// Sets the web origins whose pages may open a WebSocket, in addition to the local ones.
     pub fn set_web_origins(&self, origins: &[String]) {
         self.0.lock().web_origins = origins.to_vec();
     }
 
+    /// Sets whether TCP connections from loopback may have been forwarded by a proxy.
     pub fn set_proxy(&self, has_proxy: bool) {
         self.0.lock().has_proxy = has_proxy;
     }
@@ -123,13 +133,15 @@ impl Handshakes {
         }
     }
 
+    /// Returns a WebSocket that was passed to [`Self::hand_over`], and registers the task for the next one.
     pub(super) fn take_over(&self, cx: &Context<'_>) -> Option<(TcpStream, SocketAddr)> {
         self.0.lock().handover.take(cx)
     }
 
+    /// Records that the inbound handshake from `addr` comes from a browser.
     pub(super) fn on_browser(&self, addr: Multiaddr) {
         let browsers = &mut self.0.lock().browsers;
-        // Those of failed handshakes are never taken.
+        // The addresses of failed handshakes are never taken, so the list needs a bound.
         if browsers.len() > 2 * PENDING_INBOUND as usize {
             browsers.remove(0);
         }
@@ -141,35 +153,38 @@ impl Handshakes {
         self.0.lock().browsers.iter().any(|addr| addr.starts_with(remote))
     }
 
-    /// The whole address of a new inbound connection, if it is of a browser. The swarm got `remote` before that was known.
+    /// Removes and returns the full address of a new inbound connection, if it comes from a browser. The
+    /// swarm got `remote`, which lacks `/ws` or `/webtransport`, before that was known.
     pub fn take_browser(&self, remote: &Multiaddr) -> Option<Multiaddr> {
         let browsers = &mut self.0.lock().browsers;
         let at = browsers.iter().position(|addr| addr.starts_with(remote))?;
         Some(browsers.remove(at))
     }
 
-    /// Where a peer belongs to, as far as shares depend on it.
+    /// Returns the address under which a peer counts for the limits per network, or `None` if the peer is
+    /// exempt.
     pub fn origin(&self, ip: IpAddr) -> Origin {
         Some(ip).filter(|ip| !self.0.lock().networks.is_neighbour(*ip))
     }
 
-    /// Whether a peer at `ip` may begin a handshake. Call it once for each.
+    /// Whether a peer at `ip` may begin a handshake. This counts against the rate limit, so call it once for
+    /// each handshake.
     pub fn may_begin(&self, ip: IpAddr, now: Instant) -> bool {
         let origin = self.origin(ip);
         self.0.lock().pace.take(origin, now)
     }
 
-    /// Whether there are so many handshakes that it matters where they come from.
+    /// Whether the rate limit for all handshakes is reached, so that the limits per network apply.
     pub fn are_many(&self, now: Instant) -> bool {
         self.0.lock().pace.is_reached(now)
     }
 
-    /// What ends the handshake that the swarm has reported last.
+    /// Takes the handle that aborts the handshake which the swarm has reported last.
     pub fn latest(&self) -> Option<AbortHandle> {
         self.0.lock().latest.take()
     }
 
-    /// An inbound handshake that can be ended by [`Self::latest`].
+    /// Wraps an inbound handshake so that it can be aborted with the handle from [`Self::latest`].
     pub(super) fn endable<O: 'static>(
         &self,
         upgrade: BoxFuture<'static, io::Result<O>>,
@@ -182,12 +197,12 @@ impl Handshakes {
     }
 }
 
-/// The pace of handshakes. A network has a pace of its own only while there are many in all: thousands of homes may be
-/// behind one.
+/// Limits the rate of inbound handshakes. The limit per network applies only while the total limit is
+/// reached, because thousands of homes may share one network.
 #[derive(Debug, Default)]
 struct Pace {
     all: Option<Bucket>,
-    /// At most [`limits::HANDSHAKE_OWNERS`].
+    /// Has at most [`limits::HANDSHAKE_OWNERS`] entries.
     networks: FlatMap<Prefix, Bucket>,
 }
 
@@ -196,6 +211,7 @@ impl Pace {
         ALL.take(self.all, now).is_none()
     }
 
+    /// Counts one handshake, and returns whether it may begin.
     fn take(&mut self, origin: Origin, now: Instant) -> bool {
         if ALL.admit(&mut self.all, now) {
             return true;

@@ -1,3 +1,8 @@
+//! Tracks the IP addresses of this machine for the listeners of a transport.
+//!
+//! It wraps the netlink [`Watch`], leaves out addresses that peers cannot dial, and reopens the watcher after
+//! a failure. `listeners.rs` turns the changes into events for the swarm.
+
 use std::{
     io,
     net::IpAddr,
@@ -15,7 +20,9 @@ use crate::address::needs_zone;
 
 /// A change of this machine's addresses.
 pub(crate) enum AddressChange {
+    /// The machine has a new address that peers can dial.
     Up(IpAddr),
+    /// An address that was reported as up is gone or deprecated.
     Down(IpAddr),
     /// An interface has lost an address. Comes before [`Self::Down`], and also for addresses that were not up.
     Removed(Assignment),
@@ -25,8 +32,8 @@ pub(crate) enum AddressChange {
 
 /// The addresses of this machine, watched by one netlink socket for all listeners.
 ///
-/// IPv6 link-local addresses are not reported as up, since peers cannot dial them: they need a zone, whose name only the dialling
-/// machine knows.
+/// IPv6 link-local addresses are not reported as up, since peers cannot dial them: they need a zone, whose
+/// name only the dialling machine knows.
 #[derive(Default)]
 pub(crate) struct Interfaces {
     /// The watcher, while it is needed.
@@ -38,7 +45,7 @@ pub(crate) struct Interfaces {
 }
 
 impl Interfaces {
-    /// Starts to watch, unless it does already.
+    /// Opens the watcher, unless it is open already or waits for a retry.
     pub(crate) fn watch(&mut self) -> io::Result<()> {
         if self.watcher.is_none() && self.retry.is_none() {
             self.watcher = Some(Watch::new()?);
@@ -51,7 +58,7 @@ impl Interfaces {
         *self = Interfaces::default();
     }
 
-    /// Addresses reported as up and not yet as down.
+    /// Returns the addresses that were reported as up and not yet as down.
     pub(crate) fn up(&self) -> impl Iterator<Item = IpAddr> {
         self.up.iter().copied()
     }
@@ -65,7 +72,7 @@ impl Interfaces {
                     return Poll::Ready(self.on_failure(error));
                 }
             }
-            // Where nothing is watched, the polling task itself calls `watch`, so no waker is needed.
+            // No waker is needed here, because the polling task itself calls `watch`.
             let Some(watcher) = &mut self.watcher else { return Poll::Pending };
             match ready!(watcher.poll(cx)) {
                 Ok(Event::Up(ip)) => {

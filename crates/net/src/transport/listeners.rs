@@ -1,4 +1,7 @@
-//! The common part of the transports' listeners: the addresses that they report to the swarm, and the order of polling.
+//! The part of listening that TCP and QUIC have in common.
+//!
+//! Each transport implements [`Listen`] for its socket, and keeps its sockets in [`Listeners`]. That type
+//! announces and expires their addresses as the machine's interfaces change, and polls the sockets in turn.
 
 use std::{
     collections::VecDeque,
@@ -24,16 +27,16 @@ pub(crate) trait Listen {
     type Upgrade;
     type Error;
 
-    /// What the socket is bound to; may be a wildcard.
+    /// Returns the address that the socket is bound to, which may be a wildcard.
     fn bound(&self) -> SocketAddr;
 
-    /// An inbound connection, or why none can be accepted for now.
+    /// Polls for an inbound connection. An error means that none can be accepted for now.
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Result<Incoming<Self::Upgrade>, Self::Error>>;
 
-    /// The transport's multiaddress for a socket address.
+    /// Converts a socket address to a multiaddress of this transport.
     fn multiaddr(addr: SocketAddr) -> Multiaddr;
 
-    /// The transport's error for interfaces that can no longer be watched.
+    /// Returns this transport's error for interfaces that can no longer be watched.
     fn watch_error(source: io::Error) -> Self::Error;
 }
 
@@ -53,7 +56,7 @@ pub(crate) struct Listeners<L: Listen> {
     listening: Vec<Listening<L>>,
     /// Watched while there is a listener on an address that may change.
     interfaces: Interfaces,
-    /// Events to return before anything is polled. As long as the list of the machine's addresses.
+    /// Events to return before anything is polled. The number of the machine's addresses bounds the length.
     pub(super) events: VecDeque<Event<L>>,
     /// The listener to poll first, so that a busy one does not starve the others.
     first: usize,
@@ -74,8 +77,11 @@ impl<L: Listen> Default for Listeners<L> {
 }
 
 impl<L: Listen> Listeners<L> {
-    /// Adds a listener. One on a wildcard address is announced with all addresses that the machine has and gets. The
-    /// address of any other one expires when the machine loses it; then it is of no use, and its owner removes it.
+    /// Adds a listener.
+    ///
+    /// A wildcard listener is announced with all present and future addresses of the machine. The address of
+    /// any other listener expires when the machine loses it. That listener is then useless, and its owner
+    /// removes it.
     pub(crate) fn add(&mut self, id: ListenerId, listener: L) -> io::Result<()> {
         let mut new = Listening { id, listener, announced: FlatSet::default() };
         if new.is_wildcard() {
@@ -112,12 +118,13 @@ impl<L: Listen> Listeners<L> {
         self.listening.iter().map(|ours| &ours.listener)
     }
 
-    /// The listener whose port a connection to `remote` can come from.
+    /// Returns a listener from whose port a connection to `remote` can be made.
     pub(crate) fn matching(&self, remote: IpAddr) -> Option<&L> {
         self.iter().find(|listener| can_reach(listener.bound().ip(), remote))
     }
 
-    /// The next event. While the interfaces are watched, `changed` is called for each new or lost address.
+    /// Polls for the next event. While the interfaces are watched, `changed` is called for each new or lost
+    /// address.
     pub(crate) fn poll(
         &mut self,
         cx: &mut Context<'_>,
@@ -139,7 +146,7 @@ impl<L: Listen> Listeners<L> {
         polled
     }
 
-    /// Reports a change to the swarm. Returns the address that changed, if one did.
+    /// Queues the swarm's events for a change. Returns the address if it went up or down.
     pub(super) fn on_change(&mut self, change: AddressChange) -> Option<IpAddr> {
         let wildcards = self.listening.iter_mut().filter(|ours| ours.is_wildcard());
         match change {
@@ -158,7 +165,7 @@ impl<L: Listen> Listeners<L> {
             }
             AddressChange::Lost(error) => {
                 for ours in wildcards {
-                    // Without a watcher, we would not notice that one of these is gone.
+                    // Without a watcher, we would not notice when one of the addresses is gone.
                     self.events.extend(ours.expire_all());
                     self.events.push_back(TransportEvent::ListenerError {
                         listener_id: ours.id,
@@ -188,11 +195,12 @@ pub(crate) fn can_reach(local: IpAddr, remote: IpAddr) -> bool {
         && (local.is_unspecified() || local.is_loopback() == remote.is_loopback())
 }
 
-/// A listener and what was reported of it to the swarm.
+/// A listener, with the addresses that were reported to the swarm for it.
 struct Listening<L> {
     id: ListenerId,
     listener: L,
-    /// Addresses announced and not expired: those of the machine for a wildcard, else the bound one.
+    /// The addresses that are announced and not expired: the machine's for a wildcard, otherwise the bound
+    /// address.
     announced: FlatSet<IpAddr>,
 }
 
@@ -206,7 +214,8 @@ impl<L: Listen> Listening<L> {
         !self.listener.bound().ip().is_loopback()
     }
 
-    /// Whether it listens at this address alone.
+    /// Whether this listener is bound to exactly this address. If it has an IPv6 zone, the interface must
+    /// match too.
     fn is_at(&self, lost: Assignment) -> bool {
         let bound = self.listener.bound();
         let is_here = !matches!(bound, SocketAddr::V6(v6) if ![0, lost.index].contains(&v6.scope_id()));
@@ -234,7 +243,7 @@ impl<L: Listen> Listening<L> {
         ips.into_iter().filter_map(|ip| self.expire(ip)).collect()
     }
 
-    /// The bound address with another IP; port and zone stay.
+    /// Returns the bound address with its IP replaced by `ip`. Port and zone are kept.
     fn at(&self, ip: IpAddr) -> Multiaddr {
         let mut addr = self.listener.bound();
         addr.set_ip(ip);

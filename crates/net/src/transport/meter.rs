@@ -1,6 +1,8 @@
 //! Counts the IP bytes that this process exchanges with public addresses, for each day.
 //!
-//! The sockets of QUIC also carry STUN and the mainline DHT. Of TCP, the kernel's own packets are not seen.
+//! The TCP streams and UDP sockets add to process-wide totals, from which [`Today`] derives the daily figure.
+//! UDP includes STUN and the mainline DHT, which share QUIC's sockets. For TCP, the packets that the kernel
+//! sends by itself are not counted.
 
 use std::{
     net::IpAddr,
@@ -11,13 +13,15 @@ use std::{
 use super::traffic::Bytes;
 use crate::scope;
 
-/// Bytes of the headers of UDP, and of TCP with timestamps.
+/// Size of a UDP header, in bytes.
 pub(super) const UDP: usize = 8;
+/// Size of a TCP header with timestamps, in bytes.
 pub(super) const TCP: usize = 32;
 
 const DAY_SECONDS: u64 = 24 * 60 * 60;
 
-/// Bytes in and out. They wrap, but not between two turns of a node.
+/// The bytes received and sent, indexed by [`Direction`]. They wrap, but a node reads them more often than
+/// that.
 static TOTALS: [AtomicUsize; 2] = [const { AtomicUsize::new(0) }; 2];
 
 #[derive(Clone, Copy)]
@@ -26,7 +30,8 @@ pub(super) enum Way {
     Out,
 }
 
-/// `bytes` have passed in packets that carry up to `each` of them, behind a header of IP and this `header`.
+/// Counts `bytes` of payload exchanged with `peer`, plus the headers of their packets. Each packet is assumed
+/// to carry up to `each` bytes, behind an IP header and a transport header of `header` bytes.
 pub(super) fn count(way: Way, peer: IpAddr, header: usize, bytes: usize, each: usize) {
     if scope::is_public(peer) {
         let headers = header + if peer.is_ipv4() { 20 } else { 40 };
@@ -34,15 +39,18 @@ pub(super) fn count(way: Way, peer: IpAddr, header: usize, bytes: usize, each: u
     }
 }
 
-/// The bytes since midnight in UTC, or since the start of the process.
+/// The traffic since midnight UTC, or since the start of the process if that was later.
 #[derive(Default)]
 pub struct Today {
     pub bytes: Bytes,
+    /// The day that `bytes` belongs to, counted from 1970.
     day: u64,
+    /// The values of [`TOTALS`] at the last update.
     totals: [usize; 2],
 }
 
 impl Today {
+    /// Adds the traffic since the last call. Starts again from zero on a new day.
     pub fn update(&mut self, now: SystemTime) {
         let seconds = now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
         self.add([TOTALS[0].load(Relaxed), TOTALS[1].load(Relaxed)], seconds / DAY_SECONDS);

@@ -1,4 +1,8 @@
-//! The IPv6 addresses at which a NAT64 offers IPv4 hosts (RFC 6052), and the two sources of their prefix. Pure.
+//! Maps IPv4 addresses to the IPv6 addresses at which a NAT64 offers them, and back (RFC 6052).
+//!
+//! The NAT64's [`Prefix`] is learned from a DNS64 answer (RFC 7050) or from a router advertisement (RFC
+//! 8781). Sockets use it through [`egress`](super::egress) to reach IPv4 peers from an IPv6-only network.
+//! This module does no I/O.
 
 use std::{
     fmt,
@@ -6,37 +10,41 @@ use std::{
     time::Duration,
 };
 
-/// A name that has only the addresses 192.0.0.170 and 192.0.0.171, so that a DNS64 makes up others (RFC 7050).
+/// A name that has only the addresses 192.0.0.170 and 192.0.0.171, so that any IPv6 address for it was
+/// synthesised by a DNS64 (RFC 7050).
 pub(crate) const WELL_KNOWN_NAME: &str = "ipv4only.arpa.";
 
 /// The lengths that a prefix can have, in bytes, in the order of their codes in RFC 8781, section 4.
 const LENGTHS: [u8; 6] = [12, 8, 7, 6, 5, 4];
 
-/// The type of the option PREF64.
+/// The type of the PREF64 option in a router advertisement.
 const PREF64: u8 = 38;
 
+/// The IPv6 prefix of a NAT64.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Prefix {
-    /// Zero behind `len`.
+    /// The prefix, padded with zeros.
     bytes: [u8; 16],
+    /// The length of the prefix, in bytes.
     len: u8,
 }
 
 impl Prefix {
-    /// The prefix of an address of [`WELL_KNOWN_NAME`].
+    /// Extracts the prefix from an IPv6 address that a DNS64 returned for [`WELL_KNOWN_NAME`].
     pub(crate) fn of_well_known(ip: Ipv6Addr) -> Option<Self> {
         let fits =
             |prefix: &Self| matches!(prefix.extract(ip).map(|ip| ip.octets()), Some([192, 0, 0, 170 | 171]));
         LENGTHS.iter().filter_map(|len| Self::new(&ip.octets(), *len)).find(fits)
     }
 
-    /// The prefix in an option of a router advertisement, and its lifetime (RFC 8781).
+    /// Parses the PREF64 option of a router advertisement (RFC 8781). Returns the prefix and its lifetime.
     pub fn of_option(option: &[u8]) -> Option<(Self, Duration)> {
         let [PREF64, 2, high, low, prefix @ ..] = option else { return None };
         let prefix = Self::new(prefix, *LENGTHS.get(usize::from(low & 7))?)?;
         Some((prefix, Duration::from_secs(u16::from_be_bytes([*high, low & !7]).into())))
     }
 
+    /// Returns the IPv6 address at which this NAT64 offers `ip`.
     pub fn embed(self, ip: Ipv4Addr) -> Ipv6Addr {
         let mut bytes = self.bytes;
         for (n, byte) in ip.octets().into_iter().enumerate() {
@@ -45,20 +53,22 @@ impl Prefix {
         bytes.into()
     }
 
-    /// `None`: the address is not one of this NAT64.
+    /// Returns the IPv4 address that is embedded in `ip`, or `None` if `ip` is not an address of this NAT64.
     pub fn extract(self, ip: Ipv6Addr) -> Option<Ipv4Addr> {
         let embedded = Ipv4Addr::from([0, 1, 2, 3].map(|n| ip.octets()[self.place(n)]));
         (self.embed(embedded) == ip).then_some(embedded)
     }
 
-    /// `None`: loopback, mapped, link-local and multicast addresses lead to no translator.
+    /// Makes a prefix of the first `len` bytes. Returns `None` for loopback, mapped, link-local and multicast
+    /// addresses, which cannot lead to a translator.
     fn new(from: &[u8], len: u8) -> Option<Self> {
         let mut bytes = [0; 16];
         bytes.get_mut(..len.into())?.copy_from_slice(from.get(..len.into())?);
         (!matches!(bytes, [0, 0, ..] | [0xfe | 0xff, ..])).then_some(Prefix { bytes, len })
     }
 
-    /// Where the `n`th byte of an IPv4 address goes. Byte 8 is reserved (RFC 6052, section 2.2).
+    /// Returns the index in the IPv6 address of the `n`th byte of an IPv4 address. Byte 8 is reserved and
+    /// skipped (RFC 6052, section 2.2).
     fn place(self, n: usize) -> usize {
         let place = usize::from(self.len) + n;
         place + usize::from(self.len <= 8 && place >= 8)

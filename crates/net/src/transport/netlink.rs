@@ -1,10 +1,10 @@
-//! The addresses and gateways of this machine as the kernel reports them: route netlink (netlink(7), rtnetlink(7)).
+//! Reads and watches the addresses and routes of this machine, by route netlink (netlink(7), rtnetlink(7)).
 //!
-//! The crate if-watch takes the remote end of a point-to-point link, such as PPPoE, for an address of this
-//! machine.
+//! Listeners, discovery and NAT traversal use it. The crate if-watch is no substitute, because it mistakes
+//! the remote end of a point-to-point link, such as PPPoE, for an address of this machine.
 //!
-//! Where netlink sockets are not allowed, `/proc` and the choice of source addresses say almost as much, but not when
-//! something changes.
+//! Where netlink sockets are not allowed, `without.rs` gets almost the same information from `/proc` and from
+//! the kernel's choice of source addresses. Changes then have to be found by polling.
 
 mod addresses;
 #[cfg(any(test, feature = "fuzzing"))]

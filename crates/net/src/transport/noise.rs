@@ -1,5 +1,8 @@
-//! Secures a byte stream with libp2p's Noise. Whether the authenticated peer is the one that was dialled is for the swarm
-//! to decide.
+//! Encrypts and authenticates a byte stream with libp2p's Noise.
+//!
+//! It wraps the stream so that a peer can neither monopolise the thread nor exhaust the memory through
+//! Noise's buffer. The swarm, not this module, checks that the authenticated peer is the one that was
+//! dialled.
 
 mod growth;
 #[cfg(test)]
@@ -27,7 +30,8 @@ pub(super) const PROTOCOL: &str = "/noise";
 /// Authenticates the peer, and returns it with the encrypted stream.
 ///
 /// # Errors
-/// [`io::ErrorKind::InvalidData`] if the peer does not follow the protocol or prove its key; otherwise those of `io`.
+/// [`io::ErrorKind::InvalidData`] if the peer violates the protocol or does not prove its key; otherwise the
+/// errors of `io`.
 pub(super) async fn secure(
     io: Unsecured,
     config: &Config,
@@ -49,7 +53,7 @@ pub(super) async fn secure(
 /// sends only empty messages could otherwise keep the node's thread to itself.
 struct Yielding {
     io: Unsecured,
-    /// Reads since the last one that had to wait.
+    /// The number of reads since the last one that returned `Pending`.
     reads: usize,
     growth: Growth,
 }

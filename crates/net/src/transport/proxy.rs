@@ -1,7 +1,8 @@
-//! TCP through an HTTP proxy, by CONNECT (RFC 9110, section 9.3.6).
+//! TCP connections through an HTTP proxy, by CONNECT (RFC 9110, section 9.3.6).
 //!
-//! Only an address that [`Proxy::address`] has made leads here. It has `/http` behind its port, and a name as `/sni`, which
-//! this node does not resolve: behind a proxy, often only the proxy can.
+//! A dial uses the proxy only if its address was made by [`Proxy::address`]. Such an address has `/http`
+//! after its port. A host name is written as `/sni`, so that this node does not resolve it: behind a proxy,
+//! often only the proxy can.
 
 use std::{
     fmt, io,
@@ -23,7 +24,7 @@ use crate::{
     server_name::ServerName,
 };
 
-/// The smallest builds have no room for it.
+/// Whether this build can use a proxy. The smallest builds, which lack QUIC, have no room for it.
 pub(crate) const IS_BUILT: bool = features::QUIC;
 
 /// The proxy of one node. The default is no proxy.
@@ -32,11 +33,11 @@ pub struct Proxy(Option<Arc<Setting>>);
 
 struct Setting {
     url: String,
-    /// The hosts that are not reached through the proxy, as [`is_proxied`] reads them.
+    /// The hosts that are not reached through the proxy, in the format of [`is_proxied`].
     exempt: String,
 }
 
-/// The URL is left out, since it may have a password.
+/// Omits the URL, since it may contain a password.
 impl fmt::Debug for Proxy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Proxy").finish_non_exhaustive()
@@ -44,7 +45,8 @@ impl fmt::Debug for Proxy {
 }
 
 impl Proxy {
-    /// Takes the proxy from the usual variables. The program calls it; a node in another program uses no proxy.
+    /// Reads the proxy from `https_proxy` and the other usual environment variables. Only the warren program
+    /// calls this; a node that is embedded in another program uses no proxy.
     pub fn from_environment() -> Self {
         let first = |names: &[&str]| {
             names.iter().find_map(|name| std::env::var(name).ok().filter(|value| !value.is_empty()))
@@ -58,7 +60,7 @@ impl Proxy {
         Proxy(None)
     }
 
-    /// The way through the proxy to a TCP address, if there is a proxy for its host.
+    /// Returns the address that dials `tcp` through the proxy, or `None` if no proxy applies to its host.
     pub fn address(&self, tcp: &Multiaddr) -> Option<Multiaddr> {
         let (Setting { exempt, .. }, ServerName { host, port }) = (self.0.as_deref()?, ServerName::at(tcp)?);
         if !is_proxied(&host, port, exempt) {
@@ -69,7 +71,8 @@ impl Proxy {
         Some(tcp.iter().skip(2).fold(addr, Multiaddr::with))
     }
 
-    /// Where an address of [`Proxy::address`] leads.
+    /// Returns the host and port that an address from [`Proxy::address`] leads to. Returns `None` for any
+    /// other address, and for a host that is exempt from the proxy.
     pub(super) fn target(&self, addr: &Multiaddr) -> Option<ServerName> {
         let mut parts = addr.iter();
         match (parts.next()?, parts.next()?, parts.next()?) {
@@ -84,6 +87,7 @@ impl Proxy {
         })
     }
 
+    /// Opens a tunnel to `target`, at the first of the proxy's addresses that accepts a connection.
     pub(super) async fn connect(self, target: ServerName, uplinks: UplinkTable) -> io::Result<Unsecured> {
         let (proxy, headers) =
             parse(self.0.as_deref().map_or("", |setting| &setting.url)).map_err(io::Error::other)?;
@@ -108,7 +112,8 @@ impl Proxy {
     }
 }
 
-/// Reads the head and not a byte more: what follows is the peer's.
+/// Reads the proxy's response to CONNECT, and fails unless its status is 2xx. Reads nothing beyond the
+/// header, because the following bytes come from the peer.
 pub async fn read_answer(stream: &mut Unsecured) -> io::Result<()> {
     let mut head = Vec::new();
     let mut byte = [0];
@@ -130,7 +135,8 @@ pub async fn read_answer(stream: &mut Unsecured) -> io::Result<()> {
     }))
 }
 
-/// The proxy, and the header lines for it. The error has no password.
+/// Parses a proxy URL. Returns the proxy's host and port, and the authorisation header line if the URL has
+/// credentials. The error message never contains the password.
 pub fn parse(url: &str) -> Result<(ServerName, String), String> {
     let (scheme, rest) = url.trim().split_once("://").unwrap_or(("http", url.trim()));
     let (user, place) = rest.rsplit_once('@').unwrap_or(("", rest));
@@ -142,7 +148,7 @@ pub fn parse(url: &str) -> Result<(ServerName, String), String> {
             Some(ServerName { host, port: port.map_or(Ok(80), |port| port.parse()).ok()? })
         })
         .ok_or_else(|| {
-            // Lists of proxies have the password behind the port, so nothing behind the host is quoted.
+            // Lists of proxies put the password after the port, so nothing after the host is quoted.
             let host = if is_host_first { rest } else { place }.split([':', ' ', ',', ';', '|']).next().unwrap_or_default();
             format!("'{scheme}://{host}…' is no HTTP proxy; write http://HOST:PORT or http://USER:PASSWORD@HOST:PORT")
         })?;
@@ -153,7 +159,11 @@ pub fn parse(url: &str) -> Result<(ServerName, String), String> {
     Ok((proxy, format!("Proxy-Authorization: Basic {credentials}\r\n")))
 }
 
-/// `exempt`: `*`, or domains, addresses and networks with commas or blanks between them. An entry with a port covers only that one.
+/// Whether a host is reached through the proxy: it must be a valid name or a public address, and not be
+/// exempt.
+///
+/// `exempt` is `*`, or a list of domains, addresses and networks, separated by commas or whitespace. An entry
+/// with a port covers only that port.
 pub fn is_proxied(host: &str, port: u16, exempt: &str) -> bool {
     let ip = host.parse::<IpAddr>().ok();
     let dotted = format!(".{host}").to_ascii_lowercase();
@@ -165,7 +175,7 @@ pub fn is_proxied(host: &str, port: u16, exempt: &str) -> bool {
     let own_port = format!(":{port}");
     let covers_port =
         |entry: &str| covers(entry.strip_suffix(&own_port).unwrap_or(entry).trim_matches(['[', ']']));
-    // A name from an invitation must not add to the request.
+    // The name may come from an invitation, so it must not be able to inject anything into the request.
     host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte) || ip.is_some())
         && ip.is_none_or(scope::is_public)
         && !exempt.split([',', ' ', '\t', '\n']).any(|entry| !entry.is_empty() && covers_port(entry))

@@ -12,15 +12,15 @@
 //! - Security is libp2p's TLS 1.3 ([`tls`]): a connection comes with the peer's authenticated ID.
 //! - Floods of handshakes are answered with Retry, then limited. Garbage is dropped before it is copied.
 //!
-//! From the inside out: the `core` has all the logic as values, without clock, socket or task; the `socket` calls the
-//! kernel, the `demux` separates QUIC from other protocols, the `driver` is the loop between them; `connection` and
-//! `stream` are the interface to libp2p.
+//! `core` is the state machine, without clock, socket or task, and `socket` makes the system calls. `driver`
+//! is the loop between the two, and `demux` separates other protocols from QUIC. `connection` and `stream`
+//! are the interface to libp2p.
 //!
 //! ```
 //! use futures::future::poll_fn;
 //! use libp2p::{core::{Transport as _, transport::ListenerId}, identity::Keypair};
 //! use std::pin::Pin;
-//! use warren::transport::quic;
+//! use warren_net::transport::quic;
 //!
 //! # smol::block_on(async {
 //! let (mut transport, driver) = quic::Transport::new(&Keypair::generate_ed25519()).unwrap();
@@ -103,17 +103,17 @@ pub struct Transport {
     /// Passes new sockets to the driver.
     driver: async_channel::Sender<Arc<Endpoint>>,
     listeners: Listeners<Lease>,
-    /// Sockets of dials while there is no listener: IPv4, IPv6.
+    /// The sockets for dials while there is no listener, for IPv4 and for IPv6.
     dialers: [Option<Lease>; 2],
-    /// Sockets without a listener that may still have connections.
+    /// The sockets of removed listeners, which stay open while they have connections.
     former: Vec<Weak<Endpoint>>,
-    /// The queues for datagrams beside QUIC.
+    /// The listening sockets, and the queues for the non-QUIC datagrams that they receive.
     sockets: Arc<Sockets>,
     webtransport: Option<Arc<WebTransport>>,
 }
 
 impl Transport {
-    /// A transport for the node with this key, and the future that drives it.
+    /// Creates a transport for the node with this key, and the future that drives it.
     ///
     /// # Errors
     /// If the key cannot sign, or the system has no random numbers.
@@ -126,7 +126,8 @@ impl Transport {
         )
     }
 
-    /// The same with a budget of unread bytes and a pace of handshakes that other transports use, too.
+    /// Like [`Self::new`], but shares the budget of unread bytes, the rate limit for handshakes and the
+    /// uplinks with the node's other transports.
     pub(super) fn with_budget(
         key: &Keypair,
         budget: Arc<Budget>,
@@ -147,13 +148,13 @@ impl Transport {
         Ok((transport, Driver::new(receiver)))
     }
 
-    /// Accepts WebTransport, too, on the sockets that are opened afterwards.
+    /// Enables WebTransport on the sockets that are opened afterwards.
     pub(super) fn add_webtransport(&mut self, key: &Keypair) -> Result<Arc<WebTransport>, Error> {
         Ok(Arc::clone(self.webtransport.insert(self.setup.add_webtransport(key)?)))
     }
 
-    /// All datagrams of one kind that the listening sockets receive, and a way to send from these sockets. The latest
-    /// caller for a kind receives them.
+    /// Returns a handle that receives all datagrams of one kind from the listening sockets, and sends from
+    /// these sockets. Only the latest handle for a kind receives.
     pub fn datagrams(&self, kind: DatagramKind) -> Datagrams {
         self.sockets.register(kind)
     }
@@ -162,7 +163,8 @@ impl Transport {
         self.former.retain(|endpoint| endpoint.strong_count() > 0);
         let former = self.former.iter().filter_map(Weak::upgrade).find(|former| former.local() == addr);
         if former.is_some() {
-            // The socket keeps an address that this machine has lost, and this one would not get it.
+            // A former listener's socket stays bound even if the machine has lost its address. This trial
+            // fails in that case, as a new listener would.
             UdpSocket::bind(with_any_port(addr))?;
         }
         let listener = match former.and_then(|former| former.resume_listening(&self.setup)) {
@@ -180,6 +182,7 @@ impl Transport {
         self.drive(Endpoint::bind(&self.setup, addr, listening, &self.sockets)?)
     }
 
+    /// Passes an endpoint to the driver, and returns the lease that keeps it open.
     fn drive(&self, endpoint: Arc<Endpoint>) -> io::Result<Lease> {
         match self.driver.try_send(Arc::clone(&endpoint)) {
             Ok(()) => Ok(Lease::new(endpoint)),
@@ -187,12 +190,12 @@ impl Transport {
         }
     }
 
-    /// The listener's socket that can reach `remote`.
+    /// Returns the socket of a listener that can reach `remote`.
     fn listener_for(&self, remote: IpAddr) -> Option<&Arc<Endpoint>> {
         self.listeners.matching(remote).map(Lease::endpoint)
     }
 
-    /// The socket that has punched a path to `target`, if there is one.
+    /// Takes the socket that has punched a hole to `target`, if there is one, and passes it to the driver.
     fn punched(&self, target: &address::Endpoint, listening: bool) -> io::Result<Option<Lease>> {
         let Some(socket) = self.sockets.take_punched(SocketAddr::new(target.ip, target.port)) else {
             return Ok(None);
@@ -201,7 +204,7 @@ impl Transport {
         self.drive(Endpoint::new(&self.setup, socket, listening, &self.sockets)).map(Some)
     }
 
-    /// The socket for a dial of `target`.
+    /// Chooses or opens the socket for a dial of `target`.
     fn source(&mut self, target: &address::Endpoint, port_use: PortUse) -> io::Result<DialSocket> {
         let remote = target.ip;
         if let Some(punched) = self.punched(target, false)? {
@@ -244,8 +247,8 @@ impl libp2p::Transport for Transport {
             .map_err(|source| TransportError::Other(Error::Listen { addr: endpoint.to_string(), source }))
     }
 
-    /// The addresses expire, and [`TransportEvent::ListenerClosed`] comes last. The connections stay, and so does their
-    /// port; it can be listened on again in the meantime.
+    /// Removes a listener. Its addresses expire, and [`TransportEvent::ListenerClosed`] comes last. Its
+    /// connections continue and keep the port, on which a new listener can be opened in the meantime.
     fn remove_listener(&mut self, id: ListenerId) -> bool {
         let removed = self.listeners.remove(id);
         self.former.extend(removed.iter().map(|listener| Arc::downgrade(listener.endpoint())));
@@ -295,7 +298,8 @@ fn with_any_port(mut addr: SocketAddr) -> SocketAddr {
     addr
 }
 
-/// The route of connections in the IP family of `changed` may be different now.
+/// Migrates the connections in the IP family of `changed`, whose routes may be different after that address
+/// came or went.
 fn migrate_connections<'a>(sockets: impl Iterator<Item = &'a Lease>, changed: IpAddr) {
     for socket in sockets.filter(|socket| socket.local().is_ipv4() == changed.is_ipv4()) {
         socket.local_address_changed();

@@ -1,9 +1,9 @@
 //! Prefers QUIC: holds a TCP dial back while a QUIC dial of the same peer is in progress.
 //!
-//! The swarm dials all addresses of a peer at once, and keeps what connects first. Over a link with jitter that may
-//! well be TCP, which then stays for the life of the connection. The preference is here rather than in the dial
-//! candidates, because dials have many sources (bootstrap, a command, discovery, hole punching) and all of them pass
-//! through the transport.
+//! The swarm dials all addresses of a peer at once, and keeps the connection that succeeds first. Over a link
+//! with jitter that may well be TCP, which then stays for the life of the connection. The preference is
+//! implemented as a transport wrapper, because dials have many sources (bootstrap, a command, discovery, hole
+//! punching) and all of them pass through the transport.
 
 use std::{
     pin::Pin,
@@ -29,16 +29,18 @@ use crate::limits;
 /// Gives the QUIC dials of `T` a head start over its TCP dials of the same peer.
 pub(super) struct QuicPreference<T> {
     inner: T,
+    /// The longest time for which a TCP dial is held back.
     duration: Duration,
     quic_dials: Arc<QuicDials>,
 }
 
-/// The QUIC dials in progress, by peer. As many as the swarm has pending connections.
+/// The QUIC dials in progress, by peer. It has room for as many peers as the swarm allows pending dials.
 #[derive(Default)]
 struct QuicDials(Mutex<LinearMap<PeerId, Weak<PeerDials>, { limits::PENDING_OUTBOUND as usize }>>);
 
 /// Shared by the QUIC dials of a peer. When the last of them drops it, the waiting TCP dials continue.
 struct PeerDials {
+    /// Never sends. Dropping it closes the channel.
     _end: async_channel::Sender<()>,
     ended: async_channel::Receiver<()>,
 }
@@ -64,7 +66,7 @@ impl QuicDials {
         dials
     }
 
-    /// Waits for the end of the QUIC dials that are in progress now.
+    /// Waits until the QUIC dials of `peer` that are currently in progress have finished.
     async fn ended(&self, peer: PeerId) {
         let ended = {
             let quic_dials = self.0.lock();
@@ -107,13 +109,14 @@ where
             let dials = self.quic_dials.begin(peer);
             return Ok(dial.map(|result| (result, drop(dials)).0).boxed());
         }
-        // A hole punch dials at an agreed time.
+        // A hole punch dials at an agreed time, so it must not be delayed.
         if opts.role == Role::Listener {
             return Ok(dial.boxed());
         }
         let quic_dials = Arc::clone(&self.quic_dials);
         let duration = self.duration;
-        // Looked up when this is first polled: the swarm begins all dials of a peer before it polls one.
+        // The QUIC dials are looked up when this future is first polled. The swarm creates all dials of a
+        // peer before it polls any, so they are registered by then.
         let head_start = async move {
             smol::future::or(quic_dials.ended(peer), Delay::new(duration)).await;
         };

@@ -1,4 +1,7 @@
-//! Files for tasks that poll many things.
+//! Asynchronous I/O on a file descriptor, for tasks that poll many sources at each wake-up.
+//!
+//! [`Polled`] avoids the system calls that would only find a socket still empty or full. The TCP, UDP and
+//! netlink sockets of this crate use it.
 
 use std::{
     io,
@@ -11,13 +14,15 @@ use async_io::Async;
 use socket2::Socket;
 use warren_base::bell::Bell;
 
-/// An [`Async`] that remembers that a call has blocked, and makes the next one only after an event of the reactor.
-/// Otherwise each wake-up of a task would cost a system call for each of its files. One task at a time can wait in each
-/// direction.
+/// An [`Async`] that remembers that a call would block, and repeats the call only after an event of the
+/// reactor. Otherwise each wake-up of a task would cost a system call for each of its files. Only one task at
+/// a time can wait in each direction.
 #[derive(Debug)]
 pub struct Polled<T> {
     io: Async<T>,
+    /// Signalled when a read is worth trying.
     readable: Bell,
+    /// Signalled when a write is worth trying.
     writable: Bell,
 }
 
@@ -26,13 +31,13 @@ pub type PolledSocket = Polled<Arc<Socket>>;
 type PollReady<T> = fn(&Async<T>, &mut Context<'_>) -> Poll<io::Result<()>>;
 
 impl<T: AsFd> Polled<T> {
-    /// Makes the file non-blocking.
+    /// Wraps a file and makes it non-blocking.
     pub fn new(file: T) -> io::Result<Self> {
         rustix::io::ioctl_fionbio(&file, true)?;
         Self::unchanged(file)
     }
 
-    /// For a file that is non-blocking already, or must stay blocking.
+    /// Wraps a file without changing its mode, for a file that is non-blocking already or must stay blocking.
     pub fn unchanged(file: T) -> io::Result<Self> {
         Ok(Polled { io: Async::new_nonblocking(file)?, readable: Bell::new(), writable: Bell::new() })
     }
@@ -41,7 +46,8 @@ impl<T: AsFd> Polled<T> {
         self.io.get_ref()
     }
 
-    /// Repeats a call that reads until it neither blocks nor is interrupted.
+    /// Runs the reading operation `call`. Retries if it is interrupted, and returns `Pending` if it would
+    /// block.
     pub fn poll_read<R>(
         &self,
         cx: &mut Context<'_>,
@@ -50,7 +56,8 @@ impl<T: AsFd> Polled<T> {
         self.poll(&self.readable, Async::poll_readable, cx, call)
     }
 
-    /// The same for a call that writes.
+    /// Runs the writing operation `call`. Retries if it is interrupted, and returns `Pending` if it would
+    /// block.
     pub fn poll_write<R>(
         &self,
         cx: &mut Context<'_>,
@@ -82,6 +89,8 @@ impl<T: AsFd> Polled<T> {
         Poll::Ready(result)
     }
 
+    /// Asks the reactor to signal `bell` when the file becomes ready. Returns `Ready` if the call should be
+    /// retried at once.
     fn register(&self, bell: &Bell, poll_ready: PollReady<T>) -> Poll<io::Result<()>> {
         let cx = &mut Context::from_waker(&bell.waker);
         // The first poll may only report the event that led to this call.

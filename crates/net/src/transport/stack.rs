@@ -1,6 +1,8 @@
-//! Several transports as one, whose connections are all authenticated and multiplexed.
+//! Combines several transports into one whose connections are all authenticated and multiplexed.
 //!
-//! libp2p's combinators do the same with a dozen layers of types, each with its own copy of every method.
+//! Byte streams (TCP, WebSocket, relayed circuits) get Noise and yamux here, while QUIC brings its own
+//! security and streams. libp2p's combinators do the same with a dozen layers of types, each with its own
+//! copy of every method, so this module uses trait objects instead.
 
 use std::{
     io,
@@ -29,29 +31,30 @@ use crate::{features, scope, unread::Budget};
 
 type Connecting = BoxFuture<'static, io::Result<(PeerId, StreamMuxerBox)>>;
 
-/// The first of its transports that knows an address gets it.
+/// A list of transports. Each address is handled by the first transport that supports it.
 pub(super) struct Stack {
     transports: Vec<Box<dyn Member>>,
     noise: Arc<noise::Config>,
+    /// Limits the bytes that all connections have received and this node has not read.
     pub(super) budget: Arc<Budget>,
     pub(super) handshakes: Handshakes,
     /// Counts the bytes of each connection.
     pub(super) traffic: Option<Traffic>,
-    /// Only then is a proxy of use.
+    /// Whether TCP is among the transports. The proxy is used only if it is.
     pub(super) has_tcp: bool,
     pub(super) outbound: Outbound,
 }
 
-/// A connection that a transport is making.
+/// A connection that a transport is establishing.
 pub(super) enum Making {
-    /// It needs Noise and yamux.
+    /// A byte stream, which still needs Noise and yamux.
     Stream(BoxFuture<'static, io::Result<Unsecured>>),
-    /// It has its own security, streams and timeouts.
+    /// A connection with its own security, streams and timeouts.
     Connection(Connecting),
 }
 
 impl Making {
-    /// For a transport that makes byte streams.
+    /// Wraps the output of a transport that produces byte streams.
     pub(super) fn stream<S>(made: BoxFuture<'static, io::Result<S>>) -> Self
     where
         S: AsyncRead + AsyncWrite + Send + 'static,
@@ -73,7 +76,7 @@ impl Stack {
         }
     }
 
-    /// `making` says what kind of connection the transport makes.
+    /// Appends a transport. `making` converts its dials and inbound upgrades to a [`Making`].
     pub(super) fn add<T>(&mut self, transport: T, making: fn(Made<T>) -> Making)
     where
         T: Transport<Error: Send + Sync, Dial: Send, ListenerUpgrade: Send> + Send + Unpin + 'static,
@@ -81,7 +84,8 @@ impl Stack {
         self.transports.push(Box::new(Added { transport, making }));
     }
 
-    /// `addr`: where the packets come from, which is a relay for a circuit.
+    /// Adds what a connection still lacks: Noise, yamux and a handshake timeout for a byte stream, and
+    /// traffic counting. `addr` is where the packets come from, which for a circuit is the relay.
     fn finish(&self, making: Making, addr: &Multiaddr, is_dialer: bool) -> Connecting {
         let connecting = match making {
             Making::Stream(stream) => {
@@ -90,7 +94,7 @@ impl Stack {
                     Protocol::Ip6(ip) => Some(ip.into()),
                     _ => None,
                 });
-                // A relay that was dialled by its name has none.
+                // The address of a relay that was dialled by name contains no IP.
                 let origin = ip.unwrap_or(Ipv4Addr::UNSPECIFIED.into());
                 let yamux = yamux::Config { origin, budget: Arc::clone(&self.budget) };
                 let upgrade = upgrade(stream, Arc::clone(&self.noise), yamux, is_dialer);
@@ -159,10 +163,10 @@ impl Transport for Stack {
     }
 }
 
-/// What a transport makes, by a dial or by a listener.
+/// The future of a dial or of an inbound upgrade of the transport `T`.
 type Made<T> = BoxFuture<'static, io::Result<<T as Transport>::Output>>;
 
-/// A [`Transport`] without its types.
+/// An object-safe version of [`Transport`], without associated types.
 trait Member: Send {
     fn listen_on(&mut self, id: ListenerId, addr: Multiaddr) -> Result<(), TransportError<io::Error>>;
     fn remove_listener(&mut self, id: ListenerId) -> bool;
@@ -170,6 +174,7 @@ trait Member: Send {
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<TransportEvent<Making, io::Error>>;
 }
 
+/// Implements [`ErasedTransport`] for a [`Transport`].
 struct Added<T: Transport> {
     transport: T,
     making: fn(Made<T>) -> Making,

@@ -7,16 +7,17 @@
 //! - A dial with [`PortUse::Reuse`] comes from the port of a listener, so that a NAT gives the connection the same
 //!   external port as inbound ones. If that is impossible, it comes from a new port.
 //! - A port belongs to one program. A second listener on it is refused, unless both belong to this transport.
-//! - Only [`remove_listener`](libp2p::Transport::remove_listener) ends a listener. When descriptors or memory run out,
-//!   it reports an error and pauses; the waiting connections are accepted later.
-//! - A connection whose link is dead ends within 30 s, silent or not. The kernel detects this with
-//!   keep-alives and `TCP_USER_TIMEOUT`, and wakes no task. It cannot detect a peer whose program hangs.
+//! - Only [`remove_listener`](libp2p::Transport::remove_listener) closes a listener. When descriptors or
+//!   memory run out, the listener reports an error and pauses; the waiting connections are accepted later.
+//! - A connection whose link is dead is closed within 30 s, whether it is idle or not. The kernel detects
+//!   this with keep-alives and `TCP_USER_TIMEOUT`, without waking a task. It cannot detect a peer whose
+//!   program hangs.
 //!
 //! ```
 //! use futures::future::poll_fn;
 //! use libp2p::core::{Transport as _, transport::ListenerId};
 //! use std::pin::Pin;
-//! use warren::transport::tcp;
+//! use warren_net::transport::tcp;
 //!
 //! # smol::block_on(async {
 //! let mut transport = tcp::Transport::default();
@@ -61,7 +62,7 @@ type Event = TransportEvent<Ready<Result<Stream, Error>>, Error>;
 /// Settings of a transport.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// Connections that the kernel may queue for a listener until they are accepted.
+    /// Maximum number of connections that the kernel queues for a listener until they are accepted.
     pub backlog: i32,
     /// How long a dial may take.
     pub dial_timeout: Duration,
@@ -88,7 +89,7 @@ impl Transport {
         Transport { config, ..Transport::default() }
     }
 
-    /// A transport that shares this state with the rest of its node.
+    /// Creates a transport that shares the given state with the rest of its node.
     pub(super) fn of_node(handshakes: Handshakes, uplinks: UplinkTable, given_up: GivenUp) -> Self {
         Transport {
             config: Config::default(),
@@ -117,7 +118,7 @@ impl Transport {
         Ok(())
     }
 
-    /// The port to dial `remote` from, if there is a listener to share it with.
+    /// Returns the port of a listener from which `remote` can be dialled, if there is one.
     fn port_for(&self, remote: IpAddr) -> Option<u16> {
         self.listeners.matching(remote).map(|listener| listener.bound.port())
     }
@@ -139,7 +140,8 @@ impl libp2p::Transport for Transport {
             .map_err(|source| TransportError::Other(Error::Listen { addr: endpoint.to_string(), source }))
     }
 
-    /// The addresses expire, the port is free at once, and [`TransportEvent::ListenerClosed`] comes last.
+    /// Closes a listener. Its addresses expire, its port is free at once, and
+    /// [`TransportEvent::ListenerClosed`] comes last.
     fn remove_listener(&mut self, id: ListenerId) -> bool {
         self.listeners.remove(id).is_some()
     }
@@ -163,7 +165,7 @@ impl libp2p::Transport for Transport {
     }
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Event> {
-        // A TCP connection cannot move to another address.
+        // Address changes are ignored, since a TCP connection cannot migrate to another address.
         self.listeners.poll(cx, |_, _| ())
     }
 }

@@ -1,4 +1,7 @@
-//! Counts the bytes that streams carry, for each connected peer and in all. Headers, handshakes and datagrams are left out.
+//! Counts the bytes that streams carry, for each connected peer and in total.
+//!
+//! The transport wraps the multiplexer of each connection to do so. Headers, handshakes and datagrams are not
+//! counted; [`meter`](super::meter) estimates the bytes on the wire.
 
 use std::{
     io,
@@ -14,19 +17,20 @@ use libp2p::{
 };
 use warren_base::mutex::Mutex;
 
-/// Bytes in, and bytes out.
+/// The bytes received and the bytes sent.
 pub type Bytes = [u64; 2];
 
-/// Of a peer: over direct connections, and over relayed ones, whose bytes also count as those of the relay.
+/// The counters of one peer: first for direct connections, then for relayed ones. Relayed bytes are also
+/// counted on the connection to the relay.
 type Meter = Arc<Mutex<[Bytes; 2]>>;
 
-/// The meters of the peers, and the direct bytes of those that are gone. Only a build with the page counts.
+/// A shared handle to the counters of all peers. Only builds with the feature `web` count anything.
 #[derive(Clone, Default)]
 pub struct Traffic(Arc<Mutex<Meters>>);
 
 type Meters = (Vec<(PeerId, Meter)>, Bytes);
 
-/// A connection, or one of its streams.
+/// A connection or one of its streams, whose bytes are added to a [`Meter`].
 struct Counted<T> {
     inner: T,
     meter: Meter,
@@ -34,11 +38,13 @@ struct Counted<T> {
 }
 
 impl Traffic {
+    /// Wraps a connection so that the bytes of its streams are counted.
     pub(super) fn count(&self, peer: PeerId, inner: StreamMuxerBox, is_relayed: bool) -> StreamMuxerBox {
         StreamMuxerBox::new(Counted { inner, meter: self.meter(peer), is_relayed })
     }
 
-    /// Of a peer since it is connected, or else of all since the start.
+    /// Returns the bytes exchanged with the peer `wanted` since it connected. With `None`, returns the total
+    /// since the start, in which relayed bytes count only once.
     pub fn of(&self, wanted: Option<&PeerId>) -> Bytes {
         let (meters, gone) = &*self.0.lock();
         let mut sum = if wanted.is_some() { [0; 2] } else { *gone };
@@ -52,6 +58,8 @@ impl Traffic {
         sum
     }
 
+    /// Returns the counters of `peer`, and creates them if needed. Also removes the counters that no
+    /// connection or stream uses any more.
     fn meter(&self, peer: PeerId) -> Meter {
         let (meters, gone) = &mut *self.0.lock();
         for (_, meter) in meters.extract_if(.., |(_, meter)| Arc::strong_count(meter) == 1) {
@@ -71,6 +79,7 @@ impl<T> Counted<T> {
         Counted { inner, meter: self.meter.clone(), is_relayed: self.is_relayed }
     }
 
+    /// Counts the bytes of a read (`direction` 0) or a write (1), and passes the result on.
     fn note(&self, way: usize, result: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
         if let Poll::Ready(Ok(count)) = result {
             self.meter.lock()[usize::from(self.is_relayed)][way] += count as u64;

@@ -1,4 +1,7 @@
-//! Makes a connection of a byte stream: the peers agree on Noise, authenticate each other, and agree on yamux.
+//! Upgrades a byte stream to a libp2p connection.
+//!
+//! The peers negotiate Noise by multistream-select, authenticate each other, and then negotiate yamux.
+//! `stack.rs` does this for every transport but QUIC.
 
 use std::{io, iter, sync::Arc};
 
@@ -11,6 +14,7 @@ use multistream_select::{dialer_select_proto, listener_select_proto};
 
 use super::{Unsecured, noise, yamux};
 
+/// Waits for `stream`, and runs the handshakes on it. Returns the authenticated peer and the multiplexer.
 pub(super) async fn upgrade(
     stream: BoxFuture<'static, io::Result<Unsecured>>,
     noise: Arc<noise::Config>,
@@ -23,12 +27,13 @@ pub(super) async fn upgrade(
     Ok((peer, StreamMuxerBox::new(yamux.muxer(io, is_dialer))))
 }
 
-/// The other end has accepted a connection, but the two have not agreed on its protocols or keys.
+/// The byte stream was established, but negotiating a protocol or authenticating the peer failed.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct HandshakeError(io::Error);
 
-/// The error of an upgrade. The transports around this one pass on only its source, so the source is what callers can find.
+/// The error of an upgrade. The wrapping transports pass on only an error's source, so [`HandshakeError`] has
+/// to be the source for callers to find it.
 #[derive(Debug, thiserror::Error)]
 #[error("Handshake failed: {0}")]
 struct UpgradeError(#[source] HandshakeError);
@@ -37,7 +42,8 @@ fn failed(error: io::Error) -> io::Error {
     io::Error::new(error.kind(), UpgradeError(HandshakeError(error)))
 }
 
-/// The dialer does not wait for the listener to agree, which saves a round trip.
+/// Negotiates the protocol `name`. The dialer does not wait for the listener's confirmation, which saves a
+/// round trip.
 fn agree(
     io: Unsecured,
     name: &'static str,

@@ -1,9 +1,11 @@
-//! WebSocket (RFC 6455) as [libp2p] uses it: one more byte stream below Noise and yamux, on the ports of TCP.
+//! WebSocket (RFC 6455) as [libp2p] uses it: a byte stream below Noise and yamux, on the same ports as plain
+//! TCP.
 //!
-//! - The first byte of an accepted connection tells HTTP from multistream-select. Admission, the pace of handshakes and
-//!   their time limit come before that, so they are those of TCP.
-//! - Listeners report their TCP addresses only; `connections/browsers.rs` derives those with `/ws`.
-//! - `/tls/ws` is not supported. A proxy can add TLS to a relay's port, and to that of `--web`: see `handover.rs`.
+//! - The first byte of an accepted connection distinguishes HTTP from multistream-select. Admission control
+//!   and the rate limit and timeout for handshakes apply before that, so they are the same as for TCP.
+//! - Listeners report their TCP addresses only; `connections/browsers.rs` derives the addresses with `/ws`.
+//! - `/tls/ws` is not supported. A proxy can add TLS to a relay's port, and to the port of `--web`: see
+//!   `handover.rs`.
 //!
 //! [libp2p]: https://github.com/libp2p/specs/blob/master/websockets/README.md
 
@@ -42,11 +44,12 @@ use crate::{address::tcp_multiaddr, scope};
 
 type Upgrade = BoxFuture<'static, io::Result<Unsecured>>;
 
-/// TCP, with or without WebSocket.
+/// Adds `tcp` to the stack, wrapped so that it also dials and accepts WebSocket.
 pub(super) fn add(stack: &mut Stack, tcp: tcp::Transport) {
     stack.add(Transport { tcp, handshakes: stack.handshakes.clone() }, Making::Stream);
 }
 
+/// A TCP transport whose connections may or may not use WebSocket.
 struct Transport {
     tcp: tcp::Transport,
     handshakes: Handshakes,
@@ -71,7 +74,7 @@ impl libp2p::Transport for Transport {
             addr.iter().filter(|part| !matches!(part, Protocol::Ws(path) if path == "/")).collect();
         let is_websocket = below != addr;
         if is_websocket {
-            // The listener's port may have a plain connection to the same one.
+            // The listener's port may already have a plain TCP connection to the same address.
             opts.port_use = PortUse::New;
         }
         let dial = self.tcp.dial(below, opts).map_err(|e| match e {
@@ -110,11 +113,13 @@ impl libp2p::Transport for Transport {
     }
 }
 
-/// Where an inbound connection counts as coming from. Strangers behind a proxy must not get the exemptions of loopback.
+/// Returns the IP address to which an inbound connection is attributed. Hosts behind a proxy must not get the
+/// exemptions of loopback.
 fn origin(ip: IpAddr, handshakes: &Handshakes) -> IpAddr {
     if ip.is_loopback() && handshakes.has_proxy() { BEHIND_PROXY.into() } else { ip }
 }
 
+/// Runs the client's side of the WebSocket handshake.
 async fn open(mut stream: tcp::Stream) -> io::Result<Unsecured> {
     let key = base64::encode(&[0; 16].map(|_| fastrand::u8(..)));
     let request = handshake::request(stream.get_ref().peer_addr()?, &key);
@@ -124,6 +129,8 @@ async fn open(mut stream: tcp::Stream) -> io::Result<Unsecured> {
     Ok(Unsecured::new(Framed::new(Unsecured::new(io), true, limits::WEBSOCKET_FRAME_BYTES)))
 }
 
+/// Runs the server's side of the WebSocket handshake if the connection begins like an HTTP `GET`. Returns any
+/// other connection as it is.
 async fn accept(stream: Result<tcp::Stream, tcp::Error>, handshakes: Handshakes) -> io::Result<Unsecured> {
     let mut stream = stream.map_err(io::Error::other)?;
     if poll_fn(|cx| stream.poll_peek(cx)).await? != Some(b'G') {
@@ -143,7 +150,7 @@ async fn accept(stream: Result<tcp::Stream, tcp::Error>, handshakes: Handshakes)
     Ok(Unsecured::new(Framed::new(Unsecured::new(io), false, limits::WEBSOCKET_FRAME_BYTES)))
 }
 
-/// The stream in a WebSocket that the server of `--web` has accepted.
+/// Wraps a WebSocket whose handshake the server of `--web` has already answered.
 fn adopt(
     socket: TcpStream,
     remote: SocketAddr,
@@ -157,13 +164,15 @@ fn adopt(
     Ok(Unsecured::new(Framed::new(stream, false, limits::WEBSOCKET_FRAME_BYTES)))
 }
 
+/// Records that a connection comes from a browser, and gives it the longer TCP timeouts of browsers.
 fn note_browser(socket: &TcpStream, remote: SocketAddr, handshakes: &Handshakes) -> io::Result<()> {
     handshakes.on_browser(tcp_multiaddr(remote).with(Protocol::Ws("/".into())));
     sockopt::set_tcp_keepidle(socket, limits::BROWSER_KEEP_IDLE)?;
     Ok(sockopt::set_tcp_user_timeout(socket, limits::BROWSER_UNACKED.as_millis() as u32)?)
 }
 
-/// Answers the request of an MQTT client, and returns the stream in its frames. `origins`: as for [`handshake::answer`].
+/// Answers the WebSocket request `head` of an MQTT client, and returns the byte stream inside the frames.
+/// `origins` lists the web origins that may connect in addition to the local ones; `None` allows all.
 pub fn for_mqtt(
     mut io: Unsecured,
     head: &[u8],
@@ -174,15 +183,16 @@ pub fn for_mqtt(
     let answer = handshake::answer(head, origins, &handshake::MQTT);
     let response =
         answer.as_ref().map_or_else(handshake::UpgradeRefusal::response, handshake::Accepted::response);
-    // A new connection takes these few bytes at once, and after an error the next read fails.
+    // A new connection accepts these few bytes at once. If the write fails, the next read fails too.
     let _ = Pin::new(&mut io).poll_write(cx, response.as_bytes());
     let _ = Pin::new(&mut io).poll_flush(cx);
     answer.map_err(|refusal| io::Error::new(io::ErrorKind::InvalidData, refusal.why))?;
-    // The server bounds the packets.
+    // Frames need no size limit, because the MQTT server limits the size of its packets.
     Ok(Unsecured::new(Framed::new(io, false, u32::MAX)))
 }
 
-/// Reads up to the empty line, or [`limits::WEBSOCKET_HEAD_BYTES`]. What follows stays in the reader.
+/// Reads an HTTP header up to its empty line, or up to [`limits::WEBSOCKET_HEAD_BYTES`]. The bytes that
+/// follow stay in the returned reader.
 async fn read_head(stream: tcp::Stream) -> io::Result<(BufReader<tcp::Stream>, Vec<u8>)> {
     let mut io = BufReader::with_capacity(limits::WEBSOCKET_READ_BYTES, stream);
     let mut head = Vec::new();

@@ -1,4 +1,7 @@
-//! QUIC beside the other transports of a node.
+//! Adds QUIC to the transports of a node.
+//!
+//! The parent module reaches QUIC through this file, so that `inert/with_quic.rs` can replace it in a build
+//! without the feature `quic`.
 
 use std::sync::Arc;
 
@@ -20,8 +23,8 @@ pub use super::quic::{Carrier, Carriers, Route, tls::operator::Chain};
 pub use super::quic::{Datagrams, WebTransport};
 pub use rustls::ServerConfig;
 
-/// Adds QUIC to `stack`, unless `transports` excludes it. Returns its driver, which has to run, and the datagrams
-/// beside it.
+/// Adds QUIC to `stack`, unless `transports` excludes it. Returns the driver, which has to run as a task, and
+/// the handles for the other protocols that share QUIC's sockets.
 pub(super) fn add(
     stack: &mut Stack,
     key: &Keypair,
@@ -47,12 +50,13 @@ pub(super) fn add(
     Ok((Box::pin(driver), Some(side)))
 }
 
-/// Gives QUIC a head start before TCP where a peer has addresses of both.
+/// Gives QUIC a head start over TCP when a peer has addresses for both.
 pub(super) fn prefer<T>(transport: T) -> QuicPreference<T> {
     QuicPreference::new(transport, limits::QUIC_HEAD_START)
 }
 
-/// Who answered, if a handshake failed because another peer was dialled.
+/// Returns the ID of the peer that answered, if a QUIC handshake failed because a different peer was
+/// expected.
 pub(crate) fn refused_peer<'a>(error: &'a (dyn std::error::Error + 'static)) -> Option<&'a str> {
     let quinn_proto::ConnectionError::TransportError(error) = error.downcast_ref()? else { return None };
     // quinn keeps only the text of `CertificateError::Peer`.

@@ -1,23 +1,27 @@
 //! yamux: many streams over one TCP connection or circuit, as [hashicorp] specifies it and libp2p uses it.
 //!
-//! - A received byte takes two at most. Unread data counts against a budget for all connections
-//!   (`unread.rs`).
-//! - The window of a stream is the protocol's 256 KiB, or less while that budget is scarce. That of a bulk stream grows
-//!   to what is read in a few round trips.
-//! - The streams take turns to send, frame by frame, and bulk streams go last. What answers a peer is bounded while it
-//!   does not read.
+//! - A received byte takes at most two bytes of memory. Unread data counts against a budget for all
+//!   connections (`unread.rs`).
+//! - The window of a stream is the protocol's 256 KiB, or less while that budget is scarce. A *bulk* stream
+//!   is one that its user has marked as carrying much data; its window grows to what is read in a few round
+//!   trips.
+//! - The streams take turns to send, frame by frame, and bulk streams go last. The responses that are queued
+//!   for a peer that does not read are bounded.
 //! - A peer that opens streams too fast, or violates the protocol, loses its connection.
 //!
-//! From the inside out: a `frame` is a header, the `core` has all the logic as values, without clock, socket or task;
-//! [`Muxer`] moves the bytes, and [`Stream`] is what protocols read and write.
+//! `frame` encodes headers, and `core` is the state machine, without clock, socket or task. [`Muxer`] moves
+//! bytes between the core and the connection, and [`Stream`] is what protocols read and write.
 //!
 //! Where the specification leaves a choice, this is what we chose and why:
 //!
-//! - **A stream is opened by its first frame**, and accepted by the first one back: it costs no frame of its own.
-//! - **One stream too many** is reset, as in Go. Rust's `yamux` ends the connection.
-//! - **A stream dropped before its end** is reset, after the written data. Peers read a reset as the end of the stream, as
-//!   Rust's `yamux` does: libp2p's protocols drop streams after their last message.
-//! - **Frames for an unknown stream** are ignored: it may have ended here while they were on their way.
+//! - **A stream is opened by its first frame**, and accepted by the first frame in return, so opening costs
+//!   no frame of its own.
+//! - **A stream beyond the limit** is reset, as in Go. Rust's `yamux` closes the connection.
+//! - **A stream that is dropped before its end** is reset, after the written data. Peers read a reset as the
+//!   end of the stream, as Rust's `yamux` does, because libp2p's protocols drop streams after their last
+//!   message.
+//! - **Frames for an unknown stream** are ignored: the stream may have been closed here while they were on
+//!   their way.
 //!
 //! [hashicorp]: https://github.com/hashicorp/yamux/blob/master/spec.md
 
@@ -52,10 +56,11 @@ pub use self::{error::Error, stream::Stream};
 use super::limits;
 use crate::unread::{Budget, Holder, Share, bulk};
 
-/// Bytes that are encrypted together: a full frame, or several small ones.
+/// Maximum number of bytes between two flushes, which Noise encrypts together: one full frame, or several
+/// small ones.
 const MESSAGE_BYTES: usize = limits::YAMUX_FRAME_BYTES + HEADER_BYTES;
 
-/// Makes a [`Muxer`] of an authenticated connection.
+/// The settings from which the [`Muxer`] of an authenticated connection is made.
 #[derive(Clone)]
 pub(super) struct Config {
     /// The IP address that received bytes come from.
@@ -76,15 +81,18 @@ impl Config {
     }
 }
 
-/// What the connection shares with its streams.
+/// The state that a connection shares with its streams.
 struct Shared {
     core: Mutex<Core>,
+    /// This connection's part of the budget for unread bytes.
     unread: Share,
     origin: IpAddr,
 }
 
 impl Shared {
-    /// Must not be called within itself, nor while the budget is enforced.
+    /// Runs `act` on the locked core. Passes the state of the budget to the core before, and updates the
+    /// budget afterwards. Must not be nested, and `act` must not enforce the budget, because both would lock
+    /// the core again.
     fn with<R>(&self, act: impl FnOnce(&mut Core) -> R) -> R {
         let mut core = self.core.lock();
         core.is_crowded = self.unread.budget().is_tight();
@@ -111,24 +119,27 @@ impl Holder for Shared {
     }
 }
 
-/// A connection. It sends and receives in [`StreamMuxer::poll`] only.
+/// A yamux connection. It sends and receives only while [`StreamMuxer::poll`] is called, or while it is being
+/// closed.
 pub struct Muxer<C> {
     io: C,
     shared: Arc<Shared>,
-    /// What is being written. Empty: the next frame is taken from the core.
+    /// The frame that is being written. If it is empty, the next frame is taken from the core.
     frame: Vec<u8>,
-    /// Bytes of it that are written already.
+    /// The number of bytes of `frame` that are written already.
     written: usize,
-    /// Bytes of earlier frames that were not flushed.
+    /// The number of bytes of earlier frames that are not flushed yet.
     unflushed: usize,
-    /// The connection is being closed, until then at most.
+    /// The deadline for closing, once closing has begun.
     closing: Option<Delay>,
-    /// Then `io` is left alone: a stream whose protocol was proposed but never confirmed panics at its next use.
+    /// Whether the connection has failed. `io` must then not be polled again: a stream whose protocol was
+    /// proposed but never confirmed panics at its next use.
     has_failed: bool,
 }
 
 impl<C: AsyncRead + AsyncWrite + Unpin> Muxer<C> {
-    /// Receives what there is, and sends what is waiting.
+    /// Receives the available data, and sends the waiting frames. Returns `Ready` only when the connection
+    /// has ended.
     fn poll_connection(&mut self, cx: &mut Context<'_>) -> Poll<Error> {
         let now = Instant::now();
         let mut buf = [0; limits::YAMUX_READ_BYTES];
@@ -151,12 +162,13 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Muxer<C> {
                 break;
             }
         }
-        // There may be more to receive, but first the streams are read.
+        // There may be more to receive, but yield first so that the streams are read.
         cx.waker().wake_by_ref();
         self.poll_frames(cx).map(|sent| sent.err().unwrap_or(Error::Closed))
     }
 
-    /// Sends frames as long as the connection takes them. Ready after the last one.
+    /// Sends frames as long as `io` accepts them. Returns `Ready` when the core is closed and its last frame
+    /// is flushed.
     fn poll_frames(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Error>> {
         loop {
             if self.frame.is_empty() {
@@ -186,7 +198,8 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Muxer<C> {
 
     fn poll_flush(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Error>> {
         if self.unflushed > 0 {
-            // A circuit is bulk from the first bulk stream in it.
+            // If this connection runs in a relayed circuit, the circuit's stream becomes bulk with the first
+            // bulk stream inside it.
             let has_bulk = bulk::IS_BUILT && self.shared.with(|core| core.has_had_bulk());
             ready!(bulk::marking(has_bulk, || Pin::new(&mut self.io).poll_flush(cx)))?;
             self.unflushed = 0;
@@ -194,7 +207,8 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Muxer<C> {
         Poll::Ready(Ok(()))
     }
 
-    /// Ends the connection. The peer learns why, if it has violated the protocol and the message can be sent at once.
+    /// Closes the connection after `error`, and returns the error. If the peer has violated the protocol, a
+    /// GoAway frame is sent, provided that this is possible without waiting.
     fn fail(&mut self, error: Error, cx: &mut Context<'_>) -> Error {
         self.shared.with(Core::end);
         self.has_failed = true;
@@ -225,7 +239,8 @@ impl<C: AsyncRead + AsyncWrite + Unpin> StreamMuxer for Muxer<C> {
 
     fn poll_close(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Result<(), Error>> {
         self.shared.with(Core::close);
-        // The swarm waits for this, and the peer may not read. Dropping the connection ends it, too.
+        // The swarm waits for the close, and the peer may never read, so there is a timeout. Dropping the
+        // connection closes it too.
         let late = self.closing.get_or_insert_with(|| Delay::new(limits::YAMUX_CLOSE));
         if Pin::new(late).poll(cx).is_ready() || self.has_failed {
             return Poll::Ready(Ok(()));

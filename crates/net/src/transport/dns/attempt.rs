@@ -1,4 +1,7 @@
-//! One dial of one address that contains names.
+//! Dials one address that contains names.
+//!
+//! An [`Attempt`] runs the lookups and the staggered dials of their results (RFC 8305), within fixed limits.
+//! The DNS transport creates one for each such dial. [`resolve`] does the lookups without dialling.
 
 use std::{
     collections::VecDeque,
@@ -48,12 +51,13 @@ pub(super) struct Attempt<T: Transport> {
     dials_left: usize,
     /// Delays the next dial, so that the latest one has a head start.
     head_start: Option<Delay>,
-    /// Errors so far; no more than lookups and targets together.
+    /// The errors so far. There is at most one for each lookup and each target.
     causes: Vec<Error<T::Error>>,
 }
 
 type Lookup<E> = BoxFuture<'static, Result<Vec<Multiaddr>, Error<E>>>;
 
+/// The next event in an [`Attempt`].
 enum Step<T: Transport> {
     LookedUp(Result<Vec<Multiaddr>, Error<T::Error>>),
     Dialled(Multiaddr, Result<T::Output, T::Error>),
@@ -85,10 +89,11 @@ where
         }
     }
 
-    /// Dropping the future closes all sockets, also those of the slower dials.
+    /// Returns the first connection that succeeds, and records its address in `resolved`. Dropping the future
+    /// closes all sockets, including those of the slower dials.
     ///
-    /// A connection that is not `is_wanted` for its address is returned only if no other address connects, so that the
-    /// caller can report who is there.
+    /// A connection that `is_wanted` rejects is returned only if no other address connects, so that the
+    /// caller can report which peer is there.
     pub(super) async fn run(
         mut self,
         resolved: ResolvedNames,
@@ -147,6 +152,7 @@ where
         }
     }
 
+    /// Starts the next dial, unless the latest dial still has its head start.
     fn start_dial(&mut self) {
         while self.head_start.is_none() {
             let Some(addr) = self.targets.pop_front() else { return };
@@ -219,7 +225,7 @@ fn is_name(part: &Protocol<'_>) -> bool {
     matches!(part, Protocol::Dns(_) | Protocol::Dns4(_) | Protocol::Dns6(_) | Protocol::Dnsaddr(_))
 }
 
-/// The addresses that result from resolving the first name in `addr`. They may contain further names.
+/// Resolves the first name in `addr`. The resulting addresses may contain further names.
 async fn look_up<E>(resolver: &Resolver, addr: &Multiaddr) -> Result<Vec<Multiaddr>, Error<E>> {
     let Some((index, part)) = addr.iter().enumerate().find(|(_, part)| is_name(part)) else {
         return Ok(vec![addr.clone()]);
@@ -236,7 +242,6 @@ async fn look_up<E>(resolver: &Resolver, addr: &Multiaddr) -> Result<Vec<Multiad
                 Ok(matching)
             };
         }
-        // `is_name` admits no others.
         Protocol::Dns(name) => (name, Family::Any),
         _ => return Ok(vec![addr.clone()]),
     };
@@ -244,8 +249,8 @@ async fn look_up<E>(resolver: &Resolver, addr: &Multiaddr) -> Result<Vec<Multiad
     Ok(ips.into_iter().filter_map(|ip| addr.replace(index, |_| Some(ip.into()))).collect())
 }
 
-/// The addresses in TXT records (`dnsaddr=ADDRESS`) that can replace the `/dnsaddr` at `index`: those that end with
-/// what comes after it, such as the ID of the wanted peer.
+/// Returns the addresses from TXT records (`dnsaddr=ADDRESS`) that can replace the `/dnsaddr` at `index`. A
+/// record matches if it ends with the rest of `addr`, such as the ID of the wanted peer.
 ///
 /// See <https://github.com/multiformats/multiaddr/blob/master/protocols/DNSADDR.md>.
 fn matching(addr: &Multiaddr, index: usize, texts: &[String]) -> Vec<Multiaddr> {
@@ -267,6 +272,7 @@ fn matching(addr: &Multiaddr, index: usize, texts: &[String]) -> Vec<Multiaddr> 
     found
 }
 
+/// Whether `part` can occur in a TCP or QUIC address, direct or relayed.
 fn is_usual(part: &Protocol<'_>) -> bool {
     use Protocol::{Ip4, Ip6, P2p, P2pCircuit, QuicV1, Tcp, Udp};
     is_name(part) || matches!(part, Ip4(_) | Ip6(_) | Tcp(_) | Udp(_) | QuicV1 | P2p(_) | P2pCircuit)

@@ -1,3 +1,5 @@
+//! The error types of the DNS transport: for a whole dial, for one lookup, and for one name server.
+
 use std::{fmt, io};
 
 use libp2p::Multiaddr;
@@ -7,7 +9,7 @@ use crate::debug_as_display;
 /// Why an address that contains a name could not be dialled. `E` is the error of the wrapped transport.
 #[derive(Debug)]
 pub enum Error<E> {
-    /// From the wrapped transport, which includes the address.
+    /// An error of the wrapped transport, whose text includes the address.
     Transport(E),
     /// A name could not be resolved.
     Lookup(LookupError),
@@ -15,9 +17,9 @@ pub enum Error<E> {
     NotSupported(Multiaddr),
     /// None of the TXT records of a `/dnsaddr` is an address that ends like the dialled one.
     NoMatch { addr: Multiaddr },
-    /// The address leads to more names than are looked up; perhaps in a cycle.
+    /// The address leads to more names than the limit allows, perhaps in a cycle.
     TooManyLookups { addr: Multiaddr },
-    /// All errors of this address.
+    /// No connection was made. `causes` lists the errors of all lookups and dials.
     Unreachable { addr: Multiaddr, causes: Vec<Error<E>> },
 }
 
@@ -37,7 +39,7 @@ pub enum LookupError {
 
 debug_as_display!(LookupError);
 
-/// Why a name server was of no use.
+/// Why a name server gave no usable answer.
 #[derive(Debug)]
 pub enum ServerError {
     /// The server could not be reached.
@@ -102,14 +104,15 @@ impl<E: std::error::Error + 'static> std::error::Error for Error<E> {
         match self {
             Error::Transport(error) => error.source(),
             Error::Lookup(error) => Some(error),
-            // What cannot be reached at all fails at once, so the last cause came closest to a connection.
+            // An address without a route fails at once, so the last cause is the one that came closest to a
+            // connection.
             Error::Unreachable { causes, .. } => causes.last()?.source(),
             _ => None,
         }
     }
 }
 
-/// Without a source: an error of the name server says nothing of the host.
+/// Has no source, because an I/O error of the name server must not be mistaken for one of the host.
 impl std::error::Error for LookupError {}
 
 impl From<io::Error> for ServerError {

@@ -1,4 +1,7 @@
-//! Name resolution for the transport of a node, whose connections are authenticated and may lead through relays.
+//! The variant of the DNS transport that a node uses.
+//!
+//! A node's connections are authenticated, so this variant can skip addresses at which the wrong peer
+//! answers. It leaves the names in relayed addresses to the relay client.
 
 use std::{
     pin::Pin,
@@ -17,12 +20,13 @@ use libp2p::{
 use super::{Error, Transport, attempt::has_name};
 use crate::{resolved::ResolvedNames, scope};
 
-/// Wraps the transport of the node `local`, and notes in `resolved` where its dials by name connect.
+/// Wraps the transport of the node `local`. The address at which each dial by name connects is recorded in
+/// `resolved`.
 pub(crate) fn for_node<T>(inner: T, resolved: ResolvedNames, local: PeerId) -> ForNode<T> {
     ForNode { transport: Transport::system(inner, resolved), local }
 }
 
-/// A [`Transport`] that goes on to a name's next address if one leads to the wrong peer, or to the node itself.
+/// A [`Transport`] that tries a name's next address if one leads to the wrong peer, or to the node itself.
 pub(crate) struct ForNode<T> {
     pub(super) transport: Transport<T>,
     pub(super) local: PeerId,

@@ -1,4 +1,6 @@
-//! DNS messages: builds a query, and parses what may be its answer. No I/O.
+//! Builds a DNS query, and checks and parses what may be its answer.
+//!
+//! It does no I/O. `resolver.rs` sends the query and passes every reply to [`Query::read`].
 
 use std::net::IpAddr;
 
@@ -38,7 +40,7 @@ impl RecordType {
     }
 }
 
-/// The useful part of a record.
+/// The data of a record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Record {
     Ip(IpAddr),
@@ -53,11 +55,11 @@ pub(super) enum ParsedResponse {
     Stray,
     /// The answer does not fit a datagram: repeat the query over TCP.
     Truncated,
-    /// The records of the requested type. Empty if the name only has others.
+    /// The records of the requested type. Empty if the name has only records of other types.
     Records(Vec<Record>),
     /// The name does not exist (NXDOMAIN).
     NoSuchName,
-    /// This server cannot help; another one may. Contains the response code.
+    /// The server failed with this response code. Another server may still answer.
     Failed(u8),
     /// The answer is malformed.
     Malformed,
@@ -79,18 +81,19 @@ pub(super) fn is_not_understood(code: u8) -> bool {
     matches!(code, 1 | 4)
 }
 
-/// Offset in the message header (RFC 1035, section 4.1.1).
+/// Offset of the flags in the message header (RFC 1035, section 4.1.1).
 const FLAGS: usize = 2;
 
 /// A query for one type of records of one name.
 pub(super) struct Query {
     kind: RecordType,
+    /// The encoded query without EDNS.
     bytes: Vec<u8>,
     with_edns: Vec<u8>,
 }
 
 impl Query {
-    /// `None` if the name is invalid.
+    /// Builds a query. Returns `None` if the name is invalid.
     pub(super) fn new(id: u16, name: &str, kind: RecordType) -> Option<Self> {
         let name = is_name(name).then(|| name.to_ascii_lowercase())?;
         let mut packet = Packet::new_query(id);
@@ -111,12 +114,13 @@ impl Query {
         &self.bytes
     }
 
-    /// The same query, which also says how long a datagram may be (RFC 6891, section 6.1.2).
+    /// Returns the query with an EDNS record, which announces the maximum size of a UDP answer (RFC 6891,
+    /// section 6.1.2).
     pub(super) fn with_edns(&self) -> Vec<u8> {
         self.with_edns.clone()
     }
 
-    /// Parses what a server sent, to either form.
+    /// Parses a reply to this query, with or without EDNS.
     pub(super) fn read(&self, reply: &[u8]) -> ParsedResponse {
         const RESPONSE_AND_OPCODE: u8 = 0xf8;
         const RESPONSE: u8 = 0x80;
@@ -147,7 +151,8 @@ impl Query {
         }
     }
 
-    /// The requested records, of the name or of what it is an alias of.
+    /// Returns the requested records of the name, following aliases. Returns `None` if the reply is malformed
+    /// or the aliases form a cycle.
     fn records(&self, reply: &[u8]) -> Option<Vec<Record>> {
         let mut reply = dns::bounded(reply)?;
         // The sections after the answers are not needed, so errors in them are ignored.

@@ -1,4 +1,8 @@
-//! Names to records: reads this machine's files and queries its name servers.
+//! A stub resolver, which looks up the addresses or TXT records of a name.
+//!
+//! It reads the hosts file and `resolv.conf` through `system.rs`, and sends the queries of `message.rs` to
+//! the name servers, over UDP and if necessary over TCP. The DNS transport calls it for each name in a
+//! dialled address.
 
 use std::{
     hash::{BuildHasher, RandomState},
@@ -27,7 +31,7 @@ use crate::{
     transport::{limits, readiness::Polled, tcp},
 };
 
-/// The requested IP addresses.
+/// The IP family of the requested addresses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Family {
     Any,
@@ -60,7 +64,7 @@ impl Resolver {
         Resolver { config: Arc::new(config) }
     }
 
-    /// The addresses of a host, in the order in which to try them; never empty.
+    /// Returns the addresses of a host, in the order in which to try them. The list is never empty.
     pub(super) async fn addresses(&self, name: &str, family: Family) -> Lookup<IpAddr> {
         if let Some(known) = well_known(name) {
             return wanted(known, family, name);
@@ -84,7 +88,7 @@ impl Resolver {
         Ok(interleave(v6, v4))
     }
 
-    /// The TXT records of a name; never empty.
+    /// Returns the TXT records of a name. The list is never empty.
     pub(super) async fn texts(&self, name: &str) -> Lookup<String> {
         if well_known(name).is_some() {
             return Err(LookupError::NoRecords { name: name.to_owned(), kind: RecordType::Txt.name() });
@@ -98,7 +102,7 @@ impl Resolver {
         Ok(texts.collect())
     }
 
-    /// Reads the files on another thread.
+    /// Checks that the name may be looked up, and reads the settings for it on another thread.
     async fn settings(&self, name: &str) -> Result<Settings, LookupError> {
         // RFC 6761, section 6.4, and RFC 7686, section 2: these must not be sent to a server.
         if is_below(name, "invalid") || is_below(name, "onion") {
@@ -113,11 +117,12 @@ impl Resolver {
         if let Ok(settings) = on_thread::run(load.clone()).await {
             return Ok(settings);
         }
-        // No thread could be started: the loop waits for the disk.
+        // No thread could be started, so this one has to wait for the disk.
         Ok(load())
     }
 
-    /// The records of the first full name that has any. `with_v6`: those of the type AAAA count, too.
+    /// Tries `name` with and without the search domains, and returns the records of the first full name that
+    /// has any. With `with_v6`, AAAA records are queried in parallel to those of `kind`.
     async fn search(&self, conf: &ResolvConf, name: &str, kind: RecordType, with_v6: bool) -> Lookup<Record> {
         let until = Instant::now() + limits::DNS_LOOKUP_TIMEOUT;
         let mut failure = LookupError::NoSuchName { name: name.to_owned() };
@@ -134,7 +139,8 @@ impl Resolver {
         Err(failure)
     }
 
-    /// Asks each server in turn, several times, until one answers. An earlier turn's answer counts as well.
+    /// Asks each server in turn, for several rounds, until one answers or the time `until` is reached. A late
+    /// answer to an earlier turn's query counts too.
     async fn ask_servers(
         &self,
         conf: &ResolvConf,
@@ -152,7 +158,7 @@ impl Resolver {
         let mut failure = LookupError::TimedOut { name: owned() };
         let mut exchanges: [Option<Exchange>; limits::DNS_SERVERS] = Default::default();
         let turns = conf.tries as usize * count;
-        // The last turn sends nothing.
+        // The extra turn at the end sends nothing, and only waits for late answers.
         for turn in (0..=turns).take_while(|_| Instant::now() < until) {
             let asked = turn % count;
             let end = Instant::now() + if turn < turns { limit } else { late };
@@ -206,18 +212,20 @@ impl Resolver {
     }
 }
 
-/// The datagrams of one query to one server. It has a socket of its own, and thus a random port; and the kernel drops
-/// datagrams from other hosts.
+/// One query to one server over UDP. It has a connected socket of its own, so its port is random and the
+/// kernel drops datagrams from other hosts.
 struct Exchange {
     server: SocketAddr,
     socket: Polled<UdpSocket>,
-    /// The server has not refused EDNS.
+    /// False once the server has refused EDNS.
     may_know_edns: bool,
+    /// The number of received datagrams that did not match the query.
     strays: usize,
 }
 
 impl Exchange {
-    /// Sends the query, from the socket of an earlier turn if that still waits.
+    /// Sends the query. Reuses the exchange of an earlier turn if `slot` still has one, and otherwise creates
+    /// one.
     fn send(
         slot: &mut Option<Self>,
         server: &Endpoint,
@@ -243,7 +251,7 @@ impl Exchange {
         exchange.socket.get_ref().send(bytes).map(drop)
     }
 
-    /// The next reply of any server, with its index.
+    /// Polls for the next reply of any server, and returns it with the server's index.
     fn poll_any(
         all: &mut [Option<Self>],
         query: &Query,
@@ -268,6 +276,7 @@ impl Exchange {
                     self.socket.get_ref().send(query.as_bytes())?;
                 }
                 ParsedResponse::Malformed if length == buf.len() => {
+                    // The answer filled the whole buffer, so it was probably cut off.
                     return Poll::Ready(Ok(ParsedResponse::Truncated));
                 }
                 reply => return Poll::Ready(Ok(reply)),
@@ -277,7 +286,8 @@ impl Exchange {
     }
 }
 
-/// RFC 1035, section 4.2.2: each message follows its length in two bytes.
+/// Sends a query over TCP, where each message is prefixed with its length in two bytes (RFC 1035, section
+/// 4.2.2).
 async fn ask_by_tcp(server: SocketAddr, query: &Query) -> io::Result<ParsedResponse> {
     let mut stream = tcp::Stream::connect(server, None)?;
     let length = u16::try_from(query.as_bytes().len()).map_err(io::Error::other)?;
@@ -289,13 +299,14 @@ async fn ask_by_tcp(server: SocketAddr, query: &Query) -> io::Result<ParsedRespo
     Ok(query.read(&reply))
 }
 
-/// An unpredictable ID. The standard library seeds its hashers from the kernel's generator, without waiting for it: a
-/// router that has just booted must not block here.
+/// Returns an unpredictable query ID. The standard library seeds its hashers from the kernel's generator
+/// without waiting for entropy, which matters because a router that has just booted must not block here.
 fn random_id() -> u16 {
     RandomState::new().hash_one(()) as u16
 }
 
-/// Addresses that need no server: IP addresses themselves, and this machine (RFC 6761, section 6.3).
+/// Returns the addresses of a name that needs no lookup: an IP address in text form, or `localhost` (RFC
+/// 6761, section 6.3).
 fn well_known(name: &str) -> Option<Vec<IpAddr>> {
     if let Ok(ip) = name.parse() {
         return Some(vec![ip]);
@@ -309,6 +320,7 @@ fn is_below(name: &str, domain: &str) -> bool {
     name.rsplit('.').next().is_some_and(|last| last.eq_ignore_ascii_case(domain))
 }
 
+/// Keeps the addresses of `family`, and fails if none is left.
 fn wanted(mut ips: Vec<IpAddr>, family: Family, name: &str) -> Lookup<IpAddr> {
     ips.retain(|ip| family.has(ip));
     match (ips.is_empty(), family) {
@@ -320,7 +332,8 @@ fn wanted(mut ips: Vec<IpAddr>, family: Family, name: &str) -> Lookup<IpAddr> {
     }
 }
 
-/// The records of both families. Once one has an address with a route, the other has only a little longer.
+/// Runs the lookups for both families, and merges their records. Once one lookup has found an address with a
+/// route, the other gets only a little more time.
 async fn race<F: Future<Output = Lookup<Record>>>(v6: F, v4: F) -> Lookup<Record> {
     let v6 = pin!(v6);
     let v4 = pin!(v4);

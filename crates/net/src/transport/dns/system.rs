@@ -1,5 +1,7 @@
-//! The machine's settings: `resolv.conf` and the hosts file. Text in, values out; the only I/O is in
-//! [`files`] and [`Settings::load`].
+//! Reads this machine's DNS settings: `resolv.conf` and the hosts file.
+//!
+//! The resolver loads them for each lookup. Only [`files`] and [`Settings::load`] touch the file system; the
+//! parsers work on text.
 
 use std::{
     fs::File,
@@ -39,8 +41,10 @@ impl Settings {
     }
 }
 
-/// Where `resolv.conf` and the hosts file are. Android has no `/etc/resolv.conf`, so Termux has both below its `$PREFIX`.
-/// Build scripts set that variable, too, but their prefix has no `resolv.conf`.
+/// Returns the paths of `resolv.conf` and of the hosts file, given the value of `$PREFIX`.
+///
+/// Android has no `/etc/resolv.conf`, so Termux keeps both files under its prefix. Build scripts set that
+/// variable too, but their prefix has no `resolv.conf`.
 pub(super) fn files(prefix: &Path) -> [PathBuf; 2] {
     let is_termux = prefix.is_absolute() && prefix.join("etc/resolv.conf").exists();
     ["etc/resolv.conf", "etc/hosts"].map(|name| match prefix.join(name) {
@@ -49,6 +53,7 @@ pub(super) fn files(prefix: &Path) -> [PathBuf; 2] {
     })
 }
 
+/// Applies `reader` to a file. Logs any error and returns the default value instead.
 fn read<T: Default>(path: &Path, reader: impl FnOnce(File) -> io::Result<T>) -> T {
     File::open(path).and_then(reader).unwrap_or_else(|error| {
         logs::debug!("ignoring {}: {error}", path.display());
@@ -61,20 +66,21 @@ fn read<T: Default>(path: &Path, reader: impl FnOnce(File) -> io::Result<T>) -> 
 /// `sortlist`, `rotate` and the other options are ignored.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ResolvConf {
-    /// In the order in which they are asked, never empty. Ports are 0: the file has none.
+    /// The name servers, in the order in which they are asked. The list is never empty. Ports are 0, since
+    /// the file has none.
     pub(super) servers: Vec<Endpoint>,
     /// How long a server may take, if the file sets it.
     pub(super) timeout: Option<Duration>,
     /// How often each server is asked.
     pub(super) tries: u32,
-    /// The domains that complete a name, of the last line with `search` or `domain`.
+    /// The domains that complete a name, from the last `search` or `domain` line.
     search: Vec<String>,
-    /// A name with so many dots is tried as it is before it is completed.
+    /// A name with at least this many dots is tried as it is before it is completed.
     ndots: u32,
 }
 
 impl ResolvConf {
-    /// Reads what it can parse and ignores the rest, as C libraries do.
+    /// Parses the file, and ignores what it does not understand, as C libraries do.
     pub(super) fn parse(text: &str) -> Self {
         let mut conf = ResolvConf {
             servers: Vec::new(),
@@ -104,7 +110,7 @@ impl ResolvConf {
         conf
     }
 
-    /// The full names that a valid name may mean, in the order in which they are tried.
+    /// Returns the full names that a valid name may stand for, in the order in which they are tried.
     pub(super) fn names(&self, name: &str) -> Vec<String> {
         // Completing a name that ends with a dot gives an invalid one.
         let completed = self.search.iter().map(|domain| [name, domain].join("."));
@@ -114,6 +120,7 @@ impl ResolvConf {
         names
     }
 
+    /// Applies one word of an `options` line.
     fn option(&mut self, word: &str) {
         match word.split_once(':').map(|(option, value)| (option, value.parse::<u32>())) {
             Some(("timeout", Ok(seconds))) => {
@@ -127,7 +134,8 @@ impl ResolvConf {
     }
 }
 
-/// An address, for IPv6 perhaps with a zone: a router announces `fe80::1%eth0` to its LAN.
+/// Parses the address of a name server. An IPv6 address may have a zone, as when a router announces
+/// `fe80::1%eth0` to its LAN.
 fn server(word: &str) -> Option<Endpoint> {
     let (ip, zone) = match word.split_once('%') {
         Some((ip, zone)) => (ip, Some(zone.to_owned())),
@@ -136,7 +144,7 @@ fn server(word: &str) -> Option<Endpoint> {
     Some(Endpoint { ip: ip.parse().ok()?, port: 0, zone })
 }
 
-/// The addresses of a name in hosts(5): `ADDRESS NAME ALIAS... # comment`.
+/// Returns the addresses of `name` in a hosts(5) file, whose lines are `ADDRESS NAME ALIAS... # comment`.
 pub(super) fn hosts(lines: impl BufRead, name: &str) -> io::Result<Vec<IpAddr>> {
     let name = name.strip_suffix('.').unwrap_or(name);
     let mut addresses: Vec<IpAddr> = Vec::new();

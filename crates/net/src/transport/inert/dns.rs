@@ -1,4 +1,6 @@
-//! Replaces name resolution in a build without it.
+//! Replaces the module `dns` in a build without the feature `dns`.
+//!
+//! Lookups fail or find nothing, and transports are not wrapped.
 
 use std::net::IpAddr;
 

@@ -1,4 +1,6 @@
-//! Replaces WebSocket in a build without it.
+//! Replaces the module `websocket` in a build without the feature `web`.
+//!
+//! TCP is added to the stack as it is, and MQTT clients that ask for WebSocket get an error.
 
 use super::{
     stack::{Making, Stack},

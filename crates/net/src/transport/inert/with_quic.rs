@@ -1,4 +1,7 @@
-//! Replaces QUIC in a build without it.
+//! Replaces the module `with_quic` in a build without the feature `quic`.
+//!
+//! Callers compile against the same names. Most types are empty enums, so no value of them can exist and
+//! their methods are never called.
 
 use std::{sync::Arc, task::Context, time::SystemTime};
 

@@ -1,4 +1,7 @@
-//! The addresses of this machine: RTM_GETADDR, and the multicast groups for their changes.
+//! Lists and watches the IP addresses of this machine.
+//!
+//! [`Watch`] requests a dump, which is netlink's full list (`RTM_GETADDR`), and then follows the kernel's
+//! notifications of changes. [`Addresses`] turns both kinds of messages into [`Event`]s.
 
 use std::{
     collections::VecDeque,
@@ -28,15 +31,16 @@ pub(crate) enum Event {
     Assigned(Assignment),
     /// An interface has lost an address.
     Removed(Assignment),
-    /// The interface with this number has a carrier, again or for the first time. Only with [`Watch::with_links`]. It
-    /// is also reported once for an interface that was connected from the start.
+    /// The interface with this index has gained a carrier. Reported only by [`Watch::with_links`]. It is also
+    /// reported once for an interface that was connected from the start.
     LinkUp(u32),
 }
 
 /// Watches the addresses of this machine: first reports the existing ones, then changes.
 pub(crate) struct Watch {
     changes: Subscription,
-    /// Changes were missed: as soon as there are no more of them to read, a dump has to replace what is known.
+    /// Whether changes were missed. If so, a dump replaces the known addresses as soon as no more
+    /// notifications wait to be read.
     is_outdated: bool,
     addresses: Addresses,
 }
@@ -57,7 +61,7 @@ impl Watch {
         Ok(Watch { changes, is_outdated: true, addresses: Addresses::default() })
     }
 
-    /// The next event. After an error nothing more comes.
+    /// Polls for the next event. No events follow an error.
     pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Event>> {
         loop {
             if let Some(event) = self.addresses.events.pop_front() {
@@ -76,22 +80,23 @@ impl Watch {
     }
 }
 
-/// The current addresses of this machine, each with its prefix length. Asks the kernel and waits for the answer, which
-/// takes some microseconds.
+/// Returns the current addresses of this machine, each with its prefix length. Blocks until the kernel
+/// answers, which takes some microseconds.
 ///
 /// # Errors
-/// Those of the socket; `ETIMEDOUT` or `EAGAIN` if the kernel does not answer.
+/// Returns the socket's errors, such as `ETIMEDOUT` or `EAGAIN` if the kernel does not answer.
 pub fn local_networks() -> io::Result<Vec<(IpAddr, u8)>> {
     let listed = listed(&dump_addresses()?);
     Ok(listed.iter().map(|assigned| (assigned.ip, assigned.prefix)).collect())
 }
 
-/// The number of an interface that has an address.
+/// Returns the index of an interface that has the address `ip`.
 pub(crate) fn interface_of(ip: IpAddr) -> Option<u32> {
     listed(&dump_addresses().ok()?).iter().find(|assigned| assigned.ip == ip).map(|assigned| assigned.index)
 }
 
-/// All addresses, as messages of the kernel; where it sends none, what else is known in the same form.
+/// Returns all addresses as netlink messages. If netlink fails, the messages are built from what [`without`]
+/// finds.
 fn dump_addresses() -> io::Result<Vec<u8>> {
     dump(RTM_GETADDR).or_else(|error| {
         let known = without::addresses().ok_or(error)?;
@@ -99,7 +104,7 @@ fn dump_addresses() -> io::Result<Vec<u8>> {
     })
 }
 
-/// The message for an address with these flags.
+/// Builds the `RTM_NEWADDR` message for an address with these flags.
 pub(super) fn encoded(entry: &Assignment, flags: u8) -> Vec<u8> {
     // AF_INET and AF_INET6 of Linux.
     let (family, ip) = match entry.ip {
@@ -129,26 +134,29 @@ const IFF_UP_AND_RUNNING: u32 = 0x041;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Lifecycle {
     Preferred,
-    /// Connections that use it go on, and it can be listened on; new ones should use another address. So it is after the
-    /// home's prefix has changed, and with addresses that the administrator excludes from outbound connections.
+    /// The address can be listened on and existing connections continue, but new connections should use
+    /// another address. This happens after the home's prefix has changed, and to addresses that the
+    /// administrator excludes from outbound connections.
     Deprecated,
-    /// The interface does not have it yet, since another machine may have it; or another machine does have it.
+    /// The interface has lost the address, or duplicate address detection is still running or has failed.
     Unusable,
 }
 
-/// The state from the kernel's messages. Pure: bytes in, events out.
+/// The addresses and links that the kernel's messages describe. It does no I/O: it parses bytes and queues
+/// events.
 #[derive(Default)]
 struct Addresses {
+    /// The addresses that are preferred or deprecated.
     known: FlatSet<Assignment>,
-    /// Those of `known` that are deprecated.
+    /// The subset of `known` that is deprecated.
     deprecated: FlatSet<Assignment>,
-    /// Interfaces known to have a carrier.
+    /// The indices of the interfaces that are known to have a carrier.
     running: Vec<u32>,
     events: VecDeque<Event>,
 }
 
 impl Addresses {
-    /// Applies changes.
+    /// Applies the kernel's messages about addresses and links.
     fn update(&mut self, changes: &[u8]) {
         for Message { kind, payload, .. } in messages(changes) {
             match kind {
@@ -166,7 +174,7 @@ impl Addresses {
         }
     }
 
-    /// Applies a dump: a known address that is missing there is gone.
+    /// Applies a dump, and removes the known addresses that it does not list.
     fn replace(&mut self, dump: &[u8]) {
         self.update(dump);
         let listed = listed(dump);
@@ -175,6 +183,7 @@ impl Addresses {
         gone.into_iter().for_each(|entry| self.set(entry, Lifecycle::Unusable));
     }
 
+    /// Records the state of an address, and queues the events that follow from the change.
     fn set(&mut self, entry: Assignment, lifecycle: Lifecycle) {
         let was_up = self.is_up(entry.ip);
         if lifecycle == Lifecycle::Deprecated {
@@ -194,12 +203,13 @@ impl Addresses {
         }
     }
 
-    /// Whether any interface has the address, and not deprecated.
+    /// Whether any interface has the address without it being deprecated.
     fn is_up(&self, ip: IpAddr) -> bool {
         self.known.iter().any(|assigned| assigned.ip == ip && !self.deprecated.contains(assigned))
     }
 
-    /// A `struct ifinfomsg`. Links are not dumped at the start: callers assume that all are connected.
+    /// Handles a message about a link, whose payload is a `struct ifinfomsg`. Links are not dumped at the
+    /// start: callers assume that all are connected.
     fn link(&mut self, kind: u16, payload: &[u8]) {
         let (Some(index), Some(flags)) = (u32_at(payload, 4), u32_at(payload, 8)) else { return };
         if kind == RTM_DELLINK || flags & IFF_UP_AND_RUNNING != IFF_UP_AND_RUNNING {
@@ -211,14 +221,14 @@ impl Addresses {
     }
 }
 
-/// The addresses in a dump.
+/// Returns the usable addresses in a dump.
 pub(super) fn listed(dump: &[u8]) -> FlatSet<Assignment> {
     let addresses = messages(dump).filter(|message| message.kind == RTM_NEWADDR);
     let assigned = addresses.filter_map(|message| assignment(message.payload));
     assigned.filter(|(_, lifecycle)| *lifecycle != Lifecycle::Unusable).map(|(entry, _)| entry).collect()
 }
 
-/// A `struct ifaddrmsg` and its attributes.
+/// Parses a `struct ifaddrmsg` and its attributes.
 fn assignment(payload: &[u8]) -> Option<(Assignment, Lifecycle)> {
     let (header, attributes) = payload.split_first_chunk::<8>()?;
     // On a point-to-point link IFA_ADDRESS is the remote end, and only IFA_LOCAL is ours.
@@ -230,12 +240,13 @@ fn assignment(payload: &[u8]) -> Option<(Assignment, Lifecycle)> {
     Some((Assignment { ip, index: u32_at(header, 4)?, prefix }, lifecycle(ip, header[2])))
 }
 
-/// The flags of an address, as far as its use depends on them. An IPv4 address has a lifetime only for the DHCP client.
+/// Derives the state of an address from its flags. An IPv4 address is always preferred, since its lifetime
+/// matters only to the DHCP client.
 fn lifecycle(ip: IpAddr, flags: u8) -> Lifecycle {
     match flags {
         _ if ip.is_ipv4() => Lifecycle::Preferred,
         _ if flags & IFA_F_DADFAILED != 0 => Lifecycle::Unusable,
-        // RFC 4429: an optimistic address may be used during the check.
+        // RFC 4429: an optimistic address may be used during duplicate address detection.
         _ if flags & (IFA_F_TENTATIVE | IFA_F_OPTIMISTIC) == IFA_F_TENTATIVE => Lifecycle::Unusable,
         _ if flags & IFA_F_DEPRECATED != 0 => Lifecycle::Deprecated,
         _ => Lifecycle::Preferred,

@@ -1,4 +1,6 @@
-//! What the interfaces are used for, from the routes of the main table: RTM_GETROUTE.
+//! Classifies the network interfaces by the routes that use them (`RTM_GETROUTE`).
+//!
+//! Callers can thereby prefer an interface that leads to a gateway over one without any other machine.
 
 use std::io;
 
@@ -8,30 +10,30 @@ use super::{
     socket::dump,
 };
 
-/// The use of an interface, the most important first.
+/// What an interface is used for. The variants are sorted by importance, the most important first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum LinkUse {
-    /// It leads to a gateway: to a home's router, for example.
+    /// The interface leads to a gateway, such as a home's router.
     Gateway,
-    /// It has a carrier.
+    /// The interface has a carrier.
     Connected,
-    /// No other machine is there, as on a bridge without containers.
+    /// The interface has no carrier, like a bridge without containers.
     Unconnected,
 }
 
 /// `RTNH_F_LINKDOWN`, linux/rtnetlink.h.
 const LINK_DOWN: u32 = 16;
 
-/// The interfaces in use, by number; one may be listed several times, with its most important use first. Asks the kernel
-/// and waits for the answer, which takes some microseconds.
+/// Returns the index and the use of each interface that has a route. An interface may be listed several
+/// times, with its most important use first. Blocks until the kernel answers, which takes some microseconds.
 ///
 /// # Errors
-/// Those of the socket; `ETIMEDOUT` or `EAGAIN` if the kernel does not answer, or has more routes than a home.
+/// Returns the socket's errors, such as `ETIMEDOUT` or `EAGAIN` if the kernel does not answer.
 pub(crate) fn link_uses() -> io::Result<Vec<(u32, LinkUse)>> {
     Ok(uses(&dump(RTM_GETROUTE)?))
 }
 
-/// Pure.
+/// Returns the uses that a dump of routes shows, sorted and without duplicates.
 pub(super) fn uses(dump: &[u8]) -> Vec<(u32, LinkUse)> {
     let routes = messages(dump).filter(|message| message.kind == RTM_NEWROUTE);
     let mut uses: Vec<_> = routes.filter_map(|route| use_of(route.payload)).collect();
@@ -40,7 +42,7 @@ pub(super) fn uses(dump: &[u8]) -> Vec<(u32, LinkUse)> {
     uses
 }
 
-/// A `struct rtmsg` and its attributes.
+/// Parses a `struct rtmsg` and its attributes. Returns the route's interface and the use that it shows.
 fn use_of(payload: &[u8]) -> Option<(u32, LinkUse)> {
     let (header, attributes) = payload.split_first_chunk::<12>()?;
     let interface = u32_at(attribute(attributes, RTA_OIF)?, 0)?;

@@ -1,5 +1,8 @@
-//! Netlink messages: `struct nlmsghdr` and its payload, often another header and attributes. Pure: bytes in, values
-//! out. Numbers are in the byte order of this machine.
+//! Encodes and parses netlink messages, without any I/O.
+//!
+//! A message is a `struct nlmsghdr` and its payload, which is often another header followed by attributes.
+//! Numbers are in the byte order of this machine. A *dump* is the kernel's list of all objects of a kind,
+//! which may arrive in several parts.
 
 use std::io;
 
@@ -19,7 +22,7 @@ pub(super) struct Message<'a> {
     pub(super) payload: &'a [u8],
 }
 
-/// The complete messages in these bytes, each aligned to 4 bytes.
+/// Iterates over the complete messages in a buffer. Each is aligned to 4 bytes.
 pub(super) fn messages(mut rest: &[u8]) -> impl Iterator<Item = Message<'_>> {
     std::iter::from_fn(move || {
         let len = u32_at(rest, 0)? as usize;
@@ -31,7 +34,8 @@ pub(super) fn messages(mut rest: &[u8]) -> impl Iterator<Item = Message<'_>> {
     })
 }
 
-/// The data of the first attribute of this kind: `struct rtattr` and its data, aligned to 4 bytes.
+/// Returns the data of the first attribute of the kind `wanted`. Each attribute is a `struct rtattr` and its
+/// data, aligned to 4 bytes.
 pub(super) fn attribute(mut rest: &[u8], wanted: u16) -> Option<&[u8]> {
     loop {
         let len = usize::from(u16_at(rest, 0)?);
@@ -52,33 +56,33 @@ pub(super) fn u32_at(bytes: &[u8], at: usize) -> Option<u32> {
     bytes.get(at..)?.first_chunk().map(|number| u32::from_ne_bytes(*number))
 }
 
-/// A message without sequence number and port.
+/// Encodes a message whose sequence number and port are zero.
 pub(super) fn message(kind: u16, flags: u16, payload: &[u8]) -> Vec<u8> {
     let len = 16 + payload.len() as u32;
     [&len.to_ne_bytes()[..], &kind.to_ne_bytes(), &flags.to_ne_bytes(), &[0; 8], payload].concat()
 }
 
-/// Requests a dump: all objects of a kind, of one address family or of all (0).
+/// Encodes the request for a dump of all objects of a kind. `family` is an address family, or 0 for all.
 pub(super) fn dump_request(kind: u16, family: u8) -> Vec<u8> {
     // The payload is a `struct rtgenmsg`.
     message(kind, NLM_F_REQUEST | NLM_F_DUMP, &[family, 0, 0, 0])
 }
 
-/// What a part of a dump says about the whole.
+/// The state of a dump, as reported by one of its parts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Progress {
-    /// This is the last part.
+    /// Whether this is the last part.
     pub(super) is_done: bool,
-    /// Objects changed since the dump began: it may lack some.
+    /// Whether objects have changed since the dump began, so that it may lack some.
     pub(super) is_inconsistent: bool,
 }
 
-/// The progress of a dump, from the messages of one part.
+/// Reads the state of a dump from the messages of one part. Fails if the kernel reports an error.
 pub(super) fn progress(part: &[u8]) -> io::Result<Progress> {
     let mut progress = Progress::default();
     for Message { kind, flags, payload } in messages(part) {
         progress.is_inconsistent |= flags & NLM_F_DUMP_INTR != 0;
-        // 0 is an acknowledgement.
+        // An error code of 0 is an acknowledgement.
         let code = u32_at(payload, 0).map_or(0, u32::cast_signed);
         match kind {
             NLMSG_DONE => progress.is_done = true,
@@ -89,7 +93,7 @@ pub(super) fn progress(part: &[u8]) -> io::Result<Progress> {
     Ok(progress)
 }
 
-/// An attribute as the kernel writes it.
+/// Encodes an attribute as the kernel does.
 pub(super) fn encoded_attribute(kind: u16, data: &[u8]) -> Vec<u8> {
     let mut bytes = (4 + data.len() as u16).to_ne_bytes().to_vec();
     bytes.extend(kind.to_ne_bytes());

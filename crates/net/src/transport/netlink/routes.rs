@@ -1,4 +1,6 @@
-//! The gateways of this machine: RTM_GETROUTE, and the multicast groups for changes of routes.
+//! Finds the default gateways of this machine (`RTM_GETROUTE`), and watches for changes of its routes.
+//!
+//! If netlink is not available, the gateways are read from `/proc`.
 
 use std::{
     io,
@@ -13,15 +15,15 @@ use super::{
 };
 use crate::ip_from_bytes;
 
-/// The default gateways of IPv4 and of IPv6: those of the best default route in the main table. Asks the kernel and
-/// waits for the answer, which takes some microseconds, or a millisecond for a thousand routes.
+/// Returns the default gateways of IPv4 and of IPv6, from the best default route of each in the main table.
+/// Blocks until the kernel answers, which takes some microseconds, or a millisecond for a thousand routes.
 ///
-/// A best route without a gateway, as PPPoE has, means none for its family.
+/// A family has no gateway if its best route has none, as with PPPoE.
 ///
 /// # Errors
-/// Those of the socket; `ETIMEDOUT` or `EAGAIN` if the kernel does not answer.
+/// Returns the socket's errors, such as `ETIMEDOUT` or `EAGAIN` if the kernel does not answer.
 pub fn gateways() -> io::Result<[Option<Gateway>; 2]> {
-    // One family after the other: many routes of one do not hide the other's default route.
+    // Each family is dumped separately, so that a long list for one cannot hide the other's default route.
     let routes = gateway(AF_INET).and_then(|v4| Ok([v4, gateway(AF_INET6)?]));
     routes.or_else(|error| without::gateways().ok_or(error))
 }
@@ -41,7 +43,7 @@ impl Changes {
         Subscription::new(ADDRESS_GROUPS | ROUTE_GROUPS).map(Self)
     }
 
-    /// Ready after something has changed. After an error nothing more comes.
+    /// Returns `Ready` after a change. No changes are reported after an error.
     pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.0.poll(cx).map_ok(|_| ())
     }
@@ -62,13 +64,14 @@ const RTM_F_CLONED: u32 = 0x200;
 pub(super) const AF_INET: u8 = 2;
 const AF_INET6: u8 = 10;
 
+/// A default route. The one with the lowest metric is the best.
 #[derive(Clone, Copy)]
 pub(super) struct Route {
     metric: u32,
     gateway: Option<Gateway>,
 }
 
-/// Replaces the best default route of a family by that of a message, if it is better. Pure.
+/// Replaces `best` if `message` is a default route of `family` with a lower metric.
 fn keep_best(best: &mut Option<Route>, family: u8, message: &Message<'_>) {
     if message.kind == RTM_NEWROUTE
         && let Some(route) = default_route(family, message.payload)
@@ -78,7 +81,8 @@ fn keep_best(best: &mut Option<Route>, family: u8, message: &Message<'_>) {
     }
 }
 
-/// A `struct rtmsg` and its attributes, if it is a default route of this family.
+/// Parses a `struct rtmsg` and its attributes. Returns `None` unless it is a default route of `family` in the
+/// main table.
 pub(super) fn default_route(family: u8, payload: &[u8]) -> Option<Route> {
     let (header, attributes) = payload.split_first_chunk::<12>()?;
     let [of, to_len, from_len, _, table, _, _, kind, ..] = *header;
@@ -93,7 +97,7 @@ pub(super) fn default_route(family: u8, payload: &[u8]) -> Option<Route> {
     Some(Route { metric: number(RTA_PRIORITY).unwrap_or(0), gateway })
 }
 
-/// The first hop of a multipath route: `struct rtnexthop` and its attributes.
+/// Parses the first hop of a multipath route: a `struct rtnexthop` and its attributes.
 fn first_hop(data: &[u8]) -> Option<Gateway> {
     let attributes = data.get(8..usize::from(u16_at(data, 0)?))?;
     next_hop(attributes, u32_at(data, 4)?)

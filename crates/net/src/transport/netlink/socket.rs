@@ -1,4 +1,7 @@
-//! The sockets: one kind follows changes, the other receives a dump.
+//! The netlink sockets.
+//!
+//! A [`Subscription`] receives the kernel's notifications of changes asynchronously. [`dump`] and [`collect`]
+//! request a full list and block until it has arrived.
 
 use std::{
     io,
@@ -21,7 +24,7 @@ use warren_base::{delay::Delay, logs};
 use super::message::{dump_request, progress};
 use crate::transport::{limits, readiness::Polled};
 
-/// Receives the messages of multicast groups: the kernel reports each change to them.
+/// Receives the messages of netlink multicast groups, to which the kernel reports each change.
 pub(super) struct Subscription {
     groups: u32,
     source: Source,
@@ -29,8 +32,8 @@ pub(super) struct Subscription {
 
 enum Source {
     Socket(Polled<OwnedFd>),
-    /// The kernel refuses such a socket, as the rules of some containers and of Android want it. What there is has to be
-    /// looked up after this delay.
+    /// The kernel refuses a netlink socket, as on Android and in some containers. After each delay, the
+    /// caller is made to read the full state again.
     Timer(Delay),
 }
 
@@ -53,8 +56,10 @@ impl Subscription {
         Ok(Self { groups, source })
     }
 
-    /// The next messages. `None`: messages are lost, perhaps also later ones until this is pending. After an error
-    /// nothing more comes.
+    /// Polls for the next messages.
+    ///
+    /// `None` means that messages were lost, and that more may be lost until this method returns `Pending`.
+    /// No messages follow an error.
     pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Option<Vec<u8>>>> {
         let socket = match &mut self.source {
             Source::Socket(socket) => socket,
@@ -77,24 +82,27 @@ impl Subscription {
     }
 }
 
-/// The messages with all objects of a kind. See [`collect`].
+/// Returns the messages that list all objects of a kind. See [`collect`].
 pub(super) fn dump(kind: u16) -> io::Result<Vec<u8>> {
     collect(kind, 0, |dump: &mut Vec<u8>, part| dump.extend(part))
 }
 
-/// What `read` collects from the messages with all objects of a kind, of one address family or of all (0). Asks the
-/// kernel and waits for the answer, which takes some microseconds, or a millisecond for a thousand routes.
+/// Requests all objects of a kind, and passes each part of the answer to `read`, which builds the result.
+/// `family` is an address family, or 0 for all. Blocks until the kernel answers, which takes some
+/// microseconds, or a millisecond for a thousand routes.
 ///
-/// A list that is too long, or inconsistent again and again since objects change all the time, counts as it is.
+/// A list that is too long is cut off. If objects keep changing during repeated requests, the last list is
+/// used although it is inconsistent.
 ///
 /// # Errors
-/// Those of the socket; `ETIMEDOUT` or `EAGAIN` if the kernel does not answer.
+/// Returns the socket's errors, such as `ETIMEDOUT` or `EAGAIN` if the kernel does not answer.
 pub(super) fn collect<T: Default>(
     kind: u16,
     family: u8,
     mut read: impl FnMut(&mut T, &[u8]),
 ) -> io::Result<T> {
-    // Not bound, which Android does not allow: the kernel gives it an address when it sends.
+    // The socket is not bound, because Android forbids that. The kernel assigns an address when the socket
+    // sends.
     let socket = open(SocketFlags::empty())?;
     sockopt::set_socket_timeout(&socket, sockopt::Timeout::Recv, Some(limits::NETLINK_TIMEOUT))?;
     let mut objects = T::default();
@@ -108,7 +116,7 @@ pub(super) fn collect<T: Default>(
     Ok(objects)
 }
 
-/// `false`: objects changed in the meantime.
+/// Passes each part of a dump to `read`. Returns `false` if objects changed during the dump.
 fn read_dump(socket: &OwnedFd, mut read: impl FnMut(&[u8])) -> io::Result<bool> {
     let mut part = Vec::new();
     let mut is_consistent = true;
@@ -136,7 +144,7 @@ fn open(flags: SocketFlags) -> io::Result<OwnedFd> {
     Ok(socket_with(AddressFamily::NETLINK, SocketType::RAW, flags | SocketFlags::CLOEXEC, None)?)
 }
 
-/// Appends the next datagram of the kernel.
+/// Appends the next datagram from the kernel to `messages`.
 fn receive(socket: &OwnedFd, messages: &mut Vec<u8>) -> Result<(), Errno> {
     let begin = messages.len();
     messages.reserve_exact(limits::NETLINK_BYTES);

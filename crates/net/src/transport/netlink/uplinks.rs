@@ -1,4 +1,7 @@
-//! All ways of IPv4 out of this machine, and what may change them: addresses, routes, carriers, router advertisements.
+//! Lists the IPv4 default routes of this machine, and watches for events that may change them.
+//!
+//! Those events are changes of addresses, routes and carriers, and router advertisements. `nat::uplinks` uses
+//! this module to choose among several uplinks and to find a NAT64.
 
 use std::{
     io,
@@ -23,15 +26,18 @@ const RTM_NEWNDUSEROPT: u16 = 68;
 const RTA_DST: u16 = 1;
 const RTNH_F_LINKDOWN: u32 = 16;
 
+/// The IPv4 routes of this machine.
 #[derive(Default)]
 pub(crate) struct Routes {
-    /// The interfaces of the main table's default routes, and whether each has a carrier. The kernel lists the best first.
+    /// The interface index of each default route in the main table, and whether the interface has a carrier.
+    /// The kernel lists the best route first.
     pub(crate) defaults: Vec<(u32, bool)>,
     /// The destinations of the other routes, of all tables.
     pub(crate) routed: Vec<Prefix>,
 }
 
-/// No routes, if the kernel does not list them or has more than [`limits::UPLINK_ROUTES`].
+/// Returns the IPv4 routes. The result is empty if the kernel does not list them, or has more than
+/// [`limits::UPLINK_ROUTES`].
 pub(crate) fn routes() -> Routes {
     let dump = collect(RTM_GETROUTE, AF_INET, |dump: &mut Routes, part| {
         for route in messages(part).filter(|message| message.kind == RTM_NEWROUTE) {
@@ -48,7 +54,8 @@ pub(crate) fn routes() -> Routes {
 }
 
 impl Routes {
-    /// A `struct rtmsg` and its attributes.
+    /// Parses a `struct rtmsg` and its attributes, and adds the route. Returns `None` if a needed field is
+    /// missing.
     fn add(&mut self, payload: &[u8]) -> Option<()> {
         let (header, attributes) = payload.split_first_chunk::<12>()?;
         if default_route(AF_INET, payload).is_some() {
@@ -61,6 +68,7 @@ impl Routes {
     }
 }
 
+/// Reports that the uplinks may have changed.
 pub(crate) struct Changes(Subscription);
 
 impl Changes {
@@ -68,20 +76,25 @@ impl Changes {
         Subscription::new(ADDRESS_GROUPS | ROUTE_GROUPS | OTHER_GROUPS).map(Self)
     }
 
-    /// Ready after something has changed. `on_option` gets the options of router advertisements that the kernel passes
-    /// on, PREF64 since Linux 5.7, and returns whether one is a change. After an error nothing more comes.
+    /// Returns `Ready` after a change. No changes are reported after an error.
+    ///
+    /// `is_uplink` returns whether the interface with an index is an uplink. `on_option` is called with each
+    /// option of a router advertisement that the kernel passes on (PREF64 since Linux 5.7), and returns
+    /// whether the option is a change.
     pub(crate) fn poll(
         &mut self,
         cx: &mut Context<'_>,
         is_uplink: &dyn Fn(u32) -> bool,
         on_option: &mut dyn FnMut(&[u8]) -> bool,
     ) -> Poll<io::Result<()>> {
-        // Reports that were lost may have been changes.
+        // Lost notifications (`None`) count as a change.
         while ready!(self.0.poll(cx))?.is_some_and(|reports| !has_change(&reports, is_uplink, on_option)) {}
         Poll::Ready(Ok(()))
     }
 }
 
+/// Whether any of these notifications may affect the uplinks. Passes all options of router advertisements to
+/// `on_option`.
 fn has_change(
     reports: &[u8],
     is_uplink: &dyn Fn(u32) -> bool,
@@ -93,7 +106,9 @@ fn has_change(
         let rest = message.payload.get(16..).unwrap_or_default();
         has_change |= match message.kind {
             RTM_NEWNDUSEROPT => on_option(rest),
-            // Any interface that is set down (`ifi_change`) loses its routes without a report of that.
+            // If no flag was changed (`ifi_change` is 0), only an uplink matters, and not its wireless
+            // events. Otherwise any interface matters: one that is set down loses its routes without a
+            // notification.
             RTM_NEWLINK if u32_at(message.payload, 12) == Some(0) => {
                 u32_at(message.payload, 4).is_some_and(is_uplink) && attribute(rest, IFLA_WIRELESS).is_none()
             }

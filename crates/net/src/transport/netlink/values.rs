@@ -1,4 +1,4 @@
-//! What the kernel reports, whichever way it is asked.
+//! The types for addresses and gateways, which both netlink and its fallback in `without.rs` return.
 
 use std::net::IpAddr;
 
@@ -6,9 +6,9 @@ use std::net::IpAddr;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Assignment {
     pub(crate) ip: IpAddr,
-    /// The interface's number.
+    /// The index of the interface.
     pub(crate) index: u32,
-    /// Length of the network's prefix; the whole address on a point-to-point link.
+    /// The length of the network's prefix, in bits. On a point-to-point link it covers the whole address.
     pub(crate) prefix: u8,
 }
 
@@ -16,6 +16,6 @@ pub(crate) struct Assignment {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Gateway {
     pub ip: IpAddr,
-    /// The number of the interface that leads to it.
+    /// The index of the interface that leads to the gateway.
     pub(crate) interface: u32,
 }

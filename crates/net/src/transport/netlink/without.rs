@@ -1,4 +1,7 @@
-//! Addresses and gateways without netlink: from `/proc/net`, and from the source addresses that the kernel selects.
+//! Finds addresses and gateways where netlink is not allowed.
+//!
+//! It parses the tables in `/proc/net`, and asks the kernel which source address it would select for a
+//! destination. `addresses.rs` and `routes.rs` fall back to it.
 
 use std::{
     io,
@@ -11,16 +14,16 @@ use warren_base::files::system_text;
 use super::values::{Assignment, Gateway};
 use crate::connect_udp;
 
-/// The addresses of this machine, each with its flags (`IFA_F_...` in linux/if_addr.h). `None`: nothing is known, not even
-/// one of them.
+/// Returns the addresses of this machine, each with its flags (`IFA_F_...` in linux/if_addr.h), or `None` if
+/// not even one is found.
 pub(super) fn addresses() -> Option<Vec<(Assignment, u8)>> {
     let [v4, v6] = ["/proc/net/route", "/proc/net/if_inet6"].map(system_text);
     let networks = v4.lines().filter_map(Route::v4);
     let mut found: Vec<_> = networks.filter_map(|route| Some((route.own_address()?, 0))).collect();
     found.extend(v6.lines().filter_map(v6_address));
-    // The route of the loopback is in another table.
+    // The loopback route is not in the main table, which is all that `/proc/net/route` lists.
     let loopback = (Ipv4Addr::LOCALHOST.into(), 8);
-    // Without `/proc`, the address for the Internet is known at least, but not its network.
+    // Without `/proc`, at least the source address for the Internet can be found, though not its network.
     let internet = INTERNET.map(|destination| (destination, if destination.is_ipv4() { 32 } else { 128 }));
     for (destination, prefix) in [loopback].into_iter().chain(internet) {
         if let Ok(ip) = source((destination, 1).into())
@@ -32,7 +35,7 @@ pub(super) fn addresses() -> Option<Vec<(Assignment, u8)>> {
     (!found.is_empty()).then_some(found)
 }
 
-/// See [`gateways`](super::routes::gateways).
+/// Returns the same as [`gateways`](super::routes::gateways), or `None` if `/proc` cannot be read.
 pub(super) fn gateways() -> Option<[Option<Gateway>; 2]> {
     let v4 = system_text("/proc/net/route");
     // An empty table still has its heading.
@@ -44,15 +47,17 @@ pub(super) fn gateways() -> Option<[Option<Gateway>; 2]> {
     Some([best(v4.lines().filter_map(Route::v4)), best(v6.lines().filter_map(Route::v6))])
 }
 
-/// Addresses for documentation, to which nothing is sent.
+/// Addresses that represent the Internet in route lookups. They are reserved for documentation, and nothing
+/// is sent to them.
 pub(crate) const INTERNET: [IpAddr; 2] =
     [IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1))];
 
-/// The source address that the kernel selects for a destination. Sends nothing.
+/// Returns the source address that the kernel selects for a destination. Sends nothing.
 pub(crate) fn source(destination: SocketAddr) -> io::Result<IpAddr> {
     Ok(connect_udp(destination)?.local_addr()?.ip())
 }
 
+/// A route from `/proc/net`.
 pub(super) struct Route<'a> {
     interface: &'a str,
     to: IpAddr,
@@ -66,11 +71,12 @@ const RTF_GATEWAY: u32 = 0x0002;
 const RTF_REJECT: u32 = 0x0200;
 
 impl<'a> Route<'a> {
-    /// A line of `/proc/net/route`: interface, destination, gateway, flags, two counters, metric, mask.
+    /// Parses a line of `/proc/net/route`: interface, destination, gateway, flags, two counters, metric,
+    /// mask.
     pub(super) fn v4(line: &'a str) -> Option<Self> {
         let fields: Vec<&str> = line.split_ascii_whitespace().collect();
         let [interface, to, gateway, flags, _, _, metric, mask, ..] = fields[..] else { return None };
-        // Numbers in the byte order of this machine, made from those of the network.
+        // The kernel prints the four bytes of an address as one number in this machine's byte order.
         let ip = |hex| Some(Ipv4Addr::from(u32::from_str_radix(hex, 16).ok()?.to_ne_bytes()));
         Some(Route {
             interface,
@@ -81,8 +87,8 @@ impl<'a> Route<'a> {
         })
     }
 
-    /// A line of `/proc/net/ipv6_route`: destination and its length, source and its length, gateway, metric, two
-    /// counters, flags, interface.
+    /// Parses a line of `/proc/net/ipv6_route`: destination and its length, source and its length, gateway,
+    /// metric, two counters, flags, interface.
     pub(super) fn v6(line: &'a str) -> Option<Self> {
         let fields: Vec<&str> = line.split_ascii_whitespace().collect();
         let [to, len, _, from_len, gateway, metric, _, _, flags, interface] = fields[..] else { return None };
@@ -96,7 +102,8 @@ impl<'a> Route<'a> {
         })
     }
 
-    /// The address of this machine in the network to which this route leads directly.
+    /// Returns this machine's address in the route's network, if this is an IPv4 route without a gateway and
+    /// not a default route.
     fn own_address(&self) -> Option<Assignment> {
         let IpAddr::V4(network) = self.to else { return None };
         let other = Ipv4Addr::from_bits(network.to_bits() | u32::from(self.prefix < 32));
@@ -106,25 +113,27 @@ impl<'a> Route<'a> {
     }
 }
 
-/// `None`: packets are refused.
+/// Interprets the flags of a route. Returns `None` if the route rejects packets or the flags are malformed,
+/// and `Some(None)` if the route has no gateway.
 fn gateway_if(flags: &str, gateway: IpAddr) -> Option<Option<IpAddr>> {
     let flags = u32::from_str_radix(flags, 16).ok()?;
     (flags & RTF_REJECT == 0).then_some((flags & RTF_GATEWAY != 0).then_some(gateway))
 }
 
-/// The gateway of the best default route.
+/// Returns the gateway of the default route with the lowest metric.
 fn best<'a>(routes: impl Iterator<Item = Route<'a>>) -> Option<Gateway> {
     let route = routes.filter(|route| route.prefix == 0).min_by_key(|route| route.metric)?;
     Some(Gateway { ip: route.gateway?, interface: index(route.interface) })
 }
 
-/// A line of `/proc/net/if_inet6`: address, number of the interface, length of the prefix, scope, flags, interface.
+/// Parses a line of `/proc/net/if_inet6`: address, interface index, prefix length, scope, flags, interface
+/// name.
 pub(super) fn v6_address(line: &str) -> Option<(Assignment, u8)> {
     let fields: Vec<&str> = line.split_ascii_whitespace().collect();
     let [ip, index, prefix, _, flags, _] = fields[..] else { return None };
     let number = |hex| u32::from_str_radix(hex, 16).ok();
     let entry = Assignment { ip: v6_from_hex(ip)?, index: number(index)?, prefix: number(prefix)? as u8 };
-    // The upper flags, if any, are not in the header of the kernel's message either.
+    // Only the low byte of the flags is kept, as in the header of a netlink message.
     Some((entry, number(flags)? as u8))
 }
 
@@ -132,7 +141,7 @@ fn v6_from_hex(digits: &str) -> Option<IpAddr> {
     Some(Ipv6Addr::from_bits(u128::from_str_radix(digits, 16).ok()?).into())
 }
 
-/// The number of an interface; 0 if there is none, or no longer.
+/// Returns the index of the interface with this name, or 0 if there is none.
 pub(crate) fn index(interface: &str) -> u32 {
     UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))
         .and_then(|socket| Ok(name_to_index(socket, interface)?))

@@ -1,6 +1,7 @@
-//! Makes a connection's first large message wait while the memory is exhausted.
+//! Delays a connection's first large Noise message while memory is exhausted.
 //!
-//! libp2p's Noise grows its buffer to twice the largest message, and never shrinks it. warren's own messages are small.
+//! libp2p's Noise grows its buffer to twice the largest message, and never shrinks it. warren's own messages
+//! are small. The parent module passes all received bytes through [`Growth`], and asks it before each read.
 
 use std::{
     task::{Context, Poll, ready},
@@ -15,24 +16,27 @@ use warren_base::{
 
 use crate::transport::limits::NOISE_LARGE_BYTES;
 
-/// Follows the lengths in front of the received messages.
+/// Parses the two-byte lengths in front of the received messages, to notice when Noise's buffer is about to
+/// grow.
 #[derive(Default)]
 pub(super) struct Growth {
-    /// The first byte of a length.
+    /// The first byte of a length whose second byte has not arrived yet.
     high: Option<u8>,
-    /// Of the present message: its length, and the bytes that have not arrived.
+    /// The length of the current message.
     length: usize,
+    /// The number of bytes of the current message that have not arrived yet.
     missing: usize,
-    /// A large message has arrived, so the buffer has grown.
+    /// Whether a large message has arrived completely. The buffer has then grown, and nothing is delayed any
+    /// more.
     is_over: bool,
     pause: Option<Delay>,
 }
 
 impl Growth {
-    /// Ready when the connection may be read.
+    /// Returns `Ready` when the connection may be read.
     pub(super) fn poll_allowed(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let is_exhausted = |usage: Option<Usage>| usage.is_some_and(|usage| usage.is_exhausted());
-        // Many connections can grow between two regular measurements.
+        // Memory is also measured afresh, because many connections can grow between two regular measurements.
         while self.is_growing()
             && (is_exhausted(memory::usage(Instant::now())) || is_exhausted(memory::measure()))
         {
@@ -42,6 +46,7 @@ impl Growth {
         Poll::Ready(())
     }
 
+    /// Tracks the message boundaries in bytes that were just read.
     pub(super) fn on_read(&mut self, mut bytes: &[u8]) {
         while memory::IS_BUILT
             && !self.is_over
@@ -61,6 +66,7 @@ impl Growth {
         }
     }
 
+    /// Whether the first large message is being received.
     fn is_growing(&self) -> bool {
         !self.is_over && self.length > NOISE_LARGE_BYTES
     }

@@ -1,4 +1,8 @@
-//! The configuration of quinn-proto: every value that differs from its defaults, and why.
+//! Builds the configuration of quinn-proto, and gives the reason for each value that differs from its
+//! defaults.
+//!
+//! A transport has one [`Setup`], from which its sockets get their keys and server configuration, and each
+//! dial gets its client configuration.
 
 use std::{
     fmt,
@@ -24,12 +28,15 @@ use crate::{
     unread::Budget,
 };
 
-/// A packet that others have overtaken counts as lost so many round trips after it was sent, however many they are. Bonded
-/// lines deliver packets out of order. TCP learns by how much (RFC 8985), but quinn-proto's thresholds are fixed, and each
-/// real loss is repaired later by as much as a packet may be late.
+/// Number of round trips after which a packet counts as lost if later packets have arrived, however many
+/// those are.
+///
+/// Bonded links deliver packets out of order. TCP learns by how much (RFC 8985), but quinn-proto's thresholds
+/// are fixed. The more delay this value tolerates, the later each real loss is repaired.
 pub(super) const LOSS_ROUND_TRIPS: f32 = 1.5;
 
-/// What all sockets of a transport share: the node's identity, and the limits of a connection.
+/// The configuration that all sockets of a transport share: the node's identity, and the limits of a
+/// connection.
 pub(super) struct Setup {
     pub(super) keys: Keys,
     credentials: tls::Credentials,
@@ -59,6 +66,7 @@ impl Setup {
         Ok(Setup { keys, credentials, server, congestion, handshakes, budget })
     }
 
+    /// Makes the server configuration accept WebTransport too, with its ALPN and its certificates.
     pub(super) fn add_webtransport(&mut self, key: &Keypair) -> Result<Arc<WebTransport>, Error> {
         let mut tls = self.credentials.server_config_with(true).map_err(Error::tls)?;
         let server = Arc::new(WebTransport::new(key, self.handshakes.clone(), tls.cert_resolver));
@@ -78,7 +86,7 @@ impl Setup {
         Arc::clone(&self.server)
     }
 
-    /// For a dial of `expected`, or of any peer.
+    /// Returns the configuration for a dial of the peer `expected`, or of any peer.
     pub(super) fn client(&self, expected: Option<PeerId>) -> Result<DialConfig, Error> {
         let tls = self.credentials.client_config(expected).map_err(Error::tls)?;
         let mut config = ClientConfig::new(Arc::new(QuicClientConfig::try_from(tls).map_err(Error::tls)?));
@@ -92,24 +100,28 @@ impl Setup {
     }
 }
 
+/// The configuration of one dial.
 pub(super) struct DialConfig {
     pub(super) quic: ClientConfig,
+    /// The keep-alive schedule that `quic` offers to the peer.
     pub(super) offer: Rhythm,
 }
 
-/// A listener can always wait, so the dialler decides whether the rhythm is the usual one.
+/// Returns the keep-alive schedule that a listener offers. A listener always accepts rare keep-alives, so the
+/// dialler decides whether the usual schedule applies.
 pub(super) fn listeners_offer(handshakes: &Handshakes) -> Rhythm {
     if handshakes.is_metered() { Rhythm::Metered } else { Rhythm::Punched }
 }
 
 impl fmt::Debug for Setup {
-    /// Without the keys.
+    /// Omits the keys.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Setup").finish_non_exhaustive()
     }
 }
 
-/// `is_fast`: the processor has instructions for AES, which those of small routers lack.
+/// Returns the transport parameters of a connection. `is_fast` means that the processor has instructions for
+/// AES, which small routers lack.
 pub(super) fn transport_config(offer: Rhythm, congestion: &Arc<Factory>, is_fast: bool) -> TransportConfig {
     let mut config = TransportConfig::default();
     let mut mtu_search = MtuDiscoveryConfig::default();
@@ -135,7 +147,8 @@ pub(super) fn transport_config(offer: Rhythm, congestion: &Arc<Factory>, is_fast
     config
 }
 
-/// The most that one stream can hold. Unit: bytes. A small machine has to afford that for each peer's unread gossip.
+/// Returns the receive window of each stream, in bytes. It depends on the memory budget, because a small
+/// machine has to afford this much unread gossip for each peer.
 pub(super) fn stream_window() -> u32 {
     match memory::budget() {
         budget @ ..memory::limits::AMPLE_BYTES => (budget / memory::limits::STREAM_PART) as u32,
@@ -143,8 +156,9 @@ pub(super) fn stream_window() -> u32 {
     }
 }
 
-/// What a slow machine asks of peers that have draft-ietf-quic-ack-frequency. To
-/// receive an acknowledgement costs a router more than to send the two packets that it is for.
+/// Returns the request for fewer acknowledgements that a slow machine sends to peers which support
+/// draft-ietf-quic-ack-frequency. Receiving an acknowledgement costs a router more than sending the two
+/// packets that it acknowledges.
 fn few_acknowledgements() -> AckFrequencyConfig {
     let mut config = AckFrequencyConfig::default();
     config
@@ -166,7 +180,7 @@ fn server_config(
     let mut transport = transport_config(offer, congestion, tls::has_aes());
     transport.receive_window(limits::QUIC_WINDOW_ACCEPTED.into());
     if has_http3 {
-        // The parameters are chosen before the ALPN is known.
+        // The parameters are chosen before the ALPN is known, so all clients get what HTTP/3 needs.
         transport
             .max_concurrent_uni_streams(limits::WEBTRANSPORT_UNI_STREAMS.into())
             .datagram_receive_buffer_size(Some(
@@ -185,7 +199,7 @@ fn server_config(
     Ok(config)
 }
 
-/// Whole milliseconds of a constant far below the limit of 49 days.
+/// Converts a duration to whole milliseconds. The callers' constants are far below the limit of 49 days.
 const fn millis(duration: Duration) -> u32 {
     duration.as_millis() as u32
 }
@@ -198,8 +212,8 @@ pub(super) struct Keys {
     reset: [u8; 32],
     /// Encrypts Retry tokens, which are valid for seconds.
     token: [u8; 32],
-    /// Seed of quinn-proto's random numbers, in tests. They provide the nonces of Retry tokens, so otherwise each
-    /// endpoint asks the system.
+    /// The seed for quinn-proto's random numbers, which is set only in tests. Those numbers provide the
+    /// nonces of Retry tokens, so each real endpoint seeds itself from the system.
     seed: Option<[u8; 32]>,
     pub(super) token_clock: Arc<TokenClock>,
 }
@@ -218,8 +232,8 @@ impl Keys {
         Keys { reset, token, seed: Some(seed), token_clock: Arc::default() }
     }
 
-    /// The keys of one socket. If two sockets had the same key, an attacker that sees a connection ID on one could
-    /// reset the connection by sending the ID to the other (RFC 9000, section 21.11).
+    /// Derives the keys of one socket. If two sockets had the same key, an attacker that sees a connection ID
+    /// on one could reset the connection by sending the ID to the other (RFC 9000, section 21.11).
     pub(super) fn of_socket(&self, addr: SocketAddr) -> Self {
         Keys { reset: derive(&self.reset, addr.to_string().as_bytes()), ..self.clone() }
     }
@@ -253,8 +267,11 @@ fn derive(secret: &[u8; 32], purpose: &[u8]) -> [u8; 32] {
     derived
 }
 
-/// The clock of Retry tokens: the time since the endpoint's start, set by the core. A router's wall clock jumps by
-/// decades when it is set by NTP, and would make recent tokens look old.
+/// The clock for Retry tokens, which the core advances. It holds the first time that was set, and the time
+/// that has elapsed since.
+///
+/// The wall clock is unsuitable: on a router it jumps by decades when NTP sets it, which would make recent
+/// tokens look old.
 #[derive(Debug, Default)]
 pub(super) struct TokenClock(Mutex<(Option<Instant>, Duration)>);
 

@@ -1,16 +1,24 @@
-//! Congestion control that keeps queues short, stands random loss, and holds its own beside TCP. Pure.
+//! A congestion controller for quinn-proto that keeps queues short, tolerates random loss, and gets a fair
+//! share beside TCP.
 //!
-//! It decides once in a round trip, by the *least* delay of that round, which jitter and bunched acknowledgements hardly move.
+//! It adjusts the window once per *round*, which lasts one round trip. Its input is the *minimum* round-trip
+//! time (RTT) of that round, which jitter and bunched acknowledgements hardly affect. The *base RTT* is that
+//! of the empty path, and the difference between the two is the queueing delay. It does no I/O and takes the
+//! time as an argument.
 //!
-//! - **Alone**, it scales the window so that packets wait at most a quarter of the path's own round trip, as FAST TCP does.
-//! - **A queue that stays** although the window shrinks is another flow's, which only a loss will stop. Then it competes
-//!   as TCP does, and after a while yields again to see whether the other flow is still there.
-//! - **A loss in a short queue** makes it compete too, and from then on the window is at most CUBIC's. Behind PIE, CoDel,
-//!   a policer or a short buffer, such a loss is the only sign of another flow.
-//! - **Losses by chance** leave the window as it is, and several in a row lift that limit. [`losses`] tells the two kinds apart.
-//! - **A small window** is doubled for a moment in each cycle, in case another flow has taken the line. Three flows or more of
-//!   one node on a slow line take that for competition, and fill the queue as TCP would.
-//! - **A dip** of the window, every few seconds, empties the queue and shows the path's own round trip, which may change.
+//! - **Alone on the link**, it scales the window so that packets queue for at most a quarter of the base RTT,
+//!   as FAST TCP does.
+//! - **A queue that persists** although the window shrinks belongs to another flow, which only a loss will
+//!   slow down. The controller then *competes* as TCP does, and after a while backs off again to see whether
+//!   the other flow is still there.
+//! - **A loss while the queue is short** makes it compete too, and from then on the window is limited to
+//!   CUBIC's. Behind PIE, CoDel, a policer or a short buffer, such a loss is the only sign of another flow.
+//! - **Random losses** leave the window as it is, and several in a row lift that limit. [`losses`]
+//!   distinguishes them from congestion.
+//! - **A small window** is doubled briefly in each cycle, in case another flow has taken over the link. Three
+//!   or more flows of one node on a slow link mistake that for competition, and fill the queue as TCP would.
+//! - **A dip** is a short reduction of the window, once per *cycle* of a few seconds. It empties the queue
+//!   and reveals the base RTT, which may change.
 
 mod cubic;
 mod losses;
@@ -34,74 +42,81 @@ use self::{
 };
 use crate::{limits, transport::limits::FULL_DATAGRAM_BYTES};
 
-/// Bytes of a full packet, about.
+/// Approximate size of a full packet, in bytes.
 const PACKET: f32 = 1400.0;
 
-/// RFC 9002, section 7.2.
+/// The initial window (RFC 9002, section 7.2).
 const FIRST_WINDOW: f32 = 12_000.0;
 
-/// Enough for two acknowledgements in a round trip.
+/// The minimum window, which is enough for two acknowledgements in a round trip.
 const LEAST_WINDOW: f32 = 4.5 * PACKET;
 
-/// A slow line, and a fast one that another flow has taken, look the same until this window is tried.
+/// The window up to which slow start continues despite a queue. Until this window is tried, a slow link looks
+/// the same as a fast one that another flow has taken over.
 const TRIAL_WINDOW: f32 = 24.0 * PACKET;
 
-/// The shortest queue that is aimed at, in seconds. Tasks and radios pause for as long.
+/// The minimum target for the queueing delay, in seconds. Tasks and radios pause for about this long.
 const LEAST_QUEUE: f32 = 0.004;
 
-/// The shortest round trip that a slow processor aims at, in seconds. Its own work looks like a queue, so on a short path
-/// it would send a few packets in each turn, and spend most of its time between the turns.
+/// The minimum target for the RTT on a slow processor, in seconds. Its own work looks like queueing, so on a
+/// short path it would otherwise send a few packets in each turn, and spend most of its time between the
+/// turns.
 const SLOW_ROUND_TRIP: f32 = 0.02;
 
-/// On a long path, the aim is this and a twelfth of the round trip.
+/// On a long path, the target for the queueing delay is this many seconds plus a twelfth of the base RTT.
 const LONG_QUEUE: f32 = 0.007;
 
-/// For how long a loss limits the window, in seconds. CUBIC regains the largest window in half of that.
+/// How long a loss limits the window, in seconds. CUBIC regains the largest window in half that time.
 const LIMIT_SECONDS: f32 = 24.0;
 
-/// Rounds with a long queue after which it is another flow's.
+/// Number of rounds in a row with a long queue after which the queue is attributed to another flow.
 const PATIENCE: u8 = 3;
 
-/// The time from one dip to the next, and the least rounds.
+/// The time from one dip to the next, in seconds.
 const CYCLE_SECONDS: u32 = 4;
+/// Minimum number of rounds from one dip to the next.
 const CYCLE_ROUNDS: u8 = 12;
 
-/// The state of one path. Windows are bytes, and times are seconds.
+/// The congestion state of one path. Windows are in bytes, and times are in seconds.
 #[derive(Clone)]
 pub(super) struct Congestion {
     window: f32,
-    /// The window in which the packets were sent that are now acknowledged.
+    /// The window of the previous round, in which the packets that are being acknowledged were sent.
     earlier: f32,
-    /// The window to compete with. While this flow is alone, it follows `window` slowly.
+    /// The window to use when competing. While this flow is alone, it follows `window` slowly.
     fair: f32,
-    /// Congestion has caused a loss, so `fair` limits the window.
+    /// Whether congestion has recently caused a loss, so that `fair_window` limits the window.
     is_limited: bool,
     cubic: Cubic,
-    /// The latest round has used the window.
+    /// Whether the latest round has used at least a third of the window.
     is_used: bool,
-    /// The window doubles in each round.
+    /// Whether the window doubles in each round.
     is_starting: bool,
-    /// The round ends when a packet is acknowledged that was sent after this.
+    /// When the current round began. It ends when a packet that was sent since then is acknowledged.
     round: Instant,
+    /// The bytes that were acknowledged in the current round.
     acknowledged: f32,
+    /// The minimum RTT in the current round.
     least: f32,
-    /// The least round trip since each of the latest dips, the newest first.
+    /// The minimum RTT after each of the latest three dips, the newest first.
     bases: [f32; 3],
-    /// The most bytes that were acknowledged in a second, lately.
+    /// The highest recent delivery rate, in bytes per second. It decays slowly.
     rate: f32,
-    /// Where the first cycle began, and the number of the present one.
+    /// When the first cycle began. All paths of a transport share this time.
     origin: Instant,
+    /// The number of the current cycle.
     cycle: u32,
-    /// Unit: rounds.
+    /// The number of rounds since the latest dip began. The dip lasts while this is 0.
     since_dip: u8,
-    /// Rounds in a row with a long queue. From [`PATIENCE`] on, it competes.
+    /// The number of rounds in a row with a long queue. From [`COMPETE_AFTER_ROUNDS`] on, the flow competes.
     queued: u8,
-    /// It did so until the latest dip, or its start has ended early since.
+    /// Whether the flow was competing at the latest dip, or slow start has ended early since.
     has_competed: bool,
     losses: Losses,
-    /// Packets that were sent before this do not shrink the window again.
+    /// When the window last shrank for a loss. Losses of packets that were sent before do not shrink it
+    /// again.
     shrunk: Instant,
-    /// The shortest round trip that is aimed at.
+    /// The minimum target for the RTT: [`SLOW_ROUND_TRIP`] on a slow processor, and otherwise 0.
     floor: f32,
     /// When a full datagram was last acknowledged. quinn-proto reports the sizes of acknowledged packets only here.
     full_acknowledged: Option<Instant>,
@@ -159,6 +174,8 @@ impl Congestion {
         }
     }
 
+    /// Chooses the window for the next round, from the queueing delay and the delivery rate of the round that
+    /// has ended.
     fn end_round(&mut self, now: Instant) {
         let rate = self.acknowledged / seconds(self.round, now);
         self.rate = (self.rate * 0.996).max(rate);
@@ -171,11 +188,12 @@ impl Congestion {
         self.losses.on_round(now, queue, aim);
         self.follow_tcp(now);
         if self.since_dip <= 2 {
-            // These rounds show the dip.
+            // The measurements of these rounds are distorted by the dip.
             return;
         }
         let slack = if self.window < self.fair * 0.7 { 0.0 } else { aim / 2.0 + packet };
-        // A flow that is alone has the whole rate as long as there is any queue.
+        // A flow that is alone has the whole rate as long as there is any queue, so a lower rate indicates
+        // another flow.
         let is_long = queue > aim + slack.max(2.0 * packet)
             || self.has_competed && queue > aim / 2.0 && rate < self.rate * 0.6;
         self.queued = match self.is_competing() {
@@ -183,14 +201,14 @@ impl Congestion {
             false if is_long => self.queued + 1,
             _ => 0,
         };
-        // What is right if the queue is this flow's own.
+        // The window that meets the target delay if the queue is this flow's own.
         let fitting = self.window.min(rate * (base + aim));
         let window = if self.is_starting && (queue < aim / 2.0 || self.window < TRIAL_WINDOW) {
             2.0 * self.window
         } else if std::mem::take(&mut self.is_starting) {
-            // The next round still shows how far the start went beyond this.
+            // The next round still shows how far slow start overshot, so it is skipped like one after a dip.
             self.since_dip = 1;
-            // Beside another flow, a start ends early, and the rate falls again as this one yields.
+            // Beside another flow, slow start ends early, and the rate falls again as this flow backs off.
             self.has_competed = earlier < 3.0 * TRIAL_WINDOW;
             self.fair = self.fair.max(earlier.min(2.0 * TRIAL_WINDOW));
             fitting
@@ -207,7 +225,7 @@ impl Congestion {
             self.fair = (self.fair * if self.queued == 0 { 0.99 } else { 1.0 }).max(fitting);
         }
         self.fair = self.fair.min(limits::BULK_WINDOW as f32);
-        // While losses keep the queue short, a dip would only give the line away.
+        // While losses keep the queue short, a dip would only give the link away to other flows.
         let is_short =
             self.is_limited && if self.is_competing() { queue < 1.5 * aim } else { queue < aim / 4.0 };
         let cycle = now.saturating_duration_since(self.origin).as_secs() as u32 / CYCLE_SECONDS;
@@ -226,14 +244,15 @@ impl Congestion {
         }
     }
 
-    /// Lets the window to compete with grow for a round, if it is in use.
+    /// Grows `fair_window` by one round's increase, as TCP would, while it limits the window or the flow
+    /// competes.
     fn follow_tcp(&mut self, now: Instant) {
         let calm = seconds(self.shrunk, now);
         self.is_limited &= calm < LIMIT_SECONDS;
         let growth = if self.is_limited && self.window >= self.fair * BETA {
             self.cubic.grow(seconds(self.round, now))
         } else if self.is_competing() {
-            // More than CUBIC's growth, which makes up for the rounds in which it yields.
+            // This is more than CUBIC's growth, to make up for the rounds in which this flow backs off.
             PACKET * (0.6 + (5.0 + 1.5 * calm * calm) * self.least)
         } else {
             0.0
@@ -241,11 +260,12 @@ impl Congestion {
         self.fair += growth.min(PACKET + self.fair / 16.0);
     }
 
-    /// Answers a loss by congestion.
+    /// Handles the loss by congestion of a packet that was sent at `sent`.
     fn shrink(&mut self, now: Instant, sent: Instant, cause: Cause) {
         let is_yielding = self.since_dip <= 2;
         if self.is_starting || self.losses.is_deep(sent) || is_yielding && !self.is_limited {
-            // A start overruns any line, and in a deep buffer the queue shows other flows. Neither calls for a limit.
+            // Slow start overruns any link, and in a deep buffer the delay reveals other flows. Neither case
+            // needs a limit.
             self.is_limited = false;
             if self.is_competing() || self.is_starting || cause == Cause::Overrun {
                 self.fair *= 0.8;
@@ -265,13 +285,15 @@ impl Congestion {
         }
     }
 
-    /// Takes this flow's own packets out of the queue, and leaves the line full.
+    /// Shrinks the window just enough to remove this flow's own packets from the queue, so that the link
+    /// stays full.
     fn drain(&mut self, now: Instant) {
         self.cut(now, (self.rate * self.base()).min(self.window * 0.97));
         self.fair = self.window;
         self.is_limited = true;
     }
 
+    /// Sets the window after a loss, and ends slow start.
     fn cut(&mut self, now: Instant, window: f32) {
         self.window = window.max(LEAST_WINDOW);
         self.earlier = self.window;
@@ -279,12 +301,12 @@ impl Congestion {
         self.shrunk = now;
     }
 
-    /// The path's own round trip.
+    /// Returns the base RTT: the round-trip time of the path without a queue.
     fn base(&self) -> f32 {
         self.bases[0].min(self.bases[1]).min(self.bases[2])
     }
 
-    /// How long packets are to wait while this flow is alone.
+    /// Returns the target for the queueing delay while this flow is alone.
     fn aim(&self) -> f32 {
         let base = self.base();
         let least = LEAST_QUEUE.max(self.floor - base).max(3.0 * PACKET / self.rate);
@@ -342,7 +364,8 @@ impl Controller for Congestion {
     }
 }
 
-/// Makes a [`Congestion`] for each path. All dip and yield together, or they would compete with each other on their common uplink.
+/// Creates a [`Congestion`] for each path, all with the same origin of their cycles. They have to dip and
+/// back off together, or they would compete with each other on their common uplink.
 #[derive(Default)]
 pub(super) struct Factory(OnceLock<Instant>);
 
@@ -353,7 +376,7 @@ impl ControllerFactory for Factory {
     }
 }
 
-/// Never zero.
+/// Returns the seconds from `from` to `to`, and at least a microsecond, so that the result can be a divisor.
 fn seconds(from: Instant, to: Instant) -> f32 {
     to.saturating_duration_since(from).as_secs_f32().max(1e-6)
 }

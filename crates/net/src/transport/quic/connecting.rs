@@ -1,4 +1,7 @@
-//! A connection during its handshake.
+//! The future for the handshake of a QUIC connection, dialled or accepted.
+//!
+//! It waits for TLS and reads the peer's ID from its certificate. If the client asks for WebTransport, the
+//! handshake of `session.rs` follows and authenticates the peer instead.
 
 use std::{
     fmt, io,
@@ -27,9 +30,9 @@ pub struct Connecting {
     remote: SocketAddr,
     /// `None` after the handshake.
     connection: Option<ConnectionGuard>,
-    /// For a client that asks for it.
+    /// The WebTransport server, in case the client asks for it.
     pub(super) webtransport: Option<Arc<WebTransport>>,
-    /// Its handshake, which follows that of TLS.
+    /// The WebTransport handshake, which follows the TLS handshake.
     session: Option<BoxFuture<'static, io::Result<(PeerId, Connection)>>>,
 }
 

@@ -1,4 +1,7 @@
-//! A connection as libp2p sees it: first a handshake in progress, then a stream multiplexer.
+//! An established QUIC connection as a libp2p stream multiplexer.
+//!
+//! [`Connection`] is a handle to state in the endpoint's core. It also registers the connection with the
+//! budget of unread bytes, and with the tunnels that send QUIC datagrams.
 
 use std::{
     fmt, io,
@@ -32,15 +35,15 @@ use crate::{
 /// A QUIC connection. Dropping it closes it.
 pub struct Connection {
     connection: ConnectionGuard,
-    /// For the budget, which refers to it.
+    /// Keeps the budget's weak reference to this connection alive.
     _holder: Arc<UnreadOf>,
-    /// For the datagrams of tunnels, which refer to it.
+    /// Keeps the weak reference alive by which tunnels send datagrams on this connection.
     _carrier: Option<Arc<ConnectionRef>>,
-    /// Its streams are those of a session of WebTransport.
+    /// Set if the streams belong to a WebTransport session.
     pub(super) session: Option<Session>,
 }
 
-/// The unread data of a connection.
+/// Lets the budget measure and discard the unread data of a connection.
 struct UnreadOf {
     connection: ConnectionRef,
     origin: IpAddr,
@@ -70,6 +73,8 @@ impl Connection {
         Connection { connection, _holder: holder, _carrier: None, session: None }
     }
 
+    /// Registers the connection under its authenticated peer, for reports of poor performance and for the
+    /// datagrams of tunnels.
     pub(super) fn carrying(self, peer: PeerId) -> Self {
         self.connection.watch(peer);
         let add = || self.connection.carriers().add(peer, self.connection.reference());
@@ -81,6 +86,7 @@ impl Connection {
         self.connection.with(|state| state.open_control(bytes)).unwrap_or_default()
     }
 
+    /// Polls for a new stream with `poll`, and wraps it in a [`Stream`].
     fn poll_stream(
         &self,
         poll: impl FnOnce(&mut ConnectionState) -> Poll<Result<StreamId, ConnectionError>>,
@@ -108,7 +114,8 @@ impl StreamMuxer for Connection {
         self.poll_stream(|state| state.poll_outbound(cx))
     }
 
-    /// Ready when CONNECTION_CLOSE was sent. It is sent once: if it is lost, the peer notices at its next packet.
+    /// Returns `Ready` when CONNECTION_CLOSE was sent. It is sent once: if it is lost, the peer notices at
+    /// its next packet.
     fn poll_close(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Result<(), Error>> {
         // A connection that is gone is closed.
         self.connection.with(|state| state.poll_close(cx)).unwrap_or(Poll::Ready(())).map(Ok)
@@ -133,16 +140,18 @@ impl fmt::Debug for Connection {
     }
 }
 
-/// The streams that have to stay open.
+/// The streams that a WebTransport session has to keep open.
 pub(super) struct Session {
+    /// The stream of the HTTP/3 request. The session ends with it.
     pub(super) request: Stream,
-    /// That of Noise: js-libp2p fails if it is asked to stop sending on it.
+    /// The stream of the Noise handshake. js-libp2p fails if it is asked to stop sending on that stream.
     pub(super) _handshake: Mutex<Unsecured>,
     pub(super) lingering: Arc<Lingering>,
 }
 
 impl Session {
-    /// Ready when the client has ended the session. Capsules are skipped: that with its reason, and those of flow control.
+    /// Returns `Ready` when the client has ended the session. Discards the capsules on the request's stream,
+    /// which carry the reason for the end and flow control.
     pub(super) fn poll_end(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         while let Ok(1..) = ready!(Pin::new(&mut self.request).poll_read(cx, &mut [0; 256])) {}
         Poll::Ready(())

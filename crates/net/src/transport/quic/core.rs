@@ -1,8 +1,9 @@
-//! The endpoint as values: datagrams and times go in, datagrams, a deadline and events come out.
+//! The state machine of one QUIC socket: it consumes datagrams and the time, and produces datagrams, a
+//! deadline and events.
 //!
-//! No clock, no socket, no task. A task that waits for a connection or a stream leaves its `Waker` with the
-//! [`ConnectionState`], which is all that the core knows of its environment. So everything can be tested with a
-//! simulated network and clock.
+//! It has no clock, socket or task; the driver supplies those. A task that waits for a connection or a stream
+//! leaves its `Waker` with the [`ConnectionState`], which is all that the core knows of its environment. So
+//! everything can be tested with a simulated network and clock.
 //!
 //! ```text
 //!   handle_datagram(now, ..) ─▶ ┌──────────────────────────┐ ─▶ poll_transmit(now, ..)
@@ -72,14 +73,16 @@ pub(super) struct Drops {
     pub(super) replies: u32,
 }
 
+/// quinn-proto's endpoint, with its connections, their timers, and the admission of inbound handshakes.
 pub(super) struct Core {
     endpoint: Endpoint,
-    /// Boxed: each has some kilobytes, and a table keeps its largest size, with up to half of its places empty.
+    /// The states are boxed, because each has some kilobytes, and a hash table keeps its largest size with up
+    /// to half of its slots empty.
     connections: HashMap<Id, Box<ConnectionState>>,
     /// The connections by quinn-proto's handles, until they are drained.
     handles: HashMap<ConnectionHandle, Id>,
     next_id: u64,
-    /// The next deadline of each connection that has one. The first is the endpoint's.
+    /// The next deadline of each connection that has one. The earliest is the deadline of the whole endpoint.
     timers: BTreeSet<(Instant, Id)>,
     /// Connections that may have something to send; each at most once.
     ready: VecDeque<Id>,
@@ -87,18 +90,19 @@ pub(super) struct Core {
     replies: VecDeque<(Transmit, Vec<u8>)>,
     /// Inbound connections that were not polled yet, limited by [`Self::admit`].
     arrivals: VecDeque<PendingInbound>,
-    /// Inbound connections still in their handshake.
+    /// The number of inbound connections that are still in their handshake.
     half_open: usize,
     filter: Filter,
     silent: SilentAddresses,
     token_clock: Arc<TokenClock>,
-    /// The pace of inbound handshakes, which other sockets and TCP share.
+    /// The rate limit for inbound handshakes, which is shared with the other sockets and with TCP.
     handshakes: Handshakes,
     drops: Drops,
 }
 
 impl Core {
-    /// `mtu_discovery`: the socket never sends fragments.
+    /// Creates a core, which accepts connections if `server` is set. `mtu_discovery` may be true only if the
+    /// socket never sends fragments.
     pub(super) fn new(keys: &Keys, server: Option<Arc<ServerConfig>>, mtu_discovery: bool) -> Self {
         Core {
             endpoint: Endpoint::new(keys.endpoint_config(), server, mtu_discovery, None),
@@ -127,7 +131,7 @@ impl Core {
         self.endpoint.set_server_config(server);
     }
 
-    /// Dials a connection. It belongs to the caller until [`Self::release`].
+    /// Dials a connection. The caller owns it until it calls [`Self::release`].
     pub(super) fn connect(
         &mut self,
         now: Instant,
@@ -140,7 +144,9 @@ impl Core {
         Ok(self.insert(ConnectionState::dialled(handle, quic, silence, now)))
     }
 
+    /// Handles a received datagram that no other protocol has claimed.
     pub(super) fn handle_datagram(&mut self, now: Instant, meta: Meta, bytes: &[u8]) {
+        // An address that counted as silent has answered, so the dials that wait for it may continue.
         if self.silent.on_datagram(meta.from) {
             for (id, dial) in &mut self.connections {
                 if dial.remote() == meta.from
@@ -164,7 +170,8 @@ impl Core {
                 let Some(&id) = self.handles.get(&handle) else { return };
                 if let Some(connection) = self.connections.get_mut(&id) {
                     connection.handle_datagram(now, event, bytes.len());
-                    // Of many datagrams in a row, only the first moves its timer: that follows again when it has sent.
+                    // Of many datagrams in a row, only the first updates the connection's timer. The
+                    // connection is queued for sending, and the timer is updated again after that.
                     if connection.is_ready && !connection.is_half_open() {
                         return connection.poll_events();
                     }
@@ -191,12 +198,13 @@ impl Core {
         }
     }
 
-    /// When to call [`Self::handle_timeout`].
+    /// Returns when to call [`Self::handle_timeout`].
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
         self.timers.first().map(|(due, _)| *due)
     }
 
-    /// Writes the next datagram into `buf`, or up to `segments` of the same size for one connection. They take turns.
+    /// Writes the next datagram into `buf`, or up to `segments` datagrams of the same size for one
+    /// connection. The connections take turns.
     pub(super) fn poll_transmit(
         &mut self,
         now: Instant,
@@ -224,7 +232,7 @@ impl Core {
         !self.ready.is_empty() || !self.replies.is_empty()
     }
 
-    /// An inbound connection. It belongs to the caller until [`Self::release`].
+    /// Returns the next inbound connection. The caller owns it until it calls [`Self::release`].
     pub(super) fn poll_incoming(&mut self) -> Option<PendingInbound> {
         self.arrivals.pop_front()
     }
@@ -233,7 +241,7 @@ impl Core {
         !self.arrivals.is_empty()
     }
 
-    /// Calls `act` with a connection's state. `None`: the connection is gone, and so is its error.
+    /// Calls `act` with a connection's state. Returns `None` if the connection no longer exists.
     pub(super) fn with<R>(&mut self, id: Id, act: impl FnOnce(&mut ConnectionState) -> R) -> Option<R> {
         let connection = self.connections.get_mut(&id)?;
         let result = act(connection);
@@ -243,7 +251,7 @@ impl Core {
         Some(result)
     }
 
-    /// The caller does not use this connection any more. It is closed if it still exists.
+    /// Gives up the caller's ownership of a connection, and closes the connection if it is still open.
     pub(super) fn release(&mut self, id: Id) {
         if let Some(connection) = self.connections.get_mut(&id) {
             connection.note_end(&mut self.silent);
@@ -253,8 +261,8 @@ impl Core {
         }
     }
 
-    /// The machine's addresses have changed: established connections that we dialled send a packet at once, so that the
-    /// peer learns the new address (RFC 9000, section 9; only the client migrates).
+    /// Handles a change of the machine's addresses. Established connections that we dialled send a packet at
+    /// once, so that the peer learns the new address (RFC 9000, section 9; only the client migrates).
     pub(super) fn local_address_changed(&mut self) {
         let migrated = self.connections.iter_mut().filter_map(|(id, state)| state.migrate().then_some(*id));
         let ids: Vec<Id> = migrated.collect();
@@ -263,7 +271,8 @@ impl Core {
         }
     }
 
-    /// Nothing will be sent or received any more: wakes all waiting tasks.
+    /// Marks all connections as lost and wakes their tasks, because nothing will be sent or received any
+    /// more.
     pub(super) fn end(&mut self) {
         for connection in self.connections.values_mut() {
             connection.end();
@@ -282,16 +291,18 @@ impl Core {
         self.drops
     }
 
-    /// The number of connections and of timers.
+    /// Returns the number of connections and of timers.
     #[cfg(test)]
     pub(super) fn size(&self) -> (usize, usize) {
         assert!(self.handles.len() <= self.connections.len() && self.half_open <= self.connections.len());
         (self.connections.len(), self.timers.len())
     }
 
-    /// Decides about a handshake. It costs memory ([`limits::QUIC_HALF_OPEN`]) and a signature: the first few are
-    /// accepted, then the client has to prove that it receives packets at its address (RFC 9000, section 8.1). Only
-    /// then it matters what its network has already.
+    /// Accepts, retries or refuses an inbound handshake.
+    ///
+    /// A handshake costs memory ([`limits::QUIC_HALF_OPEN`]) and a signature. The first few are accepted at
+    /// once. After that, a client has to prove that it receives packets at its address (RFC 9000, section
+    /// 8.1), and only then the limits for its network apply.
     fn admit(&mut self, now: Instant, incoming: Incoming, mut answer: Vec<u8>) {
         // Finished handshakes that were not polled yet count as well.
         let pending = self.half_open.max(self.arrivals.len());
@@ -333,8 +344,8 @@ impl Core {
         }
     }
 
-    /// Ends a handshake of the network that has most of them, so that there is a place for a peer at `ip`. `false`: no
-    /// network has more than that peer's.
+    /// Closes a pending handshake of the network that has the most, to make room for a peer at `ip`. Returns
+    /// `false` if no network has more than that peer's network would have.
     fn displace(&mut self, ip: IpAddr) -> bool {
         let half_open = self.connections.iter().filter(|(_, connection)| connection.is_half_open());
         let mut taken: Vec<_> =
@@ -351,6 +362,7 @@ impl Core {
         true
     }
 
+    /// Queues a response that belongs to no connection, or drops it if the queue is full.
     fn reply(&mut self, transmit: Transmit, mut bytes: Vec<u8>) {
         if self.replies.len() < limits::QUIC_REPLIES {
             bytes.truncate(transmit.size);
@@ -391,7 +403,7 @@ impl Core {
         if connection.take_end_of_handshake() {
             self.half_open -= 1;
         }
-        // By the time that a drained connection is released, a new one may have its handle.
+        // By the time a drained connection is released, a new connection may have its handle.
         if connection.is_drained && self.handles.get(&connection.handle) == Some(&id) {
             self.handles.remove(&connection.handle);
         }

@@ -1,4 +1,8 @@
-//! Outbound connections: those that we dial, and those that the other peer dials through a hole that we punch.
+//! The futures that the QUIC transport's `dial` returns.
+//!
+//! [`dial`] connects as a client. In a hole punch, one peer dials in the listener's role and waits for the
+//! other peer's connection instead: [`punch`] opens the NAT while it waits, and [`accept`] uses a socket
+//! whose hole is open already.
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
@@ -75,7 +79,8 @@ pub(super) async fn punch(
     Connecting::new(remote, connection).await
 }
 
-/// Waits for the one inbound connection of a socket that has punched a path to `target`. The swarm checks its peer ID.
+/// Waits for the one inbound connection of a socket that has punched a hole to `target`. The swarm checks the
+/// peer's ID.
 pub(super) async fn accept(socket: Lease, target: address::Endpoint) -> Result<(PeerId, Connection), Error> {
     let after = limits::PUNCH_TIMEOUT;
     let arrived = timeout(after, poll_fn(|cx| socket.endpoint().poll_incoming(cx))).await;
@@ -83,9 +88,10 @@ pub(super) async fn accept(socket: Lease, target: address::Endpoint) -> Result<(
     Connecting::new(arrival.remote, connection).await
 }
 
-/// The target's address, if there is a route to it. Our sockets have many peers, so they are not connected and get no
-/// error for an unreachable target; a dial would wait in vain. A separate connected socket reports the error at once,
-/// and sends nothing.
+/// Returns the target's socket address, or an error if there is no route to it.
+///
+/// Our sockets have many peers, so they are not connected and get no error for an unreachable target; a dial
+/// would wait in vain. A separate connected socket reports the error at once, and sends nothing.
 fn resolve(target: &address::Endpoint, uplinks: &UplinkTable) -> Result<SocketAddr, Error> {
     let route = |remote: SocketAddr| {
         if uplinks.lookup(remote.ip(), None) != Egress::Kernel {
@@ -110,14 +116,14 @@ impl ExpectedConnection<'_> {
         poll_fn(|cx| self.endpoint.poll_expected(self.remote, cx)).await
     }
 
-    /// Sends random datagrams until it is dropped.
+    /// Sends random datagrams until the future is dropped.
     async fn send_noise<T>(&self) -> T {
         let [shortest, longest] = limits::PUNCH_INTERVAL.map(|interval| interval.as_millis() as u64);
         let mut noise = [0; limits::PUNCH_BYTES];
         loop {
             fastrand::fill(&mut noise);
             if let Err(error) = self.endpoint.socket.send_to(&noise, self.remote, None) {
-                // The next one may find a route.
+                // The next packet may find a route.
                 logs::trace!("cannot send a punch packet to {}: {error}", self.remote);
             }
             Delay::new(Duration::from_millis(fastrand::u64(shortest..=longest))).await;

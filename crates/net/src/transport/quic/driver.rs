@@ -1,4 +1,7 @@
-//! Moves datagrams between the sockets and their cores: one future for all sockets of a transport.
+//! The task that moves datagrams between the UDP sockets and their state machines, and runs their timers.
+//!
+//! One [`Driver`] serves all sockets of a transport, with an [`EndpointDriver`] for each. It passes the
+//! datagrams of other protocols to their queues in `endpoint/demux.rs`.
 
 use std::{
     pin::Pin,
@@ -17,13 +20,16 @@ use super::{
 };
 use crate::{features, transport::limits};
 
-/// Has to run as long as the transport is used, as a task beside the swarm. Ends when the transport is dropped and the
-/// last connection has been closed and drained, which takes some round trips after its close.
+/// The future that does all I/O of a QUIC transport.
+///
+/// It has to run as a task beside the swarm for as long as the transport is used. It completes when the
+/// transport is dropped and the last connection has been closed and drained, which takes some round trips
+/// after its close.
 #[must_use = "nothing is sent or received unless this future runs"]
 pub struct Driver {
     /// New sockets. There is one for each listener and each dial with its own port, which the swarm limits.
     new: Pin<Box<async_channel::Receiver<Arc<Endpoint>>>>,
-    /// Polls only those that were woken.
+    /// The drivers of the open sockets. Only those that were woken are polled.
     running: FuturesUnordered<EndpointDriver>,
 }
 
@@ -49,10 +55,12 @@ impl Future for Driver {
     }
 }
 
-/// Drives one socket. Each poll is one turn: receive, timers, send, each of them limited.
+/// Drives one socket. Each poll is one *turn*, which does a bounded amount of receiving, timer handling and
+/// sending.
 ///
-/// To wait for the socket or the timer costs ten system calls and two switches between threads. So during a transfer, the
-/// driver does all other work before the call that may find the socket empty: by then the next datagram has often come.
+/// Waiting for the socket or the timer costs ten system calls and two thread switches. So during a transfer,
+/// the driver does all other work before the call that may find the socket empty: by then the next datagram
+/// has often arrived.
 struct EndpointDriver {
     endpoint: Arc<Endpoint>,
     receiver: Receiver,
@@ -61,11 +69,11 @@ struct EndpointDriver {
     /// Describes `sending` while the socket is full.
     unsent: Option<Transmit>,
     timer: Delay,
-    /// Receive errors in a row.
+    /// The number of receive errors in a row.
     errors: usize,
-    /// No datagrams are received until then.
+    /// After too many errors, no datagrams are received until this time.
     pause: Option<Instant>,
-    /// For how many more turns a transfer is assumed.
+    /// The number of further turns for which a transfer is assumed to be in progress.
     busy_turns: u8,
 }
 
@@ -83,7 +91,7 @@ impl EndpointDriver {
         }
     }
 
-    /// Receives up to a limit. `true`: there may be more.
+    /// Receives a bounded number of datagrams. Returns `true` if there may be more.
     fn receive(&mut self, state: &mut EndpointState, now: Instant, cx: &mut Context<'_>) -> bool {
         if self.pause.is_some_and(|until| now < until) {
             return false;
@@ -126,7 +134,7 @@ impl EndpointDriver {
         true
     }
 
-    /// Sends up to a limit. `true`: there may be more, and the socket is not full.
+    /// Sends a bounded number of datagrams. Returns `true` if there may be more and the socket is not full.
     fn send(&mut self, state: &mut EndpointState, now: Instant, cx: &mut Context<'_>) -> bool {
         let socket = &self.endpoint.socket;
         for _ in 0..limits::QUIC_SEND_CALLS {
@@ -146,7 +154,8 @@ impl EndpointDriver {
         true
     }
 
-    /// Sets the timer to `due`. `true`: it has already passed.
+    /// Sets the timer to `due`, or to the end of the pause if that is earlier. Returns `true` if that time
+    /// has passed already.
     fn arm(&mut self, due: Option<Instant>, cx: &mut Context<'_>) -> bool {
         let Some(due) = due.into_iter().chain(self.pause).min() else { return false };
         self.timer.set(Some(due));
@@ -171,7 +180,7 @@ impl Future for EndpointDriver {
         state.park_driver(cx);
         this.busy_turns = this.busy_turns.saturating_sub(1);
         if this.busy_turns > 0 && state.core.wants_transmit() {
-            // The later call of `send` tells whether there is more.
+            // The result is ignored, since the later call of `send` reports whether there is more.
             this.send(&mut state, Instant::now(), cx);
         }
         let now = Instant::now();

@@ -1,4 +1,7 @@
-//! One socket with its core, shared by the driver, the transport, connections and streams.
+//! One UDP socket with its QUIC state machine, shared by the driver, the transport, connections and streams.
+//!
+//! Three handles refer to an [`Endpoint`]. A [`Lease`] keeps the socket open for a listener or for dials. A
+//! [`ConnectionGuard`] owns one connection, and a [`ConnectionRef`] refers to one without owning it.
 
 pub(super) mod carrier;
 pub(super) mod demux;
@@ -29,11 +32,13 @@ use crate::unread::Budget;
 /// connections and streams between tasks, which have to be `Send`.
 pub(super) struct Endpoint {
     pub(super) socket: Arc<Socket>,
+    /// The state that all sockets of the transport share.
     pub(super) sockets: Arc<Sockets>,
     pub(super) budget: Arc<Budget>,
     state: Mutex<EndpointState>,
 }
 
+/// The part of an [`Endpoint`] that is behind its lock.
 pub(super) struct EndpointState {
     pub(super) core: Core,
     /// The driver's waker while it waits. The first caller with work for the driver takes it, so that the writes of a
@@ -43,9 +48,10 @@ pub(super) struct EndpointState {
     transport: Option<Waker>,
     /// Inbound connections that a hole punch waits for, by remote address. The swarm limits them.
     expected: FlatMap<SocketAddr, Expected>,
-    /// No listener or dial uses the socket any more: the driver may end after the last connection.
+    /// Whether no listener or dial uses the socket any more, so that the driver may finish after the last
+    /// connection.
     is_closing: bool,
-    /// The driver has ended.
+    /// Whether the driver has finished or was dropped.
     has_ended: bool,
 }
 
@@ -66,7 +72,7 @@ impl Endpoint {
         Ok(Self::new(setup, Socket::bind(addr, &sockets.uplinks)?, listening, sockets))
     }
 
-    /// The same with an existing socket.
+    /// Creates an endpoint on an existing socket. It accepts connections if it is `listening`.
     pub(super) fn new(setup: &Setup, socket: Socket, listening: bool, sockets: &Arc<Sockets>) -> Arc<Self> {
         let socket = Arc::new(socket);
         let server = listening.then(|| setup.server());
@@ -94,7 +100,7 @@ impl Endpoint {
         self.socket.local
     }
 
-    /// A panic while the lock was held came from quinn-proto, and may be repeated.
+    /// Locks the state. An earlier panic under this lock came from quinn-proto, and may happen again.
     pub(super) fn lock(&self) -> MutexGuard<'_, EndpointState> {
         self.state.lock()
     }
@@ -116,7 +122,7 @@ impl Endpoint {
         Ok(self.guard(id))
     }
 
-    /// An inbound connection that no caller of [`Self::expect_from`] waits for.
+    /// Polls for an inbound connection that no caller of [`Self::expect_from`] waits for.
     pub(super) fn poll_incoming(
         self: &Arc<Self>,
         cx: &mut Context<'_>,
@@ -134,7 +140,8 @@ impl Endpoint {
         }
     }
 
-    /// Reserves the next connection from `remote` for [`Self::poll_expected`]. `false`: it is reserved already.
+    /// Reserves the next connection from `remote` for [`Self::poll_expected`]. Returns `false` if it is
+    /// reserved already.
     pub(super) fn expect_from(&self, remote: SocketAddr) -> bool {
         let mut state = self.lock();
         let is_free = !state.expected.contains_key(&remote);
@@ -144,6 +151,7 @@ impl Endpoint {
         is_free
     }
 
+    /// Polls for the connection that [`Self::expect_from`] has reserved.
     pub(super) fn poll_expected(
         self: &Arc<Self>,
         remote: SocketAddr,
@@ -187,7 +195,8 @@ impl Endpoint {
         Some(Lease::new(Arc::clone(self)))
     }
 
-    /// The socket has no user any more. Its connections continue until they end, and the socket with them.
+    /// Stops accepting connections, because the socket's lease was dropped. Existing connections continue,
+    /// and the socket closes with the last one.
     fn close(&self) {
         let mut state = self.lock();
         state.core.accept(None);
@@ -215,13 +224,13 @@ impl EndpointState {
         self.is_closing && self.core.is_empty() && !self.core.wants_transmit()
     }
 
-    /// The driver has ended, because it was done or because it was dropped.
+    /// Records that the driver has finished or was dropped, and fails all connections.
     pub(super) fn end(&mut self) {
         self.has_ended = true;
         self.core.end();
     }
 
-    /// From now on, callers with work for the driver call [`Self::wake_driver`].
+    /// Stores the driver's waker for [`Self::wake_driver`].
     pub(super) fn park_driver(&mut self, cx: &Context<'_>) {
         match &mut self.driver {
             Some(waker) => waker.clone_from(cx.waker()),
@@ -242,6 +251,8 @@ impl EndpointState {
         wake(&mut self.driver);
     }
 
+    /// Returns the next inbound connection that is not reserved. Reserved ones are passed to their hole
+    /// punches on the way.
     fn next_arrival(&mut self) -> Option<PendingInbound> {
         loop {
             let arrival = self.core.poll_incoming()?;
@@ -258,7 +269,8 @@ impl EndpointState {
     }
 }
 
-/// The use of a socket by a listener or by dials. After it is dropped, the socket closes with its last connection.
+/// Keeps a socket open for a listener or for dials. After the lease is dropped, the socket closes with its
+/// last connection.
 pub(super) struct Lease(Arc<Endpoint>);
 
 impl Lease {
@@ -293,7 +305,7 @@ pub(super) struct ConnectionGuard {
 }
 
 impl ConnectionGuard {
-    /// Calls `act` with the connection's state. `None`: the connection is gone.
+    /// Calls `act` with the connection's state. Returns `None` if the connection no longer exists.
     pub(super) fn with<R>(&self, act: impl FnOnce(&mut ConnectionState) -> R) -> Option<R> {
         self.reference().with(act)
     }
@@ -306,12 +318,12 @@ impl ConnectionGuard {
         &self.endpoint.sockets.carriers
     }
 
-    /// Has the connection's symptoms reported from now on.
+    /// Starts reporting symptoms of a poor path for this connection.
     pub(super) fn watch(&self, peer: libp2p::PeerId) {
         self.with(|state| state.watch(peer, self.endpoint.sockets.strains.clone()));
     }
 
-    /// For the streams, which may outlive the connection.
+    /// Returns a reference that does not own the connection, for streams, which may outlive it.
     pub(super) fn reference(&self) -> ConnectionRef {
         ConnectionRef { endpoint: Arc::clone(&self.endpoint), id: self.id }
     }
@@ -333,7 +345,8 @@ pub(super) struct ConnectionRef {
 }
 
 impl ConnectionRef {
-    /// Calls `act` with the connection's state. `None`: the connection is gone.
+    /// Calls `act` with the connection's state, and wakes the driver if there is something to send. Returns
+    /// `None` if the connection no longer exists.
     pub(super) fn with<R>(&self, act: impl FnOnce(&mut ConnectionState) -> R) -> Option<R> {
         let mut state = self.endpoint.lock();
         let result = state.core.with(self.id, act);

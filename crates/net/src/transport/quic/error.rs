@@ -1,3 +1,5 @@
+//! The error type of the QUIC transport.
+
 use std::{error::Error as StdError, fmt, io, net::SocketAddr, time::Duration};
 
 use quinn_proto::{ConnectError, ConnectionError};
@@ -9,7 +11,8 @@ use crate::debug_as_display;
 pub enum Error {
     /// The socket could not be opened: the port is in use, or the address does not belong to this machine.
     Listen { addr: String, source: io::Error },
-    /// Interfaces can no longer be watched. Wildcard listeners continue, without addresses until it works again.
+    /// Interfaces can no longer be watched. Wildcard listeners continue, but announce no addresses until
+    /// watching works again.
     Watch(io::Error),
     /// There is no socket to dial from, or no route.
     Socket { addr: String, source: io::Error },
@@ -25,11 +28,11 @@ pub enum Error {
     Punch { addr: String, after: Duration },
     /// Another hole punch waits for the same address.
     PunchUnderWay { addr: String },
-    /// A session of WebTransport could not begin, or has ended.
+    /// A WebTransport session could not begin, or has ended.
     Session(io::Error),
     /// The connection is lost.
     Lost(ConnectionError),
-    /// The connection is gone, and so is its error.
+    /// The connection no longer exists, and the reason for its end is no longer known.
     Gone,
     /// The TLS handshake could not be set up.
     Tls(Box<dyn StdError + Send + Sync>),

@@ -1,3 +1,5 @@
+//! Makes a leased QUIC socket a listener, for the bookkeeping in `listeners.rs` that QUIC shares with TCP.
+
 use std::{
     io,
     net::{IpAddr, SocketAddr},
@@ -12,7 +14,7 @@ use crate::{
     transport::listeners::{Incoming, Listen},
 };
 
-/// Dropping it ends the listener, but not the connections.
+/// Dropping the lease closes the listener, but not its connections.
 impl Listen for Lease {
     type Upgrade = Connecting;
     type Error = Error;
@@ -21,7 +23,7 @@ impl Listen for Lease {
         self.local()
     }
 
-    /// An inbound connection, whose handshake is still in progress.
+    /// Polls for an inbound connection, whose handshake is still in progress.
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Result<Incoming<Connecting>, Error>> {
         let (connection, arrival) = ready!(self.endpoint().poll_incoming(cx));
         Poll::Ready(Ok(Incoming {
@@ -40,7 +42,8 @@ impl Listen for Lease {
     }
 }
 
-/// The address of this machine that `remote` dialled, with the zone of `remote`.
+/// Returns the address of this machine that `remote` dialled, with the IPv6 zone of `remote`. `ip` is the
+/// destination of its datagram, if the kernel has reported it.
 fn local_address(bound: SocketAddr, ip: Option<IpAddr>, remote: SocketAddr) -> SocketAddr {
     let mut local = bound;
     local.set_ip(ip.unwrap_or(bound.ip()));

@@ -1,28 +1,35 @@
-//! When a silent connection sends something, and when it counts as lost. Pure.
+//! Decides when an idle QUIC connection sends keep-alives, and when it counts as lost.
 //!
-//! quinn-proto fixes a keep-alive before the peer is known. Here, both ends derive their [`Rhythm`] from the idle timeouts
-//! that they offer in the handshake. Two offers have a meaning, and any other one leads to the usual rhythm.
+//! quinn-proto fixes its keep-alive interval before the peer is known, so these timers replace it. Both ends
+//! derive their schedule, the [`Rhythm`], from the idle timeouts that they offer in the handshake. Two
+//! special values select a slower schedule, and any other value selects the usual one.
 //!
-//! Nobody answers a nudge, so the dialler sends a ping in place of its first one, as a *trial*. If the NAT has forgotten the
-//! connection by then and picks another port, the peer validates the new path (RFC 9000, section 9.3). The dialler then tries a
-//! shorter pause.
+//! On a metered link, a one-byte datagram, the *nudge*, keeps the NAT open between rare pings. Nobody answers
+//! a nudge, so the dialler sends a ping in place of its first nudge, as a *trial*. If the NAT has forgotten
+//! the connection by then and picks another port, the peer validates the new path (RFC 9000, section 9.3).
+//! The dialler then tries a shorter pause.
+//!
+//! This module does no I/O and takes the time as an argument. `core/connection/silence.rs` sends the packets.
 
 use std::time::{Duration, Instant};
 
 use crate::{features, transport::limits};
 
+/// A keep-alive schedule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Rhythm {
-    /// The dialler's ping also tells a relay its new address, and finds out that the relay has restarted.
+    /// Frequent pings. The dialler's ping also shows a relay the dialler's new address, and detects that the
+    /// relay has restarted.
     Usual,
-    /// For a punched path, which survives neither. Pings are rarer, and have less time for their answer.
+    /// For a hole-punched path, which survives neither a new address nor a restart. Pings are rarer, and have
+    /// less time for their answer.
     Punched,
-    /// Pings are rare, and a datagram of one byte, the *nudge*, keeps the NAT open between them.
+    /// For a metered link. Pings are rare, and nudges keep the NAT open between them.
     Metered,
 }
 
 impl Rhythm {
-    /// The idle timeout by which an end accepts this rhythm.
+    /// Returns the idle timeout by which an end offers this schedule.
     pub(super) const fn offer(self) -> Duration {
         match self {
             Rhythm::Usual => limits::QUIC_IDLE,
@@ -31,12 +38,14 @@ impl Rhythm {
         }
     }
 
+    /// Returns the schedule that an offered idle timeout stands for.
     pub(super) fn of_offer(millis: u64) -> Self {
         let is_offered = |rhythm: &Rhythm| rhythm.offer().as_millis() == u128::from(millis);
         [Rhythm::Punched, Rhythm::Metered].into_iter().find(is_offered).unwrap_or(Rhythm::Usual)
     }
 
-    /// One metered end is enough, if the other end can wait.
+    /// Returns the schedule that follows from the offers of both ends. It is the usual one if either end
+    /// offers that. Otherwise one metered end is enough to make it metered.
     pub(super) fn agree(self, other: Rhythm) -> Self {
         if self.min(other) == Rhythm::Usual { Rhythm::Usual } else { self.max(other) }
     }
@@ -44,30 +53,40 @@ impl Rhythm {
 
 /// The timers of an established connection.
 pub(super) struct KeepAlive {
-    /// The silence before a ping, and the time from there to the end of the connection.
+    /// How long the peer may be silent before a ping is sent.
     interval: Duration,
+    /// How long after that ping the connection counts as lost.
     grace: Duration,
-    /// How long other packets may stay unanswered.
+    /// How long packets other than that ping may stay unanswered.
     patience: Duration,
-    /// The time after which a ping is repeated, beside the repetitions of QUIC, whose pauses double.
+    /// The time after which a ping is repeated, in addition to QUIC's retransmissions, whose intervals
+    /// double.
     repeat: Duration,
-    /// The silence before a nudge, followed by the shorter ones that are left to try. Empty if this end sends no nudges.
+    /// The pause before a nudge, followed by the shorter pauses that are left to try. Empty if this end sends
+    /// no nudges.
     nudges: &'static [Duration],
     trial: Trial,
+    /// When the peer was last heard.
     heard: Instant,
+    /// When this end last sent anything.
     sent: Instant,
+    /// When the next ping is due.
     ping: Instant,
+    /// When the connection counts as lost, unless the peer is heard before.
     end: Instant,
 }
 
+/// The state of the ping that tests whether the NAT outlasts the pause between nudges.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Trial {
-    /// QUIC lets only the dialler change its address.
+    /// This end is the listener. QUIC lets only the dialler change its address.
     Impossible,
+    /// A ping replaces the next nudge.
     Due,
     Sent(Instant),
 }
 
+/// The action that a timer requires.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Due {
     Nudge,
@@ -76,10 +95,11 @@ pub(super) enum Due {
 }
 
 impl KeepAlive {
-    /// `has_nat`: this end may be behind a NAT or a firewall that only outbound packets keep open.
+    /// Starts the timers. `has_nat` means that this end may be behind a NAT or a firewall that only outbound
+    /// packets keep open.
     pub(super) fn new(rhythm: Rhythm, is_dialler: bool, has_nat: bool, now: Instant) -> Self {
         let may_be_browser = features::WEBTRANSPORT && rhythm == Rhythm::Usual && !is_dialler;
-        // With a peer that has offered less, quinn-proto ends the connection first.
+        // If the peer has offered a shorter timeout, quinn-proto closes the connection first.
         let patience = if may_be_browser { limits::WEBTRANSPORT_IDLE } else { limits::QUIC_IDLE };
         let (mut interval, grace, repeat) = match rhythm {
             Rhythm::Usual => (limits::QUIC_KEEP_ALIVE, patience, patience),
@@ -111,14 +131,16 @@ impl KeepAlive {
         now >= self.heard + limits::QUIC_HEARD_STEP
     }
 
-    /// An authentic packet has arrived.
+    /// Restarts the timers because an authentic packet has arrived.
     pub(super) fn on_heard(&mut self, now: Instant) {
         self.heard = now;
         self.ping = now + self.interval;
         self.end = self.ping + self.grace;
     }
 
-    /// The peer has seen this end at a new address. Unless that answers a trial, the cause may be another, so a trial follows.
+    /// Handles that the peer has seen this end at a new address, and schedules another trial. The pause
+    /// between nudges is shortened only if this answers a recent trial, since otherwise the cause may be a
+    /// different one.
     pub(super) fn on_moved(&mut self, now: Instant) {
         let Trial::Sent(sent) = self.trial else { return };
         if now < sent + self.patience && self.nudges.len() > 1 {
@@ -127,12 +149,14 @@ impl KeepAlive {
         self.trial = Trial::Due;
     }
 
-    /// A packet of QUIC has left.
+    /// Records that a QUIC packet was sent. If it seems to need an answer, the deadline for hearing the peer
+    /// moves closer.
     pub(super) fn on_sent(&mut self, now: Instant) {
         self.sent = now;
         if now >= self.heard + limits::QUIC_ACKNOWLEDGED && now + self.patience < self.end {
             self.end = now + self.patience;
-            // On a busy machine it may be a late acknowledgement after all, to which nothing returns.
+            // On a busy machine the packet may be a late acknowledgement after all, which gets no answer. So
+            // a ping is sent before the deadline.
             self.ping = self.ping.min(now + self.patience / 2);
         }
     }
@@ -142,6 +166,7 @@ impl KeepAlive {
         self.nudges.first().map_or(due, |pause| due.min(self.sent + *pause))
     }
 
+    /// Returns the action that is due, if any. The caller has to perform it.
     pub(super) fn poll(&mut self, now: Instant, rtt: Duration) -> Option<Due> {
         if now < self.next_timeout(rtt) {
             return None;
@@ -160,7 +185,7 @@ impl KeepAlive {
         })
     }
 
-    /// It is later on a line whose round trips take seconds.
+    /// Returns when the connection counts as lost. That is later on a link whose round trips take seconds.
     fn end(&self, rtt: Duration) -> Instant {
         self.end + (limits::QUIC_GRACE_ROUND_TRIPS * rtt).saturating_sub(self.grace)
     }

@@ -1,4 +1,7 @@
-//! As much of HTTP/3 (RFC 9114) as one session of WebTransport needs, and Noise on its first stream.
+//! Accepts a WebTransport session on a QUIC connection whose TLS handshake is complete.
+//!
+//! It implements only as much of HTTP/3 (RFC 9114) as one session needs. The client is then authenticated by
+//! Noise on the session's first stream, as libp2p specifies.
 
 use std::{
     future::poll_fn,
@@ -18,7 +21,8 @@ use crate::{
     transport::{Unsecured, limits, noise},
 };
 
-/// The control stream. Each draft of WebTransport has another setting, and browsers differ in their drafts.
+/// The content of the HTTP/3 control stream. Each draft of WebTransport has a different setting, and browsers
+/// implement different drafts.
 const CONTROL: &[u8] = &[
     0x00, 0x04, 58, // the type of the stream, SETTINGS, their length
     0x08, 1, // ENABLE_CONNECT_PROTOCOL
@@ -27,18 +31,21 @@ const CONTROL: &[u8] = &[
     0xc0, 0, 0, 0, 0xc6, 0x71, 0x70, 0x6a, 1, // WEBTRANSPORT_MAX_SESSIONS
     0x94, 0xe9, 0xcd, 0x29, 1, // WT_MAX_SESSIONS
     0xac, 0x7c, 0xf0, 0x00, 1, // WT_ENABLED
-    // Safari neither opens a stream nor sends without these. They are 2^60, so no capsule has to raise them: QUIC has the limits.
+    // Safari neither opens a stream nor sends without the next three. They are 2^60, so no capsule ever has
+    // to raise them; QUIC enforces the real limits.
     0x6b, 0x61, 0xd0, 0, 0, 0, 0, 0, 0, 0, // WT_INITIAL_MAX_DATA
     0x6b, 0x64, 0xd0, 0, 0, 0, 0, 0, 0, 0, // WT_INITIAL_MAX_STREAMS_UNI
     0x6b, 0x65, 0xd0, 0, 0, 0, 0, 0, 0, 0, // WT_INITIAL_MAX_STREAMS_BIDI
 ];
 
+/// The type of an HTTP/3 HEADERS frame.
 const HEADERS: u8 = 1;
 
-/// Status 200, from the static table of QPACK.
+/// The response: a HEADERS frame with status 200, from the static table of QPACK.
 const OK: &[u8] = &[HEADERS, 3, 0, 0, 0xd9];
 
-/// The path of the request, plain and in Huffman's code. Without a dynamic table, QPACK has no other way to write it.
+/// The path of the request, plain and Huffman-coded. Without a dynamic table, QPACK has no other way to
+/// encode it.
 const PATHS: [&[u8]; 2] = [
     b"/.well-known/libp2p-webtransport?type=noise",
     b"\x61\x7f\x05\xa2\x85\xba\xd4\x7f\x15\x31\x41\xa3\xac\x55\xad\xe0\
@@ -76,7 +83,7 @@ pub(super) async fn accept(
     Ok((peer, connection))
 }
 
-/// The payload of the first HEADERS frame, once it is complete. Other frames are skipped (section 9).
+/// Returns the payload of the first HEADERS frame, once it is complete. Other frames are skipped (section 9).
 pub(super) fn headers(mut bytes: &[u8]) -> Option<&[u8]> {
     loop {
         let kind = varint(&mut bytes)?;
@@ -88,13 +95,14 @@ pub(super) fn headers(mut bytes: &[u8]) -> Option<&[u8]> {
     }
 }
 
-/// RFC 9000, section 16.
+/// Consumes a variable-length integer (RFC 9000, section 16).
 fn varint(bytes: &mut &[u8]) -> Option<u64> {
     let first = *bytes.split_off_first()?;
     let rest = bytes.split_off(..(1 << (first >> 6)) - 1)?;
     Some(rest.iter().fold(u64::from(first & 0x3f), |number, byte| number << 8 | u64::from(*byte)))
 }
 
+/// Whether the encoded headers contain libp2p's path.
 pub(super) fn has_path(headers: &[u8]) -> bool {
     PATHS.iter().any(|path| headers.windows(path.len()).any(|part| part == *path))
 }

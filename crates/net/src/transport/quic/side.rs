@@ -1,4 +1,7 @@
-//! A UDP socket that carries no QUIC: a further port of a protocol that uses the sockets of QUIC, too.
+//! A UDP socket that carries no QUIC.
+//!
+//! It is an additional port for a protocol that otherwise shares QUIC's sockets, such as the STUN server. It
+//! follows the same uplinks, and returns the same [`Datagram`] type.
 
 use std::{
     collections::VecDeque,
@@ -16,40 +19,44 @@ use crate::{
     transport::{egress::UplinkTable, limits},
 };
 
+/// A UDP socket for receiving requests and responding to them, outside the QUIC transport.
 pub struct SideSocket {
     socket: Socket,
     receiver: Receiver,
-    /// Those of the last system call.
+    /// The datagrams of the last system call that were not returned yet.
     received: VecDeque<Datagram>,
 }
 
 impl SideSocket {
+    /// Opens a socket at `addr`.
+    ///
     /// # Errors
-    /// Those of the kernel, such as a port in use.
+    /// Returns the kernel's errors, such as a port in use.
     pub fn bind(addr: SocketAddr) -> io::Result<Self> {
         Self::with_uplinks(addr, &UplinkTable::default())
     }
 
-    /// The same for a socket that follows this table.
+    /// Opens a socket at `addr` that follows the given uplink table.
     pub(crate) fn with_uplinks(addr: SocketAddr, uplinks: &UplinkTable) -> io::Result<Self> {
         let socket = Socket::bind(addr, uplinks)?;
         Ok(SideSocket { receiver: Receiver::new(&socket), socket, received: VecDeque::new() })
     }
 
-    /// The address to which it is bound.
+    /// Returns the address that the socket is bound to.
     pub fn local(&self) -> SocketAddr {
         self.socket.local
     }
 
-    /// Responds to the sender of `request`, from the address at which it arrived, if this socket has it.
+    /// Responds to the sender of `request`. A wildcard socket sends from the address at which the request
+    /// arrived.
     ///
     /// # Errors
-    /// `WouldBlock` when the socket is full, and those of the kernel.
+    /// `WouldBlock` if the socket is full, and the kernel's errors.
     pub fn respond(&self, request: &Datagram, bytes: &[u8]) -> io::Result<()> {
         self.socket.respond(request, bytes)
     }
 
-    /// The next datagram of at most [`limits::DATAGRAM_BYTES`].
+    /// Polls for the next datagram. Those of more than [`limits::DATAGRAM_BYTES`] are dropped.
     pub fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Datagram> {
         for _ in 0..STUN_TURNS {
             if let Some(datagram) = self.received.pop_front() {
@@ -61,7 +68,7 @@ impl SideSocket {
                     received.push_back(Datagram::new(meta, socket.local, bytes));
                 }
             });
-            // An error says that an earlier response did not arrive.
+            // An error only reports that an earlier response did not arrive, so it is ignored.
             if polled.is_pending() {
                 return Poll::Pending;
             }

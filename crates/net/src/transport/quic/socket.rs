@@ -1,5 +1,7 @@
-//! One UDP socket, with the kernel's features that make QUIC cheap: many datagrams per system call (GSO, GRO), the
-//! destination address of a datagram, and ECN.
+//! One UDP socket, with the kernel's features that make QUIC cheap: many datagrams per system call (GSO,
+//! GRO), the destination address of a datagram, and ECN.
+//!
+//! It also sends by the uplink or NAT64 that [`egress`] chooses, and counts its bytes for the traffic meter.
 
 use std::{
     io::{self, IoSliceMut},
@@ -23,10 +25,10 @@ use crate::transport::{
     readiness::Polled,
 };
 
-/// Bytes of a datagram's buffer without GRO: more than an Ethernet frame carries.
+/// Size of a receive buffer without GRO, in bytes. No datagram in an Ethernet frame is larger.
 const DATAGRAM_BYTES: usize = 1500;
 
-/// Bytes of a buffer with GRO: the most that the kernel merges.
+/// Size of a receive buffer with GRO, in bytes. The kernel merges no more than this.
 const MERGED_BYTES: usize = 64 * 1024;
 
 /// A datagram that is not QUIC.
@@ -47,21 +49,22 @@ impl Datagram {
     }
 }
 
-/// The socket. Sending needs no exclusive access, so that the protocols beside QUIC can use it too.
+/// A UDP socket. Sending needs no exclusive access, so that other protocols can share the socket with QUIC.
 pub(super) struct Socket {
     io: Polled<UdpSocket>,
     state: UdpSocketState,
-    /// Its bound address; the IP may be a wildcard.
+    /// The bound address, whose IP may be a wildcard.
     pub(super) local: SocketAddr,
-    /// The IPv6 socket that carries the datagrams of this IPv4 socket through a NAT64, from the first such datagram on.
+    /// The IPv6 socket that carries the datagrams of this IPv4 socket through a NAT64. It is opened for the
+    /// first such datagram.
     translated: OnceLock<Box<Socket>>,
-    /// The receiver, which has to learn of that socket.
+    /// The receiving task, which is woken when `nat64_socket` is opened, so that it polls that socket too.
     receiver: AtomicWaker,
     pub(super) uplinks: UplinkTable,
 }
 
 impl Socket {
-    /// Unlike TCP there is no lingering state: the port is either free or in use.
+    /// Opens a socket. Unlike TCP, UDP has no lingering state, so no options for reusing the port are needed.
     pub(super) fn bind(addr: SocketAddr, uplinks: &UplinkTable) -> io::Result<Self> {
         let socket = socket2::Socket::new_raw(
             Domain::for_address(addr),
@@ -72,7 +75,8 @@ impl Socket {
             // `::` means all IPv6 addresses and leaves the IPv4 port to another listener.
             socket.set_only_v6(true)?;
         }
-        // The kernel grants at most `net.core.rmem_max`, and with less than this only loses more.
+        // The kernel grants at most `net.core.rmem_max`. An error is ignored, since a smaller buffer only
+        // loses more packets.
         let _ = socket.set_recv_buffer_size(
             limits::QUIC_SOCKET_BYTES.min(memory::budget() / memory::limits::BUFFER_PART),
         );
@@ -100,12 +104,12 @@ impl Socket {
         !self.state.may_fragment()
     }
 
-    /// How many datagrams one call of [`Self::send`] can send.
+    /// Returns how many datagrams one call of [`Self::send`] can send.
     pub(super) fn segments(&self) -> usize {
         self.state.max_gso_segments().clamp(1, limits::QUIC_SEGMENTS)
     }
 
-    /// Sends what `transmit` describes. `false`: the socket is full.
+    /// Sends the datagrams that `transmit` describes. Returns `false` if the socket is full.
     ///
     /// Any other failure concerns this one datagram (no route, a firewall, too long for the path), and QUIC handles it
     /// like a datagram that was lost on its way.
@@ -117,7 +121,8 @@ impl Socket {
             segment_size: transmit.segment_size,
             src_ip: transmit.src_ip,
         };
-        // A nudge gets no answer, which is no sign of a dead uplink.
+        // A nudge, the one-byte keep-alive, is never answered, so it must not count as a sign of a dead
+        // uplink.
         if transmit.contents.len() > limits::QUIC_NUDGE_BYTES {
             self.uplinks.on_sent(transmit.destination.ip());
         }
@@ -131,8 +136,8 @@ impl Socket {
         true
     }
 
-    /// Sends one datagram that is not QUIC. `source`: the address of this machine from which it comes. Without it, the
-    /// kernel chooses one by the route.
+    /// Sends one datagram that is not QUIC, from this machine's address `source`. Without that, the kernel
+    /// chooses the source by the route.
     pub(super) fn send_to(&self, bytes: &[u8], to: SocketAddr, source: Option<IpAddr>) -> io::Result<()> {
         let transmit = quinn_udp::Transmit {
             destination: to,
@@ -144,7 +149,7 @@ impl Socket {
         self.try_send(&transmit)
     }
 
-    /// See [`egress::send_opener`]. It takes the way that QUIC takes.
+    /// Sends a datagram that opens the NAT, by the same egress as QUIC. See [`egress::send_opener`].
     pub(super) fn send_opener(&self, to: SocketAddr, hops: u8) -> io::Result<()> {
         let is_free = self.local.ip().is_unspecified();
         let (socket, exit, to) = match (self.uplinks.lookup(to.ip(), None), to.ip()) {
@@ -157,6 +162,7 @@ impl Socket {
         egress::send_opener(socket.io.get_ref(), exit, to, hops)
     }
 
+    /// Sends datagrams and counts them for the traffic meter.
     fn try_send(&self, transmit: &quinn_udp::Transmit<'_>) -> io::Result<()> {
         self.route(transmit)?;
         let to = transmit.destination.ip();
@@ -165,6 +171,7 @@ impl Socket {
         Ok(())
     }
 
+    /// Sends datagrams by the egress that the uplink table chooses. Only a wildcard socket is redirected.
     fn route(&self, transmit: &quinn_udp::Transmit<'_>) -> io::Result<()> {
         let to = transmit.destination;
         let is_free = self.local.ip().is_unspecified();
@@ -178,13 +185,15 @@ impl Socket {
             (Egress::Nat64(prefix), IpAddr::V4(ip)) if is_free => {
                 let destination = (prefix.embed(ip), to.port()).into();
                 let sent = self.translated()?.route(&quinn_udp::Transmit { destination, ..*transmit });
-                // Callers would wait for the wrong socket, so a full one loses the datagram.
+                // The error's kind is hidden, because after `WouldBlock` callers would wait for the wrong
+                // socket. So the datagram is lost if the NAT64 socket is full.
                 sent.map_err(io::Error::other)
             }
             _ => self.state.try_send(self.io.get_ref().into(), transmit),
         }
     }
 
+    /// Returns the socket for the NAT64, and opens it if necessary.
     fn translated(&self) -> io::Result<&Socket> {
         if let Some(socket) = self.translated.get() {
             return Ok(socket);
@@ -195,12 +204,13 @@ impl Socket {
         Ok(socket)
     }
 
-    /// Responds to the sender of `request` from the address at which the request arrived, if the socket has it.
+    /// Responds to the sender of `request`. A wildcard socket sends from the address at which the request
+    /// arrived.
     pub(super) fn respond(&self, request: &Datagram, bytes: &[u8]) -> io::Result<()> {
         self.send_to(bytes, request.from, request.local_ip.filter(|_| self.local.ip().is_unspecified()))
     }
 
-    /// As [`Self::send`], and pending while the socket is full.
+    /// Like [`Self::send`], but returns `Pending` while the socket is full.
     pub(super) fn poll_send(&self, cx: &mut Context<'_>, transmit: &Transmit, bytes: &[u8]) -> Poll<()> {
         let send =
             |_: &UdpSocket| self.send(transmit, bytes).then_some(()).ok_or(io::ErrorKind::WouldBlock.into());
@@ -212,10 +222,10 @@ impl Socket {
 /// The receiving side of a [`Socket`], with its buffers.
 pub(super) struct Receiver {
     buffers: Box<[u8]>,
-    /// Bytes of each buffer; they are contiguous.
+    /// The size of each of the contiguous buffers in `buffers`, in bytes.
     each: usize,
     metas: [RecvMeta; limits::QUIC_RECEIVE_BUFFERS],
-    /// Calls until it has all its buffers.
+    /// The number of calls left until the single buffer of a new socket is replaced by the full set.
     until_all: u32,
 }
 
@@ -230,7 +240,8 @@ impl Receiver {
         }
     }
 
-    /// Receives with one system call for a socket, and passes each datagram to `take`.
+    /// Receives with one system call, plus one for the NAT64 socket if there is one, and passes each datagram
+    /// to `take`.
     pub(super) fn poll(
         &mut self,
         socket: &Socket,
@@ -268,7 +279,7 @@ impl Receiver {
             let (from, local_ip) = match is_translated.then(|| socket.uplinks.original(meta.addr)) {
                 None => (meta.addr, meta.dst_ip),
                 Some(Some(from)) => (from, None),
-                // Only the NAT64 knows this port.
+                // Only the NAT64 knows this port, so datagrams from elsewhere are ignored.
                 Some(None) => continue,
             };
             socket.uplinks.on_received(from.ip(), local_ip);

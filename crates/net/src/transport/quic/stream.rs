@@ -1,3 +1,8 @@
+//! The handle through which a protocol reads and writes one QUIC stream.
+//!
+//! The data is in the endpoint's core, and the driver does the sending. For a stream of a WebTransport
+//! session, the handle also reads or writes the header that precedes the data.
+
 use std::{
     fmt, io,
     pin::Pin,
@@ -14,19 +19,20 @@ use crate::{features, transport::limits, unread::bulk};
 
 /// A stream of a QUIC connection.
 ///
-/// Its two directions end independently: closing the stream ends what we write, and what the peer still writes can be
-/// read. Dropping it ends both: written data arrives, and the peer is asked to stop sending.
+/// The two directions are closed independently: after `close`, what the peer still writes can be read.
+/// Dropping the stream closes both: written data is still delivered, and the peer is asked to stop sending.
 pub struct Stream {
     connection: ConnectionRef,
     id: StreamId,
-    /// The end of the inbound direction was read.
+    /// Whether a read has returned the end of the stream or an error.
     is_read: bool,
-    /// The end of the outbound direction was written.
+    /// Whether the writing direction is closed.
     is_written: bool,
-    /// What is left to read of the header of a stream of WebTransport, and to write.
+    /// The part of the WebTransport header that still has to be read.
     unread_header: &'static [u8],
+    /// The part of the WebTransport header that still has to be written.
     unwritten_header: &'static [u8],
-    /// Where a stream of WebTransport waits for its end when it is dropped.
+    /// The list in which a dropped WebTransport stream waits for the browser to finish it.
     lingering: Weak<Lingering>,
 }
 
@@ -43,14 +49,15 @@ impl Stream {
         }
     }
 
-    /// Makes it a stream of WebTransport, which its initiator begins with a header.
+    /// Makes this a WebTransport stream, which its initiator begins with [`STREAM_HEADER`].
     pub(super) fn in_session(mut self, is_inbound: bool, lingering: Weak<Lingering>) -> Self {
         self.lingering = lingering;
         *if is_inbound { &mut self.unread_header } else { &mut self.unwritten_header } = STREAM_HEADER;
         self
     }
 
-    /// Passes the header, before anything else is read or written.
+    /// Writes, or reads and checks, the rest of the WebTransport header. This must complete before any data
+    /// is read or written.
     fn poll_header(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while !self.unwritten_header.is_empty() {
             let count = ready!(self.write_raw(cx, self.unwritten_header))?;
@@ -100,7 +107,8 @@ impl AsyncWrite for Stream {
         self.write_raw(cx, buf)
     }
 
-    /// Nothing to wait for: the connection has all written data already, and sends it as flow control permits.
+    /// Returns at once, because the connection has all written data already and sends it as flow control
+    /// permits. A flush within `bulk::marking` marks the stream as bulk.
     fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
         if bulk::is_marking() {
             self.connection.with(|state| state.mark_bulk(self.id));
@@ -108,7 +116,7 @@ impl AsyncWrite for Stream {
         Poll::Ready(Ok(()))
     }
 
-    /// The end is sent after the written data, even if the stream is dropped.
+    /// Closes the writing direction. The end is sent after the written data, even if the stream is dropped.
     fn poll_close(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
         if !self.is_written {
             self.with(|state| state.finish(self.id))??;
@@ -139,16 +147,20 @@ impl fmt::Debug for Stream {
     }
 }
 
-/// Each stream begins with the signal 0x41 and the session's ID. That is the ID of the request's stream, the first one.
+/// The header of each WebTransport stream: the signal 0x41 and the session's ID. That is the ID of the
+/// request's stream, which is the first one.
 pub(super) const STREAM_HEADER: &[u8] = &[0x40, 0x41, 0];
 
-/// Dropped streams that the browser has yet to end. If Firefox is asked to stop sending on a stream, it also discards what it has
-/// received there, such as the answer to its question.
+/// Dropped streams that the browser has not finished yet.
+///
+/// They are kept because Firefox, if it is asked to stop sending on a stream, also discards what it has
+/// received there, such as the response to its request.
 #[derive(Default)]
 pub(super) struct Lingering(Mutex<Vec<Stream>>);
 
 impl Lingering {
-    /// Those on which more than the end arrives are asked to stop after all, and so is the oldest of too many.
+    /// Adds a stream, and drops those that have ended. A stream that receives more data is asked to stop
+    /// after all, and so is the oldest stream if there are too many.
     pub(super) fn add(&self, stream: Stream) {
         let mut streams = self.0.lock();
         streams.push(stream);

@@ -4,17 +4,19 @@
 //!
 //! - **One certificate for all connections** of a process, on a P-256 key of its own: [`Credentials`]. It is valid from
 //!   1975 to 4096, for peers with a wrong clock.
-//! - **A peer's certificate** is a single one, of version 3, of P-256 or Ed25519, signed by itself and within its
-//!   dates. It carries the libp2p extension once, in which the host key signed the certificate's key, and no other
-//!   critical extension. `provider.rs` lists what other signature schemes would cost.
-//! - **Host keys** are ed25519 and secp256k1, and with the feature `foreign-keys` ECDSA and RSA. Without it, the error
-//!   for those names the type.
-//! - **The dates** have to be checked, says the specification, against "the time it is received". They add no security:
-//!   the host key signs neither of them, so an attacker with the certificate's key can write others. Routers without a
-//!   clock chip boot in 1970 and may have no internet to learn the time from, while certificates of Go and JavaScript
-//!   begin an hour before they were made. So a clock behind [`CLOCK_FLOOR`](crate::transport::limits::CLOCK_FLOOR), which is
-//!   certainly wrong, refuses no certificate as not yet valid. A certificate that expired before such a clock's time
-//!   has still expired, and a clock that may be right is obeyed.
+//! - **A peer's certificate** must be a single one, of version 3, with a P-256 or Ed25519 key, self-signed
+//!   and within its dates. It must carry the libp2p extension once, in which the *host key* (the peer's
+//!   identity) has signed the certificate's key, and no other critical extension. `provider.rs` lists what
+//!   other signature schemes would cost.
+//! - **Host keys** are ed25519 and secp256k1, and with the feature `web` also ECDSA and RSA. Without that
+//!   feature, the error for those keys names the type.
+//! - **The dates** have to be checked, says the specification, against "the time it is received". They add no
+//!   security: the host key signs neither of them, so an attacker with the certificate's key can write
+//!   others. Routers without a clock chip boot in 1970 and may have no internet to learn the time from, while
+//!   certificates of Go and JavaScript begin an hour before they were made. So if the clock is behind
+//!   [`CLOCK_FLOOR`](crate::transport::limits::CLOCK_FLOOR), and thus certainly wrong, no certificate is
+//!   rejected as not yet valid. A certificate that expired before such a clock's time is still rejected, and
+//!   a clock that may be right is trusted.
 //! - **No server name** is sent, and a received one is ignored, as the specification requires.
 //! - **No resumption, no tickets, no 0-RTT**: the specification has none. A resumption would save two signature checks
 //!   and no round trip, and cost memory for each peer.
@@ -30,7 +32,7 @@
 //! | of which this module | 13,000 | |
 //! | and with `rcgen` to write certificates and `x509-parser` to read them | +232,000 | +80,000 |
 //! | and with `x509-cert` to read them | +67,000 | +24,000 |
-//! | and with `foreign-keys`: ECDSA, RSA, or both | +46,000, +60,000, +99,000 | +14,000, +19,000, +34,000 |
+//! | and with `web`: ECDSA, RSA, or both | +46,000, +60,000, +99,000 | +14,000, +19,000, +34,000 |
 //!
 //! Of ring's share 152,000 bytes are a table for P-256, which only x86_64 and aarch64 have.
 //!
@@ -67,7 +69,7 @@ pub use self::error::{CertificateError, Error};
 pub(super) use self::provider::has_aes;
 use self::{certificate::Certificate, verifier::Verifier};
 
-/// The only application protocol.
+/// The name of libp2p's application protocol (ALPN).
 pub const ALPN: &[u8] = b"libp2p";
 
 /// The prefix of the certificate's key in the message that the host key signs.
@@ -76,20 +78,22 @@ const PREFIX: &[u8] = b"libp2p-tls-handshake:";
 /// The object identifier of libp2p's extension, 1.3.6.1.4.1.53594.1.1.
 const EXTENSION: &[u8] = &[0x2b, 0x06, 0x01, 0x04, 0x01, 0x83, 0xa2, 0x5a, 0x01, 0x01];
 
-/// The configuration for dialling `expected`, or any peer. Makes a certificate; callers that dial more than once keep
-/// [`Credentials`].
+/// Returns the configuration for dialling `expected`, or any peer. It generates a certificate, so callers
+/// that dial more than once should keep [`Credentials`] instead.
 pub fn client_config(key: &Keypair, expected: Option<PeerId>) -> Result<ClientConfig, Error> {
     Credentials::new(key)?.client_config(expected)
 }
 
-/// The configuration of a listener. Makes a certificate; callers that also dial keep [`Credentials`].
+/// Returns the configuration for a listener. It generates a certificate, so callers that also dial should
+/// keep [`Credentials`] instead.
 pub fn server_config(key: &Keypair) -> Result<ServerConfig, Error> {
     Credentials::new(key)?.server_config()
 }
 
-/// The peer of a connection whose handshake is finished and received these certificates.
+/// Returns the peer's ID from the certificates of a completed handshake.
 ///
-/// Checks no signature, as the handshake did so. Never fails on a chain that a handshake accepted.
+/// It checks no signature, since the handshake has done so. It never fails on a chain that a handshake
+/// accepted.
 pub fn peer_id(chain: &[CertificateDer<'_>]) -> Result<PeerId, CertificateError> {
     Certificate::only(chain)?.peer_id()
 }
@@ -108,13 +112,15 @@ pub struct Credentials {
 }
 
 impl Credentials {
-    /// Makes a key and signs it with the host's. Takes two signatures.
+    /// Generates a key and a certificate for it, and signs the key with the host key. This costs two
+    /// signatures.
     pub fn new(key: &Keypair) -> Result<Self, Error> {
         let certificate = Arc::new(SingleCertificate(Arc::new(own::certificate(key)?)));
         Ok(Credentials { certificate, provider: Arc::new(provider::provider()) })
     }
 
-    /// The configuration for dialling `expected`, or any peer. Cheap enough for every dial.
+    /// Returns the configuration for dialling `expected`, or any peer. It is cheap enough to call for every
+    /// dial.
     pub fn client_config(&self, expected: Option<PeerId>) -> Result<ClientConfig, Error> {
         let mut config = ClientConfig::builder_with_provider(self.provider.clone())
             .with_protocol_versions(&[&TLS13])?
@@ -127,12 +133,13 @@ impl Credentials {
         Ok(config)
     }
 
-    /// The configuration of a listener.
+    /// Returns the configuration for a listener.
     pub fn server_config(&self) -> Result<ServerConfig, Error> {
         self.server_config_with(false)
     }
 
-    /// `is_optional`: whether the handshake succeeds with a client that has no certificate.
+    /// Returns the configuration for a listener. With `is_optional`, it also accepts clients without a
+    /// certificate.
     pub(super) fn server_config_with(&self, is_optional: bool) -> Result<ServerConfig, Error> {
         let mut config = ServerConfig::builder_with_provider(self.provider.clone())
             .with_protocol_versions(&[&TLS13])?

@@ -1,10 +1,13 @@
-//! The server of [libp2p's WebTransport], on the sockets of QUIC: a client that asks for the ALPN `h3` gets it.
+//! The certificates for [libp2p's WebTransport], which is served on QUIC's sockets to clients that ask for
+//! the ALPN `h3`. `session.rs` has the handshake that follows TLS.
 //!
-//! - Up to the end of TLS it is a QUIC connection like others, so it has their admission, windows and budget.
-//! - Time is divided into periods of [`limits::CERTIFICATE_DAYS`]. The certificate of each follows from the node's key, so
-//!   it is the same after a restart. An address has the hashes of the present one and the next.
+//! - Up to the end of TLS, such a connection is an ordinary QUIC connection, with the same admission, windows
+//!   and budget.
+//! - Time is divided into periods of [`limits::CERTIFICATE_DAYS`]. The certificate of each period is derived
+//!   from the node's key, so it is the same after a restart. An address contains the hashes of the current
+//!   certificate and the next.
 //! - Only a page that knows such a hash can connect, so its `Origin` is not checked.
-//! - This node does not dial WebTransport: each peer that listens for it has QUIC.
+//! - This node does not dial WebTransport, because each peer that listens for it also has QUIC.
 //!
 //! [libp2p's WebTransport]: https://github.com/libp2p/specs/blob/master/webtransport/README.md
 
@@ -27,21 +30,23 @@ const SHA_256: u64 = 0x12;
 
 const DAY_SECONDS: u64 = 86_400;
 
-/// The certificates of a node. They are renewed when they are needed, so no timer wakes it.
+/// The WebTransport certificates of a node. They are renewed on demand, so no timer is needed.
 pub struct WebTransport {
     key: Keypair,
     pub(super) handshakes: Handshakes,
-    /// For clients that ask for libp2p's ALPN.
+    /// Provides the certificate for clients that ask for libp2p's ALPN.
     native: Arc<dyn ResolvesServerCert>,
     latest: Mutex<Option<Arc<Period>>>,
 }
 
+/// The certificate of one period, and what is derived from it.
 struct Period {
-    /// Counted from 1970.
+    /// The number of the period, counted from 1970.
     number: u64,
     certificate: Arc<CertifiedKey>,
     suffix: Multiaddr,
-    /// Confirms the hashes of the certificates of this period, the one before and [`limits::CERTIFICATES_AHEAD`].
+    /// The Noise configuration, which confirms to the client the hashes of the current certificate, the
+    /// previous one, and the next [`CERTIFICATES_AHEAD`].
     noise: Arc<noise::Config>,
 }
 
@@ -50,19 +55,21 @@ impl WebTransport {
         WebTransport { key: key.clone(), handshakes, native, latest: Mutex::new(None) }
     }
 
-    /// What follows `/quic-v1` in an address at this time: `/webtransport/certhash/PRESENT/certhash/NEXT`.
+    /// Returns the part of an address that follows `/quic-v1` at this time:
+    /// `/webtransport/certhash/CURRENT/certhash/NEXT`.
     ///
     /// # Errors
-    /// Why WebTransport is not offered.
+    /// Returns the reason why WebTransport is not offered.
     pub fn suffix(&self, now: SystemTime) -> Result<Multiaddr, &'static str> {
         self.period(now).map(|period| period.suffix.clone())
     }
 
-    /// What secures a session at this time.
+    /// Returns the Noise configuration that authenticates a session at this time.
     pub(super) fn noise(&self, now: SystemTime) -> Result<Arc<noise::Config>, &'static str> {
         self.period(now).map(|period| Arc::clone(&period.noise))
     }
 
+    /// Returns the period that contains `now`, and derives its certificate if it is not the cached one.
     fn period(&self, now: SystemTime) -> Result<Arc<Period>, &'static str> {
         let seconds = now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
         if seconds < limits::CLOCK_FLOOR {
@@ -94,7 +101,8 @@ impl WebTransport {
         Some(Period { number, certificate, suffix, noise: Arc::new(noise) })
     }
 
-    /// It is valid for a day more at each end, for clocks that differ.
+    /// Derives the certificate of a period, and its hash. It is valid for a day more at each end, to allow
+    /// for clocks that differ.
     fn certificate(&self, number: u64) -> Option<(Arc<CertifiedKey>, Multihash<64>)> {
         let secret = self.key.derive_secret(format!("warren webtransport {number}").as_bytes())?;
         let start = number * limits::CERTIFICATE_DAYS;
@@ -115,7 +123,7 @@ impl ResolvesServerCert for WebTransport {
 }
 
 impl fmt::Debug for WebTransport {
-    /// Without the keys.
+    /// Omits the keys.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("WebTransport")
     }

@@ -1,3 +1,5 @@
+//! Outbound TCP connections: the dials of the transport, and plain connections for other protocols.
+
 use std::{io, net::SocketAddr, time::Duration};
 
 use futures::future::BoxFuture;
@@ -30,7 +32,8 @@ pub(super) async fn dial(
     }
 }
 
-/// A connection outside the transport, by the same uplink and with the same detection of a dead link.
+/// Opens a TCP connection outside the transport. It uses the same uplink and the same detection of a dead
+/// link as the transport's dials.
 pub fn connect_plain(
     addr: SocketAddr,
     timeout: Duration,
@@ -60,8 +63,9 @@ fn is_in_use(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::AddrNotAvailable | io::ErrorKind::AddrInUse)
 }
 
-/// With TCP's simultaneous open a socket connects to itself if its source is its destination. This can happen when a
-/// node dials its own address from its listening port; such a connection is useless.
+/// Whether the socket is connected to itself, which TCP's simultaneous open causes if source and destination
+/// are equal. This can happen when a node dials its own address from its listening port; such a connection is
+/// useless.
 fn is_self_connected(stream: &Stream) -> bool {
     let socket = stream.get_ref();
     // Without a peer address the connection is gone already, and the first read reports it.

@@ -1,3 +1,5 @@
+//! The error type of the TCP transport.
+
 use std::{fmt, io, net::SocketAddr, time::Duration};
 
 use crate::debug_as_display;
@@ -8,7 +10,8 @@ pub enum Error {
     Listen { addr: String, source: io::Error },
     /// A connection could not be accepted. The listener continues.
     Accept { addr: SocketAddr, source: io::Error },
-    /// Interfaces can no longer be watched. Wildcard listeners continue, without addresses until it works again.
+    /// Interfaces can no longer be watched. Wildcard listeners continue, but announce no addresses until
+    /// watching works again.
     Watch(io::Error),
     /// The connection could not be made.
     Dial { addr: String, source: io::Error },

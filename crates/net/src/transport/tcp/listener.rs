@@ -1,3 +1,8 @@
+//! A listening socket of the TCP transport.
+//!
+//! It applies the rate limit for handshakes, and pauses when descriptors or memory run out. On a machine with
+//! several uplinks, the IPv4 wildcard listener has one more socket for each uplink.
+
 use std::{
     io,
     net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream},
@@ -23,12 +28,12 @@ use crate::{
     },
 };
 
-/// Between failures to accept.
+/// The pauses between failed attempts to accept.
 const RETRY: Backoff = Backoff { first: limits::TCP_ACCEPT_PAUSE, most: limits::TCP_ACCEPT_PAUSE_MAX };
 
 /// A listening socket.
 pub(super) struct Listener {
-    /// What the socket is bound to; may be a wildcard.
+    /// The address that the socket is bound to, which may be a wildcard.
     pub(super) bound: SocketAddr,
     socket: Polled<TcpListener>,
     /// Set while accepting waits until resources are free again.
@@ -36,14 +41,17 @@ pub(super) struct Listener {
     /// How long the next pause is.
     next_pause: Duration,
     handshakes: Handshakes,
-    /// The uplinks of a machine that has several, and a listener that is bound to each, so that answers leave by it.
+    /// The machine's uplinks as last seen, if it has several.
     uplinks: Vec<Exit>,
+    /// One listener bound to each uplink, so that responses leave by the uplink at which the connection
+    /// arrived.
     at_uplinks: Vec<Listener>,
     table: UplinkTable,
     given_up: GivenUp,
 }
 
 impl Listener {
+    /// Opens a listener. `shared` means that another listener of this transport has the port already.
     pub(super) fn bind(
         addr: SocketAddr,
         backlog: i32,
@@ -68,6 +76,7 @@ impl Listener {
         })
     }
 
+    /// Reopens the listeners for the uplinks if the set of uplinks has changed.
     fn follow_uplinks(&mut self) {
         let Some(uplinks) = self.table.exits_unless(&self.uplinks) else { return };
         self.at_uplinks.clear();
@@ -93,6 +102,8 @@ impl Listener {
         self.uplinks = uplinks;
     }
 
+    /// Accepts the next connection that the rate limit allows. Returns it with its local and its remote
+    /// address.
     fn poll_accept(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<(Stream, SocketAddr, SocketAddr)>> {
         let mut skipped = 0;
         let mut refused = 0;
@@ -101,7 +112,7 @@ impl Listener {
             if let Ok((_, remote)) = &accepted
                 && !self.handshakes.may_begin(remote.ip(), Instant::now())
             {
-                // It closes here, before it has cost anything.
+                // The connection is dropped here, before it has cost anything.
                 refused += 1;
                 if refused < limits::TCP_ACCEPT_SKIPS {
                     continue;
@@ -166,14 +177,16 @@ impl Listen for Listener {
     }
 }
 
+/// Wraps an accepted socket, and returns it with its local and its remote address. Fails if too few
+/// descriptors are left.
 fn opened((socket, remote): (TcpStream, SocketAddr)) -> io::Result<(Stream, SocketAddr, SocketAddr)> {
     Caller::Network.admit(&socket)?;
     let local = socket.local_addr()?;
     Ok((Stream::new(socket)?, local, remote))
 }
 
-/// Errors that `accept` reports for a connection in the backlog, or for a firewall that forbids it; see accept(2). They
-/// do not concern the listener.
+/// Whether an error of `accept` concerns only one connection in the backlog, or a firewall that forbids it,
+/// and not the listener. See accept(2).
 fn is_about_one_connection(error: &io::Error) -> bool {
     matches!(
         Errno::from_io_error(error),

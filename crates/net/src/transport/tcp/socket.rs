@@ -1,4 +1,4 @@
-//! The sockets and their options.
+//! Creates the listening and connecting sockets of the TCP transport, and sets their options.
 
 use std::{
     io,
@@ -17,12 +17,12 @@ use crate::{
     unspecified,
 };
 
-/// A non-blocking listening socket.
+/// Opens a non-blocking listening socket.
 ///
-/// `shared`: another listener of this transport has the port already. Otherwise the port must be free: with
-/// `SO_REUSEPORT` from the start, a second process of the same user would get the port without an error, and the kernel
-/// would distribute the inbound connections between the two. The option is set afterwards, when the port is known to be
-/// ours, because dialling from this port needs it on both sockets.
+/// `shared` means that another listener of this transport has the port already. Otherwise the port must be
+/// free: with `SO_REUSEPORT` from the start, a second process of the same user would get the port without an
+/// error, and the kernel would distribute the inbound connections between the two. The option is set
+/// afterwards, when the port is known to be ours, because dialling from this port needs it on both sockets.
 pub(super) fn listen(addr: SocketAddr, backlog: i32, shared: bool) -> io::Result<TcpListener> {
     let socket = new(addr)?;
     // Lingering connections of an earlier listener must not block a port that was requested by number. Without a
@@ -31,13 +31,14 @@ pub(super) fn listen(addr: SocketAddr, backlog: i32, shared: bool) -> io::Result
     socket.set_reuse_port(shared)?;
     socket.bind(&addr.into())?;
     socket.listen(backlog)?;
-    // From here on for dialling, and for accepted connections, which inherit it and may outlive the listener.
+    // From here on, the options are needed for dialling, and for accepted connections, which inherit them and
+    // may outlive the listener.
     socket.set_reuse_address(true)?;
     socket.set_reuse_port(true)?;
     Ok(socket.into())
 }
 
-/// A non-blocking socket that connects to `addr`, from the given local port or from one that the kernel chooses.
+/// Starts a non-blocking connection to `addr`, from `local_port` or from a port that the kernel chooses.
 pub(super) fn connect(
     mut addr: SocketAddr,
     local_port: Option<u16>,
@@ -50,7 +51,8 @@ pub(super) fn connect(
     }
     let socket = new(addr)?;
     if is_far {
-        // The handshake tells the peer, so this holds in both directions. A kernel without the option works on most lines.
+        // The handshake announces the segment size to the peer, so it applies in both directions. An error is
+        // ignored, since most links work without the option.
         let _ = socket.set_tcp_mss(limits::TCP_SEGMENT_BYTES as u32);
     }
     if let Egress::Uplink(exit) = egress {
@@ -69,7 +71,8 @@ pub(super) fn connect(
     }
 }
 
-/// A socket with the options of every connection. An accepted socket inherits them from the listening one.
+/// Creates a socket with the options that every connection needs. An accepted socket inherits them from its
+/// listener.
 fn new(addr: SocketAddr) -> io::Result<Socket> {
     let socket = Socket::new_raw(
         Domain::for_address(addr),
@@ -84,7 +87,8 @@ fn new(addr: SocketAddr) -> io::Result<Socket> {
     socket.set_tcp_nodelay(true)?;
     // A kernel without this option only buffers more.
     let _ = socket.set_tcp_notsent_lowat(limits::TCP_UNSENT_BYTES);
-    // Detection of dead links. With the second option the kernel does not count the unanswered keep-alives.
+    // These options detect dead links. With `TCP_USER_TIMEOUT`, the kernel goes by time and not by the number
+    // of unanswered keep-alives.
     let keepalive =
         TcpKeepalive::new().with_time(limits::TCP_KEEP_IDLE).with_interval(limits::TCP_KEEP_INTERVAL);
     socket.set_tcp_keepalive(&keepalive)?;

@@ -1,3 +1,8 @@
+//! An asynchronous TCP connection, which also counts its bytes for the traffic meter.
+//!
+//! The transport returns it, and DNS and other protocols use it for plain connections. [`GivenUp`] lets a
+//! node have a dead connection reset instead of closed.
+
 use std::{
     future::poll_fn,
     io::{self, IoSlice, IoSliceMut, Read, Write},
@@ -23,13 +28,17 @@ use crate::{
     },
 };
 
-/// The far ends of a node's connections that are dead and not yet dropped, the oldest first. A clone is the same list.
+/// A shared list of the remote addresses of connections that a node considers dead and has not dropped yet,
+/// the oldest first.
 #[derive(Clone, Debug, Default)]
 pub struct GivenUp(Arc<Mutex<Vec<Multiaddr>>>);
 
 impl GivenUp {
-    /// Has the connection to `addr` reset when it is dropped, if it is one of TCP. After an orderly close the kernel would
-    /// repeat the last bytes for [`limits::TCP_UNACKED`] and keep the pair of ports, which a hole punch to that peer needs.
+    /// Marks the TCP connection to `addr`, so that it is reset when it is dropped. Ignores QUIC and relayed
+    /// addresses.
+    ///
+    /// After an orderly close, the kernel would retransmit the last bytes for [`limits::TCP_UNACKED`] and
+    /// keep the pair of ports, which a hole punch to that peer needs.
     pub fn add(&self, addr: &Multiaddr) {
         let mut given_up = self.0.lock();
         if !scope::is_circuit(addr) && !scope::is_quic(addr) {
@@ -43,12 +52,12 @@ impl GivenUp {
 
 /// A TCP connection.
 ///
-/// A multiplexer polls for reading whenever it does anything. This type remembers that the socket was empty (or full), so
-/// that a message sent costs no `recv` that finds nothing.
+/// A multiplexer polls for reading whenever it does anything. This type remembers that the socket was empty
+/// (or full), so that sending a message does not cost a `recv` that finds nothing.
 #[derive(Debug)]
 pub struct Stream {
     io: Polled<TcpStream>,
-    /// For the meter. It is known once the socket is connected.
+    /// The remote IP address, for the traffic meter. It is looked up at the first successful read or write.
     peer: Option<IpAddr>,
     /// Only the connections of a transport have this list.
     given_up: Option<GivenUp>,
@@ -59,13 +68,14 @@ impl Stream {
         Ok(Stream { io: Polled::new(socket)?, peer: None, given_up: None })
     }
 
-    /// The connection is reset if its far end is in this list when it is dropped.
+    /// Makes the connection reset on drop if its remote address is in `given_up` by then.
     pub(crate) fn reset_if_in(mut self, given_up: GivenUp) -> Self {
         self.given_up = Some(given_up);
         self
     }
 
-    /// Begins a connection that is none of libp2p. The first write waits for it, and has its error.
+    /// Starts a connection for a protocol other than libp2p. The first write waits until the connection is
+    /// established, and returns the error if it fails.
     pub(crate) fn connect(to: SocketAddr, from: Option<IpAddr>) -> io::Result<Self> {
         let socket = Socket::new(Domain::for_address(to), Type::STREAM.nonblocking(), None)?;
         if let Some(ip) = from {
@@ -81,25 +91,26 @@ impl Stream {
     pub(crate) async fn connected(self) -> io::Result<Self> {
         let check = |socket: &TcpStream| match socket.take_error()? {
             Some(error) => Err(error),
-            // Writing nothing blocks during the handshake.
+            // An empty write fails with `WouldBlock` until the handshake is complete.
             None => (&*socket).write(&[]),
         };
         poll_fn(|cx| self.io.poll_write(cx, check)).await?;
         Ok(self)
     }
 
-    /// The socket, to read its addresses and options.
+    /// Returns the socket, to read its addresses and options.
     pub fn get_ref(&self) -> &TcpStream {
         self.io.get_ref()
     }
 
-    /// The next byte, which stays unread. `None` at the end of the stream.
+    /// Returns the next byte without consuming it, or `None` at the end of the stream.
     pub(crate) fn poll_peek(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Option<u8>>> {
         let mut byte = [0];
         let peeked = self.io.poll_read(cx, |socket| socket.peek(&mut byte));
         peeked.map_ok(|count| (count > 0).then_some(byte[0]))
     }
 
+    /// Adds the bytes of a read or write to the traffic meter, and passes the result on.
     fn count(&mut self, way: Way, result: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
         if let Poll::Ready(Ok(bytes)) = result {
             self.peer = self.peer.or_else(|| Some(self.get_ref().peer_addr().ok()?.ip()));
@@ -119,7 +130,7 @@ impl Drop for Stream {
             && let Some(at) = given_up.iter().position(|addr| addr.starts_with(&peer))
         {
             given_up.remove(at);
-            // Failing that, it is closed like any other.
+            // A linger time of zero makes the close send a reset. If this fails, the close is an orderly one.
             let _ = sockopt::set_socket_linger(self.get_ref(), Some(Duration::ZERO));
         }
     }
@@ -161,7 +172,7 @@ impl AsyncWrite for Stream {
         Poll::Ready(Ok(()))
     }
 
-    /// Ends the writing direction. What the peer sends can still be read.
+    /// Shuts down the writing direction. What the peer sends can still be read.
     fn poll_close(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
         Poll::Ready(match self.io.get_ref().shutdown(Shutdown::Write) {
             // The peer has closed the connection before.

@@ -1,4 +1,7 @@
-//! A byte stream in binary frames (RFC 6455, section 5). Their borders mean nothing, so data is passed on as it arrives.
+//! Carries a byte stream in binary WebSocket frames (RFC 6455, section 5).
+//!
+//! Frame boundaries have no meaning here, so data is passed on as it arrives and no data frame is buffered
+//! whole. The parent module wraps a connection in [`Framed`] after the handshake.
 
 use std::{
     io,
@@ -17,14 +20,14 @@ const CLOSE: u8 = 8;
 const PING: u8 = 9;
 const PONG: u8 = 10;
 
-/// In the first byte of a header.
+/// The FIN bit, in the first byte of a header.
 const FINAL: u8 = 0x80;
-/// In the second one.
+/// The MASK bit, in the second byte of a header.
 const MASKED: u8 = 0x80;
-/// The longest payload whose length fits into the second byte, and the longest of a control frame.
+/// The longest payload whose length fits into the second byte, which is also the limit for control frames.
 const SHORT: usize = 125;
 
-/// A status code (section 7.4.1) and a reason.
+/// The status code (section 7.4.1) and the text of a close frame.
 type End = (u16, &'static str);
 
 const NORMAL: End = (1000, "");
@@ -32,23 +35,24 @@ const MALFORMED: End = (1002, "a WebSocket frame is malformed");
 const NOT_BINARY: End = (1003, "a WebSocket frame has text; only binary ones are accepted");
 const TOO_LONG: End = (1009, "a WebSocket frame is too long");
 
-/// An open WebSocket. One task has to read and write it: a read may send a pong.
+/// An open WebSocket. The same task has to read and write it, because a read may send a pong.
 pub(super) struct Framed {
     io: Unsecured,
-    /// Bytes of a received frame, at most.
+    /// Maximum size of a received frame, in bytes.
     most_bytes: u32,
     /// A client masks its frames, a server does not.
     is_client: bool,
-    /// The header that is being received, with the payload if that is of a control frame.
+    /// The header that is being received, followed by the payload if it is a control frame.
     header: [u8; 6 + SHORT],
+    /// The number of bytes in `header` so far.
     filled: usize,
     /// Bytes of the current data frame that are still to come.
     remaining: usize,
-    /// Its mask; the highest byte is for the next byte of data.
+    /// The mask of the current data frame, rotated so that its highest byte applies to the next byte of data.
     mask: u32,
-    /// The next data frame has to be a continuation.
+    /// Whether the next data frame has to be a continuation.
     is_fragmented: bool,
-    /// Frames that `io` has not taken yet.
+    /// Encoded frames that `io` has not accepted yet.
     unsent: Vec<u8>,
     is_close_sent: bool,
     is_close_received: bool,
@@ -71,10 +75,11 @@ impl Framed {
         }
     }
 
-    /// Handles the header if it is complete. Otherwise returns the length that it needs next.
+    /// Handles the header and returns `None` if it is complete. Otherwise returns the length to which
+    /// `header` has to be filled next.
     fn on_header(&mut self) -> Result<Option<usize>, End> {
         let [first, second, ..] = self.header[..self.filled] else { return Ok(Some(2)) };
-        // With the reserved bits, since no extension is agreed.
+        // The reserved bits stay in the opcode and make it invalid, since no extension is negotiated.
         let opcode = first & !FINAL;
         let is_final = first & FINAL != 0;
         let short = usize::from(second & !MASKED);
@@ -121,6 +126,7 @@ impl Framed {
         Ok(None)
     }
 
+    /// Appends a frame to `unsent`, unless a close frame was queued before.
     fn queue(&mut self, opcode: u8, payload: &[u8]) {
         if self.is_close_sent {
             return;
@@ -134,7 +140,7 @@ impl Framed {
         }
         let mut mask = 0;
         if self.is_client {
-            // It need not be secret: no attacker chooses the payload, which Noise has encrypted.
+            // The mask need not be secret: no attacker chooses the payload, which Noise has encrypted.
             mask = fastrand::u32(..);
             out.extend_from_slice(&mask.to_be_bytes());
         }
@@ -152,7 +158,7 @@ impl Framed {
         while !self.unsent.is_empty() {
             match ready!(Pin::new(&mut self.io).poll_write(cx, &self.unsent))? {
                 0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
-                // An idle connection keeps no buffer.
+                // The rest is copied, so that an idle connection keeps no buffer.
                 count => self.unsent = self.unsent[count..].to_vec(),
             }
         }
@@ -175,7 +181,7 @@ impl AsyncRead for Framed {
                 return Poll::Ready(Ok(count));
             }
             let needed = this.on_header().inspect_err(|end| this.close(*end));
-            // Reading does not wait for a pong or a close frame, and the next write meets the same error.
+            // Reading does not wait until a pong or a close frame is sent. An error recurs at the next write.
             let _ = this.poll_send(cx);
             if let Some(end) = needed.map_err(|(_, why)| io::Error::new(io::ErrorKind::InvalidData, why))? {
                 match ready!(Pin::new(&mut this.io).poll_read(cx, &mut this.header[this.filled..end]))? {
@@ -216,7 +222,7 @@ fn big_endian(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0, |number, byte| number << 8 | u64::from(*byte))
 }
 
-/// Returns the mask for the bytes that follow.
+/// Masks or unmasks `bytes`, and returns the mask for the bytes that follow.
 fn apply_mask(mut mask: u32, bytes: &mut [u8]) -> u32 {
     if mask != 0 {
         for byte in bytes {

@@ -1,4 +1,7 @@
-//! The opening handshake (RFC 6455, section 4), and which pages may connect. Pure.
+//! Builds and checks the HTTP messages that open a WebSocket (RFC 6455, section 4).
+//!
+//! It also decides, by the `Origin` header, which web pages may connect. It does no I/O; the parent module
+//! sends and receives the messages.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -10,11 +13,11 @@ use crate::{scope, transport::limits};
 
 const UPGRADE: &str = "Upgrade: websocket\r\nConnection: Upgrade\r\n";
 
-/// What a port speaks in its WebSockets.
+/// The protocol that a port serves inside its WebSockets.
 pub(super) struct Service {
-    /// The names that it has in `Sec-WebSocket-Protocol`.
+    /// The names of the protocol in `Sec-WebSocket-Protocol`.
     protocols: &'static [&'static str],
-    /// For whoever opens the port as a page.
+    /// The text for a request that is no WebSocket handshake, as when somebody opens the port in a browser.
     hint: &'static str,
 }
 
@@ -26,13 +29,15 @@ pub(super) const LIBP2P: Service = Service {
 pub(super) const MQTT: Service =
     Service { protocols: &["mqtt", "mqttv3.1"], hint: "this port is for MQTT, also over WebSocket" };
 
+/// A request that was accepted.
 pub(super) struct Accepted {
     /// The value of `Sec-WebSocket-Accept`, and the line with the subprotocol if there is one.
     proof: String,
-    /// The request has an `Origin`.
+    /// Whether the request has an `Origin` header.
     pub(super) is_browser: bool,
 }
 
+/// A request that was refused, with the HTTP status and the reason for the response.
 pub(super) struct UpgradeRefusal {
     status: u16,
     pub(super) why: String,
@@ -54,12 +59,14 @@ impl UpgradeRefusal {
     }
 }
 
+/// Builds a client's request.
 pub(super) fn request(host: SocketAddr, key: &str) -> String {
     format!(
         "GET / HTTP/1.1\r\nHost: {host}\r\n{UPGRADE}Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: {key}\r\n\r\n"
     )
 }
 
+/// Checks that the server's response accepts the request that had this `key`.
 pub(super) fn check_response(head: &[u8], key: &str) -> Result<(), String> {
     let head = String::from_utf8_lossy(head);
     let (status, rest) = head.split_once('\n').unwrap_or_default();
@@ -70,7 +77,8 @@ pub(super) fn check_response(head: &[u8], key: &str) -> Result<(), String> {
     is_accepted.then_some(()).ok_or_else(|| format!("it opens no WebSocket, and answers {:?}", brief(status)))
 }
 
-/// `allowed`: the origins that the operator named. `None`: all may connect.
+/// Decides whether to accept a client's request. `allowed` lists the origins that may connect in addition to
+/// those of [`is_trusted_origin`]; `None` allows all.
 pub(super) fn answer(
     head: &[u8],
     allowed: Option<&[String]>,
@@ -108,9 +116,11 @@ pub(super) fn answer(
     }
 }
 
-/// Whether a page is from the browser's machine, a local network, or the IP address that it dials. Any other could enter
-/// a home through its visitor's browser. A name proves nothing (DNS rebinding), nor does `null`, which each site can
-/// send from a sandboxed frame.
+/// Whether a page comes from the browser's machine, from a local network, or from the IP address that it
+/// dials.
+///
+/// Any other page could reach into a home network through its visitor's browser. A host name proves nothing
+/// (DNS rebinding), nor does `null`, which any site can send from a sandboxed frame.
 fn is_near(origin: &str, host: &str) -> bool {
     let Some(authority) = origin.strip_prefix("http://").or(origin.strip_prefix("https://")) else {
         return false;
@@ -127,17 +137,19 @@ fn without_port(authority: &str) -> &str {
     rest.split_once(end).map_or(rest, |(name, _)| name)
 }
 
-/// A value that is not UTF-8 is empty.
+/// Returns the value of the first header field with this name. A value that is not UTF-8 is returned as
+/// empty.
 fn field<'a>(fields: &[Header<'a>], name: &str) -> Option<&'a str> {
     let field = fields.iter().find(|field| field.name.eq_ignore_ascii_case(name))?;
     Some(str::from_utf8(field.value).unwrap_or_default())
 }
 
+/// Shortens a text from the peer for an error message.
 fn brief(text: &str) -> &str {
     text[..text.floor_char_boundary(80)].trim()
 }
 
-/// RFC 6455, section 4.2.2.
+/// Computes the value of `Sec-WebSocket-Accept` (RFC 6455, section 4.2.2).
 fn proof(key: &str) -> String {
     base64::encode(
         &Sha1::new().chain_update(key).chain_update("258EAFA5-E914-47DA-95CA-C5AB0DC85B11").finalize(),

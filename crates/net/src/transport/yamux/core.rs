@@ -1,4 +1,8 @@
-//! One connection as values: bytes and times go in, frames come out. Streams read and write here. No clock, no socket.
+//! The state machine of one yamux connection.
+//!
+//! [`Muxer`](super::Muxer) passes received bytes and the time to [`Core`], and takes the frames to send from
+//! it. Streams read and write through it by their IDs. It does no I/O and reads no clock; it only stores and
+//! wakes the wakers of waiting tasks.
 
 mod pieces;
 mod stream;
@@ -26,60 +30,69 @@ use crate::{
 pub(super) struct Core {
     is_client: bool,
     streams: FlatMap<u32, StreamState>,
-    /// The number of the next stream that this node opens. `None`: there are no more.
+    /// The ID of the next stream that this node opens. `None` if the IDs are used up.
     next_id: Option<u32>,
     /// Streams that the peer opened and this node has not accepted yet.
     arrivals: VecDeque<u32>,
-    /// Streams that the peer opened beyond the limit, until their reset is sent.
+    /// Streams for which a reset waits to be sent: those that the peer opened beyond the limit, and unknown
+    /// ones to which it sent data.
     refused: Vec<u32>,
+    /// The rate limiter for the streams that the peer opens.
     pace: Option<Bucket>,
     input: ReadState,
-    /// The stream of the last frame, of the others and of the bulk streams. They take turns.
+    /// The IDs of the ordinary stream and of the bulk stream that sent last. Within each kind, streams take
+    /// turns.
     turns: [u32; 2],
-    /// The value of a ping that is to be answered. Of several, the last.
+    /// The value of the latest ping that still has to be answered.
     pong: Option<u32>,
-    /// A ping of this node is to be sent.
+    /// Whether a ping of this node waits to be sent.
     has_ping: bool,
-    /// The connection has ended, or is about to: what was received can still be read.
+    /// Whether the connection is closed or closing. Received data can still be read.
     is_over: bool,
-    /// The peer is to learn that, after everything else.
+    /// Whether a GoAway frame has to be sent after all other frames.
     farewell: bool,
     /// Whether the budget of unread bytes is scarce.
     pub(super) is_crowded: bool,
-    /// What the budget allows for the windows of all bulk streams. Unit: bytes.
+    /// The bytes that the budget allows for the windows of all bulk streams together.
     pub(super) bulk_room: usize,
     /// When bytes were last received.
     received: Option<Instant>,
     round_trip: RoundTrip,
-    /// The task that sends and receives. The first caller with work for it wakes it.
+    /// The task that sends and receives. The first caller with work for that task wakes it.
     driver: Option<Waker>,
-    /// Waits for a stream that the peer opens.
+    /// The task that waits for an inbound stream.
     acceptor: Option<Waker>,
-    /// Waits until there is room for one more stream.
+    /// The task that waits for room to open a stream.
     opener: Option<Waker>,
 }
 
-/// Measured by one ping, when the first stream becomes bulk and before it fills any queue.
+/// The measurement of the round-trip time, which sizes the windows of bulk streams. One ping is sent when the
+/// first stream becomes bulk, before that stream can fill any queue.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum RoundTrip {
+    /// No stream has become bulk yet.
     Unneeded,
+    /// The ping is queued when bytes are next received, since only then the core learns the time.
     Wanted,
+    /// The ping was queued at this time.
     Asked(Instant),
     Known(Duration),
 }
 
-/// What is being received.
+/// The part of a frame that is being received.
 enum ReadState {
-    /// So many bytes of a header.
+    /// A header, and the number of its bytes that have arrived.
     Header([u8; HEADER_BYTES], usize),
+    /// The payload of a data frame, of which `left` bytes are still to come.
     Data {
         stream: u32,
         left: u32,
-        /// No more data follows on this stream.
+        /// Whether the frame has the FIN flag.
         is_last: bool,
     },
 }
 
+/// The state between two frames.
 const EMPTY: ReadState = ReadState::Header([0; HEADER_BYTES], 0);
 
 impl Core {
@@ -107,15 +120,15 @@ impl Core {
         }
     }
 
-    /// Memory of the unread data. Unit: bytes.
+    /// Returns the bytes of memory that the unread and unsent data of all streams takes.
     pub(super) fn unread(&self) -> usize {
         self.streams.values().map(StreamState::unread).sum()
     }
 
-    /// Handles received bytes. Returns the number of frames that began.
+    /// Handles received bytes. Returns the number of frame headers that were completed.
     ///
     /// # Errors
-    /// If the peer ends the connection, or violates the protocol. [`Self::end`] has to follow.
+    /// If the peer closes the connection or violates the protocol. The caller must then call [`Self::end`].
     pub(super) fn receive(&mut self, now: Instant, mut bytes: &[u8]) -> Result<usize, Error> {
         self.received = Some(now);
         if bulk::IS_BUILT && self.round_trip == RoundTrip::Wanted {
@@ -177,7 +190,8 @@ impl Core {
         }
     }
 
-    /// Frames for a stream that this node does not have are ignored: it may have ended here while they were on their way.
+    /// Handles the header of a data frame or a window update. Frames for an unknown stream are no error,
+    /// since the stream may have been closed here while they were on their way.
     fn on_stream(&mut self, now: Instant, header: Header) -> Result<(), Error> {
         let Header { kind, flags, stream: id, length } = header;
         if flags & SYN != 0 {
@@ -195,7 +209,8 @@ impl Core {
                     promised,
                 })?;
             } else if !self.refused.contains(&id) && self.refused.len() < limits::YAMUX_STREAMS {
-                // It has ended here. The peer is notified, or it would wait for the room to send more.
+                // The stream is closed here. It is reset, or the peer would wait for a window update for
+                // ever.
                 self.refused.push(id);
             }
             self.input = ReadState::Data { stream: id, left: length, is_last };
@@ -227,7 +242,7 @@ impl Core {
             logs::debug!("refused a stream: its connection has {} already", limits::YAMUX_STREAMS);
             self.refused.push(id);
         } else {
-            // The peer does not even read that it is refused.
+            // The peer keeps opening streams without reading the resets.
             return Err(Error::Pace);
         }
         Ok(())
@@ -242,7 +257,7 @@ impl Core {
         }
     }
 
-    /// What the stream received before can still be read.
+    /// Handles a reset. The data that the stream received before can still be read.
     fn on_rst(&mut self, id: u32) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         stream.end_sending();
@@ -251,7 +266,7 @@ impl Core {
         }
         wake(&mut stream.reader);
         wake(&mut stream.writer);
-        // One that this node has not accepted yet need not be.
+        // A stream that this node has not accepted yet is simply forgotten.
         let is_new = self.arrivals.contains(&id);
         self.arrivals.retain(|arrival| *arrival != id);
         if is_new || stream.is_done() {
@@ -259,7 +274,8 @@ impl Core {
         }
     }
 
-    /// The next frame to send. Waits for one, until [`Self::close`] was called and all is sent.
+    /// Polls for the next frame to send. Returns `None` when the connection is closed and all frames are
+    /// sent.
     pub(super) fn poll_frame(&mut self, cx: &Context<'_>) -> Poll<Option<Vec<u8>>> {
         let frame = self.next_frame();
         if frame.is_none() && !self.is_over {
@@ -279,7 +295,7 @@ impl Core {
             return Some(Header { kind: Kind::Data, flags: RST, stream, length: 0 }.encode().into());
         }
         let waiting = self.streams.iter().filter(|(_, stream)| stream.has_frame(self.is_crowded));
-        // The next one after the last of its kind, around the circle of numbers.
+        // Round robin by ID, starting after the stream of the same kind that sent last. Bulk streams go last.
         let next = waiting.map(|(id, stream)| (*id, bulk::IS_BUILT && stream.demand.is_some())).min_by_key(
             |&(id, is_bulk)| (is_bulk, id.wrapping_sub(self.turns[usize::from(is_bulk)]).wrapping_sub(1)),
         );
@@ -291,7 +307,7 @@ impl Core {
         };
         self.turns[usize::from(is_bulk)] = id;
         let frame = stream.next_frame(id, self.is_crowded);
-        // Its writer has room again.
+        // The stream's queue has room again.
         wake(&mut stream.writer);
         if stream.is_done() {
             self.remove(id);
@@ -299,7 +315,7 @@ impl Core {
         Some(frame)
     }
 
-    /// Ends the connection after all that was written. Streams can still read what was received.
+    /// Closes the connection after all written data is sent. Streams can still read what was received.
     pub(super) fn close(&mut self) {
         if !self.is_over {
             self.farewell = true;
@@ -307,7 +323,7 @@ impl Core {
         }
     }
 
-    /// Ends the connection at once.
+    /// Closes the connection at once, and discards all that waits to be sent.
     pub(super) fn end(&mut self) {
         for stream in self.streams.values_mut() {
             stream.end_sending();
@@ -319,6 +335,8 @@ impl Core {
         self.finish();
     }
 
+    /// Marks the connection as closed, forgets the streams that no caller holds and that have nothing to
+    /// send, and wakes the waiting readers, writers and openers.
     fn finish(&mut self) {
         self.is_over = true;
         for id in std::mem::take(&mut self.arrivals) {
@@ -333,7 +351,8 @@ impl Core {
         wake(&mut self.opener);
     }
 
-    /// A stream that the peer opened. It belongs to the caller until [`Self::abandon`].
+    /// Polls for a stream that the peer has opened. The caller owns the stream until it calls
+    /// [`Self::abandon`].
     pub(super) fn poll_inbound(&mut self, cx: &Context<'_>) -> Poll<Result<u32, Error>> {
         match self.arrivals.pop_front() {
             Some(id) => Poll::Ready(Ok(id)),
@@ -342,7 +361,8 @@ impl Core {
         }
     }
 
-    /// A new stream, when there is room for one more. The peer learns of it by its first frame. Likewise.
+    /// Opens a stream as soon as the limit allows. The peer learns of the stream with its first frame. The
+    /// caller owns the stream until it calls [`Self::abandon`].
     pub(super) fn poll_outbound(&mut self, cx: &Context<'_>) -> Poll<Result<u32, Error>> {
         let Some(id) = self.next_id.filter(|_| !self.is_over) else { return Poll::Ready(Err(Error::Closed)) };
         if self.streams.len() >= limits::YAMUX_STREAMS {
@@ -353,6 +373,7 @@ impl Core {
         Poll::Ready(Ok(id))
     }
 
+    /// Makes a stream bulk: it sends after the other streams, and its window may grow.
     pub(super) fn mark_bulk(&mut self, id: u32) {
         if let Some(stream) = self.streams.get_mut(&id) {
             stream.demand.get_or_insert_default();
@@ -362,11 +383,12 @@ impl Core {
         }
     }
 
+    /// Whether any stream of this connection has ever been bulk.
     pub(super) fn has_had_bulk(&self) -> bool {
         self.round_trip != RoundTrip::Unneeded
     }
 
-    /// 0 bytes are the end of the stream, unless `buf` is empty.
+    /// Reads from a stream. A count of 0 means the end of the stream, unless `buf` is empty.
     pub(super) fn poll_read(&mut self, id: u32, cx: &Context<'_>, buf: &mut [u8]) -> Poll<io::Result<usize>> {
         let others = self.streams.iter().filter(|(other, _)| bulk::IS_BUILT && **other != id);
         let room = self.bulk_room.saturating_sub(others.map(|(_, other)| other.beyond_usual()).sum());
@@ -407,7 +429,7 @@ impl Core {
         Poll::Ready(Ok(count))
     }
 
-    /// Ends the writing direction, after the written data.
+    /// Closes the writing direction of a stream, after the written data.
     pub(super) fn close_stream(&mut self, id: u32) {
         if let Some(stream) = self.streams.get_mut(&id)
             && stream.sending == Sending::Open
@@ -417,7 +439,7 @@ impl Core {
         }
     }
 
-    /// The user has dropped the stream.
+    /// Handles that the user has dropped the stream.
     pub(super) fn abandon(&mut self, id: u32) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         stream.abandon();
@@ -428,7 +450,8 @@ impl Core {
         }
     }
 
-    /// Discards the unread data of the stream with most, and resets it. `false`: there is none.
+    /// Resets the stream that holds the most data, and discards that data. Returns `false` if no stream holds
+    /// any.
     pub(super) fn end_largest_stream(&mut self) -> bool {
         let largest = self.streams.iter_mut().max_by_key(|(_, stream)| stream.unread());
         let Some((id, stream)) = largest.filter(|(_, stream)| stream.unread() > 0) else { return false };

@@ -1,3 +1,5 @@
+//! The error type of a yamux connection.
+
 use std::io;
 
 use crate::debug_as_display;
@@ -26,7 +28,7 @@ pub enum Error {
 debug_as_display!(Error);
 
 impl Error {
-    /// Whether the peer should learn why the connection ends.
+    /// Whether the peer has violated the protocol, which is reported to it with a GoAway frame.
     pub(super) fn is_violation(&self) -> bool {
         !matches!(self, Error::Io(_) | Error::Closed | Error::GoAway(_))
     }

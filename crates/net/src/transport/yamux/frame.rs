@@ -1,33 +1,37 @@
-//! The header of a frame. Pure.
+//! Encodes and decodes the header of a yamux frame.
+//!
+//! Its 12 bytes are version, type, flags, stream ID and length, in big-endian order. Only data frames have a
+//! payload.
 
 use super::Error;
 
-/// Bytes of a header.
+/// Size of a header, in bytes.
 pub(super) const HEADER_BYTES: usize = 12;
 
-/// Starts a stream; marks a ping that requires an answer.
+/// Opens a stream, or marks a ping that requires an answer.
 pub(super) const SYN: u16 = 1;
-/// Accepts a stream; marks the answer to a ping.
+/// Accepts a stream, or marks the answer to a ping.
 pub(super) const ACK: u16 = 2;
 /// The sender of this frame sends no more data.
 pub(super) const FIN: u16 = 4;
-/// Ends both directions at once.
+/// Closes both directions at once.
 pub(super) const RST: u16 = 8;
 
-/// The length of a GoAway: why the connection ends.
+/// The code in a GoAway frame for an orderly close.
 pub(super) const NORMAL: u32 = 0;
+/// The code in a GoAway frame for a violation of the protocol.
 pub(super) const PROTOCOL_ERROR: u32 = 1;
 
-/// What the length of a frame means.
+/// The type of a frame, which determines the meaning of the header's `length`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// So many bytes follow the header.
+    /// `length` bytes of payload follow the header.
     Data,
-    /// The sender of this frame accepts so many bytes more.
+    /// The sender of this frame accepts `length` more bytes.
     WindowUpdate,
-    /// A value that the answer repeats.
+    /// `length` is a value that the answer repeats.
     Ping,
-    /// The reason for the end of the connection.
+    /// The connection is closed, and `length` is the code for the reason.
     GoAway,
 }
 
@@ -35,13 +39,13 @@ pub(super) enum Kind {
 pub(super) struct Header {
     pub(super) kind: Kind,
     pub(super) flags: u16,
-    /// 0 for the connection itself.
+    /// The stream's ID, or 0 for the connection itself.
     pub(super) stream: u32,
     pub(super) length: u32,
 }
 
 impl Header {
-    /// The header of a frame that concerns the connection.
+    /// Returns the header of a frame that concerns the whole connection.
     pub(super) fn of_connection(kind: Kind, flags: u16, length: u32) -> Self {
         Header { kind, flags, stream: 0, length }
     }
@@ -55,8 +59,10 @@ impl Header {
         bytes
     }
 
+    /// Parses a header.
+    ///
     /// # Errors
-    /// For another version of the protocol, and an unknown type.
+    /// If the version is not 0, or the type is unknown.
     pub(super) fn decode(bytes: [u8; HEADER_BYTES]) -> Result<Self, Error> {
         let [version, kind, f0, f1, s0, s1, s2, s3, l0, l1, l2, l3] = bytes;
         if version != 0 {

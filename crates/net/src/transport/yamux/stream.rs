@@ -1,3 +1,7 @@
+//! The handle through which a protocol reads and writes one yamux stream.
+//!
+//! All state is in the connection's core, and the connection's task does the sending.
+
 use std::{
     fmt, io,
     pin::Pin,
@@ -12,8 +16,8 @@ use crate::unread::bulk;
 
 /// A stream of a yamux connection.
 ///
-/// Its two directions end independently: closing the stream ends what we write, and what the peer still writes can be
-/// read. Dropping it without that resets it after the written data.
+/// The two directions are closed independently: after `close`, what the peer still writes can be read.
+/// Dropping a stream that neither side has closed resets it after the written data.
 pub struct Stream {
     connection: Arc<Shared>,
     id: u32,
@@ -36,7 +40,8 @@ impl AsyncWrite for Stream {
         self.connection.with(|core| core.poll_write(self.id, cx, buf))
     }
 
-    /// Nothing to wait for: the connection has all written data already, and sends it as soon as it can.
+    /// Returns at once, because the connection has all written data already and sends it as soon as it can. A
+    /// flush within `bulk::marking` marks the stream as bulk.
     fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
         if bulk::is_marking() {
             self.connection.with(|core| core.mark_bulk(self.id));
@@ -44,7 +49,7 @@ impl AsyncWrite for Stream {
         Poll::Ready(Ok(()))
     }
 
-    /// The end is sent after the written data, even if the stream is dropped.
+    /// Queues a FIN, which is sent after the written data even if the stream is dropped.
     fn poll_close(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.connection.with(|core| core.close_stream(self.id));
         Poll::Ready(Ok(()))

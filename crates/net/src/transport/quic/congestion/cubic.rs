@@ -1,37 +1,42 @@
-//! The growth of TCP's usual window after a loss (RFC 9438). Pure. Windows are bytes, and times are seconds.
+//! The window of CUBIC (RFC 9438), TCP's usual congestion control, after a loss.
+//!
+//! The parent module uses it to take no more of a congested link than a TCP flow would. Windows are in bytes,
+//! and times are in seconds.
 
 use super::PACKET;
 
-/// The part of the window that a loss leaves.
+/// The fraction of the window that remains after a loss.
 pub(super) const BETA: f32 = 0.7;
 
-/// The scale of the curve. Unit: bytes per cubed second.
+/// The scale of the curve, in bytes per cubed second.
 const C: f32 = 0.4 * PACKET;
 
-/// The growth in a round that gives Reno's rate (section 4.3).
+/// The growth per round that gives Reno's rate (section 4.3).
 const ALPHA: f32 = 3.0 * (1.0 - BETA) / (1.0 + BETA) * PACKET;
 
 #[derive(Clone, Default)]
 pub(super) struct Cubic {
-    /// Where the curve is flat: `W_max`.
+    /// The window at which the curve is flat: `W_max`.
     plateau: f32,
-    /// The time since the curve was there, which is negative at first: `t - K`.
+    /// The time since the curve reached its plateau, which is negative at first: `t - K`.
     age: f32,
-    /// What Reno would have: `W_est`.
+    /// The window that Reno would have: `W_est`.
     reno: f32,
 }
 
 impl Cubic {
-    /// Returns what a loss leaves of the window.
+    /// Restarts the curve after a loss at `window`, and returns the reduced window.
     pub(super) fn shrink(&mut self, window: f32) -> f32 {
-        // Section 4.7 makes this room only after ground was lost. But a newcomer finds the line full, and would need a minute.
+        // Fast convergence (section 4.7) lowers the plateau only if the window is below the previous one.
+        // Here it always does, because a new flow finds the link full, and would need a minute to get its
+        // share.
         self.plateau = window * (1.0 + BETA) / 2.0;
         self.reno = window * BETA;
         self.age = ((self.reno - self.plateau) / C).cbrt();
         self.reno
     }
 
-    /// Returns by how much the window grows in a round.
+    /// Advances the curve by one round, and returns by how much the window grows.
     pub(super) fn grow(&mut self, round_trip: f32) -> f32 {
         let before = self.window();
         self.age += round_trip;

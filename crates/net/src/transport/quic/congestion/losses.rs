@@ -1,73 +1,94 @@
-//! Tells the losses of a full line from those of a bad radio link. In doubt, a loss means congestion. Pure.
+//! Distinguishes the losses of a congested link from the random losses of a bad radio link, for the
+//! congestion controller. In doubt, a loss counts as congestion.
 //!
-//! A router that has a queue drops only while packets wait, so a loss without a queue is chance. A policer or a very short
-//! buffer drops without a visible queue, but gives itself away by heavy loss when it is overrun.
+//! A router with a buffer drops packets only while others wait in it, so a loss without queueing delay is
+//! random. A policer or a very short buffer drops without a visible delay, but reveals itself by heavy loss
+//! when it is overrun. This module does no I/O and takes the time as an argument.
 
 use std::time::{Duration, Instant};
 
 use super::{PACKET, seconds};
 
-/// A wait above this is a queue. Unit: seconds. Half of CoDel's target.
+/// A delay of more than this many seconds indicates a queue. It is half of CoDel's target.
 const QUEUE: f32 = 0.0025;
 
-/// No router that keeps its queue short allows this wait for long. Unit: seconds. Twice the usual target of PIE.
+/// A delay of more than this many seconds indicates a deep buffer, since no router that manages its queue
+/// allows it for long. It is twice the usual target of PIE.
 const DEEP_QUEUE: f32 = 0.03;
 
-/// The round trip without a queue is remembered for one to two such periods, since a path may grow longer.
+/// The round-trip time without a queue is remembered for one to two such periods, since a path may grow
+/// longer.
 const FLOOR_PERIOD: Duration = Duration::from_secs(20);
 
-/// A sample is the least round trip of so many packets, or more. A sender's own burst has as many.
+/// Minimum number of packets in a sample, whose value is their minimum round-trip time. A sender's own burst
+/// has as many packets.
 const SAMPLE_PACKETS: u8 = 10;
 
-/// Loss is heavy when it exceeds this part of the bytes by so many bytes. A random loss of 2 % hardly ever does.
+/// The fraction of the acknowledged bytes whose loss may still be random.
 const RANDOM_LOSS: f32 = 1.0 / 16.0;
+/// Loss is heavy when it exceeds [`RANDOM_LOSS`] by this many bytes. A random loss of 2 % hardly ever does.
 const EXCESS_LOSS: f32 = 10.0 * PACKET;
 
-/// For how long a long queue proves that the line has a buffer. Congestion control builds one again within that time.
+/// How long a long queue proves that the link has a buffer. Congestion control builds up a queue again within
+/// that time.
 const BUFFER_MEMORY: Duration = Duration::from_secs(2);
 
-/// For how long heavy loss without a buffer makes each loss count. Finding it out again costs other flows some seconds.
+/// How long every loss counts as congestion after heavy loss without a buffer. Detecting the policer again
+/// costs other flows some seconds.
 const POLICER_MEMORY: Duration = Duration::from_secs(60);
 
-/// So many round trips with losses by chance, and no congestion between them, show a lossy link.
+/// Number of round trips with random losses, and no congestion between them, after which the link counts as
+/// lossy.
 const LOSSY_ROUNDS: u8 = 3;
 
-/// So many round trips with losses in a queue end that belief.
+/// Number of round trips with losses during queueing after which a link no longer counts as lossy.
 const UNCLEAR_ROUNDS: u8 = 5;
 
+/// The probable cause of a loss.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Cause {
-    /// Much more was sent than the line carries.
+    /// Much more was sent than the link carries.
     Overrun,
     Congestion,
-    /// There is a queue on a lossy link. Whether the queue goes away with a smaller window will tell.
+    /// The link is lossy, but also has a queue. Whether the queue disappears with a smaller window will show
+    /// the cause.
     Unclear,
+    /// A random loss.
     Chance,
-    /// Chance, again and again. TCP cannot fill such a line, so nothing is taken from it by sending faster.
+    /// Repeated random losses. TCP cannot fill such a link, so sending faster takes nothing away from TCP.
     LossyLink,
 }
 
-/// The times are compared with those at which packets were sent.
+/// The history of delays and losses on one path. The fields named `..._until` are compared with the time at
+/// which a lost packet was sent.
 #[derive(Clone)]
 pub(super) struct Losses {
-    /// The present sample: its start, its packets, and their least round trip in seconds.
+    /// The current sample: its start, its number of packets, and their minimum round-trip time in seconds.
     sample: (Instant, u8, f32),
+    /// The value of the previous sample.
     previous: f32,
-    /// The least round trip that two samples in a row had, in this period and the one before. A single one can be too short,
-    /// if the task was held up after it read the clock.
+    /// The minimum round-trip time that two samples in a row had, in this period and in the one before. A
+    /// single sample can be too short, if the task was held up after it read the clock.
     floors: [f32; 2],
+    /// When the current [`FLOOR_PERIOD`] began.
     period: Instant,
+    /// When a deep queue was last seen.
     deep_until: Instant,
+    /// When any queue was last seen.
     queued_until: Instant,
+    /// Until when the link is known to have a buffer.
     buffered_until: Instant,
+    /// Until when the link is assumed to have a policer.
     policed_until: Instant,
-    /// The first heavy loss since a buffer was last seen. One alone may be a gap in reception.
+    /// The time of the first heavy loss since a buffer was last seen. One alone may be a gap in reception.
     overrun: Option<Instant>,
-    /// Lost bytes beyond [`RANDOM_LOSS`].
+    /// The lost bytes beyond [`RANDOM_LOSS`].
     excess: f32,
-    /// Round trips with losses by chance, those with losses in a queue since, and when the latest one was counted.
+    /// The number of round trips with random losses since the last congestion.
     chances: u8,
+    /// The number of round trips with [`Cause::Unclear`] losses since the last random loss.
     doubts: u8,
+    /// When a round trip with losses was last counted.
     counted: Instant,
 }
 
@@ -90,7 +111,8 @@ impl Losses {
         }
     }
 
-    /// Returns the least round trip of a sample that is complete now, for [`Self::on_sample`].
+    /// Records an acknowledged packet. If that completes a sample, returns the sample's value for
+    /// [`Self::on_sample`].
     pub(super) fn on_acknowledged(&mut self, now: Instant, round_trip: f32, bytes: f32) -> Option<f32> {
         if self.excess > 0.0 {
             self.excess = (self.excess - bytes * RANDOM_LOSS).max(0.0);
@@ -104,7 +126,8 @@ impl Losses {
         is_complete.then_some(least)
     }
 
-    /// `aim` is the wait that congestion control aims at, in seconds.
+    /// Records which kinds of queue a sample shows. `target_delay` is the queueing delay that congestion
+    /// control aims at, in seconds.
     pub(super) fn on_sample(&mut self, now: Instant, round_trip: f32, aim: f32) {
         if now > self.period + FLOOR_PERIOD {
             self.floors = [f32::MAX, self.floors[0]];
@@ -127,19 +150,21 @@ impl Losses {
         }
     }
 
-    /// `wait` is the least of a whole round, so it is no peak.
+    /// Records the queueing delay `wait` of a round. It is the minimum over the whole round, so it cannot be
+    /// a short peak.
     pub(super) fn on_round(&mut self, now: Instant, wait: f32, aim: f32) {
         if wait > DEEP_QUEUE.max(1.5 * aim) {
             self.deep_until = now;
         }
     }
 
-    /// Whether a packet met a queue that only a plain, large buffer allows.
+    /// Whether a packet that was sent at `sent` met a queue that only a large, unmanaged buffer allows.
     pub(super) fn is_deep(&self, sent: Instant) -> bool {
         sent < self.deep_until
     }
 
-    /// No lost bytes: a router has marked a packet (ECN).
+    /// Classifies the loss of `lost` bytes that were sent at `sent`. `lost` is 0 if a router has only marked
+    /// a packet (ECN).
     pub(super) fn judge(&mut self, now: Instant, sent: Instant, lost: f32) -> Cause {
         self.excess += lost;
         if self.excess > EXCESS_LOSS {

@@ -1,4 +1,8 @@
-//! One connection, and the tasks that wait for it.
+//! The state of one QUIC connection, and the wakers of the tasks that wait for it.
+//!
+//! [`ConnectionState`] wraps quinn-proto's connection. The core feeds it datagrams and timeouts, and the
+//! handles `Connection` and `Stream` call its `poll_*` methods. The submodules add datagrams, HTTP/3 streams,
+//! keep-alives, reports of poor performance, and the sizing of windows.
 
 mod datagrams;
 mod http3;
@@ -35,15 +39,15 @@ use crate::{
     unread::Share,
 };
 
-/// The error code of every end without an error.
+/// The error code with which connections and streams are closed.
 const NO_ERROR: VarInt = VarInt::from_u32(0);
 
 pub(in crate::transport::quic) struct ConnectionState {
     pub(super) handle: ConnectionHandle,
     quic: Connection,
-    /// Deadline of the handshake.
+    /// The deadline of the handshake. `None` once the handshake is complete.
     handshake_by: Option<Instant>,
-    /// An inbound handshake that counts as half-open.
+    /// Whether this is an inbound handshake that the core counts as half-open.
     is_half_open: bool,
     /// Why the connection has ended.
     lost: Option<ConnectionError>,
@@ -52,37 +56,40 @@ pub(in crate::transport::quic) struct ConnectionState {
     pub(super) is_ready: bool,
     /// Whether there is something to send since the core's last check.
     is_dirty: bool,
-    /// Whether quinn-proto has forgotten it.
+    /// Whether quinn-proto's endpoint has forgotten the connection.
     pub(super) is_drained: bool,
-    /// Whether its owner has released it.
+    /// Whether the connection's owner has released it.
     pub(super) is_released: bool,
     /// The deadline in the core's timer table.
     deadline: Option<Instant>,
     /// The peer's latest address.
     remote: SocketAddr,
+    /// Whether the peer's address has changed since [`Self::poll_change`] last reported it.
     has_moved: bool,
-    /// The size of the latest datagram, and when it was received.
+    /// The size of the latest received datagram, or 0 if none has arrived.
     datagram: usize,
+    /// When the latest datagram was received. Methods without a `now` argument use it as the current time.
     received: Instant,
     silence: Silence,
     unread: Unread,
     unreliable: datagrams::Unreliable,
     bulk: Bulk,
-    /// `None` until the peer is known.
+    /// Detects poor performance. `None` until the peer is known.
     watch: Option<strain::Watch>,
-    /// What the budget knows of it. `None` until the handshake is complete.
+    /// This connection's part of the budget for unread bytes. `None` until the handshake is complete.
     share: Option<Share>,
-    /// Streams that this node reset for want of room, until they are dropped.
+    /// Streams that this node has reset because the budget was exceeded, until they are dropped.
     discarded: FlatSet<StreamId>,
-    /// Of the streams that the peer opens.
+    /// The rate limiter for the streams that the peer opens.
     pace: Option<Bucket>,
     waiters: Waiters,
 }
 
+/// The progress of closing the connection from this end.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Close {
     No,
-    /// Requested; written data is sent first.
+    /// The close was requested, but written data is sent first.
     Requested,
     /// CONNECTION_CLOSE is queued.
     Queued,
@@ -92,12 +99,13 @@ enum Close {
 /// The waiting tasks. One for each purpose, as in the poll functions of libp2p and futures.
 #[derive(Default)]
 struct Waiters {
-    /// For the end of the handshake, a new address of the peer, or the end of the connection.
+    /// Waits for the end of the handshake, a new address of the peer, or the end of the connection.
     change: Option<Waker>,
-    /// For an inbound stream.
+    /// Waits for an inbound stream.
     inbound: Option<Waker>,
-    /// For permission to open a stream.
+    /// Waits for permission to open a stream.
     outbound: Option<Waker>,
+    /// Waits until CONNECTION_CLOSE is sent.
     closed: Option<Waker>,
     readers: FlatMap<StreamId, Waker>,
     writers: FlatMap<StreamId, Waker>,
@@ -151,13 +159,13 @@ impl ConnectionState {
         self.remote
     }
 
-    /// The peer's certificates. `None` before the handshake is complete.
+    /// Returns the peer's certificates, or `None` before the handshake is complete.
     pub(in crate::transport::quic) fn peer_chain(&self) -> Option<Vec<CertificateDer<'static>>> {
         let identity = self.quic.crypto_session().peer_identity()?;
         identity.downcast().ok().map(|chain| *chain)
     }
 
-    /// Ready when the handshake is complete.
+    /// Returns `Ready` when the handshake is complete or has failed.
     pub(in crate::transport::quic) fn poll_connected(
         &mut self,
         cx: &mut Context<'_>,
@@ -169,7 +177,7 @@ impl ConnectionState {
         }
     }
 
-    /// Ready when the peer has a new address, or the connection is lost.
+    /// Returns `Ready` when the peer has a new address, or the connection is lost.
     pub(in crate::transport::quic) fn poll_change(
         &mut self,
         cx: &mut Context<'_>,
@@ -181,7 +189,7 @@ impl ConnectionState {
         }
     }
 
-    /// A stream that the peer opened. One that opens them too fast loses the connection.
+    /// Polls for a stream that the peer has opened. Closes the connection if the peer opens streams too fast.
     pub(in crate::transport::quic) fn poll_inbound(
         &mut self,
         cx: &mut Context<'_>,
@@ -200,7 +208,7 @@ impl ConnectionState {
         }
     }
 
-    /// A new stream, when the peer permits one more.
+    /// Opens a stream as soon as the peer permits one more.
     pub(in crate::transport::quic) fn poll_outbound(
         &mut self,
         cx: &mut Context<'_>,
@@ -214,8 +222,8 @@ impl ConnectionState {
         }
     }
 
-    /// Closes the connection after written data is sent, as far as the peer's flow control permits it at once. Ready
-    /// when CONNECTION_CLOSE was sent; it is sent once.
+    /// Closes the connection, after sending as much of the written data as flow control permits at once.
+    /// Returns `Ready` when CONNECTION_CLOSE was sent, which happens only once.
     pub(in crate::transport::quic) fn poll_close(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         if self.close == Close::Sent || (self.lost.is_some() && self.close == Close::No) {
             return Poll::Ready(());
@@ -224,19 +232,21 @@ impl ConnectionState {
         wait(&mut self.waiters.closed, cx)
     }
 
-    /// From now on, unread data counts.
+    /// Starts counting the connection's unread data against the budget.
     pub(in crate::transport::quic) fn set_share(&mut self, share: Share) {
         share.set(self.unread());
         self.share = Some(share);
     }
 
-    /// An upper bound of the data that this node has not read. Unit: bytes.
+    /// Returns an upper bound for the bytes that this node has not read.
     pub(in crate::transport::quic) fn unread(&self) -> usize {
-        // With a large window, the errors of several streams would add up to the whole budget.
+        // The result is capped because, with a large window, the overestimates for several streams would add
+        // up to the whole budget.
         self.unread.sum().max(self.bulk.backlog).min(BULK_WINDOW)
     }
 
-    /// Discards the unread data of the stream with most, and resets it. `false`: there is none.
+    /// Resets the stream with the most unread data, and discards that data. If no stream has any, falls back
+    /// to [`Self::end_backlog`]. Returns `false` if there was nothing to free.
     pub(in crate::transport::quic) fn end_largest_stream(&mut self) -> bool {
         let Some(stream) = self.unread.largest() else { return self.end_backlog() };
         self.clear_unread(stream);
@@ -257,13 +267,14 @@ impl ConnectionState {
         self.count_unread();
     }
 
+    /// Reports the current amount of unread data to the budget.
     fn count_unread(&self) {
         if let Some(share) = &self.share {
             share.set(self.unread());
         }
     }
 
-    /// Reads the available data. Zero bytes are the end of the stream, unless `buf` is empty.
+    /// Reads the available data of a stream. A count of 0 means the end of the stream, unless `buf` is empty.
     pub(in crate::transport::quic) fn poll_read(
         &mut self,
         stream: StreamId,
@@ -342,7 +353,7 @@ impl ConnectionState {
         }
     }
 
-    /// Ends the writing direction, after the written data.
+    /// Closes the writing direction of a stream, after the written data.
     pub(in crate::transport::quic) fn finish(&mut self, stream: StreamId) -> io::Result<()> {
         if let Some(error) = &self.lost {
             return Err(error.clone().into());
@@ -351,7 +362,10 @@ impl ConnectionState {
         Ok(())
     }
 
-    /// Drops both directions of a stream. Written data still arrives, and its end after it: protocols such as Kademlia
+    /// Forgets a stream. With `reading`, asks the peer to stop sending. With `writing`, closes the writing
+    /// direction.
+    ///
+    /// Written data is still delivered, followed by the end of the stream, because protocols such as Kademlia
     /// drop a stream right after their last message.
     pub(in crate::transport::quic) fn drop_stream(&mut self, stream: StreamId, reading: bool, writing: bool) {
         self.waiters.readers.remove(&stream);
@@ -382,7 +396,7 @@ impl ConnectionState {
         std::mem::take(&mut self.is_dirty)
     }
 
-    /// An event of a datagram of so many bytes.
+    /// Handles the event that the endpoint made of a received datagram of `bytes` bytes.
     pub(super) fn handle_datagram(&mut self, now: Instant, event: ConnectionEvent, bytes: usize) {
         self.received = now;
         self.datagram = bytes;
@@ -461,7 +475,7 @@ impl ConnectionState {
         }
     }
 
-    /// True once, when an inbound handshake has succeeded or failed.
+    /// Returns `true` once, when an inbound handshake has succeeded or failed.
     pub(super) fn take_end_of_handshake(&mut self) -> bool {
         let ended = self.is_half_open && (self.handshake_by.is_none() || self.lost.is_some());
         self.is_half_open &= !ended;
@@ -472,7 +486,8 @@ impl ConnectionState {
         self.is_half_open
     }
 
-    /// The deadline that the core knows, and the current one.
+    /// Recomputes the connection's deadline. Returns the previous deadline, which is in the core's timer
+    /// table, and the new one.
     pub(super) fn next_deadline(&mut self) -> (Option<Instant>, Option<Instant>) {
         let before = self.deadline;
         let own = self
@@ -488,9 +503,10 @@ impl ConnectionState {
         (before, self.deadline)
     }
 
+    /// Handles that the owner has dropped the connection, and closes it if it is still open.
     pub(super) fn release(&mut self) {
         self.is_released = true;
-        // The budget can no longer end its streams.
+        // The budget can no longer reach these streams, so their data is discarded here if memory is scarce.
         if self.share.as_ref().is_some_and(|share| share.budget().is_crowded()) {
             while self.end_largest_stream() {}
         }
@@ -508,7 +524,8 @@ impl ConnectionState {
         wake(&mut self.waiters.closed);
     }
 
-    /// Whether this connection can migrate to another address.
+    /// Starts a migration to a new local address, and returns `true`, if this is an established connection
+    /// that we dialled.
     pub(super) fn migrate(&mut self) -> bool {
         let can = self.quic.side() == Side::Client && self.handshake_by.is_none() && self.lost.is_none();
         if can {
@@ -549,7 +566,7 @@ impl ConnectionState {
         }
     }
 
-    /// Only the first reason is kept.
+    /// Marks the connection as lost, and wakes its tasks. Only the first reason is kept.
     fn set_lost(&mut self, reason: ConnectionError) {
         if self.lost.is_none() {
             self.lost = Some(reason);
@@ -559,7 +576,7 @@ impl ConnectionState {
 }
 
 impl Waiters {
-    /// All tasks but the one that waits for the close to be sent.
+    /// Wakes all tasks except the one that waits for CONNECTION_CLOSE to be sent.
     fn wake_all(&mut self) {
         for waker in [&mut self.change, &mut self.inbound, &mut self.outbound] {
             wake(waker);
@@ -574,6 +591,7 @@ fn reset(why: &'static str) -> io::Error {
     io::Error::new(io::ErrorKind::ConnectionReset, why)
 }
 
+/// Stores the waker of the current task for `stream`.
 fn wait_in(wakers: &mut FlatMap<StreamId, Waker>, stream: StreamId, cx: &Context<'_>) {
     match wakers.get_mut(&stream) {
         Some(waker) => waker.clone_from(cx.waker()),

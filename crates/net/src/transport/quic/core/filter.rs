@@ -1,4 +1,6 @@
-//! Selects what is worth passing to quinn-proto, which copies a datagram before it parses it.
+//! Drops datagrams that cannot be QUIC packets for this endpoint.
+//!
+//! The core applies this filter first, because quinn-proto needs a copy of a datagram before it parses it.
 
 use quinn_proto::{ConnectionId, ConnectionIdGenerator, HashedConnectionIdGenerator};
 
@@ -10,7 +12,7 @@ const INITIAL_BYTES: usize = 1200;
 /// RFC 9000, section 10.3: a valid packet is not shorter than a stateless reset.
 const SHORTEST: usize = 21;
 
-/// Bytes of our connection IDs.
+/// Length of our connection IDs, in bytes.
 pub(super) const ID_BYTES: usize = 8;
 
 /// Distinguishes noise from datagrams that may be QUIC for this endpoint, by the version-independent header (RFC 8999)
@@ -23,7 +25,8 @@ impl Filter {
         Filter(keys.connection_ids())
     }
 
-    /// `is_known`: whether there is a connection with the sender. A stateless reset has no connection ID.
+    /// Whether a datagram may be a QUIC packet for this endpoint. `is_known` returns whether there is a
+    /// connection with the sender, which matters because a stateless reset has no connection ID.
     pub(super) fn is_plausible(&self, bytes: &[u8], is_known: impl FnOnce() -> bool) -> bool {
         if bytes.len() < SHORTEST {
             return false;
@@ -42,6 +45,7 @@ impl Filter {
     }
 }
 
+/// Returns the destination connection ID of a packet with a long header.
 fn long_id(bytes: &[u8]) -> Option<&[u8]> {
     let len = usize::from(*bytes.get(5)?);
     bytes.get(6..6 + len)

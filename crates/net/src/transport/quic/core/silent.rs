@@ -1,15 +1,19 @@
-//! Makes the dials of an address cheap at which nobody has answered several of them. Pure.
+//! Reduces the traffic of dials to a *silent* address, at which several dials in a row went unanswered.
 //!
-//! A dial repeats its first datagram of 1,200 bytes five times. To a silent address it sends that datagram once. If a
-//! warren was there before, it sends only *knocks*: short packets with a connection ID that this warren has issued. The
-//! warren answers them with a stateless reset, also after a restart. Any datagram from the address lets the dial go on.
+//! A normal dial repeats its first datagram of 1,200 bytes five times. To a silent address it sends that
+//! datagram once. If a warren node was there before, the dial sends only *knocks*: short packets with a
+//! connection ID that this node has issued. The node answers a knock with a stateless reset, even after a
+//! restart. Any datagram from the address lets the dial continue normally.
+//!
+//! The core keeps one [`SilentAddresses`] for its socket, and `connection/silence.rs` applies the
+//! [`Restraint`].
 
 use std::{net::SocketAddr, time::Instant};
 
 use super::filter::ID_BYTES;
 use crate::transport::limits;
 
-/// The beginning of a packet with a short header, up to the end of the connection ID.
+/// The start of a knock: a short packet header, up to the end of the connection ID.
 pub(super) type Door = [u8; 1 + ID_BYTES];
 
 /// The addresses of the latest connections and dials that have ended, the oldest first.
@@ -18,20 +22,25 @@ pub(super) struct SilentAddresses(Vec<Address>);
 
 struct Address {
     remote: SocketAddr,
+    /// Known if a warren node was connected at this address.
     door: Option<Door>,
-    /// Unanswered dials in a row.
+    /// The number of unanswered dials in a row.
     misses: u32,
 }
 
 /// What a dial may send until the address answers.
 #[derive(Clone, Copy)]
 pub(super) enum Restraint {
+    /// The first datagram of the handshake, without retransmissions.
     OneDatagram,
     Nothing,
+    /// Only knocks, at growing intervals. The dial began at `since`, and the next knock is due at `due`.
     Knocks { door: Door, since: Instant, due: Instant },
 }
 
 impl SilentAddresses {
+    /// Records that a connection or a dial to `remote` has ended. The oldest address is forgotten if the list
+    /// is full.
     pub(super) fn on_ended(&mut self, remote: SocketAddr, door: Option<Door>, is_unanswered: bool) {
         if door.is_none() && !is_unanswered {
             return;
@@ -46,12 +55,14 @@ impl SilentAddresses {
         self.0.push(address);
     }
 
-    /// Returns whether dials of the sender may be restrained.
+    /// Records that `from` has sent a datagram. Returns whether the address counted as silent, so that dials
+    /// to it may be restrained.
     pub(super) fn on_datagram(&mut self, from: SocketAddr) -> bool {
         let address = self.0.iter_mut().find(|address| address.misses > 0 && address.remote == from);
         address.is_some_and(|address| std::mem::take(&mut address.misses) >= limits::QUIC_SILENT_DIALS)
     }
 
+    /// Returns the restraint for a new dial of `remote`, or `None` if the address is not silent.
     pub(super) fn restraint(&self, remote: SocketAddr, now: Instant) -> Option<Restraint> {
         let Address { door, misses, .. } = self.0[self.position(remote)?];
         (misses >= limits::QUIC_SILENT_DIALS).then_some(match door {

@@ -1,4 +1,6 @@
-//! How much data of each stream is unread. quinn-proto does not tell, so this is an upper bound. Pure.
+//! Estimates how many received bytes of each stream are unread, for the memory budget.
+//!
+//! quinn-proto does not expose that number, so the connection keeps an upper bound here.
 
 use quinn_proto::StreamId;
 use warren_base::flat::FlatMap;
@@ -7,7 +9,8 @@ use warren_base::flat::FlatMap;
 pub(super) struct Unread(FlatMap<StreamId, usize>);
 
 impl Unread {
-    /// A datagram with data for a stream. All of it counts, since quinn-proto keeps all of it, even for one byte.
+    /// Adds a datagram of `datagram` bytes with data for `stream`, up to a total of `window`. The whole
+    /// datagram counts, since quinn-proto keeps all of it even for one byte of data.
     pub(super) fn receive(&mut self, stream: StreamId, datagram: usize, window: usize) {
         let bytes = self.0.get_or_insert(stream, 0);
         *bytes = (*bytes + datagram).min(window);
@@ -19,7 +22,7 @@ impl Unread {
         }
     }
 
-    /// Nothing of a stream is left. Returns how much there was.
+    /// Resets the count of a stream that has no unread data left. Returns the previous count.
     pub(super) fn clear(&mut self, stream: StreamId) -> usize {
         self.0.remove(&stream).unwrap_or(0)
     }
@@ -32,7 +35,7 @@ impl Unread {
         self.0.values().sum()
     }
 
-    /// The stream with most, if any has some.
+    /// Returns the stream with the most unread data, if any stream has some.
     pub(super) fn largest(&self) -> Option<StreamId> {
         let largest = self.0.iter().filter(|(_, bytes)| **bytes > 0).max_by_key(|(_, bytes)| **bytes);
         largest.map(|(stream, _)| *stream)

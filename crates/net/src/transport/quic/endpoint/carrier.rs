@@ -1,11 +1,14 @@
-//! Carries the datagrams of forwarded UDP ports as QUIC datagrams (RFC 9221): a lost one delays no other.
+//! Carries the datagrams of forwarded UDP ports as QUIC datagrams (RFC 9221), so that a lost datagram delays
+//! no other.
 //!
-//! libp2p knows only streams, so a tunnel finds the connections of its peer here. Numbers are big-endian.
+//! libp2p knows only streams, so each tunnel (one forwarded flow) has a [`Carrier`], which finds the
+//! connections of its peer in [`Carriers`]. A datagram that does not fit one packet, such as WireGuard's with
+//! its usual MTU, is split into two halves. Each QUIC datagram has this format, with big-endian numbers:
 //!
 //! ```text
-//! tag: 4      names the receiving tunnel
-//! part: 4     0: whole. Odd: the first half of what fits no packet, as WireGuard's with its usual MTU. The next number: the rest
-//! bytes
+//! tag: 4 bytes    identifies the receiving tunnel
+//! part: 4 bytes   0: a whole datagram; odd: a first half; the next even number: its second half
+//! payload
 //! ```
 
 use std::{
@@ -22,7 +25,7 @@ use crate::transport::limits;
 
 const HEADER_BYTES: usize = 8;
 
-/// The connections of a transport, and the tunnels that take datagrams.
+/// The registry of a transport's connections, and of the tunnels that receive datagrams.
 #[derive(Default)]
 pub struct Carriers(Mutex<Table>);
 
@@ -32,36 +35,39 @@ struct Table {
     inboxes: Vec<Inbox>,
 }
 
+/// The received datagrams of one tunnel.
 struct Inbox {
     /// The peer and the tag.
     owner: (PeerId, u32),
     queue: VecDeque<Vec<u8>>,
-    /// The memory that the queue takes.
+    /// The bytes of memory that the queue takes.
     bytes: usize,
-    /// A first half, and its number.
+    /// The part number and the payload of a first half that waits for its second half.
     half: (u32, Vec<u8>),
     waker: Option<Waker>,
 }
 
-/// What one tunnel sends and receives by.
+/// The handle through which one tunnel sends and receives datagrams.
 pub struct Carrier {
     carriers: Arc<Carriers>,
+    /// The peer and the tag of this tunnel's inbox.
     owner: (PeerId, u32),
-    /// The number of the last part.
+    /// The part number of the latest second half that was sent.
     part: u32,
 }
 
-/// The way to the other end of a tunnel, for one turn of its task.
+/// The connection that was chosen for sending to the other end of a tunnel. It is meant for one poll of the
+/// tunnel's task.
 pub struct Route<'a> {
     part: &'a mut u32,
     connection: Arc<ConnectionRef>,
     tag: u32,
-    /// The task is woken when that ends.
+    /// Whether the connection's queue is full. If so, the task is woken when there is room again.
     pub is_full: bool,
 }
 
 impl Carriers {
-    /// The connection is used while the result lives.
+    /// Registers a connection with `peer`. Tunnels can send on it until the returned value is dropped.
     pub(in crate::transport::quic) fn add(
         self: &Arc<Self>,
         peer: PeerId,
@@ -76,7 +82,8 @@ impl Carriers {
         connection
     }
 
-    /// Nothing is kept for a peer without a tunnel.
+    /// Puts a received datagram into the inbox of its tunnel, and drops it if there is no such tunnel.
+    /// Returns `None` if nothing was queued.
     fn deliver(&self, peer: PeerId, bytes: &[u8]) -> Option<()> {
         let (tag, rest) = bytes.split_first_chunk()?;
         let (part, bytes) = rest.split_first_chunk()?;
@@ -111,13 +118,13 @@ impl Inbox {
     }
 }
 
-/// The memory that a datagram takes in a queue.
+/// Returns the bytes of memory that a datagram takes in a queue.
 fn cost(datagram: &[u8]) -> usize {
     datagram.len() + 2 * size_of::<Vec<u8>>()
 }
 
 impl Carrier {
-    /// Receives what the peer sends to this tag.
+    /// Registers a tunnel that receives what `peer` sends to `tag`.
     pub fn new(carriers: &Arc<Carriers>, peer: PeerId, tag: u32) -> Self {
         let owner = (peer, tag);
         let inbox = Inbox { owner, queue: VecDeque::new(), bytes: 0, half: Default::default(), waker: None };
@@ -125,7 +132,7 @@ impl Carrier {
         Carrier { carriers: carriers.clone(), owner, part: 0 }
     }
 
-    /// `None`: the task is woken at the next datagram.
+    /// Returns the next received datagram, if there is one. The task is woken when another arrives.
     pub fn receive(&self, cx: &Context<'_>) -> Option<Vec<u8>> {
         let mut table = self.carriers.table();
         let inbox = table.inboxes.iter_mut().find(|inbox| inbox.owner == self.owner)?;
@@ -133,11 +140,13 @@ impl Carrier {
         inbox.pop()
     }
 
-    /// By the connection on which the peer was last heard. `None`: there is none by QUIC.
+    /// Returns a route to the peer's tunnel `tag`, over the connection on which the peer was last heard.
+    /// Returns `None` if there is no QUIC connection with the peer.
     pub fn route(&mut self, tag: u32, cx: &Context<'_>) -> Option<Route<'_>> {
         let mut all = Vec::new();
         let mut best = None;
-        // A socket's lock is never taken under that of the table.
+        // The connections are copied out first, because a socket's lock must never be taken while the table
+        // is locked.
         for (_, connection) in
             self.carriers.table().connections.iter().filter(|(peer, _)| *peer == self.owner.0)
         {
@@ -162,7 +171,8 @@ impl Drop for Carrier {
 }
 
 impl Route<'_> {
-    /// `false`: the bytes fit not even two packets.
+    /// Sends a datagram, in two halves if necessary. Returns `false` if it does not fit even two packets, or
+    /// the connection cannot send datagrams.
     pub fn send(&mut self, bytes: &[u8], cx: &Context<'_>) -> bool {
         let sent = self.connection.with(|state| {
             let most =

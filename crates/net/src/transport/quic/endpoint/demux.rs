@@ -1,5 +1,8 @@
-//! Separates other protocols from QUIC: STUN, hole punching and the mainline DHT use the same socket, so that the address
-//! that they discover or open is the one at which QUIC is reachable.
+//! Lets other protocols share the UDP sockets of QUIC.
+//!
+//! STUN, hole punching and the mainline DHT use the same socket, so that the address that they discover or
+//! open is the one at which QUIC is reachable. The driver recognises their datagrams and passes them to
+//! [`Sockets`], and each protocol receives and sends through a [`Datagrams`] handle.
 
 use std::{
     fmt, io,
@@ -23,16 +26,16 @@ use crate::{
     },
 };
 
-/// RFC 8489, section 5.
+/// STUN's magic cookie (RFC 8489, section 5).
 const STUN_COOKIE: [u8; 4] = [0x21, 0x12, 0xa4, 0x42];
 
-/// Bytes of a STUN header.
+/// Size of a STUN header, in bytes.
 const STUN_HEADER: usize = 20;
 
 /// The first bytes of warren's punch packets. RFC 9443 assigns the first byte to no protocol.
 pub const PUNCH_MAGIC: [u8; 8] = *b"\x0fwarren\n";
 
-/// A protocol beside QUIC.
+/// A protocol that shares QUIC's sockets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DatagramKind {
     Stun,
@@ -41,7 +44,7 @@ pub enum DatagramKind {
 }
 
 impl DatagramKind {
-    /// The protocol of a datagram. `None`: QUIC, or unknown.
+    /// Returns the protocol of a datagram, or `None` if it is QUIC or unknown.
     ///
     /// The first byte alone, as in RFC 9443, is not enough: a peer may grease QUIC's fixed bit (RFC 9287). So STUN is
     /// recognised by its cookie, two zero bits and a length that fits; a QUIC packet has these with a probability of 1
@@ -68,7 +71,8 @@ pub struct Datagrams {
 }
 
 impl Datagrams {
-    /// The next datagram. `None` if another handle for the same kind has replaced this one, or the transport has ended.
+    /// Returns the next datagram, or `None` if another handle for the same kind has replaced this one or the
+    /// transport has ended.
     pub async fn recv(&self) -> Option<Datagram> {
         self.queue.recv().await.ok()
     }
@@ -76,19 +80,23 @@ impl Datagrams {
     /// Sends from the listening socket of the target's IP family: the port at which QUIC is reachable.
     ///
     /// # Errors
-    /// `AddrNotAvailable` without such a socket, `WouldBlock` when it is full, and those of the kernel.
+    /// `AddrNotAvailable` if there is no such socket, `WouldBlock` if it is full, and the kernel's errors.
     pub fn send_to(&self, bytes: &[u8], to: SocketAddr) -> io::Result<()> {
         let socket = self.sockets.of_family(to).ok_or(io::ErrorKind::AddrNotAvailable)?;
         socket.send_to(bytes, to, None)
     }
 
-    /// Opens this node's NAT towards `to`, for the same socket, with a datagram that ends after `hops`.
+    /// Opens this node's NAT towards `to` with a datagram that expires after `hops` routers. It uses the same
+    /// socket as [`Self::send_to`].
     pub(crate) fn send_opener(&self, to: SocketAddr, hops: u8) -> io::Result<()> {
         self.sockets.of_family(to).ok_or(io::ErrorKind::AddrNotAvailable)?.send_opener(to, hops)
     }
 
-    /// Responds to the sender of `request`, from the socket that is bound at `bound` if there is one, else from the one
-    /// that received it; and from the address at which it arrived, if the socket has it.
+    /// Responds to the sender of `request`.
+    ///
+    /// The response is sent from the socket that is bound at `bound`, or if there is none, from the socket
+    /// that received the request. With a wildcard socket, its source is the address at which the request
+    /// arrived.
     ///
     /// # Errors
     /// As with [`Self::send_to`].
@@ -97,13 +105,13 @@ impl Datagrams {
         socket.ok_or(io::ErrorKind::AddrNotAvailable)?.respond(request, bytes)
     }
 
-    /// The bound address of the socket that [`Self::send_to`] would use.
+    /// Returns the bound address of the socket that [`Self::send_to`] would use.
     pub fn local_for(&self, to: SocketAddr) -> Option<SocketAddr> {
         self.sockets.of_family(to).map(|socket| socket.local)
     }
 
-    /// The next dial of `remote` comes from this non-blocking socket, which has punched a path to it. The socket is
-    /// used for no other dial, and is closed with its connection.
+    /// Hands over a non-blocking socket that has punched a hole to `remote`, for the next dial of that
+    /// address. The socket is used for no other dial, and is closed with its connection.
     pub fn adopt(&self, remote: SocketAddr, socket: UdpSocket) {
         let mut table = self.sockets.table();
         table.punched.retain(|(other, _)| *other != remote);
@@ -114,7 +122,8 @@ impl Datagrams {
         }
     }
 
-    /// The messages of the mainline DHT that the sockets receive, until the result is dropped.
+    /// Returns a queue for the mainline DHT's messages (KRPC) that the sockets receive. They are queued until
+    /// it is dropped.
     pub(crate) fn krpc(&self) -> async_channel::Receiver<Datagram> {
         let (sender, queue) = async_channel::bounded(limits::DATAGRAM_QUEUE);
         self.sockets.table().krpc = Some(sender);
@@ -129,12 +138,12 @@ impl Datagrams {
         self.sockets.strains.clone()
     }
 
-    /// The table that the sockets follow, for further sockets of the same node.
+    /// Returns the uplink table of these sockets, for further sockets of the same node.
     pub(crate) fn uplinks(&self) -> &UplinkTable {
         &self.sockets.uplinks
     }
 
-    /// The bound addresses of the sockets.
+    /// Returns the bound addresses of the listening sockets.
     pub fn local_addrs(&self) -> Vec<SocketAddr> {
         self.sockets.table().sockets.iter().filter_map(Weak::upgrade).map(|socket| socket.local).collect()
     }
@@ -146,7 +155,7 @@ impl fmt::Debug for Datagrams {
     }
 }
 
-/// The listening sockets of a transport, and the queues for what they receive beside QUIC.
+/// The listening sockets of a transport, and the queues for the non-QUIC datagrams that they receive.
 #[derive(Default)]
 pub(crate) struct Sockets {
     table: Mutex<Table>,
@@ -157,12 +166,12 @@ pub(crate) struct Sockets {
 
 #[derive(Default)]
 struct Table {
-    /// In the order of listening. Their endpoints own them.
+    /// The listening sockets, the oldest first. Their endpoints own them.
     sockets: Vec<Weak<Socket>>,
     stun: Option<async_channel::Sender<Datagram>>,
     punch: Option<async_channel::Sender<Datagram>>,
     krpc: Option<async_channel::Sender<Datagram>>,
-    /// Sockets that have punched a path through two NATs, and its remote address.
+    /// Sockets that have punched a hole through two NATs, each with the remote address of the hole.
     punched: heapless::Vec<(SocketAddr, UdpSocket), { limits::PUNCH_QUEUED_SOCKETS }>,
 }
 
@@ -179,6 +188,7 @@ impl Sockets {
         self.table().sockets.retain(|other| !std::ptr::eq(other.as_ptr(), Arc::as_ptr(socket)));
     }
 
+    /// Creates the queue for one kind of datagrams, which replaces any earlier queue for that kind.
     pub(crate) fn register(self: &Arc<Self>, kind: DatagramKind) -> Datagrams {
         let (sender, queue) = async_channel::bounded(limits::DATAGRAM_QUEUE);
         *self.table().of_kind(kind) = Some(sender);
@@ -196,10 +206,11 @@ impl Sockets {
         }
     }
 
-    /// Takes a datagram if it is a message of the mainline DHT, and those are wanted.
+    /// Queues a datagram and returns `true` if it is a message of the mainline DHT and there is a receiver
+    /// for those.
     ///
-    /// Its first byte is also that of a QUIC packet. So it is recognised as a bencoded dictionary with the key `y`, which a
-    /// QUIC packet resembles with a probability of less than 1 in 2^50.
+    /// Its first byte is also valid for a QUIC packet. So it is recognised as a bencoded dictionary with the
+    /// key `y`, which a QUIC packet resembles with a probability of less than 1 in 2^50.
     pub(crate) fn deliver_krpc(&self, meta: Meta, to: SocketAddr, bytes: &[u8]) -> bool {
         if !matches!(bytes, [b'd', _, b':', .., b'e']) || !bytes.windows(5).any(|part| part == b"1:y1:") {
             return false;
@@ -207,7 +218,7 @@ impl Sockets {
         let table = self.table();
         let Some(sender) = table.krpc.as_ref().filter(|sender| !sender.is_closed()) else { return false };
         if fits(bytes, MAINLINE_ANSWER_BYTES) {
-            // If the queue is full, the answer is lost as on its way.
+            // If the queue is full, the message is lost, as it may be in the network.
             let _ = sender.try_send(Datagram::new(meta, to, bytes));
         }
         true
@@ -219,6 +230,7 @@ impl Sockets {
         Some(punched.remove(at).1)
     }
 
+    /// Returns the first listening socket that can reach `addr`.
     fn of_family(&self, addr: SocketAddr) -> Option<Arc<Socket>> {
         let table = self.table();
         let mut sockets = table.sockets.iter().filter_map(Weak::upgrade);

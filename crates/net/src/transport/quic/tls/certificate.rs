@@ -1,4 +1,7 @@
-//! A peer's certificate, and the checks that the specification requires.
+//! Parses a peer's X.509 certificate, and makes the checks that libp2p's TLS specification requires.
+//!
+//! The certificate has a key of its own, with which it is self-signed. In libp2p's extension, the *host key*,
+//! from which the peer ID is derived, signs that key. `verifier.rs` calls this module during each handshake.
 
 use std::ops::RangeInclusive;
 
@@ -17,7 +20,7 @@ use crate::{features, transport::limits};
 pub(super) struct Certificate<'a> {
     signed: Signed<'a>,
     key: CertificateKey<'a>,
-    /// Seconds since 1970.
+    /// The period of validity, in seconds since 1970.
     valid: RangeInclusive<i64>,
     host: SignedKey<'a>,
 }
@@ -49,7 +52,7 @@ struct SignedKey<'a> {
 }
 
 impl<'a> Certificate<'a> {
-    /// The only certificate of a chain.
+    /// Parses the only certificate of a chain, and fails if the chain has a different length.
     pub(super) fn only(chain: &'a [CertificateDer<'_>]) -> Result<Self, CertificateError> {
         match chain {
             [certificate] => Certificate::read(certificate),
@@ -57,7 +60,7 @@ impl<'a> Certificate<'a> {
         }
     }
 
-    /// RFC 5280, section 4.1.
+    /// Parses a certificate (RFC 5280, section 4.1), without verifying it.
     pub(super) fn read(bytes: &'a [u8]) -> Result<Self, CertificateError> {
         if bytes.len() > limits::QUIC_CERTIFICATE_BYTES {
             return Err(CertificateError::TooLong(bytes.len()));
@@ -74,7 +77,7 @@ impl<'a> Certificate<'a> {
         Ok(Certificate { signed, key, valid, host })
     }
 
-    /// All checks that the specification requires at this time; the cheap ones come first.
+    /// Makes all checks that the specification requires, the cheap ones first, and returns the peer's ID.
     pub(super) fn verify(&self, now: UnixTime) -> Result<PeerId, CertificateError> {
         self.verify_validity(now)?;
         let host = self.host_key()?;
@@ -113,7 +116,7 @@ impl<'a> Certificate<'a> {
         })
     }
 
-    /// See the module's [documentation](super) about clocks.
+    /// Checks the dates. See the parent module's [documentation](super) about wrong clocks.
     fn verify_validity(&self, now: UnixTime) -> Result<(), CertificateError> {
         let now = now.as_secs();
         let instant = i64::try_from(now).unwrap_or(i64::MAX);
@@ -133,6 +136,7 @@ fn malformed(part: &'static str) -> impl Fn(Malformed) -> CertificateError {
     move |Malformed| CertificateError::Malformed(part)
 }
 
+/// Splits a certificate into its body, its signature algorithm and its signature.
 fn signed(bytes: &[u8]) -> Result<Signed<'_>, Malformed> {
     let mut reader = Reader::new(bytes);
     let mut parts = reader.inside(der::SEQUENCE)?;
@@ -150,7 +154,7 @@ struct Head<'a> {
     validity: Reader<'a>,
 }
 
-/// Subject and issuer are ignored.
+/// Parses the fields before the key. Subject and issuer are ignored.
 fn head<'a>(fields: &mut Reader<'a>) -> Result<Head<'a>, Malformed> {
     let mut version = fields.inside(der::context(0))?;
     // Version 3, the only one with extensions.
@@ -175,8 +179,8 @@ fn key<'a>(fields: &mut Reader<'a>) -> Result<CertificateKey<'a>, Malformed> {
     Ok(CertificateKey { spki: spki.whole, algorithm, bits })
 }
 
-/// The contents of libp2p's extension. The deprecated unique identifiers, which may come first, are refused, as the
-/// specification allows.
+/// Parses the extensions, and returns the content of libp2p's extension. The deprecated unique identifiers,
+/// which may come first, are rejected, as the specification allows.
 fn extensions<'a>(mut fields: Reader<'a>) -> Result<SignedKey<'a>, CertificateError> {
     let bad = malformed("extension");
     if fields.is_empty() {
@@ -201,6 +205,7 @@ fn extensions<'a>(mut fields: Reader<'a>) -> Result<SignedKey<'a>, CertificateEr
     found.ok_or(CertificateError::NoHostKey)
 }
 
+/// Parses the next extension. Returns its identifier, whether it is critical, and its value.
 fn extension_parts<'a>(list: &mut Reader<'a>) -> Result<(&'a [u8], bool, &'a [u8]), Malformed> {
     let mut parts = list.inside(der::SEQUENCE)?;
     let identifier = parts.contents(der::OBJECT_IDENTIFIER)?;
@@ -232,7 +237,8 @@ fn validity(mut dates: Reader<'_>) -> Option<RangeInclusive<i64>> {
     Some(from..=until)
 }
 
-/// RFC 5280, section 4.1.2.5: `YYMMDDHHMMSSZ` up to 2049, `YYYYMMDDHHMMSSZ` from then on. In seconds since 1970.
+/// Parses a date into seconds since 1970. Its form is `YYMMDDHHMMSSZ` up to 2049, and `YYYYMMDDHHMMSSZ` from
+/// then on (RFC 5280, section 4.1.2.5).
 fn date(dates: &mut Reader<'_>) -> Option<i64> {
     let (year, rest) = match dates.optional(der::UTC_TIME).ok()? {
         Some(text) => {
@@ -264,8 +270,8 @@ fn number(digits: &[u8]) -> Option<i64> {
         .try_fold(0, |number, digit| digit.is_ascii_digit().then(|| number * 10 + i64::from(digit - b'0')))
 }
 
-/// In the Gregorian calendar, also for dates before it. The year begins in March, so that a leap day is its last day;
-/// from there on, any five months have 153 days.
+/// Converts a date of the proleptic Gregorian calendar to days since 1970. The calculation lets the year
+/// begin in March, so that a leap day is its last day; from there on, any five months have 153 days.
 fn days_since_1970(year: i64, month: i64, day: i64) -> i64 {
     let months = (month + 9) % 12;
     let years = year - i64::from(month <= 2);

@@ -1,6 +1,6 @@
-//! The part of DER (X.690) that a certificate needs, parsed without copying.
+//! Reads and writes the subset of DER (X.690) that a certificate needs. Reading copies nothing.
 //!
-//! Only one-byte tags, definite lengths in their shortest form, and at most 65,535 bytes.
+//! It supports only one-byte tags, definite lengths in their shortest form, and at most 65,535 bytes.
 
 pub(super) const BOOLEAN: u8 = 0x01;
 pub(super) const INTEGER: u8 = 0x02;
@@ -11,7 +11,7 @@ pub(super) const UTC_TIME: u8 = 0x17;
 pub(super) const GENERALIZED_TIME: u8 = 0x18;
 pub(super) const SEQUENCE: u8 = 0x30;
 
-/// The tag of a constructed, context-specific element.
+/// Returns the tag of a constructed, context-specific element.
 pub(super) const fn context(number: u8) -> u8 {
     0xa0 | number
 }
@@ -23,7 +23,7 @@ pub(super) struct Malformed;
 /// A parsed element.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Element<'a> {
-    /// With tag and length, as it is signed.
+    /// The element with its tag and length, which is the form that is signed.
     pub(super) whole: &'a [u8],
     pub(super) contents: &'a [u8],
 }
@@ -41,7 +41,7 @@ impl<'a> Reader<'a> {
         self.0.is_empty()
     }
 
-    /// The next element, which must have this tag.
+    /// Reads the next element, which must have this tag.
     pub(super) fn element(&mut self, tag: u8) -> Result<Element<'a>, Malformed> {
         let (header, length) = match *self.0 {
             [found, ..] if found != tag => return Err(Malformed),
@@ -55,22 +55,22 @@ impl<'a> Reader<'a> {
         Ok(Element { whole, contents: &whole[header..] })
     }
 
-    /// The contents of the next element, which must have this tag.
+    /// Reads the next element, which must have this tag, and returns its contents.
     pub(super) fn contents(&mut self, tag: u8) -> Result<&'a [u8], Malformed> {
         Ok(self.element(tag)?.contents)
     }
 
-    /// The contents of the next element, if there is one with this tag.
+    /// Reads the next element and returns its contents, if there is one with this tag.
     pub(super) fn optional(&mut self, tag: u8) -> Result<Option<&'a [u8]>, Malformed> {
         if self.0.first() == Some(&tag) { self.contents(tag).map(Some) } else { Ok(None) }
     }
 
-    /// A reader of the contents of the next element, which must have this tag.
+    /// Reads the next element, which must have this tag, and returns a reader for its contents.
     pub(super) fn inside(&mut self, tag: u8) -> Result<Reader<'a>, Malformed> {
         self.contents(tag).map(Reader)
     }
 
-    /// The bytes of a bit string without unused bits, such as keys and signatures.
+    /// Reads a bit string without unused bits, such as a key or a signature.
     pub(super) fn bits(&mut self) -> Result<&'a [u8], Malformed> {
         match self.contents(BIT_STRING)? {
             [0, bytes @ ..] => Ok(bytes),
@@ -78,12 +78,13 @@ impl<'a> Reader<'a> {
         }
     }
 
+    /// Checks that no data is left.
     pub(super) fn end(self) -> Result<(), Malformed> {
         if self.0.is_empty() { Ok(()) } else { Err(Malformed) }
     }
 }
 
-/// An element that contains these parts, one after the other.
+/// Encodes an element whose contents are the concatenated `parts`.
 pub(super) fn write(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
     let length: usize = parts.iter().map(|part| part.len()).sum();
     let mut out = Vec::with_capacity(length + 4);

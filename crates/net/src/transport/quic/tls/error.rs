@@ -1,3 +1,5 @@
+//! The errors of setting up TLS, and the reasons for rejecting a peer's certificate.
+
 use std::{fmt, sync::Arc};
 
 use libp2p::PeerId;
@@ -46,17 +48,18 @@ impl From<rustls::Error> for Error {
 /// A handshake returns it inside of a [`rustls::Error`]; [`of`](CertificateError::of) extracts it.
 #[derive(Clone, PartialEq, Eq)]
 pub enum CertificateError {
-    /// Not exactly one certificate.
+    /// The peer sent this number of certificates instead of one.
     Count(usize),
-    /// Longer than [`QUIC_CERTIFICATE_BYTES`](crate::transport::limits::QUIC_CERTIFICATE_BYTES).
+    /// The certificate has this many bytes, which is more than
+    /// [`QUIC_CERTIFICATE_BYTES`](crate::transport::limits::QUIC_CERTIFICATE_BYTES).
     TooLong(usize),
-    /// Not the DER of an X.509 certificate of version 3; names the malformed part.
+    /// The data is not the DER of an X.509 certificate of version 3. The text names the malformed part.
     Malformed(&'static str),
     /// There is a critical extension besides libp2p's.
     Critical,
     /// There is no libp2p extension.
     NoHostKey,
-    /// The host key is of a type that this build does not support; its name.
+    /// The host key is of the named type, which this build does not support.
     HostKeyType(&'static str),
     /// The host key cannot be decoded.
     HostKey,
@@ -66,11 +69,11 @@ pub enum CertificateError {
     Algorithm,
     /// The certificate's own key did not sign it.
     SelfSignature,
-    /// Valid from a later time. Unit: seconds since 1970.
+    /// The certificate is not valid yet. Times are in seconds since 1970.
     NotYetValid { from: i64, now: u64 },
-    /// Valid until an earlier time. Unit: seconds since 1970.
+    /// The certificate has expired. Times are in seconds since 1970.
     Expired { until: i64, now: u64 },
-    /// A different peer than the dialled one.
+    /// The certificate belongs to a different peer than the dialled one.
     Peer { expected: Box<PeerId>, found: Box<PeerId> },
 }
 

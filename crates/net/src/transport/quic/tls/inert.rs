@@ -1,4 +1,5 @@
-//! Replaces the certificates for WebTransport in a build without it.
+//! Replaces `browser.rs`, which generates the certificates for WebTransport, in a build without the feature
+//! `web`.
 
 use rustls::sign::CertifiedKey;
 

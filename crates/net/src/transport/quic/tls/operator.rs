@@ -1,4 +1,6 @@
-//! TLS 1.3 with the operator's own certificate, from PEM files, for clients that are no peers. Only P-256 can sign:
+//! A TLS 1.3 server configuration with a certificate that the node's administrator supplies in PEM files.
+//!
+//! It is for clients that are not libp2p peers, such as those of MQTT. Only P-256 keys are supported, because
 //! other kinds of keys would add their code to the program.
 
 use std::sync::Arc;
@@ -19,7 +21,7 @@ use super::{
     provider,
 };
 
-/// A server's certificate on P-256, and those of its issuers.
+/// A server's certificate with a P-256 key, followed by the certificates of its issuers.
 #[derive(Default)]
 pub struct Chain {
     certificates: Vec<CertificateDer<'static>>,
@@ -27,6 +29,8 @@ pub struct Chain {
 }
 
 impl Chain {
+    /// Parses the certificates in a PEM text. Returns `None` if there are none, if they are malformed, or if
+    /// the first one has no P-256 key.
     pub fn read(pem: &str) -> Option<Self> {
         let mut rest = pem;
         let mut certificates = Vec::new();
@@ -37,7 +41,8 @@ impl Chain {
         Some(Chain { certificates, public_key })
     }
 
-    /// `None`: the text does not have the key of the first certificate, or has it encrypted.
+    /// Builds the server configuration with the private key in `pem`. Returns `None` if the text does not
+    /// contain the key of the first certificate, or contains it encrypted.
     pub fn with_key(self, mut pem: &str) -> Option<Arc<ServerConfig>> {
         let key =
             P256::from_parts(secret_key(&block(&mut pem, "PRIVATE KEY-----")?).ok()?, &self.public_key)?;
@@ -54,7 +59,7 @@ impl Chain {
     }
 }
 
-/// Takes the next block of PEM (RFC 7468) whose first and last line end with `label`.
+/// Consumes and decodes the next PEM block (RFC 7468) whose first and last line end with `label`.
 fn block(text: &mut &str, label: &str) -> Option<Vec<u8>> {
     let (inside, rest) = text.split_once(label)?.1.split_once(label)?;
     *text = rest;
@@ -63,7 +68,7 @@ fn block(text: &mut &str, label: &str) -> Option<Vec<u8>> {
     base64::decode(&digits)
 }
 
-/// RFC 5280, section 4.1.
+/// Extracts the P-256 public key from a certificate (RFC 5280, section 4.1).
 fn public_key(certificate: &[u8]) -> Result<&[u8], Malformed> {
     let mut body = Reader::new(certificate).inside(SEQUENCE)?.inside(SEQUENCE)?;
     body.optional(der::context(0))?;
@@ -75,7 +80,7 @@ fn public_key(certificate: &[u8]) -> Result<&[u8], Malformed> {
     if key.contents(SEQUENCE)? == &*alg_id::ECDSA_P256 { key.bits() } else { Err(Malformed) }
 }
 
-/// Of an `ECPrivateKey` (RFC 5915), bare or inside PKCS #8.
+/// Extracts the secret from an `ECPrivateKey` (RFC 5915), which may be wrapped in PKCS #8.
 fn secret_key(encoded: &[u8]) -> Result<&[u8], Malformed> {
     let mut key = Reader::new(encoded).inside(SEQUENCE)?;
     key.contents(INTEGER)?;

@@ -1,4 +1,7 @@
-//! This node's certificate, of one fixed form.
+//! Generates this node's self-signed certificate for libp2p's TLS.
+//!
+//! The certificate has one fixed form, so it is written directly as DER. `browser.rs` and `operator.rs` reuse
+//! the encoding and the signing key type.
 
 use std::sync::Arc;
 
@@ -20,14 +23,15 @@ use super::{EXTENSION, Error, PREFIX, der};
 const VALID_FROM: &[u8] = b"19750101000000Z";
 const VALID_UNTIL: &[u8] = b"40960101000000Z";
 
-/// A new certificate for this host key, with the key that signed it.
+/// Generates a certificate for this host key, together with the new key that signs it.
 ///
-/// On P-256 and not Ed25519: every libp2p implementation accepts it, and BoringSSL refuses Ed25519 by default.
+/// That key is P-256 and not Ed25519: every libp2p implementation accepts P-256, and BoringSSL rejects
+/// Ed25519 by default.
 pub(super) fn certificate(host: &Keypair) -> Result<CertifiedKey, Error> {
     let key = P256::generate()?;
     let spki = public_key_to_spki(&alg_id::ECDSA_P256, key.0.public_key());
     let mut serial: [u8; 8] = random::bytes().map_err(|_| Error::Random)?;
-    // Positive, and without leading zeros.
+    // The serial number must be positive, and have no leading zeros.
     serial[0] = serial[0] & 0x3f | 0x40;
 
     // Dates before 2050 have to be UTCTime, which omits the century.
@@ -37,13 +41,15 @@ pub(super) fn certificate(host: &Keypair) -> Result<CertifiedKey, Error> {
     Ok(signed(&body, &key.sign(&body)?, key))
 }
 
+/// Assembles a certificate from its body and its signature, and pairs it with its key.
 pub(super) fn signed(body: &[u8], signature: &[u8], key: P256) -> CertifiedKey {
     let signature = der::write(der::BIT_STRING, &[&[0], signature]);
     let certificate = der::write(der::SEQUENCE, &[body, &algorithm(), &signature]);
     CertifiedKey::new(vec![certificate.into()], Arc::new(key))
 }
 
-/// A key on P-256. rustls could load it, but only together with the code for P-384: 37 kB (x86_64).
+/// A P-256 signing key. rustls could load it, but only together with the code for P-384, which has 37 kB
+/// (x86_64).
 #[derive(Clone, Debug)]
 pub(super) struct P256(Arc<EcdsaKeyPair>);
 
@@ -88,12 +94,12 @@ impl Signer for P256 {
     }
 }
 
-/// `ecdsa-with-SHA256`, as `AlgorithmIdentifier`.
+/// Encodes `ecdsa-with-SHA256` as an `AlgorithmIdentifier`.
 fn algorithm() -> Vec<u8> {
     der::write(der::SEQUENCE, &[&alg_id::ECDSA_SHA256])
 }
 
-/// RFC 5280, section 4.1: the `TBSCertificate`, with empty names.
+/// Encodes the `TBSCertificate` (RFC 5280, section 4.1), with an empty issuer and subject.
 pub(super) fn body(serial: &[u8], dates: [&[u8]; 2], spki: &[u8], extension: &[u8]) -> Vec<u8> {
     let no_name = der::write(der::SEQUENCE, &[]);
     let version_3 = der::write(der::context(0), &[&der::write(der::INTEGER, &[&[2]])]);
@@ -112,7 +118,8 @@ pub(super) fn body(serial: &[u8], dates: [&[u8]; 2], spki: &[u8], extension: &[u
     )
 }
 
-/// libp2p's extension. Not critical, so that other programs can read the certificate.
+/// Encodes libp2p's extension, in which the host key signs `spki`. It is not marked critical, so that other
+/// programs can read the certificate.
 fn extension(host: &Keypair, spki: &[u8]) -> Result<Vec<u8>, Error> {
     let signature = host.sign(&[PREFIX, spki].concat()).map_err(|e| Error::Sign(e.to_string()))?;
     let signed_key = der::write(

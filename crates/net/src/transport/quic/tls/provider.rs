@@ -1,4 +1,6 @@
-//! The cryptography of a handshake: the part of rustls' support for ring that libp2p peers use.
+//! The cryptographic algorithms for TLS, as a rustls `CryptoProvider`.
+//!
+//! It selects only the part of rustls' support for ring that libp2p peers use, which keeps the program small.
 
 use std::sync::Arc;
 
@@ -32,7 +34,8 @@ pub(super) static SIGNATURES: WebPkiSupportedAlgorithms = WebPkiSupportedAlgorit
     ],
 };
 
-/// The implementation for host keys, which is in the program anyway: that of ring would cost 63 kB (x86_64).
+/// Verifies Ed25519 with the implementation for host keys, which is in the program anyway. That of ring would
+/// add 63 kB (x86_64).
 #[derive(Debug)]
 struct Ed25519;
 
@@ -79,6 +82,7 @@ pub(crate) fn has_aes() -> bool {
     false
 }
 
+/// Returns the cipher suites, with the one that is faster on this machine first.
 fn cipher_suites() -> Vec<SupportedCipherSuite> {
     if has_aes() {
         vec![TLS13_AES_128_GCM_SHA256, TLS13_CHACHA20_POLY1305_SHA256]
@@ -87,7 +91,8 @@ fn cipher_suites() -> Vec<SupportedCipherSuite> {
     }
 }
 
-/// rustls does not export its own, except in a provider with all algorithms.
+/// The source of random numbers and keys for the provider. rustls exports its own only as part of a provider
+/// with all algorithms.
 #[derive(Debug)]
 struct Ring;
 
@@ -98,7 +103,7 @@ impl SecureRandom for Ring {
 }
 
 impl KeyProvider for Ring {
-    /// Never called, as [`super::own`] makes the only key.
+    /// Is never called, because [`super::own`] creates all signing keys without the provider.
     fn load_private_key(&self, _key: PrivateKeyDer<'static>) -> Result<Arc<dyn SigningKey>, rustls::Error> {
         Err(rustls::Error::General("keys are made, not loaded".into()))
     }

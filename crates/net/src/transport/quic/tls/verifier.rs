@@ -1,4 +1,6 @@
-//! rustls' callbacks that verify the other peer.
+//! The callbacks with which rustls verifies the other peer, as client and as server.
+//!
+//! They replace the usual check against certificate authorities by the checks in `certificate.rs`.
 
 use libp2p::PeerId;
 use rustls::{
@@ -14,13 +16,14 @@ use super::{CertificateError, certificate::Certificate, provider::SIGNATURES};
 /// Verifies the other peer's certificate, on both sides.
 #[derive(Debug)]
 pub(super) struct Verifier {
-    /// The peer ID that is required.
+    /// The ID that the peer must have. `None` accepts any peer.
     pub(super) expected: Option<PeerId>,
-    /// A client may have no certificate, as a browser. [`super::peer_id`] then fails.
+    /// Whether a client may come without a certificate, as a browser does. [`super::peer_id`] then fails.
     pub(super) is_optional: bool,
 }
 
 impl Verifier {
+    /// Verifies the peer's certificate `leaf`. Fails unless `others`, the number of further ones, is 0.
     fn verify(&self, leaf: &[u8], others: usize, now: UnixTime) -> Result<(), CertificateError> {
         if others > 0 {
             return Err(CertificateError::Count(others + 1));

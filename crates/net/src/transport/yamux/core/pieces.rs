@@ -1,4 +1,6 @@
-//! A queue of bytes in pieces. It copies none when it grows, and gives back their memory as they are read.
+//! The receive buffer of a yamux stream: a byte queue that is stored in separately allocated pieces.
+//!
+//! Growing the queue copies no data, and each piece is freed as soon as it is read.
 
 use std::collections::VecDeque;
 
@@ -7,10 +9,11 @@ use crate::transport::limits;
 #[derive(Debug, Default)]
 pub(super) struct Pieces {
     pieces: VecDeque<Vec<u8>>,
-    /// Bytes of the first piece that are read already.
+    /// The number of bytes of the first piece that are read already.
     read: usize,
+    /// The number of unread bytes.
     len: usize,
-    /// Of all pieces. Each read and write of any stream asks for it.
+    /// The total capacity of the pieces. It is cached, because each read and write of any stream asks for it.
     memory: usize,
 }
 
@@ -19,7 +22,7 @@ impl Pieces {
         self.len
     }
 
-    /// Memory of all pieces. Unit: bytes.
+    /// Returns the bytes of memory that the pieces take.
     pub(super) fn memory(&self) -> usize {
         self.memory
     }
@@ -31,7 +34,8 @@ impl Pieces {
             last.extend_from_slice(first);
         }
         if !rest.is_empty() {
-            // As large as everything before it, so that many small frames need few pieces.
+            // A new piece is as large as the unread data, up to a limit, so that many small frames need few
+            // pieces.
             let mut piece = Vec::with_capacity(rest.len().max(self.len.min(limits::YAMUX_READ_BYTES)));
             piece.extend_from_slice(rest);
             self.memory += piece.capacity();

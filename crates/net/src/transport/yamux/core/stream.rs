@@ -1,4 +1,6 @@
-//! The state of one stream.
+//! The state of one yamux stream: its buffers, the flow control in both directions, and how far it is closed.
+//!
+//! The connection's `Core` owns one [`StreamState`] for each stream.
 
 use std::{collections::VecDeque, mem, task::Waker};
 
@@ -8,45 +10,47 @@ use super::{
 };
 use crate::{limits::YAMUX_WINDOW, transport::limits, unread::bulk::Demand};
 
-/// Bytes of the largest data frame.
+/// Size of the largest data frame that is sent, in bytes.
 const FRAME_BYTES: usize = HEADER_BYTES + limits::YAMUX_FRAME_BYTES;
 
 pub(super) struct StreamState {
-    /// Received and not read yet.
+    /// The data that was received and not read yet.
     unread: Pieces,
-    /// Bytes that the peer may still send.
+    /// The number of bytes that the peer may still send.
     promised: u32,
-    /// Only a bulk stream has one.
+    /// Estimates the window that the reader needs. Only a bulk stream has this.
     pub(super) demand: Option<Demand>,
-    /// The window that follows from it. Unit: bytes.
+    /// The window that follows from `demand` and the budget, in bytes. It is 0 for an ordinary stream.
     pub(super) grown: u32,
     pub(super) receiving: Receiving,
-    /// Written and not sent yet: data frames, each with room for its header.
+    /// The data frames that wait to be sent, each with room for its header.
     unsent: VecDeque<Vec<u8>>,
-    /// Bytes that the peer still accepts.
+    /// The number of bytes that the peer still accepts.
     credit: u32,
     pub(super) sending: Sending,
-    /// SYN or ACK, until the first frame carries it.
+    /// The flag for this end's first frame, SYN or ACK. It is 0 once that frame is sent.
     greeting: u16,
-    /// The stream was dropped. It stays until the rest is sent.
+    /// Whether the user has dropped the stream. The state is kept until the remaining frames are sent.
     pub(super) is_dropped: bool,
     pub(super) reader: Option<Waker>,
     pub(super) writer: Option<Waker>,
 }
 
+/// The state of the receiving direction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Receiving {
     Open,
     /// The peer sends no more.
     Ended,
-    /// This node discarded unread data, for want of room.
+    /// This node has discarded unread data, because the budget was exceeded.
     Discarded,
 }
 
+/// The state of the sending direction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Sending {
     Open,
-    /// This flag, FIN or RST, follows the unsent data.
+    /// This flag, FIN or RST, is sent after the remaining data.
     Ending(u16),
     Ended,
 }
@@ -73,25 +77,26 @@ impl StreamState {
         StreamState { greeting: ACK, ..StreamState::outbound() }
     }
 
-    /// Memory of the data that this node or the peer has not read. Unit: bytes.
+    /// Returns the bytes of memory that the unread and the unsent data take.
     pub(super) fn unread(&self) -> usize {
-        // Each call of each stream asks all of them, and most have nothing to send.
+        // This runs for all streams at each call of any stream, and most have nothing to send.
         self.unread.memory()
             + if self.unsent.is_empty() { 0 } else { self.unsent.iter().map(Vec::capacity).sum() }
     }
 
-    /// What the peer can make it hold beyond the usual window. Unit: bytes.
+    /// Returns how many bytes beyond the usual window the peer can make this stream hold.
     pub(super) fn beyond_usual(&self) -> usize {
         (self.promised as usize + self.unread.len()).saturating_sub(YAMUX_WINDOW as usize)
     }
 
-    /// A data frame begins. `Err`: the peer may only send so many bytes.
+    /// Deducts the length of a new data frame from the receive window. If the frame is too long, returns the
+    /// remaining window as the error.
     pub(super) fn begin_data(&mut self, length: u32) -> Result<(), u32> {
         self.promised = self.promised.checked_sub(length).ok_or(self.promised)?;
         Ok(())
     }
 
-    /// Some of the bytes of a data frame.
+    /// Buffers a part of a data frame's payload, unless the stream no longer receives.
     pub(super) fn receive(&mut self, bytes: &[u8]) {
         if self.receiving != Receiving::Open || self.is_dropped {
             return;
@@ -99,12 +104,12 @@ impl StreamState {
         self.unread.push(bytes);
     }
 
-    /// Some of the unread data. 0: there is none.
+    /// Moves unread data to `buf`, and returns the number of bytes. Returns 0 if there is no data.
     pub(super) fn read(&mut self, buf: &mut [u8]) -> usize {
         self.unread.read(buf)
     }
 
-    /// Discards the unread data, and everything that follows.
+    /// Discards all buffered and future data, and resets the stream.
     pub(super) fn discard(&mut self) {
         self.unread = Pieces::default();
         self.unsent = VecDeque::new();
@@ -112,7 +117,8 @@ impl StreamState {
         self.sending = Sending::Ending(RST);
     }
 
-    /// Accepts some of `bytes`. 0: the stream has to wait.
+    /// Queues as much of `bytes` as the peer's window and the queue allow, and returns the number of bytes.
+    /// With 0, the writer has to wait. `is_crowded` means that the budget is scarce.
     pub(super) fn write(&mut self, bytes: &[u8], is_crowded: bool) -> usize {
         let frames = if is_crowded { 1 } else { limits::YAMUX_FRAMES };
         let accepted = bytes.len().min(self.credit as usize);
@@ -137,18 +143,19 @@ impl StreamState {
         count
     }
 
-    /// The peer accepts more.
+    /// Handles a window update from the peer.
     pub(super) fn add_credit(&mut self, bytes: u32) {
         self.credit = self.credit.saturating_add(bytes);
     }
 
-    /// Sends no other frame.
+    /// Closes the sending direction without a FIN or RST, and discards the unsent data.
     pub(super) fn end_sending(&mut self) {
         self.sending = Sending::Ended;
         self.unsent = VecDeque::new();
     }
 
-    /// The user drops the stream: what was written is still sent, and then the peer learns of the end.
+    /// Handles that the user has dropped the stream. Written data is still sent, followed by FIN if the peer
+    /// has finished too, and otherwise by RST. Nothing is sent for a stream that the peer has never heard of.
     pub(super) fn abandon(&mut self) {
         self.is_dropped = true;
         self.reader = None;
@@ -163,12 +170,13 @@ impl StreamState {
         }
     }
 
-    /// Whether it can be forgotten.
+    /// Whether the stream is dropped and has nothing left to send, so that it can be removed.
     pub(super) fn is_done(&self) -> bool {
         self.is_dropped && self.sending == Sending::Ended && self.unsent.is_empty()
     }
 
-    /// What the peer should be promised. Not before it is half of the usual window: each promise costs a frame.
+    /// Returns the size of the window update that is due, in bytes. Returns 0 while that is less than half of
+    /// the ordinary window, because each update costs a frame.
     pub(super) fn due(&self, is_crowded: bool) -> u32 {
         if self.receiving != Receiving::Open || self.is_dropped {
             return 0;
@@ -179,11 +187,12 @@ impl StreamState {
         if due < window / 2 { 0 } else { due }
     }
 
-    /// Whether there is a [`Self::next_frame`].
+    /// Whether [`Self::next_frame`] has something to send.
     pub(super) fn has_frame(&self, is_crowded: bool) -> bool {
         !self.unsent.is_empty() || matches!(self.sending, Sending::Ending(_)) || self.due(is_crowded) > 0
     }
 
+    /// Returns the next frame to send: a window update, else data, else the closing flag.
     pub(super) fn next_frame(&mut self, id: u32, is_crowded: bool) -> Vec<u8> {
         let flags = mem::take(&mut self.greeting);
         let length = self.due(is_crowded);

@@ -1,7 +1,8 @@
-//! The QUIC datagrams of a connection.
+//! Sends and receives the unreliable datagrams (RFC 9221) of a connection, for `endpoint/carrier.rs`.
 //!
-//! quinn-proto sends them before the data of any stream. So they come in batches: once there is a batch, no more is wanted until
-//! it is sent, and between two batches the streams have their turn.
+//! quinn-proto sends datagrams before the data of any stream, which could starve the streams. So datagrams
+//! are queued in batches: once a batch is full, senders wait until it is sent, and the streams get their turn
+//! between two batches.
 
 use std::{
     task::{Context, Waker},
@@ -13,11 +14,12 @@ use crate::transport::limits;
 
 type Receiver = Box<dyn Fn(&[u8]) + Send>;
 
+/// The datagram state of a connection.
 #[derive(Default)]
 pub(super) struct Unreliable {
-    /// Without one, datagrams are discarded.
+    /// The callback for received datagrams. Without it, they are discarded.
     receiver: Option<Receiver>,
-    /// The tasks that wait for the end of a batch.
+    /// The tasks that wait until the current batch is sent.
     senders: Vec<Waker>,
 }
 
@@ -26,22 +28,23 @@ impl ConnectionState {
         self.unreliable.receiver = Some(receiver);
     }
 
-    /// When the peer's latest packet arrived, unless the connection has ended.
+    /// Returns when the peer's latest packet arrived, or `None` if the connection has ended.
     pub(in crate::transport::quic) fn heard(&self) -> Option<Instant> {
         self.lost.is_none().then_some(self.received)
     }
 
-    /// The largest datagram now.
+    /// Returns the size of the largest datagram that can currently be sent, or `None` if datagrams are not
+    /// supported.
     pub(in crate::transport::quic) fn datagram_bytes(&mut self) -> Option<usize> {
         self.quic.datagrams().max_size()
     }
 
     pub(in crate::transport::quic) fn send_datagram(&mut self, bytes: Vec<u8>) {
-        // An error loses it, as the network may.
+        // After an error the datagram is lost, as it may be in the network.
         self.is_dirty |= self.quic.datagrams().send(bytes.into(), true).is_ok();
     }
 
-    /// If so, the task is woken when the batch is sent.
+    /// Whether a full batch waits to be sent. If so, the task is woken when the batch is sent.
     pub(in crate::transport::quic) fn is_full_of_datagrams(&mut self, cx: &Context<'_>) -> bool {
         let is_full = !self.unreliable.senders.is_empty() || self.queued() >= limits::CARRIER_BATCH_BYTES;
         if is_full && !self.unreliable.senders.iter().any(|waker| waker.will_wake(cx.waker())) {
@@ -50,17 +53,18 @@ impl ConnectionState {
         is_full
     }
 
-    /// Passes on what has arrived, and ends a batch that is sent.
+    /// Passes the received datagrams to the callback, and wakes the senders if their batch is sent.
     pub(super) fn poll_datagrams(&mut self) {
         while let Some(bytes) = self.quic.datagrams().recv() {
             self.unreliable.receiver.iter().for_each(|receiver| receiver(&bytes));
         }
-        // quinn-proto always counts the place of one more.
+        // quinn-proto always counts the overhead of one more datagram, even for an empty queue.
         if self.lost.is_some() || self.queued() <= size_of::<bytes::Bytes>() {
             self.unreliable.senders.drain(..).for_each(Waker::wake);
         }
     }
 
+    /// Returns the bytes that are in use in the queue of datagrams to send.
     fn queued(&mut self) -> usize {
         limits::CARRIER_QUEUE_BYTES.saturating_sub(self.quic.datagrams().send_buffer_space())
     }

@@ -1,4 +1,8 @@
-//! What a connection sends while its peer is silent: the pings and nudges of its [`Rhythm`], or what a [`Restraint`] allows.
+//! Decides what a connection sends while its peer is silent.
+//!
+//! An established connection sends the keep-alives of its [`Rhythm`]: QUIC pings, and one-byte *nudges* that
+//! only keep a NAT open (see `rhythm.rs`). A dial of an address that has long been silent sends only what its
+//! [`Restraint`] allows, such as short *knocks* (see `core/silent.rs`).
 
 use std::time::Instant;
 
@@ -16,22 +20,26 @@ use crate::{
     },
 };
 
-/// RFC 9000, section 18.2.
+/// The ID of the transport parameter `max_idle_timeout` (RFC 9000, section 18.2).
 const MAX_IDLE_TIMEOUT: u64 = 1;
 
+/// The state of a connection's keep-alives and knocks.
 pub(in crate::transport::quic::core) struct Silence {
-    /// What this end has offered.
+    /// The keep-alive schedule that this end has offered.
     offer: Rhythm,
+    /// Restricts what is sent until the peer answers.
     restraint: Option<Restraint>,
     /// `None` during the handshake.
     keep_alive: Option<KeepAlive>,
-    /// The frames that had arrived when the peer was last heard.
+    /// The number of frames that had arrived when the peer was last heard.
     frames: u64,
-    /// The PATH_CHALLENGE frames that had arrived by then.
+    /// The number of PATH_CHALLENGE frames that had arrived by then.
     challenges: u64,
+    /// Whether a nudge waits to be sent.
     is_nudging: bool,
-    /// The peer's offer shows that it is a warren, which answers knocks.
+    /// Whether the peer's offer shows that it is a warren node, which answers knocks.
     has_door: bool,
+    /// The start of a packet that was sent to such a peer, from which later dials can make knocks.
     door: Option<Door>,
 }
 
@@ -51,7 +59,8 @@ impl Silence {
 }
 
 impl ConnectionState {
-    /// The handshake is complete.
+    /// Starts the keep-alive timers when the handshake is complete, on the schedule that follows from both
+    /// offers.
     pub(super) fn begin_keep_alive(&mut self) {
         let theirs = self.offered_idle_ms().map_or(Rhythm::Usual, Rhythm::of_offer);
         let has_nat = !self.quic.local_ip().is_some_and(|ip| ip.is_ipv4() && scope::is_public(ip));
@@ -61,7 +70,8 @@ impl ConnectionState {
         self.silence.keep_alive = Some(KeepAlive::new(rhythm, is_dialler, has_nat, self.received));
     }
 
-    /// quinn-proto shows the peer's parameters only in their encoding.
+    /// Returns the idle timeout that the peer has offered, in milliseconds. quinn-proto exposes the peer's
+    /// parameters only in encoded form, so they are parsed here.
     fn offered_idle_ms(&self) -> Option<u64> {
         let mut bytes = Vec::new();
         self.quic.crypto_session().transport_parameters().ok()??.write(&mut bytes);
@@ -77,7 +87,8 @@ impl ConnectionState {
         }
     }
 
-    /// A datagram was handled. Anybody on the path can forge one, so only its frames show that the peer is there.
+    /// Lifts any restraint and updates the keep-alive timers after a datagram was handled. Anybody on the
+    /// path can forge a datagram, so only newly decrypted frames prove that the peer is alive.
     pub(super) fn listen(&mut self, now: Instant) {
         let Silence { keep_alive, frames, challenges, restraint, .. } = &mut self.silence;
         *restraint = None;
@@ -93,6 +104,7 @@ impl ConnectionState {
         }
     }
 
+    /// Returns when the next knock or keep-alive action is due.
     pub(super) fn silence_deadline(&self) -> Option<Instant> {
         match self.silence.restraint {
             Some(Restraint::Knocks { due, .. }) => Some(due),
@@ -100,13 +112,14 @@ impl ConnectionState {
         }
     }
 
+    /// Performs the keep-alive action that is due, if any.
     pub(super) fn poll_keep_alive(&mut self, now: Instant) {
         let keep_alive = self.silence.keep_alive.as_mut().filter(|_| self.lost.is_none());
         match keep_alive.and_then(|keep_alive| keep_alive.poll(now, self.quic.rtt())) {
             Some(Due::Nudge) => self.silence.is_nudging = true,
             Some(Due::Ping) => self.quic.ping(),
             Some(Due::Lost) => {
-                // As after the idle timeout of QUIC, the peer is told nothing.
+                // As after QUIC's own idle timeout, the peer is not notified.
                 self.silence.restraint = Some(Restraint::Nothing);
                 self.set_lost(ConnectionError::TimedOut);
                 self.close();
@@ -115,7 +128,7 @@ impl ConnectionState {
         }
     }
 
-    /// The next datagrams of QUIC, or a nudge or a knock. `buf` is empty.
+    /// Writes the next QUIC datagrams, a nudge or a knock into `buf`, which must be empty.
     pub(super) fn next_datagrams(
         &mut self,
         now: Instant,
@@ -133,9 +146,11 @@ impl ConnectionState {
             _ if std::mem::take(is_nudging) => limits::QUIC_NUDGE_BYTES,
             _ => {
                 let transmit = self.quic.poll_transmit(now, segments, buf)?;
+                // `Restraint::OneDatagram` is used up by this transmission.
                 *restraint = restraint.and(Some(Restraint::Nothing));
                 keep_alive.iter_mut().for_each(|keep_alive| keep_alive.on_sent(now));
                 if *has_door && door.is_none() {
+                    // Only a packet with a short header is suitable.
                     *door = buf.first_chunk().copied().filter(|door: &Door| door[0] & 0x80 == 0);
                 }
                 return Some(transmit);
@@ -151,11 +166,13 @@ impl ConnectionState {
         })
     }
 
-    /// The address has answered. Returns whether this is a dial that has waited for that.
+    /// Lifts the restraint because the address has answered. Returns whether this is a dial that has waited
+    /// for that.
     pub(in crate::transport::quic::core) fn end_restraint(&mut self) -> bool {
         self.lost.is_none() && self.silence.restraint.take().is_some()
     }
 
+    /// Records in `silent` how the connection has ended, for later dials of the same address.
     pub(in crate::transport::quic::core) fn note_end(&self, silent: &mut SilentAddresses) {
         let is_unanswered = self.quic.side().is_client()
             && self.datagram == 0

@@ -1,4 +1,7 @@
-//! Reads the gauge of a connection whenever that is awake anyway.
+//! Feeds the counters of a connection to its [`Gauge`], and reports the symptoms of a poor path that the
+//! gauge finds.
+//!
+//! The gauge is read only when the connection is polled for sending anyway, so it needs no timer.
 
 use std::{
     sync::{
@@ -18,14 +21,17 @@ use crate::transport::{
     quic::congestion::Congestion,
 };
 
+/// The gauge of one connection, with the counters that quinn-proto does not keep.
 pub(super) struct Watch {
     gauge: Gauge,
     peer: PeerId,
     strains: Strains,
+    /// Whether the connection's packets currently vanish. It is shared with the reports.
     is_void: Arc<AtomicBool>,
-    /// The bytes in large datagrams. Both totals wrap.
+    /// The bytes that were sent and received in large datagrams. Both totals wrap.
     large_sent: u32,
     large_received: u32,
+    /// When a datagram of at least [`FULL_DATAGRAM_BYTES`] was last sent.
     last_full_sent: Option<Instant>,
 }
 
@@ -48,6 +54,7 @@ impl Watch {
 }
 
 impl ConnectionState {
+    /// Starts reporting this connection's symptoms to `strains`.
     pub(in crate::transport::quic) fn watch(&mut self, peer: PeerId, strains: Strains) {
         self.watch = Some(Watch {
             gauge: Gauge::new(self.received),
@@ -60,6 +67,7 @@ impl ConnectionState {
         });
     }
 
+    /// Updates `is_void`, and at the end of a period reports the symptom if there is one.
     pub(super) fn read_gauge(&mut self, now: Instant) {
         let Some(watch) = &mut self.watch else { return };
         let was_void = watch.is_void.load(Relaxed);
@@ -90,8 +98,11 @@ impl ConnectionState {
         }
     }
 
-    /// A reset shows that the peer has given the connection up, and that its word of that has not arrived. If large
-    /// packets vanish on the way here, this node sees no other symptom.
+    /// Handles the loss of the connection.
+    ///
+    /// A stateless reset shows that the peer has given up the connection, and that its notice of that has not
+    /// arrived. This is reported, because it is the only symptom that this node sees if large packets vanish
+    /// on their way here.
     pub(super) fn on_lost(&mut self, reason: ConnectionError) {
         if matches!(reason, ConnectionError::Reset) && self.lost.is_none() {
             self.report(Symptom::Void);

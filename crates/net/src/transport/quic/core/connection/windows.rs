@@ -1,10 +1,12 @@
-//! The windows of a connection with bulk streams.
+//! Sizes the send and receive windows of a connection, and shares its sending among the streams.
 //!
-//! quinn-proto fixes the window of streams at the handshake, before the peer's rights are known. So that one is large, and
-//! the window of the connection is the bound: small, unless bulk data is read.
+//! A *bulk* stream is one that its user has marked as carrying much data. quinn-proto fixes the window of
+//! streams at the handshake, before the peer's permissions are known. So the stream window is large, and the
+//! connection's window is the real bound: it is small unless bulk data is being read.
 //!
-//! A stream that is not read, such as gossip for a slow disk, would fill that window and stall all others. So the connection's
-//! window grows by such a *backlog*, until the stream's own window stops it.
+//! A stream that is not read, such as gossip that waits for a slow disk, would fill the connection's window
+//! and stall all other streams. So that window grows by such a *backlog*, until the stream's own window stops
+//! the sender.
 
 use std::time::Instant;
 
@@ -21,29 +23,35 @@ use crate::{
     unread::{Share, bulk::Demand},
 };
 
+/// The state for sizing the windows of one connection.
 #[derive(Default)]
 pub(super) struct Bulk {
+    /// The bulk streams.
     streams: FlatSet<StreamId>,
-    /// Other streams that write faster than the path carries, each with the time at which it last had to wait. They take turns
-    /// with the bulk streams, which would otherwise starve.
+    /// Ordinary streams that write faster than the path carries, each with the time at which it was last
+    /// blocked. They take turns with the bulk streams, which would otherwise starve.
     flooding: FlatMap<StreamId, Instant>,
-    /// One of them has written the latest piece. It lets other tasks run first, or it could take all credit that the peer gives.
+    /// The flooding stream that has written last. Its writer lets other tasks run first, or it could use up
+    /// all credit that the peer grants.
     yielding: Option<StreamId>,
+    /// Estimates the receive window that the readers of the bulk streams need.
     demand: Demand,
-    /// By how much the receiving window is larger than usual. Unit: bytes.
+    /// The bytes by which the receive window is enlarged for bulk streams.
     extra: usize,
-    /// By how much more for the unread data of other streams. Unit: bytes. It counts against the budget until it is used.
+    /// The bytes by which the receive window is enlarged for the unread data of ordinary streams. They count
+    /// against the budget even before the peer has used them.
     pub(super) backlog: usize,
-    /// The window of each stream. Unit: bytes.
+    /// The receive window of each stream, in bytes.
     stream_window: u32,
-    /// Memory has been short, so a dialled connection has the small window of an accepted one.
+    /// Whether memory has been short. If so, a dialled connection gets the small window of an accepted one.
     is_frugal: bool,
-    /// A writer is woken when fewer bytes than these are unacknowledged.
+    /// The send window: a blocked writer is woken when fewer bytes than this are unacknowledged.
     unacknowledged: u64,
-    /// The stream that wrote the latest piece.
+    /// The stream that made the latest large write in [`ConnectionState::write_in_turn`].
     writer: Option<StreamId>,
-    /// The bytes that were lost so far, and the sent ones up to which the latest loss may be unrepaired.
+    /// The total of lost bytes at the last check.
     lost: u64,
+    /// The total of sent bytes at which the latest loss is assumed to be repaired.
     repaired_at: u64,
 }
 
@@ -54,6 +62,7 @@ impl Bulk {
 }
 
 impl ConnectionState {
+    /// Makes a stream bulk: it gets a lower priority, and the connection's windows may grow for it.
     pub(in crate::transport::quic) fn mark_bulk(&mut self, stream: StreamId) {
         if self.bulk.streams.insert(stream) {
             // An error means that this direction has ended already.
@@ -62,6 +71,8 @@ impl ConnectionState {
         }
     }
 
+    /// Removes a dropped stream from the bulk streams. After the last one, the windows return to their usual
+    /// sizes.
     pub(super) fn forget_bulk(&mut self, stream: StreamId) {
         if self.bulk.streams.remove(&stream) && self.bulk.streams.is_empty() {
             self.set_extra(0);
@@ -70,7 +81,7 @@ impl ConnectionState {
         }
     }
 
-    /// The most that the peer can make this connection hold. Unit: bytes.
+    /// Returns the receive window, which is the most bytes that the peer can make this connection hold.
     pub(super) fn window(&self) -> usize {
         self.usual_window() + self.bulk.extra + self.bulk.backlog
     }
@@ -80,7 +91,8 @@ impl ConnectionState {
         (if is_ample { limits::QUIC_WINDOW } else { limits::QUIC_WINDOW_ACCEPTED }) as usize
     }
 
-    /// Makes room beside the backlog, after data has arrived.
+    /// Enlarges the receive window by the backlog after data has arrived, so that other streams still have
+    /// room.
     pub(super) fn on_readable(&mut self) {
         let least = self.bulk.backlog + limits::QUIC_BACKLOG_STEP;
         let has_room = || self.share.as_ref().is_some_and(|share| !share.budget().is_crowded());
@@ -95,7 +107,10 @@ impl ConnectionState {
         }
     }
 
-    /// A large machine reads on soon, and its backlog can have megabytes. It allows that only for the sake of bulk streams.
+    /// Returns the unread bytes of ordinary streams for which the window should be enlarged.
+    ///
+    /// A machine with ample memory soon continues reading, and its backlog could reach megabytes. So it
+    /// allows a backlog only while there are bulk streams.
     fn backlog(&self) -> usize {
         let window = self.bulk.stream_window;
         if window == limits::QUIC_BULK_STREAM_WINDOW && self.bulk.streams.is_empty() {
@@ -106,7 +121,8 @@ impl ConnectionState {
         sum.min(limits::QUIC_BACKLOG_STREAMS * window as usize)
     }
 
-    /// What was promised cannot be taken back, so the backlog shrinks only by bytes that were read or discarded.
+    /// Shrinks the backlog by at most `count` bytes that were read or discarded. It cannot shrink faster,
+    /// because credit that was granted to the peer cannot be taken back.
     pub(super) fn shrink_backlog(&mut self, count: usize) {
         if self.bulk.backlog > 0 {
             self.bulk.backlog -= self.bulk.backlog.saturating_sub(self.backlog()).min(count);
@@ -114,8 +130,10 @@ impl ConnectionState {
         }
     }
 
-    /// A backlog without unread data may be used behind a gap, where only the end of the connection frees it. Returns whether
-    /// there was one.
+    /// Closes the connection if its window is enlarged by a backlog, and returns whether it was.
+    ///
+    /// This is called when no stream has readable data. The peer may then have filled the backlog with data
+    /// behind a gap, which only closing the connection frees.
     pub(super) fn end_backlog(&mut self) -> bool {
         let had_one = std::mem::take(&mut self.bulk.backlog) > 0;
         if had_one {
@@ -125,6 +143,7 @@ impl ConnectionState {
         had_one
     }
 
+    /// Adjusts the receive window after `count` bytes were read from `stream`.
     pub(super) fn on_read(&mut self, stream: StreamId, count: usize) {
         self.shrink_backlog(count);
         if !self.bulk.is_frugal && memory::window() < limits::QUIC_WINDOW_ACCEPTED as usize {
@@ -137,21 +156,25 @@ impl ConnectionState {
             let extra = self.bulk.extra;
             let usual = self.usual_window();
             let wanted = self.bulk.demand.window().min(room).saturating_sub(usual);
-            // Each growth costs a frame.
+            // Each growth costs a frame, so small steps are skipped.
             if wanted < extra || wanted > extra + usual / 4 {
                 self.set_extra(wanted.max(extra.saturating_sub(count)));
             }
         }
     }
 
+    /// Sets the enlargement for bulk streams, and passes the resulting receive window to quinn-proto.
     fn set_extra(&mut self, extra: usize) {
         self.is_dirty |= extra > self.bulk.extra;
         self.bulk.extra = extra;
         self.quic.set_receive_window(VarInt::from_u32(self.window() as u32));
     }
 
-    /// Keeps what is written to bulk streams little more than what is in flight: nothing overtakes within a stream. But
-    /// quinn-proto counts all that follows a lost packet, until that is repaired.
+    /// Sets the send window to a little more than the congestion window while there are bulk streams.
+    ///
+    /// Little data should be buffered, because nothing can overtake it within its stream. After a loss the
+    /// window is larger for a while, because quinn-proto counts all data after a lost packet until that
+    /// packet is repaired.
     pub(super) fn follow_congestion(&mut self) {
         if self.bulk.streams.is_empty() {
             return;
@@ -168,6 +191,7 @@ impl ConnectionState {
         self.quic.set_send_window(bulk.unacknowledged);
     }
 
+    /// Writes to a stream, and updates which ordinary streams count as flooding.
     pub(super) fn write(&mut self, stream: StreamId, bytes: &[u8]) -> Result<usize, WriteError> {
         let written = self.write_in_turn(stream, bytes);
         let (Bulk { streams, flooding, .. }, now) = (&mut self.bulk, self.received);
@@ -178,6 +202,7 @@ impl ConnectionState {
         flooding.retain(|stream, waited| {
             let is_bulk = streams.contains(stream);
             let floods = !is_bulk && now < *waited + limits::BULK_FLOOD;
+            // Sets the priority of each stream, and keeps those that are still open and flooding.
             self.quic.send_stream(*stream).set_priority(-i32::from(floods || is_bulk)).is_ok() && floods
         });
         if flooding.contains_key(&stream) {
@@ -186,14 +211,18 @@ impl ConnectionState {
         written
     }
 
-    /// Whether the writer of a stream is to try again after other tasks have run.
+    /// Whether the writer of a stream has to let other tasks run before it writes again.
     pub(super) fn must_yield(&mut self, stream: StreamId) -> bool {
         self.bulk.yielding.take_if(|yielding| *yielding == stream).is_some()
             && self.bulk.writer == Some(stream)
     }
 
-    /// Bulk streams write in pieces that are worth a wake-up. They leave room for each other's piece, since the writer that
-    /// is woken first would otherwise take all, and much room for other streams and for a few bytes.
+    /// Writes to a stream, with the send window raised for this write by an amount that depends on the
+    /// stream.
+    ///
+    /// Bulk streams write in pieces that are large enough to be worth a wake-up. The stream that wrote last
+    /// leaves room for the pieces of the others, since the writer that is woken first would otherwise take
+    /// everything. Ordinary streams and small writes get more room still.
     fn write_in_turn(&mut self, stream: StreamId, mut bytes: &[u8]) -> Result<usize, WriteError> {
         let Bulk { streams, flooding, unacknowledged, writer, .. } = &mut self.bulk;
         let usual = limits::QUIC_SEND_WINDOW.min(memory::window() as u64);
