@@ -1,11 +1,13 @@
-//! Hole punching: from a relayed connection to a direct one.
+//! Hole punching: upgrades a relayed connection to a direct one.
 //!
-//! The peer that was reached through the relay begins. First both peers agree on a moment ([`dcutr`]) and dial. If that
-//! fails and STUN knows both NATs, they predict or search each other's UDP ports ([`udp`]); then DCUtR is tried again.
+//! The peer that was reached through the relay initiates. First the peers make an *agreement* ([`dcutr`]):
+//! they exchange addresses and pick a moment at which both dial. If that fails and STUN knows both NATs, they
+//! predict or guess each other's UDP ports ([`udp`]). Further attempts alternate between the two methods.
 //! Addresses that a peer sends are dialled only if [`Networks::may_dial`](crate::scope::Networks) allows it.
 //!
-//! Two peers that reach each other through a relay at the same time both begin. Both keep only one agreement.
-//! Otherwise both would take the same role over TCP, where all four dials make one connection.
+//! If two peers reach each other through a relay at the same time, both initiate, but they keep only one
+//! agreement. Otherwise both would take the same role over TCP, where all four dials result in one
+//! connection.
 
 pub mod dcutr;
 pub mod limits;
@@ -36,7 +38,7 @@ use crate::{
     transport::Datagrams,
 };
 
-/// Direct connections in the making.
+/// Schedules and runs the attempts to connect directly to relayed peers.
 pub struct HolePunch {
     dcutr: Protocol<Agreement>,
     pub(super) udp: UdpPunch,
@@ -51,20 +53,21 @@ pub struct HolePunch {
 /// The attempts at a direct connection to one peer.
 #[derive(Default)]
 struct Attempts {
+    /// Number of attempts started. Odd attempts use DCUtR, and even ones a UDP punch.
     count: u32,
-    /// How often one was postponed.
+    /// How often a UDP punch was postponed.
     postponed: u32,
-    /// When this node begins the next one. `None`: it does not.
+    /// When this node starts the next attempt, if any.
     due: Option<Instant>,
-    /// The agreement that counts, of those under way.
+    /// The number and role of the agreement in progress. Results of other agreements are ignored.
     current: Option<(u32, DcutrRole)>,
     /// When both peers last dialled.
     dialled: Option<Instant>,
-    /// Dials whose outcome is open.
+    /// Dials that are still in progress.
     dials: Vec<ConnectionId>,
 }
 
-/// How an exchange of addresses ended.
+/// The result of a DCUtR exchange: the peer's addresses, or an error.
 pub struct Agreement {
     peer: PeerId,
     number: u32,
@@ -75,26 +78,27 @@ pub struct Agreement {
 /// Which of the specification's two roles this node has in an agreement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum DcutrRole {
-    /// It reached the peer through the relay, and answers.
+    /// This node reached the peer through the relay, and responds.
     A,
-    /// It was reached through the relay, and begins.
+    /// This node was reached through the relay, and initiates.
     B,
 }
 
+/// An event from [`HolePunch::next`].
 pub enum Event {
     Dcutr(StreamEvent<Agreement>),
     Udp(StreamEvent<udp::Punched>),
 }
 
 impl Attempts {
-    /// Whether an attempt of both peers is under way, or was a moment ago.
+    /// Whether an agreement is in progress, or led to dials a moment ago.
     fn is_fresh(&self, now: Instant) -> bool {
         self.current.is_some() || self.dialled.is_some_and(|at| now < at + limits::DCUTR_RETRY)
     }
 }
 
 impl HolePunch {
-    /// `datagrams`: those of `udp` at the sockets of QUIC.
+    /// Creates the subsystem. `datagrams` receives the punch packets that arrive at the QUIC sockets.
     pub fn new(streams: &Streams, datagrams: Option<Datagrams>) -> Self {
         HolePunch {
             dcutr: Protocol::new(streams, dcutr::PROTOCOL, limits::DCUTR_AT_ONCE, true),
@@ -135,8 +139,8 @@ impl HolePunch {
         }
     }
 
-    /// The last direct connection to a peer is closed, and a relayed one is left. Both peers begin, since neither knows
-    /// whether the other one noticed.
+    /// Schedules an attempt after the last direct connection to a peer has closed and a relayed one remains.
+    /// Both peers initiate, since neither knows whether the other has noticed.
     pub fn on_direct_closed(&mut self, peer: PeerId, now: Instant) {
         self.relayed.get_or_insert(peer, Attempts::default()).due.get_or_insert(now);
     }
@@ -145,7 +149,7 @@ impl HolePunch {
         self.relayed.remove(peer);
     }
 
-    /// A dial failed. It may have been the last one of an attempt.
+    /// Handles a failed dial. If it was the last dial of an attempt, the attempt counts as missed.
     pub fn on_dial_failure(
         &mut self,
         peer: Option<PeerId>,
@@ -162,7 +166,7 @@ impl HolePunch {
         }
     }
 
-    /// A peer or a STUN server sees this node at an address.
+    /// Records an address at which a peer or a STUN server sees this node.
     pub fn on_observed(&mut self, addr: Multiaddr) {
         self.on_expired(&addr);
         if let Err(addr) = self.observed.push_front(addr) {
@@ -172,12 +176,13 @@ impl HolePunch {
         }
     }
 
-    /// Packets leave by another uplink. STUN corrects the addresses of QUIC, and nothing would correct those of TCP.
+    /// Forgets the observed TCP addresses after a change of uplink. STUN corrects the QUIC addresses, but
+    /// nothing would correct these.
     pub fn on_other_uplink(&mut self) {
         self.observed.retain(scope::is_quic);
     }
 
-    /// This node is no longer seen at an address.
+    /// Forgets an observed address.
     pub fn on_expired(&mut self, addr: &Multiaddr) {
         self.observed.retain(|known| known != addr);
     }
@@ -187,7 +192,7 @@ impl HolePunch {
         self.observed.iter()
     }
 
-    /// STUN has a verdict: the first UDP punches, if they were postponed, need not wait any longer.
+    /// Resumes each peer's first UDP punch if it was postponed. Call this when STUN has a verdict.
     pub fn resume(&mut self, now: Instant) {
         for (_, attempts) in self.relayed.iter_mut() {
             if attempts.count == 1 && attempts.postponed > 0 {
@@ -196,13 +201,13 @@ impl HolePunch {
         }
     }
 
-    /// When [`Self::poll`] has something to do.
+    /// Returns the next time at which [`Self::poll`] has work to do.
     pub fn next_timeout(&self) -> Option<Instant> {
         let due = self.relayed.values().filter_map(|attempts| attempts.due).min();
         due.filter(|_| self.dcutr.has_room())
     }
 
-    /// Begins the attempts that are due.
+    /// Starts the attempts that are due.
     pub fn poll(&mut self, view: &View<'_>) {
         let now = view.now;
         while self.dcutr.has_room() {
@@ -218,7 +223,7 @@ impl HolePunch {
             }
             let peer = *peer;
             let count = attempts.count;
-            // DCUtR fails again where it failed before, unless something else is tried in between.
+            // DCUtR would fail again where it failed before, so every second attempt is a UDP punch.
             if udp::IS_BUILT && count.is_multiple_of(2) {
                 if !self.udp.propose(peer, view) {
                     self.postpone(
@@ -240,6 +245,7 @@ impl HolePunch {
         }
     }
 
+    /// Handles an event from [`Self::next`].
     pub fn on_event(
         &mut self,
         event: Event,
@@ -272,6 +278,7 @@ impl HolePunch {
         }
     }
 
+    /// Dials the peer's addresses once a DCUtR exchange has finished.
     fn on_agreed(
         &mut self,
         Agreement { peer, number, role, addrs }: Agreement,
@@ -309,8 +316,8 @@ impl HolePunch {
         }
     }
 
-    /// Postpones the latest attempt, a UDP punch that could not begin: a few times. A peer that only answers has begun
-    /// none.
+    /// Repeats the latest attempt at `due`, if it was a UDP punch that could not start. This happens at most
+    /// [`limits::DCUTR_POSTPONED`] times. A node that only responds has no attempt to repeat.
     fn postpone(&mut self, peer: PeerId, due: Instant) {
         if let Some(attempts) = self.relayed.get_mut(&peer)
             && attempts.count > 0
@@ -323,8 +330,8 @@ impl HolePunch {
         }
     }
 
-    /// Whether to respond to a peer that begins. Of two peers that begin at the same time, the one with the greater
-    /// peer ID goes on.
+    /// Whether to respond to a peer that initiates. If both initiate at once, the one with the greater peer
+    /// ID continues.
     fn yields_to(&self, peer: &PeerId, view: &View<'_>) -> bool {
         let current = self.relayed.get(peer).and_then(|attempts| attempts.current);
         match current {
@@ -334,7 +341,7 @@ impl HolePunch {
         }
     }
 
-    /// Agrees with a peer that begins.
+    /// Responds to a DCUtR exchange that the peer has initiated.
     fn respond(&mut self, caller: Caller, stream: Stream, view: &View<'_>) {
         let own = self.own_addresses(view);
         let peer = caller.peer;
@@ -345,7 +352,7 @@ impl HolePunch {
         self.dcutr.serve(caller, respond, agreement(Err(dcutr::Error::Timeout)));
     }
 
-    /// An agreement begins. Returns its number.
+    /// Registers a new agreement as the current one, and returns its number.
     fn begin(&mut self, peer: PeerId, role: DcutrRole) -> u32 {
         self.number = self.number.wrapping_add(1);
         self.relayed.get_or_insert(peer, Attempts::default()).current = Some((self.number, role));
@@ -368,13 +375,14 @@ impl HolePunch {
     }
 }
 
-/// A guess of the external TCP address, if no peer has reported one since all connections use QUIC: many NATs keep
-/// the port (RFC 7857, section 3.1), and a peer whose firewall blocks UDP has no other way.
+/// Guesses the external TCP address if no peer has reported one, as happens when all connections use QUIC.
+/// Many NATs preserve the port (RFC 7857, section 3.1), and a peer whose firewall blocks UDP has no other
+/// way.
 fn guessed_tcp(observed: &DequeView<Multiaddr>, listeners: &[Multiaddr]) -> Option<Multiaddr> {
     let port_of = |addr: &Multiaddr| addr.iter().find(|part| matches!(part, Part::Tcp(_))).map(Part::acquire);
     let ipv4_of = |addr: &Multiaddr| scope::ip_of(addr).filter(|ip| ip.is_ipv4() && !scope::is_circuit(addr));
     let external = observed.iter().find_map(ipv4_of)?;
-    // One at another IP address may be from before the provider changed it.
+    // A TCP address with a different IP address does not count: it may predate a change by the provider.
     if observed.iter().any(|addr| port_of(addr).is_some() && ipv4_of(addr) == Some(external)) {
         return None;
     }
@@ -382,7 +390,8 @@ fn guessed_tcp(observed: &DequeView<Multiaddr>, listeners: &[Multiaddr]) -> Opti
     Some(Multiaddr::from(external).with(port))
 }
 
-/// The dials of this node's role, at the addresses that may be dialled. The peer dials at the same moment.
+/// Returns the dials for this node's role, to those of `addrs` that may be dialled. The peer dials at the
+/// same moment.
 fn dials(
     peer: PeerId,
     role: DcutrRole,
@@ -409,7 +418,8 @@ fn dials(
     if role == DcutrRole::B && !quic.is_empty() {
         dials.push(opts(quic).build());
     }
-    // If A has no NAT, its listener may accept B's TCP connection, and then each end waits for the other to begin.
+    // If A has no NAT, its listener may accept B's TCP connection, and each end then waits for the other to
+    // start the handshake. So a retry adds an ordinary dial from a new port.
     if role == DcutrRole::B && is_retry && !tcp.is_empty() {
         dials.push(opts(tcp).allocate_new_port().build());
     }

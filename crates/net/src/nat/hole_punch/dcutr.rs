@@ -8,10 +8,11 @@
 //!     SYNC ────────────────────────────────────▶     A dials
 //!     half a round trip later B dials, or opens its NAT
 //! ```
-//! Before it answers the other's CONNECT, each peer opens its NAT with packets that end on the way: a gateway with
-//! nothing but `masquerade` would give the port away to a dial that arrives first.
+//! Before it answers the other's CONNECT, each peer opens its NAT with packets whose TTL expires on the way.
+//! Otherwise a dial that arrives first would occupy the external port on a Linux gateway with only a
+//! `masquerade` rule.
 //!
-//! Each message is a protobuf behind its length as a varint. Source: libp2p/specs, relay/DCUtR.md.
+//! Each message is a protobuf, prefixed with its length as a varint. Source: libp2p/specs, relay/DCUtR.md.
 
 use std::{
     io,
@@ -25,12 +26,12 @@ use warren_base::{backoff::Backoff, delay::Delay, timeout::timeout};
 use super::limits;
 use crate::{limits::ADDRESS_BYTES, protocols::frame};
 
-/// Between attempts, which take every second pause of it.
+/// Backoff between attempts. [`retry`] uses every second step, so the delay quadruples.
 const RETRY: Backoff = Backoff { first: limits::DCUTR_RETRY, most: Duration::MAX };
 
 pub const PROTOCOL: StreamProtocol = StreamProtocol::new("/libp2p/dcutr");
 
-/// Why there is no agreement.
+/// Why a DCUtR exchange failed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error(transparent)]
@@ -56,10 +57,10 @@ struct HolePunch {
 const CONNECT: u32 = 100;
 const SYNC: u32 = 300;
 
-/// B's part. Returns A's addresses at the moment to dial them.
+/// Runs B's side of the exchange. Returns A's addresses at the moment when they should be dialled.
 ///
 /// # Errors
-/// See [`Error`]. The stream is used up.
+/// See [`Error`].
 pub async fn initiate(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     own: &[Multiaddr],
@@ -67,7 +68,7 @@ pub async fn initiate(
     initiate_with(stream, own, |_| {}).await
 }
 
-/// The same. `open` opens this node's NAT towards A's addresses before A may dial.
+/// Like [`initiate`], but calls `open` to open this node's NAT towards A's addresses before A dials.
 pub(super) async fn initiate_with(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     own: &[Multiaddr],
@@ -90,10 +91,10 @@ pub(super) async fn initiate_with(
     timeout(limits::DCUTR_TIMEOUT, exchange).await.unwrap_or(Err(Error::Timeout))
 }
 
-/// A's part. Returns B's addresses at the moment to dial them.
+/// Runs A's side of the exchange. Returns B's addresses at the moment when they should be dialled.
 ///
 /// # Errors
-/// See [`Error`]. The stream is used up.
+/// See [`Error`].
 pub async fn respond(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     own: &[Multiaddr],
@@ -101,7 +102,7 @@ pub async fn respond(
     respond_with(stream, own, |_| {}).await
 }
 
-/// The same. `open` opens this node's NAT towards B's addresses before B may dial.
+/// Like [`respond`], but calls `open` to open this node's NAT towards B's addresses before B dials.
 pub(super) async fn respond_with(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     own: &[Multiaddr],
@@ -136,7 +137,7 @@ async fn read(stream: &mut (impl AsyncRead + Unpin), kind: u32) -> Result<Vec<Mu
     Ok(short.filter_map(|addr| Multiaddr::try_from(addr).ok()).collect())
 }
 
-/// The delay before the next attempt at a direct connection; `None` after the last one.
+/// Returns the delay before the next attempt at a direct connection, or `None` after the last one.
 ///
 /// A field study (Trautwein and others, 2022) found that 97.6 % of the successful peers succeed at the first attempt,
 /// so later attempts wait until something may have changed.

@@ -1,4 +1,4 @@
-//! Limits of hole punching, with and without a relay.
+//! Limits and timing of hole punching: of DCUtR, and of the UDP punches that predict or guess ports.
 
 use std::time::Duration;
 
@@ -6,44 +6,49 @@ use crate::limits::ADDRESS_BYTES;
 
 // ---- punching without a relay -------------------------------------------------------------------
 
-/// Peers that are approached at once. Unit: peers, each with a socket for a second. A further one displaces the oldest.
+/// Maximum number of simultaneous approaches. Each holds a socket for a second. A further one evicts the
+/// oldest.
 pub(crate) const APPROACHES: usize = 16;
 
-/// An approach counts time in these steps. Unit: time. Longer than a round trip to a gateway within [`APPROACH_HOPS`].
+/// Duration of a tick, the unit of an approach's schedule. Longer than a round trip to a gateway within
+/// [`APPROACH_HOPS`].
 pub(crate) const APPROACH_TICK: Duration = Duration::from_millis(500);
 
-/// The greatest TTL of an opener. Unit: hops. It passes the NATs of a container, a home and a carrier.
+/// Maximum TTL of an opener. Enough to pass the NATs of a container, a home and a carrier.
 pub(crate) const APPROACH_HOPS: u8 = 4;
 
-/// How long a NAT is kept open for a peer that has not answered yet. Unit: ticks.
+/// Number of ticks for which the NAT is kept open for a peer that has not responded yet.
 pub(crate) const APPROACH_OPEN: u32 = 120;
 
-/// Between two openers. Unit: ticks. Some NATs keep an unanswered mapping for 10 s only.
+/// Number of ticks between openers. Some NATs keep an unanswered mapping for only 10 s.
 pub(crate) const APPROACH_REOPEN: u32 = 10;
 
-/// How long a peer is dialled, and a guess may begin, once its NAT is open. Unit: ticks.
+/// Number of ticks during which a peer is dialled, and a guess may start, once the peer's NAT is open.
 pub(crate) const APPROACH_GO: u32 = 40;
 
-/// Between two dials. Unit: ticks. QUIC repeats its packets for as long.
+/// Number of ticks between dials. QUIC retransmits its packets for this long.
 pub(crate) const APPROACH_REDIAL: u32 = 20;
 
-/// How long a guess waits for a dial that would make it needless: this node's own ... Unit: ticks.
+/// Number of ticks for which a guess waits for this node's own dial, which would make the guess unnecessary.
 pub(crate) const APPROACH_OWN_DIAL: u32 = 4;
 
-/// ... and that of a caller, which has yet to learn that it may dial. Unit: ticks.
+/// Number of ticks for which a guess waits for the caller's dial. The caller has yet to learn that it may
+/// dial.
 pub(crate) const APPROACH_CALLERS_DIAL: u32 = 20;
 
-/// When an approach is given up after its first dial. Unit: ticks.
+/// Number of ticks after the first dial at which an approach is abandoned.
 pub(crate) const APPROACH_END: u32 = 100;
 
-/// Between the rounds of a guess. Unit: time. Longer than the peer's guess begins later, and shorter than mappings live.
+/// Interval between the rounds of a guess. Longer than the peer's guess may lag behind, and shorter than the
+/// lifetime of NAT mappings.
 pub(crate) const GUESS_ROUND: Duration = Duration::from_secs(12);
 
-/// How long a guess may take. Unit: time. Two rounds of probes, and three from the opened sockets.
+/// Timeout of a guess. Enough for two rounds of probes, and three rounds from the opened sockets.
 pub(crate) const GUESS_PATIENCE: Duration = Duration::from_secs(30);
 
-/// How long a guess may take while another peer waits for one. Unit: time. Its second round is over by then, and the other
-/// guess can still begin. Calls are repeated in step, so a guess that always misses would otherwise keep the others out.
+/// Time limit of a guess while another peer waits for one. The second round is over by then, and the other
+/// guess can still start. Peers repeat their calls in step, so a guess that always misses would otherwise
+/// starve the others.
 pub(crate) const GUESS_TURN: Duration = Duration::from_secs(14);
 
 const _: () = assert!(
@@ -58,79 +63,82 @@ const _: () = assert!(
 
 // ---- DCUtR --------------------------------------------------------------------------------------
 
-/// How long a DCUtR exchange may take. Unit: time. Four messages through a relay.
+/// Timeout of a DCUtR exchange, which is four messages through a relay.
 pub const DCUTR_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Addresses sent in it, and dialled of those received. Unit: addresses.
+/// Maximum number of addresses sent in an exchange, and of received addresses that are dialled.
 pub const DCUTR_ADDRESSES: usize = 8;
 
-/// Bytes of one of its messages. Unit: bytes. libp2p has the same.
+/// Maximum size of a DCUtR message in bytes, as in libp2p.
 pub const DCUTR_MESSAGE_BYTES: usize = 4096;
 
-/// Attempts at a direct connection for each relayed connection. Unit: attempts.
+/// Maximum number of attempts at a direct connection per relayed connection.
 pub const DCUTR_ATTEMPTS: u32 = 6;
 
-/// Delay between the first two; it is four times as long each time after that. Unit: time.
+/// Delay between the first two attempts. It quadruples after each further one.
 pub const DCUTR_RETRY: Duration = Duration::from_secs(2);
 
-/// An attempt that needs to know more of our NAT is postponed by this ... Unit: time.
+/// Delay of a UDP punch that cannot start yet, for example because this node's NAT is still unknown.
 pub const DCUTR_POSTPONE: Duration = Duration::from_millis(500);
 
-/// ... this many times. A check of the NAT takes 3 s.
+/// How often such a punch is postponed at most. A STUN check of the NAT takes 3 s.
 pub const DCUTR_POSTPONED: u32 = 10;
 
-/// DCUtR exchanges in progress. Unit: exchanges, each a stream and a task.
+/// Maximum number of DCUtR exchanges in progress. Each has a stream and a task.
 pub const DCUTR_AT_ONCE: usize = 16;
 
 const _: () = assert!(DCUTR_ADDRESSES * (ADDRESS_BYTES + 3) + 8 < DCUTR_MESSAGE_BYTES);
 
 // ---- UDP hole punching --------------------------------------------------------------------------
 
-/// Sockets that a peer behind a NAT with random ports opens. Unit: sockets, for [`PUNCH_PATIENCE`].
+/// Number of sockets that a peer behind a NAT with random ports opens, for up to [`PUNCH_PATIENCE`].
 pub const PUNCH_SOCKETS: usize = 256;
 
-/// Sockets that a peer behind a NAT with sequential ports opens. Unit: sockets.
+/// Number of sockets that a peer behind a NAT with sequential ports opens.
 pub const PUNCH_PREDICTED_SOCKETS: usize = 16;
 
-/// Ports that the other peer probes. Unit: datagrams. With [`PUNCH_SOCKETS`] they meet in 98.3 % of all cases; each
-/// takes an entry in the tables of two NATs, which have room for some thousands.
+/// Number of ports that the other peer probes. With [`PUNCH_SOCKETS`], a probe hits in 98.3 % of cases. Each
+/// probe takes an entry in the tables of two NATs, which have room for a few thousand.
 pub const PUNCH_PROBES: usize = 1024;
 
-/// Ports after the last observed one that are probed when they are sequential. Unit: ports.
+/// Number of ports after the last observed one that are probed at a sequential NAT.
 pub const PUNCH_PREDICTIONS: usize = 50;
 
-/// Ports that each peer sweeps when both have sequential ones. Unit: datagrams in each of two rounds.
+/// Number of ports that each peer sweeps, in each of two rounds, if both NATs are sequential.
 pub const PUNCH_SWEEP: usize = 512;
 
-/// Datagrams for each offset, which is the number of ports that other hosts may have taken meanwhile. Unit: datagrams.
+/// Number of datagrams that a sweep sends per offset. The offset is the number of ports that other hosts may
+/// have taken meanwhile.
 pub const PUNCH_SWEEP_PER_OFFSET: usize = 16;
 
-/// How far behind the last observed port the offsets begin: it may not have been the last one allocated. Unit: ports.
+/// How many ports before the last observed one a sweep's offsets start. That port may not have been the last
+/// one allocated.
 pub const PUNCH_SWEEP_BACK: usize = 4;
 
-/// Datagrams sent at once, before a pause of [`PUNCH_PACE`]: a thousand a second, which a home's uplink can carry.
+/// Number of datagrams sent before each pause of [`PUNCH_PACE`]. This makes a thousand a second, which a
+/// home's uplink can carry.
 pub const PUNCH_BURST: usize = 20;
 
-/// See [`PUNCH_BURST`]. Unit: time.
+/// Pause after each [`PUNCH_BURST`].
 pub const PUNCH_PACE: Duration = Duration::from_millis(20);
 
-/// Delay between two rounds of datagrams from the opened sockets. Unit: time.
+/// Delay between two rounds of datagrams from the opened sockets.
 pub const PUNCH_REPEAT: Duration = Duration::from_millis(500);
 
-/// Answers to a probe that arrived: one of them gets through.
+/// Number of acknowledgements sent for a received probe, so that at least one gets through.
 pub const PUNCH_ANSWERS: usize = 3;
 
-/// How long a punch may take. Unit: time. All probes take a second.
+/// Timeout of a punch. Sending all probes takes a second.
 pub const PUNCH_PATIENCE: Duration = Duration::from_secs(4);
 
-/// How long the same peer is backed off after a punch. Unit: time.
+/// Minimum interval between punches to the same peer.
 pub const PUNCH_BACKOFF: Duration = Duration::from_secs(60);
 
-/// The TTL of a packet that opens this node's NAT and must not arrive at the peer's. Unit: hops. It passes one NAT, and
-/// ends at the router behind that.
+/// TTL of an *opener*: a packet that opens this node's NAT, but must not reach the peer's. It passes one NAT,
+/// and expires at the next router.
 pub(crate) const OPENER_HOPS: u8 = 2;
 
-/// How long the other peer needs for [`PUNCH_PROBES`]. Unit: time.
+/// Time that the other peer needs to send [`PUNCH_PROBES`] probes.
 pub(crate) const PUNCH_PROBING: Duration = Duration::from_secs(1);
 
 const _: () = assert!(PUNCH_PREDICTIONS * 4 <= PUNCH_PROBES && PUNCH_SWEEP * 2 <= PUNCH_PROBES);

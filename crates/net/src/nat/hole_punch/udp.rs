@@ -1,18 +1,21 @@
 //! `/warren/punch/1.0.0`: punches through pairs of NATs that [`super::dcutr`] cannot pass, since one of them maps each
 //! destination to another external port.
 //!
-//! Over the relayed connection, the two peers exchange what STUN found out about their NATs. Both derive the same
-//! [`plan`] from that, and begin it at the same moment:
+//! Over the relayed connection, the two peers exchange what STUN found out about their NATs. Both derive the
+//! same [`plan`] from that, and start it at the same moment:
 //!
 //! ```text
 //!   endpoint-independent mapping                 address-dependent mapping
 //!     sends probes to many ports           ──▶     sends probes to the one port of the other peer
 //!     from its listening socket            ◀──     from many new sockets
 //! ```
-//! A probe that arrives at the external port of one of these sockets is admitted, since that socket has sent to the
-//! probe's source. The peer acknowledges it, and dials with QUIC from that socket. If both NATs assign sequential
-//! ports, each peer sends to the ports that the other NAT assigns next. RFC 5128, section 3.5, describes prediction;
-//! guessing random ports uses the birthday paradox. If both NATs take random ports from blocks, both peers `search`.
+//! A probe that arrives at the external port of one of these sockets is admitted, since that socket has sent
+//! to the probe's source. The peer acknowledges it, and dials with QUIC from that socket. If both NATs assign
+//! sequential ports, each peer sends to the ports that the other NAT will assign next. RFC 5128, section 3.5,
+//! describes such prediction; guessing random ports relies on the birthday paradox. If both NATs take random
+//! ports from small blocks, both peers probe the other's block (`search`).
+//!
+//! This file negotiates and executes one punch. [`UdpPunch`] decides when to run one.
 
 pub(crate) mod approach;
 mod budget;
@@ -51,7 +54,7 @@ use crate::{
     },
 };
 
-/// The twin in `nat/inert` has `false`.
+/// Whether this build has UDP punches. The stand-in in `nat/inert` sets it to `false`.
 pub const IS_BUILT: bool = true;
 
 pub const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/punch/1.0.0");
@@ -59,7 +62,7 @@ pub const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/punch/1.0.0");
 /// Identifies a punch. Only the two peers know it.
 pub type PunchToken = [u8; 16];
 
-/// Why there is no path.
+/// Why a punch failed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error(transparent)]
@@ -80,17 +83,17 @@ pub enum Error {
     Busy,
 }
 
-/// What the two peers agreed on.
+/// The plan and token that the two peers agreed on.
 #[derive(Debug)]
 pub struct Agreement {
     pub plan: Plan,
     pub token: PunchToken,
 }
 
-/// A punched path, as each side has it.
+/// The result of a successful punch: how the QUIC connection is to be made.
 #[derive(Debug)]
 pub enum PunchedPath {
-    /// The peer dials from this address, which the NAT of this node admits.
+    /// The peer will dial the listening socket from this address, which this node's NAT admits.
     Inbound(SocketAddr),
     /// This node dials this address from this socket.
     Outbound(SocketAddr, UdpSocket),
@@ -98,12 +101,14 @@ pub enum PunchedPath {
     Accepting(SocketAddr, UdpSocket),
 }
 
-/// The part of the peer that begins. Returns at the moment to carry out the plan. `attest` finds out whether the peer's
-/// IP address is its own: otherwise a peer could have this node send a thousand packets to a victim. Unless this node
-/// `admits` the peer's NAT, the stream ends before either peer sends a probe.
+/// Negotiates a punch as the initiator. Returns at the moment when the plan should be executed.
+///
+/// `admits` decides whether to punch towards the peer's NAT; if not, the stream closes before either peer
+/// sends a probe. `attest` verifies that the peer's IP address is its own. Otherwise a peer could make this
+/// node send a thousand packets to a victim.
 ///
 /// # Errors
-/// See [`Error`]. The stream is used up.
+/// See [`Error`].
 pub async fn initiate<S: Future<Output = bool>>(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     own: Nat,
@@ -119,17 +124,18 @@ pub async fn initiate<S: Future<Output = bool>>(
         let round_trip = sent.elapsed();
         admits(other.nat).then_some(()).ok_or(Error::Busy)?;
         wire::write_go(&mut stream).await?;
-        // The start message takes about as long to arrive at the peer.
+        // The go message takes about half a round trip to reach the peer.
         let ((), is_attested) = future::join(Delay::new(round_trip / 2), attest(other.nat.ip())).await;
         agreement(own, other.nat, token, is_attested)
     };
     timeout(limits::DCUTR_TIMEOUT, exchange).await.unwrap_or(Err(Error::Timeout))
 }
 
-/// The part of the other peer, in the same way. Nothing else can be punched meanwhile, so a silent peer has little time.
+/// Negotiates a punch as the responder; see [`initiate`]. The timeout is short, because no other punch can
+/// run meanwhile.
 ///
 /// # Errors
-/// See [`Error`]. The stream is used up.
+/// See [`Error`].
 pub async fn respond<S: Future<Output = bool>>(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     own: Nat,
@@ -159,8 +165,10 @@ fn agreement(own: Nat, other: Nat, token: PunchToken, is_attested: bool) -> Resu
     Ok(Agreement { plan, token })
 }
 
-/// Carries out this node's part of the plan. `datagrams`: those of the listening sockets. `spare`: the mappings that
-/// a NAT with random ports can spare; those of the punch are subtracted.
+/// Executes this node's part of the plan.
+///
+/// `datagrams` sends and receives on the listening sockets. `spare` is the number of mappings that this
+/// node's NAT can spare; those that the punch creates are subtracted.
 ///
 /// # Errors
 /// [`Error::Missed`] after [`limits::PUNCH_PATIENCE`] or a whole search, or errors of the kernel.
@@ -171,7 +179,7 @@ pub async fn execute(
 ) -> Result<PunchedPath, Error> {
     let Agreement { plan, token } = agreement;
     let late = async {
-        // A search ends by itself.
+        // A search has its own time limit.
         if plan.kind == PlanKind::Search {
             std::future::pending::<()>().await;
         }
@@ -203,8 +211,8 @@ pub async fn execute(
     smol::future::or(part, late).await
 }
 
-/// Endpoint-independent mapping: sends probes from the listening socket to port after port, until one arrives from the
-/// peer.
+/// Executes [`Part::Probe`]: sends probes from the listening socket to one port after another, until a packet
+/// arrives from the peer.
 async fn probe(
     ip: Ipv4Addr,
     ports: &[u16],
@@ -229,7 +237,7 @@ async fn probe(
     smol::future::or(receive, send).await
 }
 
-/// Sends a probe to port after port, and then waits for ever.
+/// Calls `send` for each port, in paced bursts. Never completes, so race it against a receiver.
 async fn send_paced<T>(ip: Ipv4Addr, ports: &[u16], send: impl Fn(SocketAddr)) -> T {
     for burst in ports.chunks(limits::PUNCH_BURST) {
         burst.iter().for_each(|port| send(SocketAddr::from((ip, *port))));
@@ -238,7 +246,8 @@ async fn send_paced<T>(ip: Ipv4Addr, ports: &[u16], send: impl Fn(SocketAddr)) -
     std::future::pending().await
 }
 
-/// Two sequential NATs: sends probes from one new socket to port after port, until one arrives from the peer.
+/// Executes [`Part::Sweep`]: sends probes from one new socket to one port after another, until a packet
+/// arrives from the peer.
 async fn sweep(
     ip: Ipv4Addr,
     ports: &[u16],
@@ -254,15 +263,18 @@ async fn sweep(
     Ok(PunchedPath::Outbound(from, socket.get_ref().try_clone()?))
 }
 
-/// Acknowledges a probe, several times in case that some are lost.
+/// Acknowledges a probe several times, in case some packets are lost.
 fn acknowledge(socket: &Polled<UdpSocket>, to: SocketAddr, token: PunchToken) {
     for _ in 0..limits::PUNCH_ANSWERS {
         let _ = socket.get_ref().send_to(&packet(PacketType::Ack, token), to);
     }
 }
 
-/// Symmetric: sends probes from many new sockets to one port, until one arrives from there. `early`: the peer may not
-/// have sent its probes yet, so the first round is one of openers with this TTL, and rounds are this far apart.
+/// Executes [`Part::Open`]: sends probes from `count` new sockets to one port, until a packet arrives from
+/// there.
+///
+/// `early` is set if the peer may not have sent its probes yet. It holds a low TTL for the first round, which
+/// then opens this node's NAT without reaching the peer's, and the interval between rounds.
 async fn open(
     count: usize,
     to: SocketAddr,
@@ -274,7 +286,7 @@ async fn open(
     for n in 0..count {
         match survey::socket_by(to.ip(), uplinks).and_then(Polled::new) {
             Ok(socket) => sockets.push(socket),
-            // If the machine has no more sockets, fewer are enough; but one is needed.
+            // If the machine runs out of sockets, continue with fewer, but at least one.
             Err(e) if n == 0 => return Err(e.into()),
             Err(_) => break,
         }
@@ -301,13 +313,13 @@ async fn open(
         smol::future::or(received, send).await
     };
     let socket = sockets.swap_remove(winner);
-    // The copy below needs a descriptor, and these may be all that there are.
+    // Cloning the socket below needs a file descriptor, and these sockets may have used them all.
     drop(sockets);
     acknowledge(&socket, to, token);
     Ok(PunchedPath::Outbound(to, socket.get_ref().try_clone()?))
 }
 
-/// Waits until a packet of this punch arrives, and returns its source.
+/// Waits for a packet of this punch from a source that `fits` accepts, and returns that source.
 async fn receive(
     socket: &Polled<UdpSocket>,
     fits: impl Fn(SocketAddr) -> bool,
@@ -320,7 +332,7 @@ async fn receive(
                 return sender;
             }
             Ok(_) => {}
-            // Such as an ICMP error for a closed port: a later probe may arrive.
+            // For example, an ICMP error for a closed port. A later probe may still arrive.
             Err(_) => Delay::new(limits::PUNCH_REPEAT).await,
         }
     }
@@ -339,6 +351,7 @@ fn packet(kind: PacketType, token: PunchToken) -> Vec<u8> {
     [&PUNCH_MAGIC[..], &[kind as u8], &token[..]].concat()
 }
 
+/// Parses a packet. Returns `None` unless it belongs to the punch with this token.
 fn read_packet(bytes: &[u8], token: PunchToken) -> Option<PacketType> {
     let (kind, received_token) = bytes.strip_prefix(&PUNCH_MAGIC)?.split_first()?;
     match (kind, received_token == token) {

@@ -1,15 +1,21 @@
-//! Punching without a relay, and so without an agreed moment.
+//! Hole punching without a relay, called an *approach*. The peers have learnt each other's NATs in another
+//! way, such as through the mainline DHT, so they cannot agree on a moment to dial. Instead, the caller first
+//! only opens its NAT ([`Stage::Open`]), and each peer dials once it knows that the other's NAT is open
+//! ([`Stage::Go`]).
 //!
 //! ```text
 //!   caller  Open: openers ─▶ ╳                         Go: dials ──────▶
 //!   callee                      ◀────── Go: dials
 //! ```
-//! A Linux gateway with nothing but `masquerade` takes a packet that nobody asked for as its own. For the next 30 s,
-//! packets from the home to that sender leave from another port. So nothing may arrive at a gateway before its home has
-//! sent: an *opener* has a TTL that passes this node's NATs, and ends before the peer's.
+//! A Linux gateway with only a `masquerade` rule records an unsolicited packet as a connection to itself. For
+//! the next 30 s, packets from the home to that sender leave from a different port. So nothing may arrive at
+//! a gateway before its home has sent a packet. An *opener* is a packet whose TTL lets it pass this node's
+//! NATs, but expires before the peer's.
 //!
-//! A TTL of 2 passes one NAT. Whether a greater one is safe, a *scout* finds out: a packet from another port, whose
-//! arrival costs nothing. A gateway that takes it as its own answers that the port is closed.
+//! A TTL of 2 passes one NAT. A *scout* tests whether a higher TTL is safe. It is sent from another port, so
+//! its arrival does no harm, and a gateway that it reaches responds that the port is closed.
+//!
+//! If one NAT uses a new port for each destination, the peers also *guess* ports; see the module `guess`.
 
 mod guess;
 #[cfg(test)]
@@ -34,82 +40,91 @@ use crate::{
     transport::egress::UplinkTable,
 };
 
-/// A peer to punch a path to. Its addresses have been checked against scope and hearsay.
+/// A request to punch a path to a peer. The caller must have checked that the addresses are credible and may
+/// be dialled.
 #[derive(Clone, Copy)]
 pub struct Approach {
     pub peer: PeerId,
     /// This node's NAT, as the peer knows it.
     pub own: Option<Nat>,
+    /// The peer's IPv4 NAT.
     pub other: Option<Nat>,
-    /// The peer's QUIC socket behind a firewall.
+    /// The peer's IPv6 QUIC address, which may be behind a firewall.
     pub ipv6: Option<SocketAddr>,
-    /// The same at both ends.
+    /// Identifies the packets of a guess. Both peers must use the same token.
     pub token: PunchToken,
-    /// Whether the peer is trusted to name an address for thousands of probes.
+    /// Whether the peer is trusted enough to send thousands of probes to the address that it states.
     pub may_guess: bool,
     pub stage: Stage,
 }
 
-/// What is known of the peer's NAT.
+/// Whether the peer's NAT is ready for this node's packets.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Stage {
-    /// Nothing: no packet may arrive there.
+    /// The peer's NAT may still be closed. This node only opens its own, and no packet may reach the peer's.
     Open,
-    /// It is open towards this node.
+    /// The peer's NAT is open towards this node, so this node may dial.
     Go,
 }
 
-/// The approaches under way, the oldest first, and those that succeeded a moment ago.
+/// The approaches in progress, oldest first, and those that succeeded a moment ago.
 #[derive(Default)]
 pub struct Approaches(Vec<Attempt>);
 
+/// The state of one approach.
 struct Attempt {
     approach: Approach,
     schedule: Schedule,
     /// The next tick.
     due: Instant,
-    /// The TTL of openers.
+    /// The TTL of openers, or 0 before the first tick.
     hops: u8,
-    /// The socket of a scout that is on its way, with a TTL of one more.
+    /// The socket of the scout in flight, whose TTL is `hops + 1`.
     scout: Option<UdpSocket>,
-    /// A guess has begun. Dropping this ends it.
+    /// The handle of the guess, once one has started. Dropping it cancels the guess.
     guess: Option<async_channel::Sender<()>>,
 }
 
-/// What is to be done at which tick. Pure.
+/// Decides what an approach does at each tick. It does no I/O.
 #[derive(Default)]
 struct Schedule {
-    /// Ticks for which the NAT is still kept open.
+    /// Remaining ticks for which this node's NAT is kept open.
     open: u32,
     /// Ticks since [`Stage::Go`].
     go: Option<u32>,
-    /// There was an [`Stage::Open`], so the peer had its `Go` first.
+    /// Whether this node went through [`Stage::Open`], which means that the peer reached `Go` first.
     is_caller: bool,
-    /// The peer is connected. What it still sends, and a late `Go`, belong to this approach.
+    /// Whether the peer is connected. The approach is kept for a while, so that a late `Go` does not start a
+    /// new one.
     is_met: bool,
 }
 
-/// The work of one tick.
+/// The actions that are due at one tick.
 #[derive(Default)]
 struct Steps {
+    /// Send openers.
     opens: bool,
+    /// Dial the peer.
     dials: bool,
+    /// Start a guess, if one is allowed.
     guesses: bool,
+    /// The approach has timed out.
     has_missed: bool,
 }
 
 impl Traversal {
-    /// STUN's verdict on the NAT of IPv4.
+    /// Returns this node's IPv4 NAT, if STUN has classified it.
     pub fn nat(&self) -> Option<Nat> {
         self.hole_punch.udp.nat
     }
 
-    /// Begins an approach, or takes it to its next stage. The next [`Self::poll_approaches`] sends the first packets.
+    /// Starts an approach, or advances it to its next stage. The next [`Self::poll_approaches`] sends the
+    /// first packets.
     pub fn approach(&mut self, approach: Approach, now: Instant) {
         self.approaches.add(approach, now);
     }
 
-    /// Does what is due.
+    /// Runs the ticks that are due, and removes finished approaches.
     pub fn poll_approaches(
         &mut self,
         now: Instant,
@@ -131,13 +146,14 @@ impl Approaches {
         self.0.iter().map(|attempt| attempt.due).min()
     }
 
-    /// There is a connection, which ends an approach unless it is relayed. Returns whether it took a punched path.
+    /// Handles a new connection, which completes the approach to `peer` unless it is relayed. Returns whether
+    /// the connection uses a punched path.
     pub fn on_connected(&mut self, peer: PeerId, addr: &Multiaddr, metrics: &mut impl PunchCounter) -> bool {
         let attempt = self.0.iter_mut().find(|attempt| attempt.approach.peer == peer);
         let Some(attempt) = attempt.filter(|_| !scope::is_circuit(addr)) else { return false };
         let is_there = |to: SocketAddr| scope::ip_of(addr) == Some(to.ip());
         let is_punched = scope::is_quic(addr) && attempt.approach.targets().any(is_there);
-        // A guess counts itself.
+        // A guess records its own outcome in the metrics.
         if attempt.guess.take().is_none() && is_punched && !attempt.schedule.is_met {
             metrics.punched(PunchMethod::Dcutr, PunchOutcome::Opened);
         }
@@ -149,8 +165,10 @@ impl Approaches {
         self.0.retain(|attempt| !(attempt.schedule.is_met && attempt.approach.peer == *peer));
     }
 
+    /// Adds an approach, or updates the existing one for the same peer.
     fn add(&mut self, mut approach: Approach, now: Instant) {
-        // Each packet to a new destination has taken a port since the latest one was seen, so none can be predicted.
+        // Treat sequential NATs as random: each packet to a new destination has taken a port since the last
+        // observation, so prediction would fail.
         for nat in [&mut approach.own, &mut approach.other].into_iter().flatten() {
             if let Nat::Sequential { last, .. } = *nat {
                 *nat = Nat::Random { ip: *last.ip() };
@@ -163,7 +181,8 @@ impl Approaches {
                 attempt.approach = approach;
                 return attempt.schedule.enter(approach.stage);
             }
-            // A member may also ring as a stranger does, and that card may have lost its addresses as hearsay.
+            // An untrusted request does not replace a trusted one. A trusted peer may also call in the way
+            // that strangers do, and the addresses of such a call may have been dropped as unverified.
             if attempt.approach.may_guess && !approach.may_guess {
                 return;
             }
@@ -182,11 +201,11 @@ impl Approaches {
 }
 
 impl Approach {
-    /// Where openers go: nowhere if both NATs have random ports.
+    /// Returns the destinations of openers and dials. There is none for IPv4 if both NATs have random ports.
     fn targets(&self) -> impl Iterator<Item = SocketAddr> + use<> {
         let ipv4 = match self.other {
             Some(Nat::EndpointIndependent { addr, .. }) => Some(addr.into()),
-            // Any port opens a filter that looks at addresses only.
+            // Any port will do to open a filter that checks only IP addresses.
             Some(other) if Nat::can_punch(self.own, self.other) != Some(false) => {
                 Some((other.ip(), PUNCH_LEAST_PORT).into())
             }
@@ -195,13 +214,14 @@ impl Approach {
         [ipv4, self.ipv6].into_iter().flatten()
     }
 
-    /// Whether the peer's port of IPv4 is unknown.
+    /// Whether the peer's external IPv4 port is unknown.
     fn is_hidden(&self) -> bool {
         !matches!(self.other, Some(Nat::EndpointIndependent { .. }))
     }
 }
 
 impl Attempt {
+    /// Sends the openers, and starts the dials and the guess, that are due at this tick.
     fn tick(
         &mut self,
         udp: &mut UdpPunch,
@@ -218,7 +238,8 @@ impl Attempt {
                 udp.send_opener(to, self.hops);
             }
             if steps.dials && to.is_ipv4() && self.approach.is_hidden() {
-                // A filter may be further away than openers go.
+                // The port is unknown, so send an opener with a full TTL: a filter may be beyond the reach of
+                // the others.
                 udp.send_opener(to, u8::MAX);
             } else if steps.dials {
                 addrs.push(quic_addr(to));
@@ -240,7 +261,8 @@ impl Attempt {
         }
     }
 
-    /// Raises the TTL to that of a scout that no gateway has refused, and sends the next one. Returns whether it rose.
+    /// Raises the openers' TTL to that of the last scout, if no gateway rejected it, and sends the next
+    /// scout. Returns whether the TTL was raised.
     fn scout(&mut self, uplinks: &UplinkTable) -> bool {
         if self.hops == 0 {
             self.hops = limits::OPENER_HOPS;
@@ -254,7 +276,7 @@ impl Attempt {
             self.scout = None;
             return false;
         }
-        // Twice, since a lost scout looks like a free way.
+        // Send the scout twice, since a lost one would wrongly suggest that the TTL is safe.
         self.scout = self.scout.take().filter(|scout| {
             self.hops < limits::APPROACH_HOPS
                 && scout.set_ttl(u32::from(self.hops) + 1).is_ok()
@@ -267,28 +289,32 @@ impl Attempt {
 impl UdpPunch {
     fn send_opener(&self, to: SocketAddr, hops: u8) {
         if let Some(openers) = &self.openers {
-            // This node may lack the IP family.
+            // Sending fails if this node lacks the IP family.
             let _ = openers.send_opener(to, hops);
         }
     }
 }
 
 impl Schedule {
+    /// Enters a stage. Repeating `Open` extends it; repeating `Go` has no effect while dials are still being
+    /// made.
     fn enter(&mut self, stage: Stage) {
         match stage {
             _ if self.is_met => {}
-            // An opener that is due stays so, however often this comes.
+            // The remainder keeps the timing of the next opener, however often this stage is repeated.
             Stage::Open => {
                 self.open = limits::APPROACH_OPEN + self.open % limits::APPROACH_REOPEN;
                 self.is_caller = true;
             }
             Stage::Go if self.go.is_some_and(|ticks| ticks < limits::APPROACH_GO) => {}
-            // If the dials fail, only silence lets both gateways forget a port that was given away.
+            // Stop the openers when the dials stop. If the dials fail, only silence lets both gateways forget
+            // an occupied port.
             Stage::Go => (self.open, self.go) = (limits::APPROACH_GO, Some(0)),
         }
     }
 
-    /// `is_hidden`: only the peer can dial.
+    /// Advances by one tick, and returns the actions that are due. If the peer's port is unknown, only the
+    /// peer can dial.
     fn tick(&mut self, is_hidden: bool) -> Steps {
         let opens = self.open > 0 && self.open.is_multiple_of(limits::APPROACH_REOPEN);
         self.open = self.open.saturating_sub(1);

@@ -1,36 +1,48 @@
-//! The mappings that punches may make in a NAT with a block of ports. Pure.
+//! Limits the mappings that UDP punches create if this node's NAT has only a small block of ports, so that
+//! punches do not exhaust the block. It does no I/O and takes the time as an argument.
+//!
+//! A *search*, the punch between two such NATs, needs far more mappings than other punches, and has its own
+//! allowance.
 
 use std::{net::Ipv4Addr, time::Instant};
 
 use super::Nat;
 use crate::nat::{limits, stun::block::Block};
 
-/// The recent punches, the oldest first. They run one at a time, and each takes mappings, which bounds their number.
+/// The recent punches, oldest first. The list stays short, because punches run one at a time and each uses up
+/// mappings.
 #[derive(Default)]
 pub(super) struct PunchBudget(Vec<Spent>);
 
+/// The mappings that one punch created, and when the NAT will have forgotten them.
 struct Spent {
     mappings: usize,
     expiry: Instant,
-    /// The attested address at which a search has missed, and the end of its backoff. A new peer ID costs nothing.
+    /// If the punch was a failed search: the peer's attested IP address, and the end of its backoff. The
+    /// backoff is by address, because a new peer ID costs nothing.
     missed: Option<(Ipv4Addr, Instant)>,
 }
 
-/// What the next punch may do.
+/// The limits for the next punch.
 pub(super) struct Allowance {
-    /// The mappings of a search, and those of any other punch.
+    /// Maximum number of mappings for a search.
     pub(super) search: usize,
+    /// Maximum number of mappings for any other punch.
     pub(super) other: usize,
+    /// Addresses at which a search has failed recently.
     backed_off: Vec<Ipv4Addr>,
 }
 
 impl Allowance {
+    /// Whether a punch towards this NAT may start. Only a search is ever refused.
     pub(super) fn admits(&self, peer: Nat) -> bool {
         !matches!(peer, Nat::Block { ip, .. } if self.search == 0 || self.backed_off.contains(&ip))
     }
 }
 
 impl PunchBudget {
+    /// Records the mappings of a finished punch. `missed` is the peer's address if the punch was a failed
+    /// search.
     pub(super) fn spend(&mut self, block: Block, mappings: usize, missed: Option<Ipv4Addr>, now: Instant) {
         self.0.retain(|spent| now < spent.missed.map_or(spent.expiry, |(_, until)| until));
         let life = if block.reuses_ports { limits::BLOCK_ENTRY_LIFE } else { limits::BLOCK_PORT_LIFE };
@@ -38,6 +50,7 @@ impl PunchBudget {
         self.0.push(Spent { mappings, expiry: now + life, missed });
     }
 
+    /// Returns the limits for the next punch. There are none unless this node's NAT has a block.
     pub(super) fn allowance(&self, own: Option<Nat>, now: Instant) -> Allowance {
         let mut allowance = Allowance { search: usize::MAX, other: usize::MAX, backed_off: Vec::new() };
         let Some(Nat::Block { block, .. }) = own else { return allowance };
@@ -51,7 +64,7 @@ impl PunchBudget {
             }
         }
         let left = block.spare().saturating_sub(held);
-        // A peer gets one search, which is not wasted on a small rest.
+        // A peer gets only one search, so do not waste it while more than half of the mappings are held.
         allowance.search = if left < held { 0 } else { left };
         if !block.reuses_ports {
             allowance.search = allowance.search.saturating_sub(limits::PUNCH_SEARCH_RESERVE);
@@ -60,7 +73,7 @@ impl PunchBudget {
         allowance
     }
 
-    /// When the next mappings expire, if too few are left for any punch.
+    /// If too few mappings are left for any punch, returns when the next ones expire.
     pub(super) fn exhausted_until(&self, own: Option<Nat>, now: Instant) -> Option<Instant> {
         let next = self.0.iter().map(|spent| spent.expiry).find(|expiry| now < *expiry);
         next.filter(|_| self.allowance(own, now).other < limits::PUNCH_BLOCK_SOCKETS)

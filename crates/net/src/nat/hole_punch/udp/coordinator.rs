@@ -1,4 +1,8 @@
-//! The UDP punches of a node, one at a time: each one uses the datagrams of the listening sockets, and the uplink.
+//! Runs a node's UDP punches for [`HolePunch`]: proposes and accepts them, applies backoffs and the budget of
+//! NAT mappings, and dials over the punched path.
+//!
+//! Only one punch runs at a time, because each needs the punch datagrams of the listening sockets, and loads
+//! the uplink.
 
 use std::{io, net::Ipv4Addr, time::Instant};
 
@@ -31,41 +35,46 @@ use crate::{
     transport::{Datagrams, egress::UplinkTable},
 };
 
+/// The state of a node's UDP punches.
 pub struct UdpPunch {
     streams: Streams,
     pub(super) protocol: Protocol<Punched>,
-    /// The datagrams of punches at the listening sockets. `None` while a punch uses them, and without QUIC.
+    /// The punch datagrams of the listening sockets. The running punch takes this, so it acts as a lock.
+    /// Always `None` without QUIC.
     datagrams: Option<Datagrams>,
-    /// The same, to send openers at any time.
+    /// A second handle to the listening sockets, for sending openers (low-TTL packets that open the NAT) at
+    /// any time.
     pub(super) openers: Option<Datagrams>,
     /// This node's NAT, once STUN knows it.
     pub(super) nat: Option<Nat>,
-    /// A proposal that waits for the NAT to be known, and until when.
+    /// A peer's proposal that waits until this node's NAT is known, and its deadline.
     waiting: Option<(PeerId, Stream, Instant)>,
     /// Peers that are backed off after a punch, and until when.
     pub(super) backed_off: FlatMap<PeerId, Instant>,
-    /// When the latest guess gives way to another one. Closing the channel ends it.
+    /// When the latest guess must yield to another peer's, and the channel that cancels the guess when
+    /// closed.
     pub(super) turn: Option<(Instant, async_channel::Receiver<()>)>,
     pub(super) budget: PunchBudget,
-    /// The table that the listening sockets follow, for the sockets of scouts.
+    /// Selects the uplink for the sockets of scouts, as it does for the listening sockets.
     pub(super) uplinks: UplinkTable,
 }
 
-/// How a punch ended.
+/// The result of a punch.
 pub struct Punched {
     pub(super) peer: PeerId,
     /// The agreed plan, if there was one.
     pub(super) kind: Option<PlanKind>,
     pub(super) path: Result<PunchedPath, Error>,
-    /// The mappings that it made in a NAT with random ports.
+    /// Number of mappings that the punch created in a NAT with random ports.
     pub(super) mappings: usize,
     /// The peer's address, if the plan was a search.
     pub(super) searched: Option<Ipv4Addr>,
+    /// Handed back for the next punch.
     pub(super) datagrams: Datagrams,
 }
 
 impl HolePunch {
-    /// STUN has found an address of this node, or the kind of its NAT.
+    /// Handles an external address or a verdict on the NAT from STUN.
     pub(crate) fn on_stun(&mut self, event: &stun::Event, view: &View<'_>) {
         match event {
             stun::Event::External { addr, .. } => self.on_observed(quic_addr(*addr)),
@@ -100,7 +109,7 @@ impl UdpPunch {
         self.protocol.next().await
     }
 
-    /// Returns what opens this node's NAT towards those of a peer's addresses that QUIC may dial.
+    /// Returns a function that opens this node's NAT towards those of a peer's addresses that QUIC may dial.
     pub(crate) fn opener(&self, view: &View<'_>) -> impl Fn(&[Multiaddr]) + Send + Sync + use<> {
         let openers = self.openers.clone();
         let networks = view.networks.clone();
@@ -115,14 +124,14 @@ impl UdpPunch {
         }
     }
 
-    /// STUN has a new verdict on the NAT of IPv4.
+    /// Stores a new verdict on the IPv4 NAT, and resumes a proposal that was waiting for it.
     pub fn on_nat(&mut self, verdict: &Verdict, view: &View<'_>) {
         self.nat = Nat::of(verdict);
         self.resume_waiting(view);
     }
 
-    /// Proposes a punch to a peer that is connected through relays only. `false`: try again a little later, when this
-    /// node knows its own NAT or the current punch has ended.
+    /// Proposes a punch to a peer that is connected through relays only. Returns `false` if the punch cannot
+    /// start yet, for example because this node's NAT is unknown or another punch is running.
     pub fn propose(&mut self, peer: PeerId, view: &View<'_>) -> bool {
         let (Some(nat), Some(token)) = (self.nat, token()) else { return false };
         let Some(datagrams) = self.take_datagrams(peer, view.now) else { return false };
@@ -135,7 +144,7 @@ impl UdpPunch {
         true
     }
 
-    /// A peer proposes a punch.
+    /// Handles a peer's proposal of a punch.
     pub fn on_proposal(&mut self, peer: PeerId, stream: Stream, view: &View<'_>) {
         if !view.connections.is_relayed(&peer) {
             return;
@@ -153,8 +162,12 @@ impl UdpPunch {
         }
     }
 
-    /// A punch has ended. Returns the peer and when to try it again, if the punch could not even begin; and the
-    /// peer without a time if it has had all the packets that one peer gets.
+    /// Handles a finished punch, and dials if it found a path.
+    ///
+    /// Returns how the peer's schedule of attempts should change:
+    /// - `Some((peer, Some(time)))`: the punch could not start, so retry it at that time.
+    /// - `Some((peer, None))`: the peer has had all the packets that one peer gets, so stop trying.
+    /// - `None`: no change.
     pub fn on_punched(
         &mut self,
         Punched { peer, kind, path, mappings, searched, datagrams }: Punched,
@@ -206,13 +219,14 @@ impl UdpPunch {
         }
     }
 
-    /// When to propose again, if earlier punches hold all the mappings that the NAT can spare.
+    /// Returns when to propose again, if earlier punches hold all the mappings that the NAT can spare.
     pub fn exhausted_until(&self, now: Instant) -> Option<Instant> {
         self.budget.exhausted_until(self.nat, now)
     }
 
-    /// Takes the datagrams for a punch to this peer, unless the peer is backed off, or earlier punches hold all the
-    /// mappings that the NAT can spare.
+    /// Takes the datagrams for a punch to `peer`, and starts the peer's backoff. Returns `None` if another
+    /// punch is running, the peer is backed off, or earlier punches hold all the mappings that the NAT can
+    /// spare.
     pub(super) fn take_datagrams(&mut self, peer: PeerId, now: Instant) -> Option<Datagrams> {
         self.backed_off.retain(|_, until| *until > now);
         if self.backed_off.contains_key(&peer) || self.exhausted_until(now).is_some() {
@@ -223,9 +237,9 @@ impl UdpPunch {
         Some(datagrams)
     }
 
-    /// Requests an attestation from the relay between the two peers that the peer has the IP address that it sends:
-    /// otherwise a peer could have this node send a thousand packets to a victim. Only relays that the operator named
-    /// are trusted.
+    /// Returns a function that asks the relay between the two peers whether `peer` really has an IP address.
+    /// Otherwise a peer could make this node send a thousand packets to a victim. Only relays that the
+    /// operator configured are trusted.
     fn attestation_of(
         &self,
         peer: PeerId,
@@ -236,7 +250,8 @@ impl UdpPunch {
         let streams = self.streams.clone();
         let networks = view.networks.clone();
         move |ip| {
-            // No packets go into this node's own network, either.
+            // The address must also be one that this node may dial, so that a peer cannot aim probes at
+            // private networks.
             let may_send = networks.may_dial(&Multiaddr::from(ip).with(Part::Tcp(1)));
             let attested = async move {
                 let Some(relay) = relay.filter(|_| may_send) else { return false };
@@ -252,7 +267,7 @@ impl UdpPunch {
         }
     }
 
-    /// Agrees on a plan and carries it out.
+    /// Spawns a task that awaits the agreement and executes its plan.
     fn punch(
         &mut self,
         peer: PeerId,
@@ -299,7 +314,7 @@ fn outcome(path: &Result<PunchedPath, Error>) -> PunchOutcome {
     }
 }
 
-/// 128 random bits, which only the two peers know. `None` where the system has none.
+/// Generates a random token. Returns `None` if the system has no random numbers.
 fn token() -> Option<PunchToken> {
     random::bytes().ok()
 }

@@ -1,4 +1,5 @@
-//! The plan of a punch between two NATs: which peer sends which packets where. Pure. Both peers derive matching plans.
+//! Derives the plan of a UDP punch from the two NATs: which peer sends which packets where. Both peers
+//! compute matching plans from the same inputs. The parent module executes them.
 
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 
@@ -14,14 +15,15 @@ use crate::nat::{
 /// The properties of a NAT that a plan depends on. IPv4 only: IPv6 has firewalls, which do not change ports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Nat {
-    /// One external address for all destinations, or no NAT at all. A node that does not know blocks (0.1) probes
-    /// the whole range.
+    /// One external address for all destinations, or no NAT at all. `knows_blocks` is false for a node of
+    /// version 0.1, which probes the whole port range even if its peer has a block.
     EndpointIndependent { addr: SocketAddrV4, knows_blocks: bool },
-    /// Another port for each destination, in sequence: the latest one, and the usual difference.
+    /// A new port for each destination, in sequence. `last` is the latest mapping, and `step` the usual
+    /// difference.
     Sequential { last: SocketAddrV4, step: i16 },
-    /// Another, random port for each destination.
+    /// A new, random port for each destination.
     Random { ip: Ipv4Addr },
-    /// The same, from a block.
+    /// A new, random port for each destination, from a small block of ports.
     Block { ip: Ipv4Addr, block: Block },
 }
 
@@ -45,6 +47,7 @@ pub enum PlanKind {
     Search,
 }
 
+/// The packets that one peer sends.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Part {
     /// Send from the listening socket to these ports, in this order.
@@ -70,7 +73,7 @@ impl Nat {
         }
     }
 
-    /// What STUN's verdict on IPv4 means for a plan; `None` without an external address.
+    /// Converts STUN's verdict on IPv4. Returns `None` without an external address.
     pub fn of(verdict: &Verdict) -> Option<Self> {
         let v4 = |addr: SocketAddr| match addr {
             SocketAddr::V4(addr) => Some(addr),
@@ -101,8 +104,10 @@ impl Nat {
     }
 }
 
-/// The plan for this node. `None` where none helps: two endpoint-independent NATs need none, and random ports can only
-/// be punched from a NAT whose port does not change, or from one block to another. `seed` selects the ports to guess.
+/// Returns the plan for this node, or `None` if no plan helps. `seed` selects the ports to guess.
+///
+/// Two endpoint-independent NATs need no plan. Random ports can only be punched from a NAT whose port does
+/// not change, or from one block to another.
 pub fn plan(own: Nat, other: Nat, seed: u64) -> Option<Plan> {
     if own.ip() == other.ip() {
         // Both peers are behind the same NAT. A punch does not help there: the NAT has to support hairpinning.
@@ -135,7 +140,7 @@ pub fn plan(own: Nat, other: Nat, seed: u64) -> Option<Plan> {
     Some(Plan { kind, part })
 }
 
-/// The plan if a NAT has a block. Its ports are random, so the order of the probes does not matter.
+/// Returns the plan if a NAT has a block. Its ports are random, so the order of the probes does not matter.
 fn with_block(own: Nat, other: Nat) -> Option<Plan> {
     let (kind, part) = match (own, other) {
         (Nat::EndpointIndependent { .. }, Nat::Block { ip, block }) => {
@@ -158,7 +163,7 @@ fn with_block(own: Nat, other: Nat) -> Option<Plan> {
     Some(Plan { kind, part })
 }
 
-/// Distinct random ports, except those that NATs do not assign.
+/// Returns distinct random ports from the range that NATs assign.
 fn guesses(seed: u64) -> Vec<u16> {
     let mut random = fastrand::Rng::with_seed(seed);
     let mut ports: Vec<u16> = (PUNCH_LEAST_PORT..=u16::MAX).collect();
@@ -180,8 +185,8 @@ fn partial_shuffle<'a, T>(
     items.split_at_mut(count)
 }
 
-/// The next ports, twice, since the sockets there may be late; then the ones before, in case that the NAT counts from
-/// another port.
+/// Returns the ports to probe at a sequential NAT: the next ports twice, since the peer's sockets may open
+/// late; then the preceding ports, in case the NAT counts from another port; then the next ports once more.
 fn predictions(last: u16, step: i16) -> Vec<u16> {
     let step = i32::from(if step == 0 { 1 } else { step });
     let count = limits::PUNCH_PREDICTIONS as i32;
@@ -192,9 +197,9 @@ fn predictions(last: u16, step: i16) -> Vec<u16> {
     next.iter().copied().chain(next.iter().copied()).chain(before).chain(next.iter().copied()).collect()
 }
 
-/// The ports to send to if both NATs are sequential: each packet takes a new port of this node's NAT, too. Unless other
-/// hosts interfere, the `k`-th packet leaves from the `k`-th port. It has to go to the port of the peer's NAT from
-/// which the peer sends to just that port:
+/// Returns the ports to send to if both NATs are sequential. Each packet also takes a new port of this node's
+/// NAT: unless other hosts interfere, the `k`-th packet leaves from the `k`-th port. It must go to the port
+/// of the peer's NAT from which the peer sends to exactly that port:
 ///
 /// ```text
 ///   this node: from port a+k+d to port b+k+x        the peer: from port b+m+e to port a+m

@@ -1,4 +1,4 @@
-//! The punch between two NATs that take random ports from blocks of `A` and `B` ports.
+//! The *search*: a UDP punch between two NATs that take random ports from blocks of `A` and `B` ports.
 //!
 //! Each probe makes a new mapping, which is one of the `A B` pairs of ports. A path is a pair that both NATs have: after
 //! `N` probes of each peer there is one with the probability `1 - exp(-N² / (A B))`.
@@ -20,8 +20,8 @@ use crate::{
     transport::egress::UplinkTable,
 };
 
-/// Sends to these ports from one new socket after the other. Each probe takes one of `spare`; without any, this node
-/// still waits for those of the peer.
+/// Probes all of `ports` from one new socket after another, until a path opens. Each probe decrements
+/// `spare`. When that reaches 0, this node stops probing but still waits for the peer's probes.
 pub(super) async fn search(
     ip: Ipv4Addr,
     ports: &[u16],
@@ -57,14 +57,15 @@ pub(super) async fn search(
     Err(Error::Missed)
 }
 
-/// Answers the next datagram of a socket. Returns its source if that is the chosen path.
+/// Reads and answers one datagram of a socket. Returns its source if that is the chosen path.
 fn answer(socket: &UdpSocket, ip: Ipv4Addr, is_dialer: bool, token: PunchToken) -> Option<SocketAddr> {
     let mut buffer = [0; 64];
     let (len, from) = socket.recv_from(&mut buffer).ok().filter(|(_, from)| from.ip() == ip)?;
     if read_packet(&buffer[..len], token)? == PacketType::Ack {
         return Some(from);
     }
-    // One answer for each probe, which may have a forged source; only the dialer, which ends here, repeats it.
+    // Send only one answer per probe, since its source may be forged. The dialer may repeat its answer,
+    // because its search ends here.
     let (kind, times) =
         if is_dialer { (PacketType::Ack, limits::PUNCH_ANSWERS) } else { (PacketType::Probe, 1) };
     for _ in 0..times {

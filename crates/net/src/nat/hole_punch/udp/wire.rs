@@ -1,13 +1,16 @@
-//! The messages of `/warren/punch/1.0.0`: each one is a length byte and as many bytes.
+//! Encodes the messages by which two peers negotiate a UDP punch (`/warren/punch/1.0.0`). Each message is
+//! prefixed with its length as one byte.
 //!
 //! ```text
 //! hello: kind (1 endpoint-independent, 2 sequential, 3 random), IPv4 address (4), port (2, big-endian),
 //!        step (2, big-endian, signed), token (16)
 //! go:    empty
 //! ```
-//! Blocks use fields that 0.1 sends as 0 and ignores, so it takes a block for the whole range:
+//! Port blocks use fields that version 0.1 sends as 0 and ignores, so that version treats a block as the
+//! whole range:
 //! - kind 1: step is 1 if the node probes within blocks;
-//! - kind 3: step, unless it is 0, is the [`Block`]'s offset (4 bits) and its size less one (12 bits); port is its first.
+//! - kind 3: a nonzero step holds the [`Block`]'s offset (4 bits) and its size minus one (12 bits), and port
+//!   is the block's first port.
 
 use std::net::{Ipv4Addr, SocketAddrV4};
 
@@ -26,7 +29,7 @@ pub(super) struct PunchHello {
 const HELLO_BYTES: usize = 1 + 4 + 2 + 2 + 16;
 
 impl Nat {
-    /// Kind, address, port and step, as in a hello.
+    /// Encodes kind, address, port and step, as in a hello.
     pub fn to_bytes(self) -> [u8; 9] {
         let (kind, port, step) = match self {
             Nat::EndpointIndependent { addr, knows_blocks } => (1, addr.port(), knows_blocks.into()),
@@ -40,7 +43,7 @@ impl Nat {
         [kind, a, b, c, d, p0, p1, s0, s1]
     }
 
-    /// `None`: these bytes are no NAT, as nine zeros are.
+    /// Decodes the result of [`Self::to_bytes`]. Returns `None` for invalid bytes, including all zeros.
     pub fn from_bytes([kind, a, b, c, d, p0, p1, s0, s1]: [u8; 9]) -> Option<Self> {
         let ip = Ipv4Addr::new(a, b, c, d);
         let port = u16::from_be_bytes([p0, p1]);

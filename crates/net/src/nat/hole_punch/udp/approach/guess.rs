@@ -1,7 +1,9 @@
-//! Port guessing by two peers that begin seconds apart, in either order.
+//! Port guessing for an approach (a punch without a relay), where the two peers start seconds apart, in
+//! either order.
 //!
-//! The peer with random ports sends openers from its sockets, and real probes in later rounds. The other one probes in
-//! two rounds, each time other ports. Whichever of them sends second finds the mappings of the first.
+//! The peer with random ports opens many sockets. It sends low-TTL openers from them first, and real probes
+//! in later rounds. The other peer probes in two rounds, with different ports each time. Whichever peer sends
+//! second hits the mappings of the first.
 
 use std::time::Instant;
 
@@ -16,8 +18,8 @@ use crate::nat::hole_punch::{
 };
 
 impl UdpPunch {
-    /// Begins a guess, if there is a plan and the budgets allow it now. It ends when the result is dropped, or when
-    /// its turn is over and another peer waits.
+    /// Starts a guess, if there is a plan for the two NATs and the budgets allow it now. The guess is
+    /// cancelled when the returned sender is dropped, or when its turn is over and another peer is waiting.
     pub(super) fn guess(
         &mut self,
         approach: &Approach,
@@ -31,6 +33,8 @@ impl UdpPunch {
         let draw = move || plan(own, other, fastrand::u64(..));
         let Plan { kind, part } = draw().filter(|plan| !matches!(plan.part, Part::Search { .. }))?;
         let Some(datagrams) = self.take_datagrams(peer, now) else {
+            // If a guess for another peer has used up its turn, cancel it, so that this peer can start at a
+            // later tick.
             if let Some((end, running)) = &self.turn
                 && *end <= now
                 && !self.backed_off.contains_key(&peer)
@@ -52,7 +56,7 @@ impl UdpPunch {
                     return open(mappings, to, token, Some((hops, limits::GUESS_ROUND)), datagrams.uplinks())
                         .await;
                 }
-                // What an earlier guess has left may have the same token.
+                // Discard packets left over from an earlier guess, which may have the same token.
                 while datagrams.recv().now_or_never().flatten().is_some() {}
                 for patience in [limits::GUESS_ROUND, limits::GUESS_PATIENCE] {
                     if let Some(Plan { part: Part::Probe { ip, ports }, .. }) = draw()
